@@ -39,9 +39,9 @@ func (s *Storage) MissingGroups() (groups []uint32) {
 	return groups
 }
 
-// CheckGroups returns a *GroupsError if no node serves one of the groups. It
-// waits until the client has tried every known node or ctx is done. If no node
-// is reachable at all, it returns the connection error instead.
+// CheckGroups returns a *GroupsError if there is a configured group that no node serves. It waits until the client
+// has tried every known node or ctx is done. If no node is reachable at all, it returns the connection error
+// instead.
 func (s *Storage) CheckGroups(ctx context.Context) error {
 	if err := s.Client.Settle(ctx); err != nil {
 		return err

@@ -33,11 +33,12 @@ func openForWriting(ctx context.Context, p config.Parameters, allowReadOnly bool
 	if p.AcceptLoss && !onlyMember {
 		return nil, fmt.Errorf("--accept-loss would let this machine diverge from its cluster; %s", cluster.DamageAdvice)
 	}
-	// Check first, so that a failed start does not create the directory.
+	// Check the cluster configuration first, so that a failed start does not create the data directory.
 	if err := cluster.Check(p.Cluster, p.Secret); err != nil {
 		return nil, err
 	}
-	if cluster.IsRejoining(p.Embedded) { // Lost records do not matter, and a backfill fetches lost chunks.
+	// A rejoining member can accept lost data: it replaces its records anyway, and a backfill fetches lost chunks.
+	if cluster.IsRejoining(p.Embedded) {
 		return openNode(ctx, p, logger, func(c *node.Config) { c.AcceptLoss = true })
 	}
 	strict := func(c *node.Config) { c.NoGaps, c.AcceptLoss = standalone != nil, false }
@@ -93,8 +94,8 @@ func OpenForReading(ctx context.Context, p config.Parameters, logger *slog.Logge
 	return s, s.connect(cfg)
 }
 
-// Recover turns a stopped member into a new cluster of one; see cluster.Recover. It first runs all
-// checks on a read-only view of the data directory. With dryRun, it stops after them.
+// Recover turns a stopped member into a new cluster of one; see cluster.Recover. It first runs all checks on a
+// read-only view of the data directory. With dryRun, it stops after the checks.
 func Recover(ctx context.Context, p config.Parameters, dryRun bool, logger *slog.Logger) (cluster.Recovery, error) {
 	run := func(readOnly bool, step func(context.Context, *node.Node, string, uint32) (cluster.Recovery, error)) (r cluster.Recovery, err error) {
 		n, err := openNode(ctx, p, logger, func(c *node.Config) { c.ReadOnly, c.Listen = readOnly, "" })

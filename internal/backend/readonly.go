@@ -10,9 +10,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// ReadOnly returns a second store on the same groups that discards all writes, including read
-// repairs. A tool that sees only some of the replicas must not decide what is lost. Close the store
-// before the storage.
+// ReadOnly returns a second store on the same groups that discards all writes, including read repairs. A tool that
+// sees only some of the replicas must not decide what is lost. Close the returned store before closing s.
 //
 // If a cluster member runs on the data directory and cannot reach a quorum, the store reads that member's local
 // state, and a warning is logged.
@@ -23,7 +22,9 @@ func (s *Storage) ReadOnly(ctx context.Context) (*store.Records, error) {
 	if dir := s.Parameters.Embedded; dir != "" && s.Node == nil && cluster.Belongs(dir) {
 		reader, reason, err := cluster.OpenLocalReader(ctx, dir, s.Parameters.WithDefaults().Groups[0])
 		switch {
-		case err != nil: // The member may run an earlier version. Reads through its node still work if it has a quorum.
+		case err != nil:
+			// The member may run an older release that cannot answer this call. Reads through its node still work if it
+			// has a quorum.
 			s.logger.Debug("cannot ask the registry whether it has a quorum", "error", err)
 		case reader != nil:
 			s.logger.Warn("reading only the data of this machine, which may be out of date", "reason", reason)

@@ -31,8 +31,8 @@ type Storage struct {
 	logger     *slog.Logger
 	// Cluster is the Raft cluster member that runs in this process, or nil.
 	Cluster *cluster.Cluster
-	// Stale is set if the storage is the data directory of a stopped cluster member. It is
-	// read-only, and may lack the latest changes.
+	// Stale is set if the storage is the data directory of a stopped cluster member. Such a storage is read-only,
+	// and may lack the latest changes.
 	Stale  bool
 	groups replicas
 	store  *store.Records
@@ -82,8 +82,8 @@ func open(ctx context.Context, p config.Parameters, allowReadOnly bool, logger *
 	return s, s.connect(cfg)
 }
 
-// InUse returns the error that Open would return because a node runs on the data directory. It returns nil
-// if none does, or if there is no embedded node. It changes nothing.
+// InUse checks whether a node already runs on the data directory, and if so returns the error that Open would
+// return. It returns nil if no node runs on the directory, or if no embedded node is configured. It changes nothing.
 func InUse(p config.Parameters) error {
 	if p.Embedded == "" {
 		return nil
@@ -91,9 +91,9 @@ func InUse(p config.Parameters) error {
 	return node.InUse(p.Embedded)
 }
 
-// OpenBeside opens the storage for a tool. If a node already runs on the data directory, it connects to
-// that node. The directory may be on a read-only file system, where changes fail. It refuses a stopped
-// cluster member; see OpenForReading.
+// OpenBeside opens the storage for a tool. If a node already runs on the data directory, it connects to that node.
+// The directory may be on a read-only file system, in which case writes fail. OpenBeside refuses the directory of a
+// stopped cluster member; see OpenForReading.
 func OpenBeside(ctx context.Context, p config.Parameters, logger *slog.Logger) (*Storage, error) {
 	if p.Embedded == "" {
 		return Open(ctx, p, logger)
@@ -103,7 +103,8 @@ func OpenBeside(ctx context.Context, p config.Parameters, logger *slog.Logger) (
 		return nil, err
 	}
 	if !running {
-		// The tool must not even lock the directory: the registry may be about to start.
+		// Refuse a cluster member's directory before opening it. The tool must not even lock the directory, because
+		// the registry may be about to start.
 		if len(p.Cluster) > 0 || cluster.Belongs(p.Embedded) {
 			return nil, fmt.Errorf("%s belongs to a cluster, and its registry is stopped: start it, or run this command on another machine", p.Embedded)
 		}
@@ -151,8 +152,8 @@ func (s *Storage) connect(cfg elliptics.Config) error {
 	if s.Cluster != nil {
 		s.groups = s.Cluster.Store()
 	} else if s.Node != nil && len(p.Groups) == 1 && shared.HasOneNode(p.Groups[0]) {
-		// Several groups in one data directory may be on separate disks, so only a
-		// single group bypasses the replication of package groups.
+		// Call the embedded node directly, bypassing package groups. This is done only for a single group, because
+		// several groups in one data directory may be on separate disks and need replication.
 		s.groups = local.New(s.Node, p.Groups[0], s.localOptions())
 	}
 	if s.store, err = store.New(s.groups, s.options()); err != nil {
@@ -252,7 +253,8 @@ func (s *Storage) Compact(ctx context.Context) error {
 func (s *Storage) UnreachableNodes(ctx context.Context) (nodes []string) {
 	wait, cancel := context.WithTimeout(ctx, toolTimeout)
 	defer cancel()
-	_ = s.Client.Settle(wait) // Unreachable nodes are collected below.
+	// Ignore the error, because the unreachable nodes are collected below.
+	_ = s.Client.Settle(wait)
 	shared, _ := s.groups.(*groups.KV)
 	for _, r := range s.Client.Remotes() {
 		if r.Connections == 0 && (shared == nil || !shared.HasLeft(ctx, r.Address)) {

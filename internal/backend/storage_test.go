@@ -33,8 +33,7 @@ func parameters(t *testing.T, m map[string]any) config.Parameters {
 	return p
 }
 
-// storage.elliptics.embedded starts an in-process node that keeps its data in
-// the given directory.
+// The setting storage.elliptics.embedded starts an in-process node that keeps its data in the given directory.
 func TestEmbedded(t *testing.T) {
 	p := parameters(t, map[string]any{"embedded": t.TempDir(), "sync": "none", "groups": "1 2"})
 	ctx := context.Background()
@@ -93,7 +92,7 @@ func TestSyncModeReachesNode(t *testing.T) {
 	}
 }
 
-// A group without any node is reported with the consequences. So is a group
+// If no node serves a group, the error names the group and explains the consequences. The same applies to a group
 // that may be on an unreachable node.
 func TestMissingGroups(t *testing.T) {
 	c := ellipticstest.Start(t, 1, 2, 3)
@@ -131,8 +130,8 @@ func TestReasonForClockSkew(t *testing.T) {
 	}
 }
 
-// A request that needs every group gets 503 while one is unreachable, as other
-// requests do without a majority.
+// A request that needs every group gets 503 while one group is unreachable. Other requests get the same status when
+// a majority of the groups is unreachable.
 func TestReasonForUnreachableGroup(t *testing.T) {
 	err := fmt.Errorf("decide ballot:r:v1: %w", quorum.ErrGroupUnavailable)
 	require.Equal(t, "a group does not answer, and this needs all of them", Reason(err))

@@ -19,7 +19,7 @@ type UnreachableError struct {
 	Causes []string // the cause for each node
 }
 
-// maxNamed bounds the nodes that the message names.
+// maxNamed is the maximum number of nodes that the error message names.
 const maxNamed = 5
 
 func (e *UnreachableError) Error() string {
@@ -46,7 +46,8 @@ func (s *Storage) Unreachable() error {
 		}
 		cause := r.Err
 		for next := errors.Unwrap(cause); next != nil; next = errors.Unwrap(cause) {
-			cause = next // The outer errors only repeat the address.
+			// Use the innermost error, because the outer errors only repeat the address.
+			cause = next
 		}
 		if cause == nil {
 			cause = errors.New("no answer yet")
@@ -125,7 +126,7 @@ func (s *Storage) WaitForTool(ctx context.Context) error {
 	return err
 }
 
-// allRefuse reports whether every node was tried, and none is connected.
+// allRefuse reports whether every node was tried, and no node is connected.
 func (s *Storage) allRefuse() bool {
 	for _, r := range s.Client.Remotes() {
 		if r.Connections > 0 || r.Err == nil {

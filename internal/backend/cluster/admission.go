@@ -59,11 +59,12 @@ func (c *Cluster) admit(g peers.Greeting) error {
 
 // checkAdmitted returns an error if this member must not start: it is a clone of a running member, or every machine
 // that answers refuses it. Unreachable machines do not prevent the start. checkAdmitted also returns the highest log
-// index that any machine has seen this member store, which reveals a rollback of the data directory.
+// index that another machine knows this member to have stored. If the local log ends before that index, the data
+// directory was rolled back.
 func (c *Cluster) checkAdmitted(ctx context.Context) (witnessed uint64, refusal error) {
 	own := c.identity()
-	// The probes do not identify this member. If this member is a clone, a peer of an older version that received its
-	// greeting would lock out the original.
+	// The probes do not carry this member's ID. If this member were a clone and sent its ID, a peer that runs an
+	// older release would refuse the original member from then on.
 	answers := slices.DeleteFunc(c.probeAll(ctx, c.candidates()), func(a answer) bool {
 		return a.err != nil || a.process == c.process || a.hello.Cluster == 0 || a.hello.Cluster == own.Predecessor
 	})
@@ -87,7 +88,7 @@ func (c *Cluster) checkAdmitted(ctx context.Context) (witnessed uint64, refusal 
 	return 0, refusal
 }
 
-// witness remembers that a member has stored the committed log up to an index.
+// witness records that the member id has stored the committed log up to the given index.
 func (c *Cluster) witness(id ID, index uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

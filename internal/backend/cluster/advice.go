@@ -38,7 +38,8 @@ type Step struct {
 
 // Advice says in one line how many failures the cluster tolerates, and what to do next.
 func (s *Status) Advice() string {
-	next := s.nextStep() // the status of an older version has no Next
+	// Compute the step instead of reading s.Next, because a status from an older release lacks that field.
+	next := s.nextStep()
 	if s.Removed || s.Clone || !s.Formed {
 		return next.Text
 	}
@@ -106,19 +107,20 @@ func rejoinAdvice(where string) string {
 	return where + ", run elliptics-registry cluster rejoin --export DIRECTORY to save its images, and restart its registry."
 }
 
-// problem is a condition of members with its remedy. In the field text, NAMES stands for the affected members, and
-// NAME for the first of them.
+// problem describes something that can be wrong with a member, and the remedy. In the field text, the placeholder
+// NAMES stands for all affected members, and NAME stands for the first of them.
 type problem struct {
 	affects func(*State) bool
 	action  Action
 	text    string
 }
 
-// problems lists the conditions of members in the order in which they should be fixed.
+// problems returns the possible problems of members, in the order in which the operator should fix them.
 func (s *Status) problems() []problem {
 	unreachable := "Restart NAMES, or check the network. If a machine is gone permanently, start a replacement with the same name and an empty data directory, or run elliptics-registry cluster remove NAME."
 	full := "Free space on NAMES: enlarge the disk, or delete images and run garbage-collect --now."
-	if s.MayFail < 0 { // replacing, removing, and deleting need a quorum
+	// Replacing a machine, removing a machine, and deleting data all need a quorum.
+	if s.MayFail < 0 {
 		unreachable = "Restart NAMES, or check the network. If the machines are gone permanently, see elliptics-registry cluster recover --help."
 		full = "Free space on NAMES: enlarge the disk, or remove other files from it."
 	}
@@ -140,8 +142,8 @@ func (s *Status) problems() []problem {
 	}
 }
 
-// recoveryStep advises cluster recover if the quorum cannot return, because too many voters have lost their data
-// directories or their histories.
+// recoveryStep advises the command "cluster recover" if the quorum cannot be restored in any other way. That is the
+// case when too many voters have lost their data directories or their histories.
 func (s *Status) recoveryStep() (step Step, needed bool) {
 	voters := s.names(func(m *State) bool { return m.Votes })
 	couldLead := func(leader State) bool {
@@ -153,11 +155,12 @@ func (s *Status) recoveryStep() (step Step, needed bool) {
 	if s.MayFail >= 0 || len(voters) == 0 || slices.ContainsFunc(s.Machines, couldLead) {
 		return step, false
 	}
-	// A member that does not answer may have the newest data.
+	// An unreachable voter may have the newest data, so advise starting it before any recovery.
 	if silent := s.names(func(m *State) bool { return m.Votes && m.isUnreachable() }); len(silent) > 0 {
 		return Step{ActionStart, silent[0], fmt.Sprintf("The quorum cannot return without cluster recover. First start %s, which may have the newest data. If that is impossible, see elliptics-registry cluster recover --help.", quoteAll(silent))}, true
 	}
-	// An intact history is preferable to a diverged one, and a longer history to a shorter one.
+	// Choose the machine to recover. Prefer an intact history to a diverged history, and then a longer history to a
+	// shorter history.
 	best := slices.MaxFunc(s.Machines, func(a, b State) int {
 		return cmp.Or(compareBool(!a.Replaced, !b.Replaced), compareBool(!a.isLost(), !b.isLost()), cmp.Compare(a.Applied, b.Applied))
 	})

@@ -14,7 +14,8 @@ import (
 const (
 	// retryInterval is how often a starting member asks the other machines again.
 	retryInterval = 300 * time.Millisecond
-	// If startup is blocked, that is logged after logWaitAfter, and again at most once every logWaitAgain.
+	// If startup is blocked, the reason is first logged after logWaitAfter, and then at most once every
+	// logWaitAgain.
 	logWaitAfter = 2 * time.Second
 	logWaitAgain = 30 * time.Second
 )
@@ -46,17 +47,17 @@ func (c *Cluster) bootstrap(ctx context.Context) error {
 	}
 }
 
-// decision is the next step of a machine without a cluster. Exactly one field is set.
+// decision is the next step for a machine that does not belong to a cluster yet. Exactly one field is set.
 type decision struct {
 	form   bool   // become the bootstrap member
-	join   string // the address of a member to ask
+	join   string // the address of the member to send a join request to
 	wait   string // describes the machines to wait for
 	refuse string // why the registry cannot start
 }
 
-// decide chooses how a machine gets into a cluster. The machine with images, or else the one with the lowest ID, is
-// the bootstrap member. All machines with the same seeds agree on that choice, because their answers do not change
-// until one of them forms a cluster.
+// decide chooses how a machine gets into a cluster. The machine that already stores images becomes the bootstrap
+// member. If no machine has images, the machine with the lowest ID is chosen. All machines with the same seeds agree
+// on that choice, because their answers do not change until one of them forms a cluster.
 func decide(own hello, answers []answer) decision {
 	var clusters, withImages, awaited []string
 	var cluster ID
@@ -117,13 +118,14 @@ func (c *Cluster) requestJoin(ctx context.Context, address, name string) (r join
 // adopt records that a cluster has accepted this member.
 func (c *Cluster) adopt(r joinResponse) error {
 	c.mu.Lock()
-	c.members.Version = 0 // the version of a discarded history is not comparable
+	// Reset the version, because a version from a discarded history cannot be compared with the cluster's version.
+	c.members.Version = 0
 	c.mu.Unlock()
 	c.setMembership(r.Membership)
 	return c.updateIdentity(func(id *identity) { id.Cluster, id.Predecessor, id.Replaces = r.Cluster, r.Predecessor, 0 })
 }
 
-// awaitFormed waits until the cluster has formed. That happens once, so later starts do not wait.
+// awaitFormed waits until the cluster has formed. A cluster forms only once, so later starts do not wait.
 func (c *Cluster) awaitFormed(ctx context.Context) error {
 	defer c.setWaiting("")
 	for !c.membership().Formed {
@@ -147,8 +149,8 @@ type waiting struct {
 	nextLog         time.Time
 }
 
-// setWaiting records the machines that the start is blocked on, or "" if it is not blocked. It logs the wait once it
-// has lasted for logWaitAfter, and logs again when the reason changes.
+// setWaiting records which machines startup is waiting for. An empty string means that startup is not blocked. The
+// wait is logged once it has lasted for logWaitAfter, and again when the reason changes.
 func (c *Cluster) setWaiting(awaited string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -157,7 +159,8 @@ func (c *Cluster) setWaiting(awaited string) {
 		return
 	}
 	w.nextLog = time.Now().Add(logWaitAgain)
-	if c.cfg.Waits != nil && c.Watched() == nil { // Open has not returned
+	// Watched is nil as long as Open has not returned.
+	if c.cfg.Waits != nil && c.Watched() == nil {
 		c.cfg.Waits()
 	}
 	if awaited != w.logged {

@@ -6,12 +6,13 @@ import (
 	"time"
 )
 
-// maxSkew is how far the clock of a member may differ from the clocks of the majority. The times of tags,
-// retention, and garbage collection depend on it.
+// maxSkew is how far the clock of a member may differ from the clocks of the majority. The limit is needed because
+// tag timestamps, retention, and garbage collection depend on the clocks.
 const maxSkew = time.Minute
 
-// checkClock returns an error if the clock of this member disagrees with a majority of the voters. The status was
-// requested at the given time; the few seconds that it can take are small compared with maxSkew.
+// checkClock returns an error if the clock of this member disagrees with a majority of the voters. The parameter
+// requested is the time at which the status was requested. Collecting a status can take a few seconds, which is
+// negligible compared with maxSkew.
 func (c *Cluster) checkClock(s *Status, requested time.Time) (refusal error) {
 	now := requested.Add(c.cfg.now().Sub(requested) / 2)
 	var skews []time.Duration

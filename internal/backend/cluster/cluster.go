@@ -27,8 +27,9 @@ import (
 
 // Config configures a member.
 type Config struct {
-	// Names are the seeds: some machines of the cluster, including this one, as host or host:port. A new
-	// cluster needs all of its machines here. Afterwards the membership is stored in the cluster.
+	// Names are the seeds: some machines of the cluster, including this machine, each given as host or host:port. To
+	// form a new cluster, Names must include all of its machines. Afterwards the membership is stored in the
+	// cluster.
 	Names []string
 	// Secret is the path of the file with the secret that all members share.
 	Secret string
@@ -52,23 +53,26 @@ type Config struct {
 
 // Cluster is this machine's member of a cluster.
 type Cluster struct {
-	cfg       Config
-	log       *slog.Logger
-	node      *node.Node
-	seeds     []string // Config.Names as addresses
-	process   uint64   // random ID that distinguishes this process from others with the same data directory
-	started   time.Time
-	hadImages bool // the cluster has not formed yet, and the directory had images at the start
+	cfg   Config
+	log   *slog.Logger
+	node  *node.Node
+	seeds []string // Config.Names as addresses
+	// process is a random ID that distinguishes this process from other processes with the same data directory.
+	process uint64
+	started time.Time
+	// hadImages is set if the cluster had not formed yet at startup and the data directory already had images.
+	hadImages bool
 
 	secrets *peers.Secrets
 	client  *peers.Client
-	prober  *peers.Client // does not identify this member, so every cluster with the same secret answers
+	// prober sends requests without this member's identity, so any cluster with the same secret answers them.
+	prober  *peers.Client
 	network *peers.Network
 	server  *peers.Server
 	store   *replicated.KV
 	ready   chan struct{} // closed when store has started
 
-	ctx    context.Context // ends with Close
+	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
 	tasks  sync.WaitGroup
 
@@ -79,12 +83,13 @@ type Cluster struct {
 
 	mu        sync.Mutex
 	members   membership    // the newest membership that this member knows
-	processes map[ID]uint64 // the admitted process of each member
+	processes map[ID]uint64 // for each member, the ID of its admitted process
 	witnessed map[ID]uint64 // the highest committed index that each member is known to have stored
 	found     discovered
 	latency   map[ID]*latency
 	waiting   waiting
-	clockSkew time.Duration // how far the clock is ahead of the majority; 0 within maxSkew
+	// clockSkew is how far the local clock is ahead of the majority. It is 0 if the difference is within maxSkew.
+	clockSkew time.Duration
 
 	reconnected time.Time // when reconnect last closed the idle connections
 }
@@ -100,7 +105,7 @@ func Check(names []string, secret string) error {
 	return err
 }
 
-// Open forms a cluster, joins one, or resumes the membership that the data directory has. It returns when the
+// Open forms a cluster, joins one, or resumes as the member that the data directory belongs to. It returns when the
 // cluster has formed, or when ctx ends. A member of a formed cluster does not wait for a quorum. Close must be
 // called before the node is closed.
 func Open(ctx context.Context, n *node.Node, cfg Config) (*Cluster, error) {
@@ -150,7 +155,8 @@ func newCluster(ctx context.Context, n *node.Node, cfg Config) (c *Cluster, err 
 		return nil, fmt.Errorf("\"cluster recover\" was interrupted on %s; run it again", cfg.Dir)
 	}
 	c.own.Store(&id)
-	// The store takes over the group now, because joining would discard what a command wrote in the meantime.
+	// Let the replicated store take over the group right away. Otherwise a command could still write to the group
+	// directly, and joining the cluster would discard that write.
 	if c.store, err = replicated.New(n, cfg.Group, cfg.Local); err != nil {
 		return nil, err
 	}
@@ -193,7 +199,7 @@ func absolute(path string) string {
 	return path
 }
 
-// start gets the member into its cluster, and waits until that has formed.
+// start makes this member form, join, or resume its cluster, and waits until the cluster has formed.
 func (c *Cluster) start(ctx context.Context) error {
 	witnessed, err := c.enter(ctx)
 	if err != nil {
@@ -211,15 +217,17 @@ func (c *Cluster) start(ctx context.Context) error {
 	if err := c.store.Start(cfg); err != nil {
 		return err
 	}
-	// A member that fails this check stops before it can vote, and then rejoins, so the error is ignored here.
+	// The error can be ignored. If the log lacks the witnessed entry, the Raft member stops before it can vote, and
+	// then rejoins the cluster.
 	_ = c.store.Member().RequireEntry(ctx, witnessed)
 	renamed := make(chan struct{})
 	c.tasks.Go(func() {
 		defer close(renamed)
 		c.registerName()
 	})
-	// The only voter registers its name before it accepts joins. If its directory has moved, a new machine with
-	// the previous name would otherwise replace it. A member with other voters must not wait for them.
+	// If this member is the only voter, wait until it has registered its current name before accepting joins.
+	// Otherwise, after its directory has moved, a new machine with the previous name would replace this member. If
+	// there are other voters, do not wait, because startup must not depend on them.
 	for c.isOnlyVoter() && !isClosed(renamed) {
 		if err := sleep.For(ctx, 20*time.Millisecond); err != nil {
 			return err
@@ -236,8 +244,8 @@ func (c *Cluster) start(ctx context.Context) error {
 	return nil
 }
 
-// enter waits until this member belongs to a cluster, according to its stored identity, and may start Raft. It
-// returns the highest log index that another member has seen this one store.
+// enter waits until the stored identity says that this member belongs to a cluster, so that Raft may be started. It
+// returns the highest log index that another member knows this member to have stored.
 func (c *Cluster) enter(ctx context.Context) (witnessed uint64, err error) {
 	switch id := c.identity(); {
 	case id.Cluster == 0:
@@ -256,7 +264,7 @@ func (c *Cluster) isOnlyVoter() bool {
 // Store returns the replicated store. Close closes it.
 func (c *Cluster) Store() *replicated.KV { return c.store }
 
-// Reload reads the file with the secret again.
+// Reload reads the cluster's secret file again.
 func (c *Cluster) Reload() error { return c.secrets.Reload() }
 
 // Close transfers the leadership if this member has it, and stops the member.
@@ -280,7 +288,8 @@ func (c *Cluster) stop() {
 
 // Receive implements peers.Receiver.
 func (c *Cluster) Receive(msg *pb.Message) {
-	// Raft repeats lost messages. After a rejoin, an open stream can still carry messages for the previous ID.
+	// Drop the message if the store has not started; Raft resends lost messages. Also drop it if it is addressed to
+	// another ID: after a rejoin, an existing stream can still carry messages for this member's previous ID.
 	if isClosed(c.ready) && ID(msg.GetTo()) == c.identity().Member {
 		c.store.Member().Receive(msg)
 	}

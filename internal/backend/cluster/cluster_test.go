@@ -33,7 +33,7 @@ func TestThreeMachines(t *testing.T) {
 	})
 }
 
-// The bootstrap member may restart with a configuration from before the other members joined.
+// The bootstrap member can restart even if its stored configuration dates from before the other members joined.
 func TestBootstrapMemberRestarts(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
@@ -53,8 +53,8 @@ func (s *site) standalone(name string, f func(*local.KV)) {
 	require.NoError(s.t, n.Close())
 }
 
-// A standalone registry that grows serves as soon as the new machines have joined, however long they take to
-// catch up.
+// When a standalone registry grows into a cluster, it serves requests as soon as the new machines have joined,
+// however long they take to catch up.
 func TestGrowServesWhileLearnersCatchUp(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *site) {
 		first, slow := s.names[0], s.names[2]
@@ -89,7 +89,7 @@ func TestGrowServesWhileLearnersCatchUp(t *testing.T) {
 	})
 }
 
-// With two machines, the learner has every acknowledged write as long as it answers.
+// In a cluster of two machines, the learner stores every acknowledged write as long as the learner is responsive.
 func TestTwoMachines(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, s *site) {
 		s.form(s.names...)
@@ -142,7 +142,7 @@ func TestRegistriesThatRanAlone(t *testing.T) {
 	})
 }
 
-// A member starts without a quorum, so that it can serve what it has.
+// A member starts even without a quorum, so that it can serve its local data.
 func TestStartWithoutQuorum(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)

@@ -21,8 +21,8 @@ const (
 	commandTimeout = 30 * time.Second
 )
 
-// Remove requests the removal of the machine with a name. The leader removes it once the remaining members have
-// proved that they hold every chunk.
+// Remove requests the removal of the named machine. The leader removes the machine once the remaining members have
+// proved that they store every chunk.
 func (c *Cluster) Remove(ctx context.Context, name string) error {
 	return c.changeMember(ctx, name, func(m *State) bool { return !m.Leaving }, func(ms *membership, m *member) error {
 		if !m.Leaving && ms.staying() == 1 {
@@ -33,7 +33,7 @@ func (c *Cluster) Remove(ctx context.Context, name string) error {
 	})
 }
 
-// CancelRemoval keeps a machine whose removal was requested and has not finished.
+// CancelRemoval withdraws the request to remove a machine, if the removal has not finished yet.
 func (c *Cluster) CancelRemoval(ctx context.Context, name string) error {
 	return c.changeMember(ctx, name, func(m *State) bool { return m.Leaving }, func(ms *membership, m *member) error {
 		switch {
@@ -51,7 +51,8 @@ func (c *Cluster) CancelRemoval(ctx context.Context, name string) error {
 // parameter prefer.
 func (c *Cluster) changeMember(ctx context.Context, name string, prefer func(*State) bool, change func(*membership, *member) error) error {
 	s := c.Status(ctx)
-	if s.MayFail < 0 { // without a quorum, the change would wait until it times out
+	// Fail at once without a quorum, because the change would only wait until it times out.
+	if s.MayFail < 0 {
 		return errors.New(s.Advice())
 	}
 	found, err := s.lookup(name, prefer)
@@ -67,7 +68,7 @@ func (c *Cluster) changeMember(ctx context.Context, name string, prefer func(*St
 	})
 }
 
-// handleCommands registers the calls that commands on this machine make.
+// handleCommands registers the HTTP handlers for CLI commands that run on this machine.
 func (c *Cluster) handleCommands(mux *http.ServeMux) {
 	mux.HandleFunc("GET "+statusPath, c.whenReady(func(w http.ResponseWriter, r *http.Request) { reply(w, c.Status(r.Context())) }))
 	for path, command := range map[string]func(context.Context, string) error{removePath: c.Remove, cancelPath: c.CancelRemoval} {
@@ -92,7 +93,8 @@ type Control struct {
 func (c Control) Status(ctx context.Context) (s Status, err error) {
 	err = c.send(ctx, statusPath, nil, &s)
 	for i := range s.Machines {
-		s.Machines[i].setRole() // an older version does not report roles
+		// Derive the role here, because an older release does not report roles.
+		s.Machines[i].setRole()
 	}
 	return s, err
 }

@@ -16,14 +16,14 @@ import (
 const (
 	compareStepPath = "/compare/step"
 
-	// compareStepTimeout limits the comparison of one range for a command.
+	// compareStepTimeout limits the time for comparing one range of records on behalf of a CLI command.
 	compareStepTimeout = 2 * time.Minute
 )
 
-// ErrCannotCompare means that the running registry is of a version that does not compare records.
+// ErrCannotCompare means that the running registry is an older release that cannot compare records.
 var ErrCannotCompare = errors.New("the running registry is too old to compare records; restart it")
 
-// Comparison is the result of comparing all records of one member with those of the others.
+// Comparison is the result of comparing all records of one member with the records of the other members.
 type Comparison struct {
 	Finished time.Time `json:"finished"`
 	Records  int       `json:"records"` // number of records that were compared with at least one other member
@@ -41,7 +41,7 @@ func (c *Comparison) coversAnother(others int) bool {
 	return others == 0 || len(c.NotCompared) < others
 }
 
-// undecided returns the differing members that no majority has found to be wrong.
+// undecided returns the members whose records differ, but that no majority of the voters has found to be wrong.
 func (c *Comparison) undecided() []string {
 	return slices.DeleteFunc(slices.Clone(c.Differing), func(name string) bool { return slices.Contains(c.Diverged, name) })
 }
@@ -73,8 +73,8 @@ func (c *Cluster) describeComparison(pass *replicated.Comparison) Comparison {
 	return Comparison{pass.Finished, pass.Records, names(pass.NotCompared), names(pass.Differing), names(pass.Diverged)}
 }
 
-// compareStep is the request and the response of compareStepPath. The command drives the pass, so that
-// each call is short and an interrupted command leaves nothing running.
+// compareStep is the request and the response of compareStepPath. The CLI command sends one request for each range
+// of records, so that each call is short and an interrupted command leaves nothing running.
 type compareStep struct {
 	Enforce bool
 	Pass    replicated.Comparison

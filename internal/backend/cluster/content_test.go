@@ -13,7 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// A member accepts no chunk while its memory for incoming chunks is in use.
+// A member accepts no further chunk while all of its memory for incoming chunks is in use.
 func TestChunksWaitForMemory(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, s *site) {
 		s.form(s.names...)

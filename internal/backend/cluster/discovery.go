@@ -12,8 +12,8 @@ import (
 )
 
 // Addresses change when machines are renamed or directories move. Raft cannot replicate a new address before a
-// quorum is connected, so members also find each other outside the log: each one probes all addresses that it
-// knows, and announces its own. The membership record is corrected afterwards (registerName).
+// quorum is connected, so members also find each other outside the log: each member probes all addresses that it
+// knows, and announces its own address. The membership record is corrected afterwards (registerName).
 
 const (
 	// discoveryInterval is how often a member searches for other members that it cannot reach.
@@ -27,8 +27,8 @@ type discovered struct {
 	// addresses holds the discovered address of each member that is missing from the membership, or that does not
 	// answer at the address recorded there.
 	addresses map[ID]string
-	// announced holds the latest addresses that other machines have announced. unprobed is set if one of them has not
-	// been probed yet.
+	// announced contains the latest addresses that other machines have announced. The field unprobed is set if one
+	// of these addresses has not been probed yet.
 	announced []string
 	unprobed  bool
 	// predecessors are the running machines of the cluster from which this cluster was recovered. successors are the
@@ -81,7 +81,8 @@ func (c *Cluster) needsDiscovery() bool {
 		return true
 	}
 	if own.Predecessor != 0 && slices.ContainsFunc(c.seeds, func(seed string) bool { return c.members.named(seed) == nil }) {
-		return true // a machine of the predecessor cluster may return under that name
+		// A seed is not a member yet. A machine of the predecessor cluster may come back under that name.
+		return true
 	}
 	return slices.ContainsFunc(c.members.Members, func(m member) bool { return m.ID != own.Member && c.network.Err(uint64(m.ID)) != nil })
 }
@@ -105,7 +106,8 @@ func (c *Cluster) discover(ctx context.Context) {
 	}
 	if self := (announcement{Name: c.ownAddress(answers)}); self.Name != "" {
 		for _, address := range slices.Concat(members, relatives) {
-			calls.Go(func() { _, _ = callJSON(ctx, c.prober, address, announcePath, self, &struct{}{}) }) // the next round repeats it
+			// Errors are ignored, because the next discovery round repeats the announcement.
+			calls.Go(func() { _, _ = callJSON(ctx, c.prober, address, announcePath, self, &struct{}{}) })
 		}
 	}
 }
@@ -134,8 +136,9 @@ func (c *Cluster) recordAnswers(answers []answer) (members, relatives []string) 
 		if slices.Contains(c.members.Removed, id) {
 			continue
 		}
-		// While a member answers at its current address, another process with its ID is a clone. Its membership
-		// must be ignored too, because the clone of an only voter can commit its own address.
+		// As long as a member answers at its current address, any other process with the same ID is a clone, so keep
+		// the current address. The clone's copy of the membership must be ignored too, because the clone of a sole
+		// voter can commit its own address to the membership.
 		address := c.addressOf(id)
 		if !slices.Contains(at, address) {
 			c.log.Info("found a machine of the cluster at a new address", "before", address, "address", at[0])
@@ -148,8 +151,8 @@ func (c *Cluster) recordAnswers(answers []answer) (members, relatives []string) 
 	return members, slices.Concat(predecessors, successors)
 }
 
-// recordPeerMembership takes the addresses from another member's membership. That member may have diverged, so the
-// rest of its membership is used only while this member cannot read a membership of its own.
+// recordPeerMembership takes the addresses from another member's membership. The other member may have diverged, so
+// apart from the addresses, its membership is used only while this member cannot read its own membership record.
 func (c *Cluster) recordPeerMembership(ms membership) {
 	if c.membership().Version == 0 && ms.find(c.identity().Member) != nil {
 		c.setMembership(membership{Version: provisionalVersion, Formed: ms.Formed, Members: ms.Members})
@@ -172,8 +175,8 @@ func (c *Cluster) recordAnnouncement(address string) {
 	}
 }
 
-// ownAddress returns the seed at which this process has answered, or "" if there is none. If there are several, it
-// prefers the address recorded in the membership.
+// ownAddress returns the seed address at which this process has answered its own probe, or "" if there is no such
+// seed. If there are several, it prefers the address that is recorded in the membership.
 func (c *Cluster) ownAddress(answers []answer) (address string) {
 	for _, a := range answers {
 		if a.err == nil && a.process == c.process && slices.Contains(c.seeds, a.address) && (address == "" || a.address == c.identity().Name) {

@@ -50,7 +50,8 @@ type identity struct {
 	Predecessor ID `json:"predecessor,omitempty"`
 	// Recovering means that cluster recover has begun to rewrite the directory, and has not finished.
 	Recovering bool `json:"recovering,omitempty"`
-	// Starts counts the starts of the process. Older versions refuse a peer whose count does not rise.
+	// Starts is the number of times that the process has been started. Older releases refuse a restarted peer unless
+	// this number has increased.
 	Starts uint64 `json:"starts"`
 
 	// Commands use the following fields to connect to the running process.
@@ -88,8 +89,8 @@ func Belongs(dir string) bool {
 	return err == nil && id.Cluster != 0
 }
 
-// Alone returns an error if a data directory belongs to a cluster. Callers check it before they write directly,
-// because a change outside the Raft log would make the member diverge.
+// Alone returns an error if a data directory belongs to a cluster. Callers use it before they write directly to the
+// directory, because a change outside the Raft log would make the member diverge.
 func Alone(dir string) error {
 	id, err := loadIdentity(dir)
 	if err == nil && id.Cluster != 0 {

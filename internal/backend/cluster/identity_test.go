@@ -12,7 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 )
 
-// A copy of a stopped member's directory continues as that member, under any name.
+// A copy of a stopped member's data directory continues as the same member, even on a machine with another name.
 func TestDirectoriesMove(t *testing.T) {
 	for name, test := range map[string]struct{ moved, restarted int }{
 		"one, while the others keep running": {1, 1},
@@ -46,7 +46,7 @@ func TestDirectoriesMove(t *testing.T) {
 	}
 }
 
-// A clone is refused, whether it finds the original itself or only reaches other members.
+// A clone is refused, both if it can reach the original member and if it can reach only the other members.
 func TestCloneIsRefused(t *testing.T) {
 	simulate(t, 4, func(t *testing.T, s *site) {
 		names, original, clone := s.names[:3], s.names[1], s.names[3]
@@ -58,7 +58,7 @@ func TestCloneIsRefused(t *testing.T) {
 		s.net.partition(hosts([]string{clone}), hosts([]string{original}))
 		require.ErrorContains(t, s.start(t.Context(), clone, s.names...), "this data directory is a clone")
 
-		// This time it starts in isolation, and meets the cluster later.
+		// This time the clone starts in isolation, and connects to the cluster later.
 		s.isolate(clone)
 		s.restart(clone, s.names...)
 		s.net.heal()
@@ -69,7 +69,8 @@ func TestCloneIsRefused(t *testing.T) {
 	})
 }
 
-// The clone of an only voter has a quorum by itself. The learner must keep following the original.
+// If a cluster has only one voter, a clone of that voter has a quorum by itself. The learner must keep following the
+// original voter.
 func TestCloneOfTheOnlyVoterIsRefused(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *site) {
 		names, clone := s.names[:2], s.names[2]
@@ -90,7 +91,8 @@ func TestCloneOfTheOnlyVoterIsRefused(t *testing.T) {
 	})
 }
 
-// A member that is restored from a snapshot gives up its ID, and rejoins without fetching the chunks that it has.
+// A member that is restored from a disk snapshot rejoins under a new ID. It does not fetch the chunks that it
+// already has.
 func TestRolledBackMemberRejoinsWithItsChunks(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
@@ -106,7 +108,9 @@ func TestRolledBackMemberRejoinsWithItsChunks(t *testing.T) {
 		s.requireComplete(s.names...)
 		id := s.at(restored).Self().ID
 		s.stop(restored)
-		// A new leader does not know what the member had acknowledged. The status requests have witnessed it.
+		// Transfer the leadership, because a new leader does not know which entries the stopped member had
+		// acknowledged. The rollback must then be detected from the log index that the member reported in earlier
+		// status responses.
 		other := without(s.names, leader, restored)[0]
 		to := uint64(s.at(other).Self().ID)
 		require.NoError(t, s.at(leader).Store().Member().Do(t.Context(), func(m *consensus.Member) error { m.TransferLeadership(to); return nil }))
@@ -133,7 +137,8 @@ func TestPreviousLeaderWitnessesRollback(t *testing.T) {
 		s.requireComplete(s.names...)
 		id, to := s.at(restored).Self().ID, uint64(s.at(other).Self().ID)
 		s.write(restored, 0)
-		time.Sleep(10 * minDelay) // The acknowledgment reaches the leader.
+		// Give the acknowledgment time to reach the leader.
+		time.Sleep(10 * minDelay)
 		s.stop(restored)
 		time.Sleep(5 * time.Second)
 		require.NoError(t, s.at(leader).Store().Member().Do(t.Context(), func(m *consensus.Member) error { m.TransferLeadership(to); return nil }))
@@ -166,7 +171,9 @@ func TestDamagedMembershipIsRepaired(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, machines, func(t *testing.T, s *site) {
 				s.form(s.names...)
-				for i := range 1100 { // until a checkpoint keeps the log from rewriting the record
+				// Write enough other records to cause a checkpoint. Without a checkpoint, replaying the log after
+				// the restart would rewrite the membership record and undo the damage.
+				for i := range 1100 {
 					require.NoError(t, writeRecord(t.Context(), s.at(s.names[0]).Store(), i))
 				}
 				s.requireComplete(s.names...)
@@ -181,7 +188,8 @@ func TestDamagedMembershipIsRepaired(t *testing.T) {
 	}
 }
 
-// The replay of the log stops at a damaged record, in a configuration that does not have today's members yet.
+// A member that replays its log stops at a damaged record. At that point its Raft configuration does not include the
+// current members yet, but the member must still repair the record from them.
 func TestRecordIsRepairedDuringReplay(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
@@ -194,7 +202,8 @@ func TestRecordIsRepairedDuringReplay(t *testing.T) {
 	})
 }
 
-// A member that has diverged has removed another one in the history that was rolled back. The majority ignores that.
+// A diverged member has removed another member, in the part of the history that the majority has rolled back. The
+// majority ignores that removal.
 func TestDivergedMembershipDoesNotSpread(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
@@ -227,7 +236,8 @@ func TestDivergedMembershipDoesNotSpread(t *testing.T) {
 	})
 }
 
-// A request to rejoin expires when the member takes part again, because its export is outdated then.
+// A request to rejoin expires when the member takes part in its cluster again, because the export that was made for
+// the rejoin is then out of date.
 func TestRejoinRequestExpires(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)

@@ -8,7 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// incident is something that happens to the cluster of TestSimulation. It begins with a healthy cluster.
+// incident is something that happens to the cluster of TestSimulation. The cluster is healthy when an incident
+// begins.
 type incident struct {
 	name   string
 	happen func(*world)
@@ -59,10 +60,10 @@ func (w *world) cutLinks() {
 	w.checkStatus()
 }
 
-// linkFailureDetection is how long a member may take to notice that its messages no longer reach another one.
+// linkFailureDetection is how long a member may take to notice that its messages no longer reach another member.
 const linkFailureDetection = 6 * time.Second
 
-// growTo adds machines until the inventory has n.
+// growTo adds machines until the inventory has n machines.
 func (w *world) growTo(n int) {
 	for len(w.inventory) < n {
 		name := w.addMachine()
@@ -89,13 +90,14 @@ func (w *world) remove(name string) {
 	}
 }
 
-// destroy loses a machine with its disk.
+// destroy simulates the permanent loss of a machine and its disk.
 func (w *world) destroy(name string) {
 	w.halt(name)
 	w.dirs[name] = w.newDir()
 }
 
-// loseWriterAndShrink loses a machine whose pushes have missed another one, and removes all but that other one.
+// loseWriterAndShrink partitions two machines, so that the second machine misses the chunks that the first machine
+// writes. It then destroys the writer, and removes every machine except the second machine.
 func (w *world) loseWriterAndShrink() {
 	w.atLeast(3)
 	pair := w.pick(2, w.inventory)
@@ -152,15 +154,15 @@ func (w *world) replaceDisks() {
 	})
 }
 
-// snapshot returns a copy of the directory of a machine, which it restarts for that.
+// snapshot returns a copy of a machine's data directory. It stops the machine for the copy, and then restarts it.
 func (w *world) snapshot(name string) string {
 	w.halt(name)
 	defer w.launch(name)
 	return w.copyDir(name)
 }
 
-// restore replaces the directories of some machines, and stops the machines in stopped. The images that no other
-// machine has are lost.
+// restore replaces the data directories of some machines with snapshots, and stops the machines in the parameter
+// stopped. Images that exist only on the restored machines are lost.
 func (w *world) restore(snapshots map[string]string, stopped []string) {
 	w.withoutClients(func() {
 		intact := slices.DeleteFunc(w.running(), func(name string) bool { return snapshots[name] != "" })
@@ -177,7 +179,8 @@ func (w *world) restore(snapshots map[string]string, stopped []string) {
 	})
 }
 
-// restoreSnapshots rolls back any machines, each to another time, while any of the rest are off.
+// restoreSnapshots rolls back a random set of machines, each to a different time. Some of the other machines may be
+// switched off meanwhile.
 func (w *world) restoreSnapshots() {
 	snapshots := map[string]string{}
 	for _, name := range w.pick(1+w.rng.IntN(len(w.inventory)), w.inventory) {
@@ -192,7 +195,8 @@ func (w *world) restoreSnapshots() {
 	}
 }
 
-// restoreStaleMajority lets a rolled-back majority continue before the last machine returns with the lost pushes.
+// restoreStaleMajority rolls back a majority of the machines and lets them continue. Then the remaining machine
+// returns, which still has the pushes that the majority has lost.
 func (w *world) restoreStaleMajority() {
 	w.atLeast(3)
 	witness := w.pick(1, slices.Concat(w.withRole(RoleLeader), w.withRole(RoleVoter)))[0]
@@ -218,8 +222,8 @@ func (w *world) move() {
 	}
 }
 
-// clonePrefix begins the names of clones. Clients do not use them, because an isolated clone of an only voter
-// cannot know that it is one.
+// clonePrefix is the prefix of the names of cloned machines. Clients do not use these machines, because an isolated
+// clone of a sole voter cannot know that it is a clone.
 const clonePrefix = "clone"
 
 // clone starts a copy of a running member under another name, at first possibly in isolation.
@@ -252,7 +256,8 @@ func (w *world) recoverBesideMajority() {
 		w.launch(name)
 		w.net.heal()
 		w.await(name, "the split is reported", (*Status).IsSplit)
-		// A push whose chunk and record go to different sides is outside the guarantees.
+		// Send each push entirely to one side of the partition. There are no guarantees for a push whose chunk and
+		// record go to different sides.
 		for _, side := range w.pick(2, w.inventory) {
 			i := w.beginPush()
 			store := w.at(side).Store()
@@ -267,7 +272,7 @@ func (w *world) recoverBesideMajority() {
 	})
 }
 
-// flipBytes damages a chunk and the membership record on one machine. Reading repairs them.
+// flipBytes damages a chunk and the membership record on one machine. The machine repairs both when it reads them.
 func (w *world) flipBytes() {
 	w.atLeast(3)
 	time.Sleep(5 * time.Second)

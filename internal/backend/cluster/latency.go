@@ -27,8 +27,8 @@ func (c *Cluster) recordLatency(id ID, rtt time.Duration) {
 	l.count++
 }
 
-// quorumRTT returns the time in which this member could collect a majority of the voters as their leader. It
-// returns 0 if too few round trips were measured.
+// quorumRTT returns the round-trip time that this member would need, as the leader, to hear from a majority of the
+// voters. It returns 0 if too few round trips were measured.
 func (c *Cluster) quorumRTT(voters []uint64) time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -17,7 +17,7 @@ const (
 	stepInterval = 200 * time.Millisecond
 	idleInterval = time.Second
 	// drainTime is how long a leaving member keeps serving after its health check has begun to fail. It is longer
-	// than load balancers take to notice.
+	// than load balancers take to notice the failing check.
 	drainTime = 30 * time.Second
 	// takeoverAfter is how long a voter may be unusable before a spare learner replaces it as a voter. It is longer
 	// than a reboot takes.
@@ -37,7 +37,8 @@ type leadership struct {
 	proof        *chunkProof // nil unless a change of the voters has been announced
 }
 
-// chunkProof tracks the chunk comparisons that must precede a change. See replicated.KV.AnnounceVoters.
+// chunkProof tracks the chunk comparisons that must precede a change of the voters. See
+// replicated.KV.AnnounceVoters.
 type chunkProof struct {
 	voters, leaving []ID
 	index           uint64      // log index of the entry that announced the future voters
@@ -53,7 +54,7 @@ func (c *Cluster) lead() {
 		if !status.IsLeader || status.AppliedTerm != status.Term || c.store.Member().Err() != nil {
 			continue
 		}
-		// Raft forgets at the next election which entries each member has acknowledged.
+		// Record which entries each member has acknowledged, because Raft forgets this at the next election.
 		for _, p := range status.Progress {
 			c.witness(ID(p.ID), min(p.Match, status.Commit))
 		}
@@ -72,7 +73,8 @@ func (c *Cluster) lead() {
 	}
 }
 
-// step makes at most one change. It returns idle = true if it has nothing to do or to wait for.
+// step makes at most one change to the cluster. The result idle is true if there is nothing to do and nothing to
+// wait for.
 func (l *leadership) step(ctx context.Context) (idle bool, err error) {
 	ms, _, err := l.readMembership(ctx)
 	if err != nil {
@@ -100,7 +102,8 @@ func (l *leadership) step(ctx context.Context) (idle bool, err error) {
 		return ms.Formed && ms.staying() == len(ms.Members), err
 	}
 	for _, id := range p.remove {
-		if states[id].Error != "" { // a member that is out of the cluster serves no clients and has no chunks to offer
+		// This member is out of the cluster, so it serves no clients and cannot provide any chunks.
+		if states[id].Error != "" {
 			return false, l.do(ctx, func(m *consensus.Member) error { return m.Remove(uint64(id)) })
 		}
 	}
@@ -125,8 +128,8 @@ func (l *leadership) do(ctx context.Context, f func(*consensus.Member) error) er
 	})
 }
 
-// updateMembers makes the changes that affect no vote and no data: it adds learners, deletes from the membership
-// record the members that Raft has removed, and marks the cluster as formed.
+// updateMembers makes the changes that affect neither the voters nor the stored data: it adds learners, deletes from
+// the membership record the members that Raft has removed, and marks the cluster as formed.
 func (l *leadership) updateMembers(ctx context.Context, ms *membership, status *consensus.Status) (changed bool, err error) {
 	own := l.identity()
 	if own.Bootstrap && len(ms.Members) == 0 {
@@ -139,8 +142,9 @@ func (l *leadership) updateMembers(ctx context.Context, ms *membership, status *
 			return nil
 		})
 	}
-	// A standalone registry that becomes a cluster serves requests at once. An empty cluster first waits for its
-	// voters, which takes only a moment, so that even its first push is replicated.
+	// Mark the cluster as formed once all seeds have joined. If it grew from a standalone registry, do so at once,
+	// so that it keeps serving requests. If it is empty, also wait until all voters are promoted. That takes only a
+	// moment, and ensures that even the first push is replicated.
 	if !ms.Formed && len(l.missingSeeds()) == 0 && (l.hadImages || len(status.Voters) == voterCount(ms.staying())) {
 		l.log.Info("the cluster has formed", "machines", ms.staying())
 		return true, l.changeMembership(ctx, func(ms *membership) error { ms.Formed = true; return nil })
@@ -189,8 +193,9 @@ func (l *leadership) candidatesOf(ms *membership, status *consensus.Status, stat
 	return members
 }
 
-// proveChunks announces the future voters, and reports whether every usable member that is not leaving has finished a
-// chunk comparison since the announcement. The states must have been collected after the previous call.
+// proveChunks announces the future voters, and reports whether every usable member that is not leaving has finished
+// a chunk comparison since the announcement. The parameter states must have been collected after the previous call
+// of proveChunks.
 func (l *leadership) proveChunks(ctx context.Context, voters []ID, members []candidate, states map[ID]*State) (proven bool, err error) {
 	leaving := idsOf(slices.DeleteFunc(slices.Clone(members), func(m candidate) bool { return !m.leaving }))
 	if p := l.proof; p == nil || !slices.Equal(p.voters, voters) || slices.ContainsFunc(leaving, func(id ID) bool { return !slices.Contains(p.leaving, id) }) {
@@ -209,8 +214,9 @@ func (l *leadership) proveChunks(ctx context.Context, voters []ID, members []can
 		case !l.proof.requested[m.id]:
 			l.proof.requested[m.id] = l.store.RequestBackfill(ctx, uint64(m.id)) == nil
 			proven = false
-		// A member that is slower than steady pushes is never in sync, but its index advances. An older version
-		// reports no index, and is in sync only after a comparison that began after the request.
+		// Either condition is a proof. A member that cannot keep up with steady pushes is never in sync, but its
+		// ComparedIndex advances. An older release reports no ComparedIndex, but it reports Complete only after a
+		// comparison that began after the request.
 		case s.ComparedIndex >= l.proof.index || s.Complete:
 			proofs = append(proofs, m.id)
 		default:
@@ -220,8 +226,9 @@ func (l *leadership) proveChunks(ctx context.Context, voters []ID, members []can
 	return proven && count(voters, func(id ID) bool { return slices.Contains(proofs, id) }) > len(voters)/2, nil
 }
 
-// drain fails the health checks of running learners that are leaving, and removes each one after drainTime. Until
-// then, load balancers send requests to the learner, which it can serve only while it is a member.
+// drain makes the health check fail on each running learner that is leaving, and removes the learner after
+// drainTime. The delay is needed because load balancers keep sending requests for a while, and the learner can serve
+// them only as long as it is a member.
 func (l *leadership) drain(ctx context.Context, ms *membership, leaving []ID) error {
 	for _, id := range leaving {
 		if !ms.find(id).Draining {

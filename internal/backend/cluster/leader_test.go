@@ -43,8 +43,8 @@ func TestRemoveTheOnlyVoter(t *testing.T) {
 	})
 }
 
-// A leaving machine fails its health check only when the cluster no longer needs it. It then keeps serving
-// until load balancers have noticed, and until then its removal can be cancelled.
+// A leaving machine fails its health check only when the cluster no longer needs it. It then keeps serving until
+// load balancers have noticed. During that time, its removal can still be cancelled.
 func TestDrainAndCancel(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
@@ -66,8 +66,8 @@ func TestDrainAndCancel(t *testing.T) {
 	})
 }
 
-// Only the writer of a chunk knows which member missed it. If the writer is lost, two removals must still not
-// drop the last copy.
+// Only the member that wrote a chunk knows which member missed the chunk. Even if the writer is lost, removing two
+// members must not drop the last copy of the chunk.
 func TestRemovalsKeepChunksThatAMemberMissed(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
@@ -109,7 +109,7 @@ func TestMigrateToNewMachines(t *testing.T) {
 	}
 }
 
-// The learner of a pair gets no vote before the third machine can have one, too.
+// In a cluster of two machines, the learner becomes a voter only when the third machine can become a voter too.
 func TestThirdMachineDoesNotWeakenAPair(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names[:2]...)
@@ -152,7 +152,8 @@ func TestDistantLeaderHandsOver(t *testing.T) {
 	})
 }
 
-// A member does not rewrite a membership that has fields of a newer version, because it would drop them.
+// A member does not rewrite a membership record that has fields from a newer release, because rewriting would drop
+// these fields.
 func TestMembershipOfNewerVersionIsKept(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, s *site) {
 		s.form(s.names...)

@@ -87,8 +87,8 @@ type LocalReader struct {
 	group   uint32
 }
 
-// OpenLocalReader returns a reader for the member that runs on a data directory, and the reason why that member
-// cannot serve linearizable reads. If the member can serve them, the reader is nil.
+// OpenLocalReader returns a reader for the member that runs on a data directory, together with the reason why that
+// member cannot serve linearizable reads. If the member can serve linearizable reads, the returned reader is nil.
 func OpenLocalReader(ctx context.Context, dir string, group uint32) (reader *LocalReader, reason string, err error) {
 	client, address, err := Control{Dir: dir}.connect()
 	if err != nil {

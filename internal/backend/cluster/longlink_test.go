@@ -15,7 +15,7 @@ import (
 
 const longRoundTrip = 40 * time.Millisecond
 
-// lengthenLinks gives all links between the machines a round trip of longRoundTrip.
+// lengthenLinks sets the round-trip time of all links between the machines to longRoundTrip.
 func (s *site) lengthenLinks() {
 	s.net.change(func() {
 		for _, from := range hosts(s.names) {
@@ -40,7 +40,9 @@ func TestRoundTripsOfRequests(t *testing.T) {
 		for _, name := range s.names {
 			store := s.at(name).Store()
 			write, read, chunk := math.Inf(1), math.Inf(1), math.Inf(1)
-			for range 5 { // An attempt may wait for a new connection, or for a read barrier of the background work.
+			// Measure several times, because a single attempt may wait for a new connection or for a read barrier of
+			// the background work.
+			for range 5 {
 				image++
 				chunk = min(chunk, roundTrips(func() { require.NoError(t, writeChunk(t.Context(), store, image)) }))
 				write = min(write, roundTrips(func() { require.NoError(t, writeRecord(t.Context(), store, image)) }))
@@ -60,7 +62,7 @@ func TestRoundTripsOfCatchingUp(t *testing.T) {
 		count int
 		write func(context.Context, *Cluster, int) error
 		done  func(*Cluster, uint64) bool
-		limit float64 // round trips, including those for joining the cluster
+		limit float64 // maximum number of round trips, including the round trips for joining the cluster
 	}{
 		{
 			"records", 5000, func(ctx context.Context, c *Cluster, i int) error { return writeRecord(ctx, c.Store(), i) },

@@ -21,7 +21,8 @@ const (
 	// maxRemoved bounds the removed members that a membership remembers.
 	maxRemoved = 1000
 	// provisionalVersion is the version of a membership that was copied from another member instead of read from the
-	// log. Every stored membership that has more than the bootstrap member has a higher version.
+	// log. A membership from the log has a higher version as soon as it contains any member besides the bootstrap
+	// member.
 	provisionalVersion = 1
 	// followInterval is how often a member reads the membership record.
 	followInterval = 200 * time.Millisecond
@@ -38,7 +39,7 @@ type membership struct {
 	// Formed means that all seeds of the bootstrap member have joined, so the cluster accepts requests.
 	Formed  bool     `json:"formed,omitempty"`
 	Members []member `json:"members"`
-	Removed []ID     `json:"removed,omitempty"` // the latest removed members, which are refused
+	Removed []ID     `json:"removed,omitempty"` // the most recently removed members; their requests are refused
 }
 
 type member struct {
@@ -57,7 +58,8 @@ func parseMembership(b []byte) (ms membership, err error) {
 	return ms, err
 }
 
-// hasUnknownFields reports whether a stored membership, which parseMembership accepts, has fields of a newer version.
+// hasUnknownFields reports whether a stored membership has fields that a newer release has added. The caller must
+// have checked that parseMembership accepts the data.
 func hasUnknownFields(b []byte) bool {
 	d := json.NewDecoder(bytes.NewReader(b))
 	d.DisallowUnknownFields()
@@ -89,7 +91,7 @@ func (ms *membership) remove(id ID) {
 	ms.Removed = ms.Removed[max(0, len(ms.Removed)-maxRemoved):]
 }
 
-// staying counts the members that are not leaving.
+// staying returns the number of members that are not leaving.
 func (ms *membership) staying() (n int) {
 	for _, m := range ms.Members {
 		if !m.Leaving {
@@ -115,7 +117,7 @@ func (c *Cluster) memberIDs() (ids []uint64) {
 }
 
 // followMembership applies changes of the membership record. While the record is unreadable, discovery provides the
-// addresses that are needed to repair it.
+// addresses that are needed to repair the record.
 func (c *Cluster) followMembership() {
 	for sleep.For(c.ctx, followInterval) == nil {
 		if c.identity().Replaces != 0 {
@@ -130,7 +132,7 @@ func (c *Cluster) followMembership() {
 	}
 }
 
-// setMembership adopts a membership if it is newer than the known one.
+// setMembership adopts a membership if it is newer than the membership that this member knows.
 func (c *Cluster) setMembership(ms membership) {
 	own := c.identity().Member
 	old, newer := c.swapMembership(ms, own)
@@ -145,7 +147,8 @@ func (c *Cluster) setMembership(ms membership) {
 	}
 	err := c.updateIdentity(func(id *identity) {
 		id.Others = nil
-		for _, m := range c.membership().Members { // read the membership again, because it may be newer than ms by now
+		// Call c.membership again, because the current membership may be newer than ms by now.
+		for _, m := range c.membership().Members {
 			if m.ID == own {
 				id.Name = m.Name
 			} else {
@@ -158,7 +161,8 @@ func (c *Cluster) setMembership(ms membership) {
 	}
 }
 
-// swapMembership replaces the known membership with a newer one, and points the network at its addresses.
+// swapMembership replaces the known membership with ms if ms is newer, and passes the addresses in ms to the
+// network.
 func (c *Cluster) swapMembership(ms membership, own ID) (old membership, newer bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -208,8 +212,8 @@ func (c *Cluster) readMembership(ctx context.Context) (ms membership, stored []b
 	return ms, stored, err
 }
 
-// rewriteMembership replaces a lost membership record with the copy in memory. A cluster of one member can do
-// without that copy.
+// rewriteMembership replaces a lost membership record with the copy in memory. A cluster of one member can rebuild
+// the record even without such a copy.
 func (c *Cluster) rewriteMembership(ctx context.Context, lost error) ([]byte, error) {
 	ms, own := c.membership(), c.identity()
 	if ms.Version == 0 {
@@ -219,7 +223,8 @@ func (c *Cluster) rewriteMembership(ctx context.Context, lost error) ([]byte, er
 		ms = membership{Formed: true, Members: []member{{ID: own.Member, Name: own.Name}}}
 	}
 	c.log.Warn("the record with the members of the cluster is damaged on every machine; rewriting it")
-	// Use the clock, because this member may not know the version of the lost record.
+	// Derive the new version from the clock, so that it is higher than the version of the lost record, which this
+	// member may not know.
 	ms.Version = max(ms.Version+1, uint64(time.Now().UnixNano()))
 	b, err := json.Marshal(ms)
 	if err != nil {
@@ -239,7 +244,8 @@ func (c *Cluster) changeMembership(ctx context.Context, change func(*membership)
 		if err := change(&ms); err != nil {
 			return err
 		}
-		if hasUnknownFields(old) { // The change would drop them.
+		// Refuse the change, because rewriting the record would drop the unknown fields.
+		if hasUnknownFields(old) {
 			return fmt.Errorf("the membership was %w", consensus.ErrUnknownFormat)
 		}
 		ms.Version++

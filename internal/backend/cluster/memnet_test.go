@@ -12,8 +12,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
-// memNet is a network in memory. Unlike sockets, its connections block durably, so testing/synctest can advance
-// the clock. A link that is cut holds its data back, as TCP does, until it is restored.
+// memNet is a network in memory. Unlike sockets, its connections are "durably blocking" in the terms of
+// testing/synctest, so the simulated clock can advance. A link that is cut buffers its data, as TCP does, until the
+// link is restored.
 type memNet struct {
 	mu        sync.Mutex
 	listeners map[string]*memListener // by address
@@ -32,7 +33,7 @@ func newMemNet() *memNet {
 	return &memNet{listeners: map[string]*memListener{}, conns: map[*memConn]bool{}, cut: map[link]bool{}, delay: map[link]time.Duration{}}
 }
 
-// change calls f, which may change cut and delay, and wakes all readers.
+// change calls f, which may modify the fields cut and delay, and then wakes all readers.
 func (n *memNet) change(f func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -174,7 +175,7 @@ func (c *memConn) Read(b []byte) (int, error) {
 	}
 }
 
-// waitUntil waits for an event on the connection, or until a time unless that is zero.
+// waitUntil waits for an event on the connection. If t is not zero, it waits at most until t.
 func (c *memConn) waitUntil(t time.Time) {
 	if !t.IsZero() {
 		defer time.AfterFunc(time.Until(t), func() {

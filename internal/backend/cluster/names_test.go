@@ -11,7 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// forward returns an address that forwards new connections to the address in to.
+// forward returns an address that forwards each new connection to the address that is currently stored in the
+// parameter to.
 func forward(t *testing.T, to *atomic.Value) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -51,7 +52,8 @@ func TestNameIsCorrected(t *testing.T) {
 	case err := <-started:
 		require.NoError(t, err)
 		require.Fail(t, "a machine has started without the other")
-	case <-time.After(time.Second): // it has connections to the wrong machine
+	case <-time.After(time.Second):
+		// By now, the starting machine has connected to the wrong machine.
 	}
 	to.Store(s.names[1])
 	require.NoError(t, <-started)

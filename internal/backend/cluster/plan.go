@@ -16,7 +16,8 @@ type candidate struct {
 	leaving bool
 	// running means that the member takes part in Raft.
 	running bool
-	// usable means that the member is running, can store chunks, and is not a learner in its first backfill.
+	// usable means that the member is running, can store chunks, and is not a learner that is still doing its first
+	// backfill.
 	usable bool
 	// failed means that the member has not been usable for takeoverAfter.
 	failed bool
@@ -30,12 +31,13 @@ type plan struct {
 	remove []ID // learners that are leaving; empty while the voters still have to change
 }
 
-// voterCount returns how many of n members vote. An even number of voters tolerates no more failures than one
-// fewer, so the last member stays a learner.
+// voterCount returns how many of n members are voters. The result is odd, because an even number of voters tolerates
+// no more failures than the next lower odd number. If n is even, one member stays a learner.
 func voterCount(n int) int { return max(0, n-(1-n%2)) }
 
 // planChange returns the next configuration. It never lowers the fault tolerance below the tolerance of the final
-// configuration, and it keeps a running member that is leaving until all staying members are usable.
+// configuration, and it does not remove a leaving member that is still running until all remaining members are
+// usable.
 func planChange(members []candidate) plan {
 	current, pool := make([]candidate, 0, 8), make([]candidate, 0, 8)
 	staying, allUsable, anyLeavingRuns := 0, true, false

@@ -8,17 +8,18 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// conditions are all states in which the leader can see a member, apart from its vote and its removal.
+// conditions are all states in which the leader can see a member. They leave out whether the member is a voter and
+// whether it is leaving.
 var conditions = []candidate{
 	{running: true, usable: true},
 	{running: true},               // in its first backfill, or with a full disk
-	{running: true, failed: true}, // the same for a long time
+	{running: true, failed: true}, // running, but unusable for a long time
 	{},                            // briefly unreachable
 	{failed: true},
 }
 
-// eachCluster calls f for every cluster of up to size members that has a quorum. The first member leads. The
-// order of the other members does not matter, so each combination occurs once.
+// eachCluster calls f for every cluster that has a quorum and at most the given number of members. The first member
+// is the leader. The order of the other members does not matter, so each combination occurs once.
 func eachCluster(size int, f func([]candidate)) {
 	var kinds []candidate
 	for _, c := range conditions {
@@ -66,8 +67,9 @@ func (p plan) apply(members []candidate) (next []candidate, changed bool) {
 	return next, changed
 }
 
-// In every cluster of up to seven members, the plans converge, never lower the fault tolerance below both its
-// initial and its final value, and finish the change if all staying members are usable.
+// The test checks three properties for every cluster of up to seven members. Repeated planning converges. The fault
+// tolerance never drops below the lower of its initial and final values. The change finishes if all members that are
+// not leaving are usable.
 func TestPlansAreSafeAndConverge(t *testing.T) {
 	t.Parallel()
 	size, clusters := 7, 0
@@ -107,7 +109,7 @@ func TestPlansAreSafeAndConverge(t *testing.T) {
 	require.Greater(t, clusters, 10_000)
 }
 
-// Transfers of the leadership end: after one transfer, no other voter is better.
+// Leadership transfers do not repeat endlessly: after one transfer, no other voter would be a better leader.
 func TestLeadershipSettles(t *testing.T) {
 	rtts := []time.Duration{0, time.Millisecond, 8 * time.Millisecond, 100 * time.Millisecond}
 	eachCluster(4, func(members []candidate) {

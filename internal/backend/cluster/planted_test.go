@@ -15,8 +15,8 @@ import (
 
 var simPlanted = flag.Bool("sim.planted", false, "build each planted bug, and require that TestSimulation finds it")
 
-// edit replaces a text that occurs exactly once in a source file. In the replacement, OLD stands for that text, and BUG
-// for a condition that is true while the bug is enabled.
+// edit replaces a text that occurs exactly once in a source file. In the replacement, the placeholder OLD stands for
+// the replaced text. The placeholder BUG stands for a condition that is true while the bug is enabled.
 type edit struct{ file, old, new string }
 
 // plantedBugs are faults that TestSimulation must find. They are compiled in through an overlay, so the product
@@ -98,7 +98,7 @@ func buildTests(t *testing.T, sources map[string]string) string {
 	return program
 }
 
-// Without -sim.planted, this test only checks that the planted bugs still fit the source.
+// Without -sim.planted, this test only checks that the planted bugs can still be applied to the source code.
 func TestSimulationFindsPlantedBugs(t *testing.T) {
 	sources := plantedSources(t)
 	if !*simPlanted {

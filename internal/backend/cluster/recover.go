@@ -54,7 +54,8 @@ func Recover(ctx context.Context, n *node.Node, dir string, group uint32) (Recov
 	if err != nil {
 		return Recovery{}, err
 	}
-	// An earlier request to rejoin would make the new cluster's only member give up its data.
+	// Remove any earlier request to rejoin, because it would make the only member of the new cluster discard its
+	// data.
 	if err := os.Remove(filepath.Join(dir, rejoinFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return Recovery{}, err
 	}
@@ -121,7 +122,8 @@ func restartAlone(ctx context.Context, n *node.Node, group uint32, id *identity)
 func runningMembers(ctx context.Context, id *identity) (names []string) {
 	keys, err := peers.ReadSecrets(id.Secret)
 	if err != nil {
-		return nil // the other members cannot be queried
+		// Without the secret, the other members cannot be queried.
+		return nil
 	}
 	client := peers.NewClient(keys, func() peers.Greeting { return peers.Greeting{Format: peers.CurrentFormat, Cluster: uint64(id.Cluster)} })
 	defer client.Close()

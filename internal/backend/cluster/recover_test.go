@@ -12,7 +12,8 @@ import (
 
 // recover runs Recover on a stopped machine.
 func (s *site) recover(name string) error {
-	if s.net != nil { // Recover would look for the other machines on the real network
+	// On a simulated network, Recover would look for the other machines on the real network.
+	if s.net != nil {
 		id, err := loadIdentity(s.dirs[name])
 		require.NoError(s.t, err)
 		id.Others = nil
@@ -54,8 +55,8 @@ func TestRecover(t *testing.T) {
 	require.ErrorContains(t, Control{Dir: s.dirs[survivor]}.Remove(t.Context(), s.names[0]), "The cluster has no quorum")
 }
 
-// A data directory that was recovered on another machine takes that machine's name, so that the machine it came
-// from can join.
+// A data directory is moved to another machine and recovered on that machine. The member takes the new machine's
+// name, so that the original machine can join under its own name.
 func TestRecoveredElsewhere(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.startAll(s.names...)
@@ -106,8 +107,8 @@ func TestRecoverBesideAHiddenMajority(t *testing.T) {
 	})
 }
 
-// The machine that was recovered lacks an old chunk. The survivor that has it rejoins a cluster that has already
-// grown back, and must not take the chunk for garbage.
+// The recovered machine lacks an old chunk. Another machine of the old cluster still has the chunk, and rejoins
+// after the new cluster has already grown again. That machine must not discard the chunk as garbage.
 func TestRecoveredClusterGetsChunksFromSurvivors(t *testing.T) {
 	simulate(t, 4, func(t *testing.T, s *site) {
 		old := s.names[:3]
@@ -137,7 +138,8 @@ func TestInterruptedRecoveryDoesNotStart(t *testing.T) {
 		s.stop(s.names[0])
 		n, err := s.openNode(s.dirs[s.names[0]])
 		require.NoError(t, err)
-		_, err = Recover(t.Context(), n, s.dirs[s.names[0]], 2) // the node has no such group
+		// This fails, because the node has no group 2.
+		_, err = Recover(t.Context(), n, s.dirs[s.names[0]], 2)
 		require.Error(t, err)
 		require.NoError(t, n.Close())
 		require.ErrorContains(t, s.start(t.Context(), s.names[0], s.names...), `"cluster recover" was interrupted`)

@@ -20,8 +20,8 @@ import (
 // rejoinFile exists in a data directory whose member must rejoin at its next start.
 const rejoinFile = "rejoin"
 
-// CheckRejoin returns an error if the member has no cluster that it could rejoin, or if it still accepts pushes,
-// which an export would miss.
+// CheckRejoin returns an error if the member has no cluster that it could rejoin. It also returns an error if the
+// member still accepts pushes, because an export would miss these pushes.
 func (c Control) CheckRejoin(ctx context.Context) error {
 	id, err := loadIdentity(c.Dir)
 	switch {
@@ -67,8 +67,8 @@ func (c *Cluster) rejoinAfterRollback(ctx context.Context) (id uint64, err error
 	return uint64(c.identity().Member), err
 }
 
-// rejoin returns when this machine is a new member without a log or records. Raft must not be running. Each
-// step can be repeated after a crash.
+// rejoin turns this machine into a new member that has no log and no records, and returns when that is done. Raft
+// must not be running. Each step can be repeated after a crash.
 func (c *Cluster) rejoin(ctx context.Context) error {
 	if c.identity().Replaces == 0 {
 		err := c.updateIdentity(func(id *identity) { id.Replaces, id.Member, id.Bootstrap = id.Member, newID(), false })
@@ -99,7 +99,8 @@ func (c *Cluster) joinAgain(ctx context.Context) (joinResponse, error) {
 	for {
 		own, answers := c.identity(), c.probeAll(ctx, c.candidates())
 		name := c.ownAddress(answers)
-		// If the cluster was recovered, the remaining machines of the old cluster must not take this member back.
+		// If a recovered successor of the cluster answers, ask only its machines. The remaining machines of the old
+		// cluster must not take this member back.
 		related := func(a answer) bool { return a.hello.Predecessor == own.Cluster }
 		if !slices.ContainsFunc(answers, related) {
 			related = func(a answer) bool { return a.hello.Cluster == own.Cluster }

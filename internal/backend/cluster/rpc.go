@@ -36,7 +36,7 @@ type hello struct {
 	Predecessor ID       `json:"predecessor,omitempty"`
 	HasImages   bool     `json:"hasImages,omitempty"` // only reported before the machine has a cluster
 	Seeds       []string `json:"names"`
-	// Witnessed is the highest committed index that the answering member knows the caller to have stored.
+	// Witnessed is the highest committed log index that the caller has stored, as far as the answering member knows.
 	Witnessed uint64 `json:"witnessed,omitempty"`
 }
 
@@ -69,7 +69,7 @@ func (c *Cluster) describe() joinResponse {
 	return joinResponse{Cluster: id.Cluster, Predecessor: id.Predecessor, Membership: c.membership()}
 }
 
-// handle registers the calls that other members and commands make.
+// handle registers the HTTP handlers for other members and for CLI commands.
 func (c *Cluster) handle(mux *http.ServeMux) {
 	peers.Handle(mux, c)
 	replicated.Handle(mux, c.store, c.whenReady)
@@ -110,7 +110,7 @@ func (c *Cluster) handle(mux *http.ServeMux) {
 	}))
 }
 
-// whenReady answers 503 until the store has started.
+// whenReady wraps a handler, so that requests get the status 503 until the store has started.
 func (c *Cluster) whenReady(handler http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if isClosed(c.ready) {
@@ -118,8 +118,8 @@ func (c *Cluster) whenReady(handler http.HandlerFunc) http.HandlerFunc {
 			return
 		}
 		message := errStarting.Error()
-		// A joining machine quotes this answer in its own reason for waiting. The answer to a join therefore omits
-		// this member's reason, or the quotations would nest.
+		// Add what this member is waiting for, except in the answer to a join request. A joining machine quotes that
+		// answer in its own reason for waiting, so the quotations would nest.
 		if awaited := c.Self().Waits; awaited != "" && r.URL.Path != joinPath {
 			message += "; it waits for " + awaited
 		}
@@ -138,16 +138,17 @@ func readJSON(w http.ResponseWriter, r *http.Request, v any) bool {
 
 func reply(w http.ResponseWriter, v any) {
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(v) // the caller notices a truncated response
+	// Ignore the error: the caller notices a truncated response.
+	_ = json.NewEncoder(w).Encode(v)
 }
 
-// call calls the machine at an address as this member.
+// call sends a request to the machine at an address. The request carries this member's identity.
 func (c *Cluster) call(ctx context.Context, address, path string, request, response any) error {
 	_, err := callJSON(ctx, c.client, address, path, request, response)
 	return err
 }
 
-// callJSON is exchangeJSON within callTimeout.
+// callJSON is like exchangeJSON, but limits the call to callTimeout.
 func callJSON(ctx context.Context, client *peers.Client, address, path string, request, response any) (peers.Greeting, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
@@ -203,8 +204,8 @@ func (c *Cluster) probeAll(ctx context.Context, addresses []string) []answer {
 	seen := map[ID]bool{}
 	for _, a := range answers {
 		if a.err == nil && seen[a.hello.Member] {
-			// Close idle connections: a name resolves to the wrong machine, and they would outlive the DNS
-			// correction.
+			// The same member has answered at two addresses, so a name may resolve to the wrong machine. Close the
+			// idle connections, because they would still lead to that machine after DNS is corrected.
 			c.prober.Close()
 		}
 		seen[a.hello.Member] = true

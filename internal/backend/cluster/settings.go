@@ -11,8 +11,9 @@ import (
 // settingsInterval is how often a member reads its settings again.
 const settingsInterval = 30 * time.Second
 
-// CompareSettings makes the status report settings that differ between members, which would give a client different
-// permissions on each. The function read returns a digest for each named part of the configuration.
+// CompareSettings makes the status report settings that differ between members. Such differences would give a client
+// different permissions on different members. The function in the parameter read returns a digest for each named
+// part of the configuration.
 func (c *Cluster) CompareSettings(read func() map[string]string) {
 	c.tasks.Go(func() {
 		for {
@@ -25,7 +26,7 @@ func (c *Cluster) CompareSettings(read func() map[string]string) {
 	})
 }
 
-// compareSettings sets Differs for each member whose settings are not the most common ones.
+// compareSettings sets Differs for each member whose settings differ from the most common settings.
 func compareSettings(machines []State) {
 	var names []string
 	for i := range machines {

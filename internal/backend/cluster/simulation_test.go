@@ -40,7 +40,7 @@ func TestSimulation(t *testing.T) {
 	if testing.Short() {
 		seeds = min(seeds, 2)
 	}
-	// Seeds run in parallel, so -failfast alone would not stop them.
+	// Implement -failfast here, because the flag alone would not stop seeds that run in parallel.
 	failFast, hasFailed := flag.Lookup("test.failfast").Value.String() == "true", t.Failed
 	t.Parallel()
 	for seed := *simFirst; seed < *simFirst+seeds; seed++ {
@@ -74,19 +74,19 @@ const incidentsPerSeed = 3
 type world struct {
 	*site
 	rng *rand.Rand
-	// inventory are the machines that the operator wants to be running.
+	// inventory names the machines that the operator wants to be running.
 	inventory []string
-	// starting cancels the start of a machine that waits for others.
+	// starting has a cancel function for each machine whose start is still waiting for other machines.
 	starting map[string]func()
 	stopAll  func()
 
 	pushes sync.Mutex
 	next   int
-	paused int // nested calls of withoutClients
+	paused int // number of active calls of withoutClients, which can nest
 	// promised are the images that must stay readable. An image leaves this set when a rollback has destroyed it
 	// on all machines, or when the operator has exported it.
 	promised map[int]bool
-	writing  int // clients between the start of a record's write and its result
+	writing  int // number of clients that are waiting for the result of a record write
 }
 
 func newWorld(s *site, rng *rand.Rand) *world {
@@ -148,7 +148,8 @@ func (w *world) beginPush() int {
 	return w.next
 }
 
-// finishPush writes the record of an image, unless the push was aborted, and promises the image if that succeeds.
+// finishPush writes the record of an image, unless the push was aborted. If the write succeeds, it adds the image to
+// w.promised.
 func (w *world) finishPush(i int, write func() error) {
 	w.pushes.Lock()
 	_, alive := w.promised[i]
@@ -166,8 +167,8 @@ func (w *world) finishPush(i int, write func() error) {
 	w.promised[i] = err == nil
 }
 
-// withoutClients calls f while no push is acknowledged, and aborts the pushes that are under way. A chunk that a
-// rollback destroys in the middle of an upload is outside the guarantees.
+// withoutClients aborts the pushes in progress, and calls f. No push is acknowledged while f runs. This is needed
+// because there is no guarantee for a chunk that a rollback destroys in the middle of an upload.
 func (w *world) withoutClients(f func()) {
 	w.pushes.Lock()
 	w.paused++
@@ -184,7 +185,7 @@ func (w *world) withoutClients(f func()) {
 	w.paused--
 }
 
-// acknowledged returns the images that are promised.
+// acknowledged returns the images in w.promised, which must stay readable.
 func (w *world) acknowledged() (images []int) {
 	w.pushes.Lock()
 	defer w.pushes.Unlock()
@@ -197,7 +198,8 @@ func (w *world) acknowledged() (images []int) {
 	return images
 }
 
-// release withdraws the promise for the images for which match is true.
+// release removes from w.promised the images for which match returns true. These images no longer have to be
+// readable.
 func (w *world) release(match func(i int) bool) {
 	images := slices.DeleteFunc(w.acknowledged(), func(i int) bool { return !match(i) })
 	w.pushes.Lock()
@@ -207,7 +209,7 @@ func (w *world) release(match func(i int) bool) {
 	}
 }
 
-// holds reports whether a running machine has all of an image on its own disk.
+// holds reports whether a running machine has both the chunk and the record of an image on its own disk.
 func (w *world) holds(name string, i int) bool {
 	return readImage(w.t.Context(), w.disk(name), i) == nil
 }
@@ -283,12 +285,14 @@ func (w *world) take(step Step, status *Status) {
 		w.t.Logf("%s: the operator takes the step %s on %s: %s", time.Now().Format(time.TimeOnly), step.Action, step.Machine, describe(status))
 	}
 	switch step.Action {
-	case ActionNone, ActionWait, ActionCheckNetwork: // the network was healed
+	case ActionNone, ActionWait, ActionCheckNetwork:
+		// Nothing needs to be done. The network has already been healed.
 	case ActionStart:
 		if slices.Contains(w.inventory, name) {
 			w.launch(name)
 		}
-	case ActionRepairDisk: // only bytes were flipped, which the member repairs from the others while the operator looks
+	case ActionRepairDisk:
+		// The simulation only flips bytes, and the member repairs them from the other members by itself.
 		time.Sleep(10 * time.Second)
 	case ActionSwitchOff:
 		w.halt(name)
@@ -311,7 +315,8 @@ func (w *world) take(step Step, status *Status) {
 			require.NoError(w.t, w.recover(name))
 			w.launch(name)
 			for _, other := range without(w.inventory, name) {
-				if w.launch(other); w.at(other) == nil && Belongs(w.dirs[other]) { // its error advises cluster rejoin
+				// If the machine fails to start, its error advises the command "cluster rejoin".
+				if w.launch(other); w.at(other) == nil && Belongs(w.dirs[other]) {
 					require.NoError(w.t, Control{Dir: w.dirs[other]}.RequestRejoin())
 				}
 			}
@@ -321,7 +326,8 @@ func (w *world) take(step Step, status *Status) {
 	}
 }
 
-// export stands for cluster rejoin --export: the images that only this machine has are safe from now on.
+// export simulates the command "cluster rejoin --export". The images that only this machine has count as saved from
+// now on.
 func (w *world) export(name string) {
 	if w.at(name) == nil {
 		return
@@ -332,7 +338,8 @@ func (w *world) export(name string) {
 	})
 }
 
-// checkData verifies the first two properties in a healthy cluster.
+// checkData verifies properties 1 and 2 of TestSimulation in a healthy cluster: the members agree, and acknowledged
+// pushes are served.
 func (w *world) checkData() {
 	ctx := w.t.Context()
 	images := w.acknowledged()
@@ -346,7 +353,8 @@ func (w *world) checkData() {
 		}
 	}
 	w.withoutClients(func() {
-		time.Sleep(5 * time.Second) // a write that has timed out can still be committed
+		// Wait, because a write that has timed out can still be committed.
+		time.Sleep(5 * time.Second)
 		var first []bool
 		for _, name := range w.inventory {
 			require.NoError(w.t, w.at(name).Store().Member().ReadBarrier(ctx))
@@ -364,7 +372,8 @@ func (w *world) checkData() {
 	})
 }
 
-// checkStatus verifies the third property at this moment, with whatever faults are active.
+// checkStatus verifies property 3 of TestSimulation: the cluster really tolerates as many failures as its status
+// says. Any current faults stay active during the check.
 func (w *world) checkStatus() {
 	running := w.running()
 	if len(running) == 0 {

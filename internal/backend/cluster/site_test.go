@@ -1,4 +1,5 @@
-// The post-quantum key exchange would take a tenth of the time of these tests. Package peers tests it.
+// Disable the post-quantum key exchange, which would take a tenth of the time of these tests. The tests of package
+// peers cover it.
 //go:debug tlsmlkem=0
 
 package cluster
@@ -38,7 +39,7 @@ func TestMain(m *testing.M) {
 // site is a set of machines in one process. Each runs the real member, Raft, TLS, and storage engine.
 type site struct {
 	t      *testing.T
-	net    *memNet // nil: the machines use loopback
+	net    *memNet // nil if the machines use loopback
 	secret string
 	names  []string
 	dirs   map[string]string
@@ -49,7 +50,8 @@ type site struct {
 	clusters map[string]*Cluster
 }
 
-// newSite returns machines on loopback, for tests of commands, which open real sockets.
+// newSite returns machines that listen on loopback. It is for tests of CLI commands, because commands use real
+// sockets.
 func newSite(t *testing.T, machines int) *site {
 	t.Parallel()
 	s := emptySite(t)
@@ -87,7 +89,8 @@ func emptySite(t *testing.T) *site {
 		}
 		if s.net != nil {
 			s.net.heal()
-			time.Sleep(2 * time.Minute) // dials and handlers of the simulated network end
+			// Let the remaining dials and handlers of the simulated network finish.
+			time.Sleep(2 * time.Minute)
 		}
 	})
 	return s
@@ -104,7 +107,8 @@ func (s *site) addMachine() string {
 	return s.add(fmt.Sprintf("reg%d:%s", len(s.names)+1, DefaultPort))
 }
 
-// newDir returns an empty directory that outlives the machines, unlike one that t.TempDir creates later.
+// newDir returns an empty directory that is removed only after the machines have stopped. A directory from a later
+// call of t.TempDir would be removed too early.
 func (s *site) newDir() string {
 	dir, err := os.MkdirTemp(filepath.Dir(s.secret), "data")
 	require.NoError(s.t, err)
@@ -118,18 +122,20 @@ func (s *site) copyDir(name string) string {
 	return dir
 }
 
-// noReserve spares the tests the allocation of 128 MiB for each data directory.
+// noReserve is a minimal size for the reserved disk space. It spares the tests the allocation of 128 MiB for each
+// data directory.
 const noReserve = 1
 
 func (s *site) openNode(dir string) (*node.Node, error) {
 	if s.net == nil {
 		return node.OpenDir(dir, []uint32{1}, node.Config{Sync: node.SyncNone, MinFree: noReserve})
 	}
-	// A data directory would have a socket, which keeps the simulated clock from advancing.
+	// Configure the backend directly. A node with a regular data directory would listen on a socket, which keeps the
+	// simulated clock from advancing.
 	return node.Open(node.Config{Sync: node.SyncNone, MinFree: noReserve, Backends: []node.Backend{{ID: 1, Group: 1, Dir: filepath.Join(dir, "group-1")}}})
 }
 
-// start starts the machine with a name, and returns when its cluster has formed.
+// start starts the named machine, and returns when its cluster has formed.
 func (s *site) start(ctx context.Context, name string, seeds ...string) error {
 	return s.startOn(ctx, s.dirs[name], name, seeds)
 }
@@ -170,7 +176,7 @@ func (w testLog) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// startAll starts machines concurrently, each with all of them as its seeds.
+// startAll starts machines concurrently, and gives each machine all the names as its seeds.
 func (s *site) startAll(names ...string) {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
@@ -201,7 +207,8 @@ func (s *site) restart(name string, seeds ...string) {
 	require.NoError(s.t, s.start(ctx, name, seeds...))
 }
 
-// stop shuts a machine down, and kill stops it without a transfer of the leadership.
+// stop shuts a machine down cleanly. In contrast, the method kill stops a machine without transferring the
+// leadership.
 func (s *site) stop(name string) { s.end(name, (*Cluster).Close) }
 func (s *site) kill(name string) { s.end(name, (*Cluster).stop) }
 
@@ -277,7 +284,7 @@ func readImage(ctx context.Context, from kv.Store, i int) error {
 	return nil
 }
 
-// disk returns the store of a running machine's own disk, which asks no other member.
+// disk returns a store that reads only a running machine's own disk, and never asks another member.
 func (s *site) disk(name string) *local.KV {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -38,20 +38,20 @@ type State struct {
 	Votes bool      `json:"votes,omitempty"`
 	Time  time.Time `json:"time"` // by the member's clock
 
-	// Error says why the member is out of the cluster. The member is unreachable unless one of the following fields
-	// is set.
+	// Error says why the member is out of the cluster. If Error is set and none of the following fields gives
+	// another cause, the member is unreachable.
 	Error    string `json:"error,omitempty"`
 	Failed   bool   `json:"failed,omitempty"`   // the member runs, but its storage has failed
 	Diverged bool   `json:"diverged,omitempty"` // the member's history contradicts the cluster's
-	Outdated bool   `json:"outdated,omitempty"` // the member has met data that only a newer version understands
+	Outdated bool   `json:"outdated,omitempty"` // the member has received data that needs a newer release
 	Replaced bool   `json:"replaced,omitempty"` // a machine with another data directory answers at the member's address
 	Replaces ID     `json:"replaces,omitempty"` // the previous ID of a member that is rejoining
 	// Waits names the machines that the member's start is blocked on.
 	Waits string `json:"waits,omitempty"`
 	// Isolated means that the member runs, but has not been able to complete a read barrier.
 	Isolated bool `json:"isolated,omitempty"`
-	// Unreachable lists the members to which this member cannot send Raft messages. CannotReach holds the names of
-	// those unreachable members that participate in Raft.
+	// Unreachable lists the members to which this member cannot send Raft messages. CannotReach has the names of the
+	// members in that list that are nevertheless taking part in Raft.
 	Unreachable []ID     `json:"unreachable,omitempty"`
 	CannotReach []string `json:"cannotReach,omitempty"`
 	// Conflicts are the members whose logs contradict this member's log. A leader with a quorum decides which side
@@ -74,11 +74,11 @@ type State struct {
 	Backfilled     uint64    `json:"backfilledBytes,omitempty"` // since the process started
 	ChunksCompared time.Time `json:"chunksCompared,omitzero"`
 	ComparedIndex  uint64    `json:"comparedIndex,omitempty"`
-	// Comparison is the member's last comparison of records. RecordsCompared is its time, or zero if it
-	// covered no other member.
+	// Comparison is the result of the member's latest comparison of records. RecordsCompared is the time of that
+	// comparison, or zero if the comparison covered no other member.
 	Comparison      *Comparison `json:"comparison,omitempty"`
 	RecordsCompared time.Time   `json:"recordsCompared,omitzero"`
-	// Missed lists the members that have missed a chunk from this member, and have not been notified yet.
+	// Missed lists the members that have missed a chunk that this member wrote, and have not been notified yet.
 	Missed []ID `json:"missed,omitempty"`
 
 	Full       bool   `json:"full,omitempty"`       // the member's disk has refused a write
@@ -119,7 +119,7 @@ func (s *State) diskFails() bool { return s.Failed || s.ReadErrors >= replicated
 // isLost reports whether the member can never vote again under its ID.
 func (s *State) isLost() bool { return s.Diverged || s.Replaced || s.Replaces != 0 }
 
-// isUnreachable reports whether the member does not answer, or refuses to.
+// isUnreachable reports whether the member does not answer, or refuses the request.
 func (s *State) isUnreachable() bool { return s.Error != "" && !s.Failed && !s.Outdated && !s.isLost() }
 
 // disagreesWith reports whether the member's records differ from those of the named machine, and no majority could
@@ -183,7 +183,8 @@ func (s *State) condition() string {
 	return fmt.Sprintf("catching up: %.0f%% compared", 100*s.Done)
 }
 
-// Self returns the state of this member as far as it is known without any request, so Isolated is not set.
+// Self returns the state of this member without sending any request. It runs no read barrier, so the field Isolated
+// is never set.
 func (c *Cluster) Self() State {
 	own := c.identity()
 	s := State{ID: own.Member, Role: RoleLearner, Time: c.cfg.now(), Secrets: c.secrets.Len(), Replaces: own.Replaces}
@@ -209,7 +210,7 @@ func (c *Cluster) Self() State {
 	return s
 }
 
-// addRaftState adds what the running store knows.
+// addRaftState fills in the fields of s that come from the running replicated store.
 func (c *Cluster) addRaftState(s *State) {
 	status, progress := c.store.Member().Status(), c.store.Progress()
 	s.Term, s.Applied, s.Leads = status.Term, status.Applied, status.IsLeader
@@ -308,14 +309,14 @@ func (c *Cluster) stateOf(ctx context.Context, id ID) State {
 		return State{Error: reason(err)}
 	case r.ID != id && r.Replaces != id:
 		c.reconnect()
-		// If the member that answers at this address is a known member, it has merely moved there. The queried member
-		// may have moved too, so it does not count as replaced.
+		// A different member has answered at this address. If the membership knows that member under another
+		// address, it has merely moved here. The queried member may have moved too, so do not report it as replaced.
 		if ms := c.membership(); ms.find(r.ID) != nil && ms.find(r.ID).Name != address {
 			return State{Error: "another member answers at its address"}
 		}
 		return State{Error: "replaced: a machine with another data directory answers at its address", Replaced: true}
 	case r.Role == "":
-		// A member of an older version runs no read barrier. It is assumed to participate if it keeps up with the
+		// A member with an older release runs no read barrier. It is assumed to participate if it keeps up with the
 		// log.
 		if r.Isolated = r.Error == "" && r.Applied < c.appliedEarlier(); r.Isolated {
 			r.Complete = false
@@ -327,7 +328,8 @@ func (c *Cluster) stateOf(ctx context.Context, id ID) State {
 	return r.State
 }
 
-// reconnectInterval limits how often a member closes its idle connections, each of which costs a TLS handshake.
+// reconnectInterval limits how often a member closes its idle connections, because reopening each connection costs a
+// TLS handshake.
 const reconnectInterval = 10 * time.Second
 
 // reconnect closes the idle connections, because a name may resolve to the right machine by the next call.

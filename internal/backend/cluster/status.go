@@ -14,9 +14,10 @@ type Status struct {
 	Cluster  ID      `json:"cluster"`
 	Formed   bool    `json:"formed"`
 	Machines []State `json:"machines"`
-	// Self is the member that made this status.
+	// Self is the ID of the member that collected this status.
 	Self ID `json:"self,omitempty"`
-	// Removed means that the other members have removed the member Self. Clone means that they refuse it as a clone.
+	// Removed means that the other members have removed the member that collected this status. Clone means that they
+	// refuse that member as a clone.
 	Removed bool `json:"removed,omitempty"`
 	Clone   bool `json:"clone,omitempty"`
 	// Predecessors are the running machines of the cluster from which this cluster was recovered. Successors are the
@@ -48,7 +49,7 @@ func (c *Cluster) Status(ctx context.Context) Status {
 	return s
 }
 
-// evaluate derives everything else from the states that the members have reported.
+// evaluate computes the remaining fields of the status from the states that the members have reported.
 func (s *Status) evaluate(voters, outgoing []uint64) {
 	slices.SortFunc(s.Machines, func(a, b State) int { return cmp.Or(strings.Compare(a.Name, b.Name), cmp.Compare(a.ID, b.ID)) })
 	var missed []ID
@@ -62,7 +63,8 @@ func (s *Status) evaluate(voters, outgoing []uint64) {
 		s.Clone = s.Clone || m.Error == errClone.Error()
 	}
 	if self := s.find(s.Self); self != nil && self.participates() && s.hasOtherParticipant() {
-		s.Removed, s.Clone = false, false // the member that refuses this one is not part of the quorum
+		// This member takes part in a quorum, so ignore the refusal. It came from a member outside that quorum.
+		s.Removed, s.Clone = false, false
 	}
 	for i := range s.Machines {
 		m := &s.Machines[i]
@@ -88,7 +90,8 @@ func (s *Status) evaluate(voters, outgoing []uint64) {
 	s.Next = s.nextStep()
 }
 
-// hasOtherParticipant reports whether a member other than Self has accepted the status request, and takes part.
+// hasOtherParticipant reports whether a member other than Self has accepted the status request, and takes part in
+// Raft.
 func (s *Status) hasOtherParticipant() bool {
 	return slices.ContainsFunc(s.Machines, func(m State) bool { return m.ID != s.Self && m.participates() })
 }
@@ -109,13 +112,15 @@ func (s *Status) tolerance(voters []uint64) int {
 	return min(running-quorum, max(reliable-quorum, 0))
 }
 
-// disagreesWithLeader reports an undecided difference between the records of a member and the leader's. The member is
-// then treated as the side that is wrong, because a rejoin would give it the leader's records.
+// disagreesWithLeader reports whether a member's records differ from the leader's records, without a majority having
+// decided which side is right. The member is then treated as the wrong side, because a rejoin would give it the
+// leader's records.
 func (s *Status) disagreesWithLeader(m *State) bool {
 	return slices.ContainsFunc(s.Machines, func(leader State) bool { return leader.Leads && m.disagreesWith(leader.Name) })
 }
 
-// CheckSelf returns an error with the next step if the member that made the status does not take part in its cluster.
+// CheckSelf returns an error if the member that collected the status does not take part in its cluster. The error
+// tells the operator what to do next.
 func (s *Status) CheckSelf() error {
 	self := s.find(s.Self)
 	if self == nil || self.participates() {

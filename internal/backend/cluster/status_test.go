@@ -8,7 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// statusOf evaluates the states of the machines reg1, reg2, and so on. The first ones are the voters.
+// statusOf evaluates the states of the machines reg1, reg2, and so on. The parameter voters says how many of the
+// machines, starting with reg1, are voters.
 func statusOf(voters int, states ...State) *Status {
 	s := &Status{Formed: true, Self: 1, Machines: states}
 	var ids []uint64
@@ -74,7 +75,7 @@ func TestAdvice(t *testing.T) {
 		`with the same name and an empty data directory, or run elliptics-registry cluster remove reg3.`, statusOf(3, inSync, inSync, unreachable).Advice())
 }
 
-// A failing disk may hold the only copy, so the advice must not be to empty it.
+// A failing disk may have the only copy of some data, so the status must not advise the operator to empty the disk.
 func TestAdviceKeepsTheOnlyCopy(t *testing.T) {
 	for _, m := range []State{{Error: "the disk does not answer", Failed: true}, {Complete: true, ReadErrors: 500}} {
 		advice := statusOf(1, m).Advice()

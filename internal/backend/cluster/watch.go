@@ -14,7 +14,7 @@ const watchInterval = 2 * time.Second
 // been collected.
 func (c *Cluster) Watched() *Status { return c.watched.Load() }
 
-// watch keeps Watched current, and reacts to changes.
+// watch periodically collects the status that Watched returns, and reacts to changes in that status.
 func (c *Cluster) watch() {
 	for old := new(Status); ; {
 		c.store.RetryRefused(c.ctx)
@@ -25,7 +25,8 @@ func (c *Cluster) watch() {
 		}
 		c.watched.Store(&now)
 		refusal := c.checkClock(&now, requested)
-		if now.Clone { // the clone of an only voter has a quorum by itself
+		// A clone must refuse writes explicitly, because the clone of a sole voter has a quorum by itself.
+		if now.Clone {
 			refusal = errors.New("this machine refuses writes because it is a clone of a running member; switch it off")
 		}
 		c.store.Refuse(refusal)
@@ -41,9 +42,10 @@ func (c *Cluster) watch() {
 	}
 }
 
-// reachabilityChanged reports whether a member has become unreachable or has returned. Only the writer of a chunk
-// knows which members missed it, and that knowledge is lost with the writer. A member that returns may have chunks
-// that the last comparison could not see.
+// reachabilityChanged reports whether a member has become unreachable or has returned. In both cases the caller must
+// compare its chunks with the other members again. A member that has become unreachable may have written chunks that
+// this member missed, and can no longer report them. A member that has returned may have chunks that the previous
+// comparison could not see.
 func reachabilityChanged(old, now *Status) bool {
 	for _, m := range now.Machines {
 		if was := old.find(m.ID); was != nil && (was.Error == "") != (m.Error == "") {

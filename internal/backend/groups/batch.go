@@ -15,7 +15,8 @@ func (s *KV) Batch(ctx context.Context, group uint32, parts []kv.Part) {
 	p := s.placements[group]
 	current := p.view
 	if slices.ContainsFunc(parts, func(part kv.Part) bool { return part.Write != nil }) {
-		current = p.viewForWrite // a ring change must be logged before the write
+		// Use viewForWrite, which logs any ring change before the write.
+		current = p.viewForWrite
 	}
 	v, err := current(ctx)
 	if err == nil && !v.ownerOnly() {
@@ -32,7 +33,8 @@ func (s *KV) Batch(ctx context.Context, group uint32, parts []kv.Part) {
 		if err == nil {
 			ref, ok = v.routes.Owner(part.id)
 		}
-		if !ok { // send the parts singly, so that each gets its own error
+		// Send the parts one by one, so that each part gets its own error.
+		if !ok {
 			kv.SendEach(ctx, s, group, parts)
 			return
 		}

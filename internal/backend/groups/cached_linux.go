@@ -9,7 +9,8 @@ func readCached(path string, p []byte, offset int64) bool {
 		return false
 	}
 	n, err := unix.Preadv2(fd, [][]byte{p}, offset, unix.RWF_NOWAIT)
-	_ = unix.Close(fd) // nothing was written
+	// The error can be ignored, because nothing was written.
+	_ = unix.Close(fd)
 	return err == nil && n == len(p)
 }
 

@@ -28,9 +28,9 @@ import (
 //   - A program that does not support the shared log reports the node as missing until MarkLost is
 //     called.
 
-// recordShared appends entries to the shared log and to the namespace's log, where older programs
-// read them. It must succeed on every node, because a registry may later be able to read only one
-// of them. Called with p.lock held.
+// recordShared appends entries to the shared log and to the namespace's log, where older programs read them. The
+// append must succeed on every node, because a registry may later be able to reach only one of the nodes. Called
+// with p.lock held.
 func (p *placement) recordShared(ctx context.Context, v *view, entries ...format.ListEntry) (*view, error) {
 	if err := errors.Join(p.append(ctx, v.backends, p.sharedLogKey, departuresKey, entries)...); err != nil {
 		return v, fmt.Errorf("could not update all nodes of the group; run the command again: %w", err)
@@ -106,8 +106,8 @@ func (s *KV) Holdings(ctx context.Context, remote string) (list []kv.Holding, er
 	return list, nil
 }
 
-// ownsKeys reports whether a backend owns more than the single ids that Leave
-// assigns to it.
+// ownsKeys reports whether a backend owns a real share of the ring. A leaving backend does not: each id that Leave
+// assigns to it covers only a single key.
 func ownsKeys(places []elliptics.Place, ref elliptics.BackendRef) bool {
 	for i, pl := range places {
 		if pl.Backend == ref && (len(places) == 1 || !isNext(pl.ID, places[(i+1)%len(places)].ID)) {
@@ -117,7 +117,7 @@ func ownsKeys(places []elliptics.Place, ref elliptics.BackendRef) bool {
 	return false
 }
 
-// countRecords counts the records of all programs in a backend.
+// countRecords returns the number of records in a backend, including the records that other programs have written.
 func (s *KV) countRecords(ctx context.Context, ref elliptics.BackendRef) (n int64, err error) {
 	for e, err := range s.client.NewSession(ref.Group).IterateBackend(ctx, ref, elliptics.Iteration{}) {
 		if err != nil {
@@ -150,8 +150,8 @@ func (s *KV) Leave(ctx context.Context, group uint32, remotes ...string) error {
 	return nil
 }
 
-// leave removes one node from the ring. The parameter leaving lists all nodes that are to be removed. Called with
-// p.lock held.
+// leave removes one node from the ring. The parameter named leaving contains all nodes that are to be removed.
+// Called with p.lock held.
 func (p *placement) leave(ctx context.Context, remote string, leaving []string) error {
 	v := p.update(ctx, true)
 	var old []wire.ID

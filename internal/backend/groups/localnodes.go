@@ -21,12 +21,13 @@ type localNodes struct {
 }
 
 type localNode struct {
-	readable bool // false once opening one of the node's files has failed
+	readable bool // becomes false when opening one of the node's files fails
 	until    time.Time
 }
 
 const (
-	// minLocalSize is the smallest record, in bytes, for which a LOOKUP pays off.
+	// minLocalSize is the smallest record, in bytes, for which a LOOKUP and a direct file read are faster than a
+	// normal read.
 	minLocalSize = 256 << 10
 	// localNodeTTL is how long the result of the method readable is cached.
 	localNodeTTL = time.Minute
@@ -90,8 +91,8 @@ func (n *localNodes) cache(address string, readable bool) {
 	n.known[address] = localNode{readable, time.Now().Add(localNodeTTL)}
 }
 
-// fileRange reads a file from an offset on. It opens the file for each read, so that a
-// slow client does not keep a file that the node has removed.
+// fileRange reads a file, starting at an offset. It opens the file for each read, so that a slow client does not
+// keep a file open after the node has removed it.
 type fileRange struct {
 	path   string
 	offset int64

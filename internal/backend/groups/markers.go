@@ -65,8 +65,8 @@ func entryID(name string, prefixes []string) (id wire.ID, ok bool) {
 	return id, false
 }
 
-// isCurrent reports whether an entry of entriesByNode is still in the log and describes the node that currently has
-// the id. An id that was released may be taken by another node.
+// isCurrent reports whether an entry that entriesByNode has returned is still in the log, and describes the node
+// that currently has the entry's id. The second check is needed because another node can take over a released id.
 func (p *placement) isCurrent(e format.ListEntry) bool {
 	id, _ := entryID(e.Name, []string{markerPrefix, inSyncPrefix + idPrefix, initialSyncPrefix + idPrefix})
 	released := p.log[idEntry(id)]
@@ -94,7 +94,7 @@ func (p *placement) findWiped(ctx context.Context, v *view) (proof []format.List
 	return slices.DeleteFunc(proof, func(e format.ListEntry) bool { return !p.isCurrent(e) }), nil
 }
 
-// missingMarkers returns the listed markers that a node does not have.
+// missingMarkers returns the disk markers that the topology log records for a node, but that the node does not have.
 func (p *placement) missingMarkers(ctx context.Context, ref elliptics.BackendRef, listed []format.ListEntry) ([]format.ListEntry, error) {
 	present := func(e format.ListEntry) bool {
 		_, ok := p.markers[ref][e.Name]
@@ -112,9 +112,9 @@ func (p *placement) missingMarkers(ctx context.Context, ref elliptics.BackendRef
 	return slices.DeleteFunc(listed, present), nil
 }
 
-// missingHistory detects the wipe of a node that an earlier version marked in sync, and that has no disk marker yet.
-// Such a node had a copy of the log before it was marked. The result holds each in-sync entry for which the node's
-// copy has no earlier entry.
+// missingHistory detects a wiped node that has no disk marker yet, because an older release marked it as in sync.
+// Such a node already had a copy of the topology log when it was marked, so its copy must contain an entry that is
+// older than the in-sync entry. The result contains each in-sync entry for which the node has no older entry.
 func (p *placement) missingHistory(ctx context.Context, ref elliptics.BackendRef, inSync []format.ListEntry) ([]format.ListEntry, error) {
 	hasHistory := func(mark format.ListEntry) bool {
 		for _, e := range p.nodeLogs[ref] {
@@ -127,8 +127,8 @@ func (p *placement) missingHistory(ctx context.Context, ref elliptics.BackendRef
 	if inSync = slices.DeleteFunc(inSync, hasHistory); len(inSync) == 0 {
 		return nil, nil
 	}
-	// The nodes' copies of the log were read concurrently, so this node's copy may predate the entries in another
-	// copy. Read it again.
+	// The nodes' copies of the log were read concurrently, so this node's copy may have been read before the entries
+	// in another copy were written. Read this node's copy again.
 	delete(p.nodeLogs, ref)
 	if err := p.readLogs(ctx, []elliptics.BackendRef{ref}); err != nil {
 		return nil, err
@@ -136,8 +136,8 @@ func (p *placement) missingHistory(ctx context.Context, ref elliptics.BackendRef
 	return slices.DeleteFunc(inSync, hasHistory), nil
 }
 
-// markDisks gives a marker to each connected node that has none in the log. After a failure, as on a full disk, it
-// does not try again for refreshInterval. Called with p.lock held.
+// markDisks gives a disk marker to each connected node for which the topology log records no marker. After a
+// failure, as on a full disk, it does not try again for refreshInterval. Called with p.lock held.
 func (p *placement) markDisks(ctx context.Context, v *view) {
 	if p.now().Sub(p.markFailedAt) < refreshInterval {
 		return
@@ -155,7 +155,8 @@ func (p *placement) markDisks(ctx context.Context, v *view) {
 			continue
 		}
 		entries = append(entries, marker)
-		for _, stale := range listed[ref] { // markers of an earlier node that had this id
+		// These markers belong to an earlier node that had the same id.
+		for _, stale := range listed[ref] {
 			entries = append(entries, p.drop(stale.Name))
 		}
 	}
@@ -176,10 +177,9 @@ func (v *view) firstIDs() map[elliptics.BackendRef]wire.ID {
 	return ids
 }
 
-// wipeEntries returns the entries that record a wipe. The first is a loss entry, which voids all
-// earlier entries. The wiped node has the same ids, so the topology is still valid: its entries
-// are repeated after the loss entry in their original order, and a balanced group stays
-// balanced. Called with p.lock held.
+// wipeEntries returns the entries that record a wipe. The first is a loss entry, which voids all earlier entries.
+// The wiped node has the same ids, so the topology is still valid. The topology entries are therefore repeated after
+// the loss entry in their original order, so that a balanced group stays balanced. Called with p.lock held.
 func (p *placement) wipeEntries(proof []format.ListEntry) []format.ListEntry {
 	kept := maps.Clone(p.log)
 	delete(kept, entryLost)

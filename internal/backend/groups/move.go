@@ -79,8 +79,7 @@ func (s *KV) Sweep(ctx context.Context, group uint32) (n int, err error) {
 			if err != nil {
 				return n, err
 			}
-			// Keep records that the node owns again, since they may be written
-			// at any time.
+			// Keep a record if the node owns its key again, because such a record may be written at any time.
 			if owner, ok := v.routes.Owner(e.Key); !ok || owner == ref || !isMoved(&e) {
 				continue
 			}
@@ -111,7 +110,8 @@ func (s *KV) Move(ctx context.Context, st kv.Stray) (moved int64, err error) {
 	}
 	owner, ok := v.routes.Owner(st.ID)
 	if !ok || owner == backendOf(st) {
-		return 0, nil // routes have changed: the node owns the record again, or no node does
+		// The routes have changed: either the node owns the record again, or the record has no owner.
+		return 0, nil
 	}
 	if err := p.recordMove(ctx, v); err != nil {
 		return 0, err
@@ -152,7 +152,8 @@ func (p *placement) recordMove(ctx context.Context, v *view) error {
 func moveOnce(ctx context.Context, id wire.ID, from, to *elliptics.Session) (moved int64, err error) {
 	rec, err := from.Read(ctx, id, 0, 0)
 	if errors.Is(err, wire.ErrNotFound) {
-		return 0, nil // removed concurrently
+		// The record was removed concurrently.
+		return 0, nil
 	}
 	if err != nil {
 		return 0, err
@@ -170,8 +171,8 @@ func moveOnce(ctx context.Context, id wire.ID, from, to *elliptics.Session) (mov
 	if err != nil {
 		return moved, err
 	}
-	// Replace the record instead of removing it: a registry with old routes may
-	// still append to it, and a removal is unconditional.
+	// Replace the record with an empty record instead of removing it. A registry with old routes may still append to
+	// the record, and a removal cannot be made conditional.
 	sum := sha512.Sum512(rec.Data)
 	_, err = from.Write(ctx, id, elliptics.Write{
 		Timestamp: rec.Timestamp, UserFlags: format.FlagsMoved, IfChecksum: &sum,
@@ -225,8 +226,9 @@ func copyRecord(ctx context.Context, id wire.ID, rec *elliptics.Record, to *elli
 	}
 }
 
-// compareWith reports whether the owner of a record has the same or a newer version. If not, the result over reports
-// whether to overwrite the owner's version regardless of timestamps.
+// compareWith compares rec with the version on the record's owner. The result done is true if the owner has the same
+// or a newer version. Otherwise, the result over says whether to overwrite the owner's version regardless of
+// timestamps.
 func compareWith(ctx context.Context, id wire.ID, rec *elliptics.Record, to *elliptics.Session) (done, over bool, err error) {
 	own, err := to.Read(ctx, id, 0, 0)
 	if errors.Is(err, wire.ErrNotFound) {
@@ -249,9 +251,11 @@ func compareWith(ctx context.Context, id wire.ID, rec *elliptics.Record, to *ell
 	case damaged:
 		return false, !format.Damaged(rec.UserFlags, rec.Data), nil
 	case format.RecordKindOf(rec.UserFlags) == format.RecordChunk:
-		return true, false, nil // both are valid: the same content, written for two paths
+		// Both chunks are intact, so they have the same content, which was written for two paths.
+		return true, false, nil
 	}
 	c := compare(own, rec)
-	// The greater ballot may have the older timestamp.
+	// The version with the greater ballot wins, but it may have the older timestamp. In that case the owner's
+	// version must be overwritten regardless of timestamps.
 	return c > 0, c < 0 && own.Timestamp.Compare(rec.Timestamp) > 0, nil
 }

@@ -26,7 +26,7 @@ type placement struct {
 	group        uint32
 	logKey       elliptics.Key // key of the namespace's topology log
 	sharedLogKey elliptics.Key // key of the log that all namespaces share
-	replicated   bool          // the store has other groups, from which this one can be backfilled
+	replicated   bool          // whether the store has other groups to backfill this group from
 	now          func() time.Time
 
 	// propagationWindow is how long other registries may take to learn of a ring change.
@@ -38,17 +38,17 @@ type placement struct {
 	lock ctxlock.Mutex
 
 	log      topologyLog                          // the merged logs of all nodes
-	lastLog  topologyLog                          // the value of the field log when all nodes were last readable
+	lastLog  topologyLog                          // the merged log as of the last time that all nodes were readable
 	nodeLogs map[elliptics.BackendRef]topologyLog // each node's copy of the log
 	markers  map[elliptics.BackendRef]topologyLog // the disk markers that were read from each node
 	routes   elliptics.Routes                     // the routes with which nodeLogs and markers were read
 
-	ids              []wire.ID        // the last non-empty ring
+	ids              []wire.ID        // the ids of the most recent ring that was not empty
 	ringChangedAt    time.Time        // when the field ids last changed
 	lastChange       format.Timestamp // timestamp of the newest entryChanged
-	lastChangeSeenAt time.Time        // when this process first read that entry
+	lastChangeSeenAt time.Time        // when this process first read the newest entryChanged
 
-	started        bool      // the initial wait for known nodes is over
+	started        bool      // whether the initial wait for known nodes is over
 	refreshedAt    time.Time // when the last read of all logs began
 	moveLoggedAt   time.Time // when this process last wrote entryMoved
 	appendFailedAt time.Time // when writing the pending entries last failed
@@ -58,8 +58,8 @@ type placement struct {
 }
 
 const (
-	// refreshInterval is the maximum age of a view, because other registries may have added log
-	// entries.
+	// refreshInterval is the maximum age of a view. An older view is rebuilt, because other registries may have
+	// added log entries.
 	refreshInterval = 30 * time.Second
 	// logTimeout bounds the wait for the log of one node.
 	logTimeout = 2 * time.Second
@@ -89,8 +89,8 @@ func (s *KV) HasOneNode(group uint32) bool {
 	return err == nil && len(v.backends) == 1 && len(v.missingIDs) == 0 && v.readErr == nil
 }
 
-// view returns a view of the current routes. It sends no requests while they
-// are unchanged, except for a refresh every refreshInterval.
+// view returns a view of the current routes. It sends no requests while the routes are unchanged, except for a
+// refresh every refreshInterval.
 func (p *placement) view(ctx context.Context) (*view, error) {
 	v := p.current.Load()
 	if v != nil && v.routes.Is(p.client.Routes(p.group)) {
@@ -139,10 +139,12 @@ func (p *placement) viewForWrite(ctx context.Context) (*view, error) {
 	}
 	defer p.lock.Unlock()
 	if p.appendFailedAt.After(begun) {
-		return v, p.appendErr // callers that waited share the failure instead of retrying one by one
+		// An append failed while this caller was waiting. Return that error, so that waiting callers do not retry
+		// one by one.
+		return v, p.appendErr
 	}
-	// Read the logs again first. If a node has got a new disk, there is no ring change to log, and an entry for such
-	// a change would survive the loss entry.
+	// Read the logs again before logging the change. What looks like a ring change may be a node with a new disk. In
+	// that case nothing must be logged, because a change entry would remain valid after the loss entry.
 	if v = p.update(ctx, true); len(v.pending) > 0 {
 		if v, err = p.record(ctx, v, v.pending...); err != nil && ctx.Err() == nil {
 			p.appendFailedAt, p.appendErr = p.now(), err
@@ -151,15 +153,16 @@ func (p *placement) viewForWrite(ctx context.Context) (*view, error) {
 	return v, err
 }
 
-// update builds and stores a new view. If the parameter all is set, it rereads even the logs that are cached. Called
-// with p.lock held.
+// update builds and stores a new view. If the boolean parameter is true, it rereads the logs of all nodes, including
+// the cached logs. Called with p.lock held.
 func (p *placement) update(ctx context.Context, all bool) *view {
 	begun := p.now()
 	v := p.buildView(ctx, all)
 	first := !p.started && len(v.backends) > 0
 	p.started = p.started || first
 	if first && !v.balanced {
-		// At the start, nodes are connected one after the other.
+		// At startup, the client connects to the nodes one after the other, so the group may only appear unbalanced.
+		// Wait for the remaining connections, and then build the view again.
 		wait, cancel := context.WithTimeout(ctx, startTimeout)
 		defer cancel()
 		_ = p.client.Settle(wait) // ignore the error: nodes that are still not connected are treated as missing
@@ -204,11 +207,12 @@ func (p *placement) buildView(ctx context.Context, all bool) *view {
 		if p.ids != nil {
 			p.ringChangedAt = now
 		}
-		p.ids, all = ids, true // other registries may have logged the change
+		// Reread all logs, because other registries may have logged the ring change.
+		p.ids, all = ids, true
 	}
 	if p.replicated && !v.routes.Is(p.routes) {
-		// The routes change with every new connection, and whenever a server enables a backend.
-		// Even a node that has the same ids may have another disk then.
+		// The routes change with every new connection, and whenever a server enables a backend. After such a change,
+		// even a node with the same ids may have a different disk, so read all logs and markers again.
 		p.routes, all = v.routes, true
 		p.markers = make(map[elliptics.BackendRef]topologyLog)
 	}
@@ -271,7 +275,7 @@ func (p *placement) evaluate(v *view, places []elliptics.Place) {
 	slices.Sort(v.missing)
 	balanced, changed := p.log[entryBalanced], p.log[entryChanged]
 	if balanced.Type == 0 && changed.Type == 0 && len(p.nodeLogs) > 0 && len(v.backends) == 1 && v.readErr == nil && p.allConnected() {
-		// The only node of a group that has no log has all records.
+		// The group has a single node and no topology log yet. That node has all records, so the group is balanced.
 		v.balanced = true
 		v.pending = append(v.pending, p.entry(entryBalanced, v.fingerprint))
 		return
@@ -287,15 +291,17 @@ func (p *placement) evaluate(v *view, places []elliptics.Place) {
 	if changed.Timestamp <= balanced.Timestamp || balanced.Type == 0 && p.isNew() {
 		return
 	}
-	// The log gives the age of the change even to a process that has just started. The writer's
-	// clock may have been ahead, so the age is at least the time since this process saw the entry.
+	// The timestamp of the log entry tells the age of the ring change, even to a process that has just started.
+	// However, the writer's clock may have been ahead, so use at least the time since this process first saw the
+	// entry.
 	if changed.Timestamp != p.lastChange {
 		p.lastChange, p.lastChangeSeenAt = changed.Timestamp, p.now()
 	}
 	age := max(p.now().Sub(p.lastChangeSeenAt), p.now().Sub(changed.Timestamp.Time()))
 	v.propagating = max(v.propagating, p.propagationWindow-age)
 	if left := p.propagationWindow*2/3 - age; left > 0 && !matches && balanced.Type != 0 {
-		// Dual writes end before the merge command looks for misplaced records.
+		// Write to the owners on both rings for only the first two thirds of the propagation window, so that these
+		// dual writes end before the merge command looks for misplaced records.
 		v.previousRing, v.dualWrite = p.previousRing(v, places, balanced.Timestamp), left
 	}
 }

@@ -33,7 +33,8 @@ type fixture struct {
 	check   time.Duration // CheckTimeout of the clients
 }
 
-// start creates nodes of group 1, and stops all but the first running ones.
+// start creates the given number of nodes for group 1. The parameter running says how many of them keep running; the
+// remaining nodes are stopped.
 func start(t *testing.T, nodes, running int) *fixture {
 	return startWith(t, nodes, running, 50*time.Millisecond)
 }
@@ -59,7 +60,7 @@ func startWith(t *testing.T, nodes, running int, check time.Duration) *fixture {
 	return f
 }
 
-// open returns another store, like that of another registry.
+// open returns a second store on the same nodes, as another registry would have.
 func (f *fixture) open() (*elliptics.Client, *groups.KV) { return f.openAs("TEST") }
 
 func (f *fixture) openAs(namespace string) (*elliptics.Client, *groups.KV) {
@@ -239,13 +240,13 @@ func TestJoin(t *testing.T) {
 // never is a propagation window that outlasts the test.
 const never = 20 * time.Second
 
-// Registries learn at different times that a node has joined. In the meantime, each must see the
-// writes of all others.
+// Registries learn at different times that a node has joined. In the meantime, each registry must see the writes of
+// all other registries.
 func TestJoinUnknownToOthers(t *testing.T) {
 	t.Parallel()
 	f := startWith(t, 2, 1, never)
 	f.populate()
-	// This registry keeps the current routes.
+	// This registry keeps its current routes, so it does not learn of the new node.
 	client, unaware := f.openTo("TEST", f.cluster.Remote(0))
 	require.NoError(t, client.Wait(t.Context(), 1))
 	old := *f
@@ -254,7 +255,8 @@ func TestJoinUnknownToOthers(t *testing.T) {
 	require.NoError(t, err)
 	f.join(1)
 	aware := []*fixture{f, f}
-	other := *f // a process that starts now
+	// This fixture simulates a process that starts now.
+	other := *f
 	other.client, other.store = f.open()
 	require.Eventually(t, func() bool { return len(other.client.Backends(1)) == 2 }, testTimeout, time.Millisecond)
 	aware[1] = &other
@@ -290,7 +292,7 @@ func TestJoinUnknownToOthers(t *testing.T) {
 	require.ErrorIs(t, err, kv.ErrRingPropagating, "others may still write with the old routes")
 }
 
-// The keys that a leaving node owned are still written to it during the propagation window.
+// During the propagation window, writes still go to a leaving node for the keys that it used to own.
 func TestLeaveUnknownToOthers(t *testing.T) {
 	t.Parallel()
 	f := startWith(t, 2, 2, never)
@@ -307,7 +309,7 @@ func TestLeaveUnknownToOthers(t *testing.T) {
 	require.Less(t, written, keys, "only what it owned")
 }
 
-// Conditions apply to the newest version on any node.
+// The condition of a write is checked against the newest version of the record on any node.
 func TestConditionsWhileMisplaced(t *testing.T) {
 	t.Parallel()
 	f := start(t, 2, 1)
@@ -457,7 +459,8 @@ func TestLeave(t *testing.T) {
 	requireReadable("one left")
 }
 
-// merge --gone needs a node to record the loss on, so it is no remedy for an entire group.
+// The command "merge --gone" needs a reachable node on which to record the loss. It is therefore no remedy when an
+// entire group is unreachable.
 func TestUnreachableGroupIsNotDeclaredGone(t *testing.T) {
 	t.Parallel()
 	f := start(t, 1, 1)
@@ -489,7 +492,7 @@ func TestGone(t *testing.T) {
 		}
 	}
 	require.Positive(t, missing)
-	// If the node returns, it counts as a new one.
+	// If the node returns, it is treated as a new node.
 	f.join(1)
 	require.ErrorIs(t, f.store.CheckBalanced(t.Context(), 1), kv.ErrDegraded)
 	for i := range keys {
@@ -499,7 +502,8 @@ func TestGone(t *testing.T) {
 	f.rebalance()
 }
 
-// If a ring change was logged by a clock that is ahead, its propagation window still ends on time.
+// If a process whose clock is ahead has logged a ring change, the propagation window of that change still ends on
+// time.
 func TestChangeFromTheFuture(t *testing.T) {
 	t.Parallel()
 	f := start(t, 2, 2)

@@ -20,7 +20,7 @@ type member struct {
 }
 
 const (
-	// maxJoined and maxMembers limit the search of ringHistory. In larger groups, more keys than
+	// maxJoined and maxMembers limit the search of ringHistory. If a group exceeds these limits, more keys than
 	// necessary are unreadable while a node is missing.
 	maxJoined  = 8
 	maxMembers = 32
@@ -29,9 +29,9 @@ const (
 )
 
 // ringHistory returns the rings with which records may have been written since the group was last balanced. The log
-// holds only their fingerprints, so ringHistory matches them against candidates: the rings before and after each
-// join, and each of those with one node unreachable. The result unknown reports whether a fingerprint matched no
-// candidate. Called with p.lock held.
+// stores only fingerprints of these rings, so ringHistory compares the fingerprints with candidate rings. The
+// candidates are the rings before and after each join, and each of these rings with one node left out. The second
+// result is true if a fingerprint matched no candidate. Called with p.lock held.
 func (p *placement) ringHistory(v *view, present []wire.ID) (rings [][]wire.ID, unknown bool) {
 	balanced := p.log[entryBalanced].Timestamp
 	members := p.members()

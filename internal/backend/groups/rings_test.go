@@ -19,8 +19,8 @@ var (
 	ringsRuns = flag.Uint64("rings.runs", 4, "how many seeds TestNodesComeAndGo plays")
 )
 
-// writes holds the valid versions of a key: the last acknowledged one, and those of later writes
-// that failed but may have been stored.
+// writes contains the versions that a read of a key may return: the last acknowledged version, and the versions of
+// later writes that failed but may have been stored.
 type writes struct {
 	last  format.Timestamp // 0 if no write was acknowledged
 	maybe map[format.Timestamp]bool

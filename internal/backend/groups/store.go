@@ -18,7 +18,7 @@ type KV struct {
 	client     *elliptics.Client
 	groups     []uint32
 	sessions   map[uint32]*elliptics.Session
-	raw        map[uint32]*elliptics.Session // like the field sessions, but with the nodes' checksums disabled
+	raw        map[uint32]*elliptics.Session // like the field sessions, but with checksum verification disabled
 	limiters   map[uint32]*limiter
 	placements map[uint32]*placement
 
@@ -85,13 +85,14 @@ func (s *KV) Read(ctx context.Context, group uint32, key string, offset, size ui
 	}
 	v, err := s.read(ctx, s.sessions[group], group, key, offset, size)
 	if kv.IsNotFound(err) && format.IsChunk(key) {
-		return s.Salvage(ctx, group, key, offset, size) // this makes a cluster member ask its peers
+		// If the node is a cluster member, a Salvage read makes it ask its peers for the chunk.
+		return s.Salvage(ctx, group, key, offset, size)
 	}
 	return v, err
 }
 
-// Salvage is Read for damaged records: it returns the damaged bytes as they
-// are, or as zeros. Values on several nodes are still verified.
+// Salvage is like Read, but for damaged records: it returns the damaged bytes as they are, or as zeros. If a value
+// has to be read from several nodes, its checksums are still verified.
 func (s *KV) Salvage(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
 	return s.read(ctx, s.raw[group], group, key, offset, size)
 }
@@ -188,9 +189,8 @@ func request(ctx context.Context, w kv.Write) elliptics.Write {
 		Reclaim:    kv.Reclaims(ctx),
 	}
 	if w.Append {
-		// Without NOCSUM, dnet_ioserv reads and hashes the whole journal at
-		// each append, which makes damaged entries look valid. The entries have
-		// their own checksums.
+		// Set NOCSUM. Without that flag, dnet_ioserv reads and hashes the whole journal at each append, which makes
+		// damaged entries look valid. The flag is safe because the entries have their own checksums.
 		req.Flags |= wire.IOAppend | wire.IONoChecksum
 	}
 	if w.IfNotNewer {
@@ -199,8 +199,8 @@ func request(ctx context.Context, w kv.Write) elliptics.Write {
 	return req
 }
 
-// Remove fails while the group is unbalanced, because the record may also be on a node other than
-// its owner and would reappear from there.
+// Remove fails while the group is unbalanced, because the record may also be on a node other than its owner and
+// would reappear from that node.
 func (s *KV) Remove(ctx context.Context, group uint32, key string) (err error) {
 	ctx, end := s.begin(ctx, "remove", group, key)
 	defer func() { end(err) }()

@@ -13,13 +13,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// A group is in sync if a connected node has an in-sync entry for one of its own ids that is newer
-// than the last loss entry. Because the entry names an id, a copy of it on a node with other ids
-// has no effect.
+// A group is in sync if a connected node has an in-sync entry that names one of the node's own ids and is newer than
+// the latest loss entry. Because the in-sync entry names an id, a copy of that entry on a node with other ids has no
+// effect.
 //
-// A process appends a loss entry in two cases. If a node was wiped but kept its ids, its disk
-// marker is missing (markers.go), and the topology remains valid. If all nodes have new disks with
-// new ids, none of them has the log, and the old topology is discarded.
+// A process appends a loss entry in two cases. If a node was wiped but kept its ids, its disk marker is missing
+// (markers.go), and the topology remains valid. If all nodes have new disks with new ids, none of them has the log,
+// and the old topology is discarded.
 
 // SyncState implements kv.SyncTracker.
 func (s *KV) SyncState(ctx context.Context, group uint32) (kv.SyncState, error) {
@@ -40,7 +40,8 @@ func (v *view) knownSyncState(group uint32, err error) (state kv.SyncState, _ er
 		err = &elliptics.Error{Op: "read", Group: group, Err: elliptics.ErrNoRoute}
 	}
 	if err == nil && !v.syncState.InSync {
-		err = v.readErr // the unreadable node may have an in-sync entry
+		// The state is unknown, because the unreadable node may have an in-sync entry.
+		err = v.readErr
 	}
 	if err != nil {
 		return state, err
@@ -127,7 +128,8 @@ func (p *placement) checkDisks(ctx context.Context, v *view) (_ *view, ok bool) 
 			entries = []format.ListEntry{p.entry(entryLost, "")}
 		}
 		if len(entries) > 0 {
-			p.current.Store(nil) // the previous sync state is void, even if ctx ends now
+			// Discard the current view now, so that its outdated sync state is not used even if ctx is canceled.
+			p.current.Store(nil)
 			errs := p.append(ctx, v.backends, p.logKey, topologyKey, entries)
 			if !slices.Contains(errs, nil) {
 				if len(proof) > 0 {
@@ -151,9 +153,10 @@ func (p *placement) hasNewLossEntry() bool {
 	return lost != 0 && lost != p.lastLog[entryLost].Timestamp
 }
 
-// hasNewDisks reports whether no node has any of the entries that this process has read before.
-// Newer entries prove nothing, because other processes may already have written to the new disks. A
-// process that has never read the log checks whether the group is empty. Called with p.lock held.
+// hasNewDisks reports whether all nodes have new disks. That is the case if no node has any of the log entries that
+// this process has read before. Newer entries prove nothing, because other processes may already have written to the
+// new disks. If this process has never read the log, hasNewDisks checks whether the group is empty instead. Called
+// with p.lock held.
 func (p *placement) hasNewDisks(ctx context.Context) bool {
 	hasLog := false
 	for _, nodeLog := range p.nodeLogs {
@@ -166,8 +169,8 @@ func (p *placement) hasNewDisks(ctx context.Context) bool {
 	return len(p.lastLog) > 0 || !hasLog && p.isEmpty(ctx)
 }
 
-// discardBeforeLoss removes the entries that predate the last loss entry, including those that a
-// process unaware of the loss has copied to the new disk. Called with p.lock held.
+// discardBeforeLoss removes the entries that predate the latest loss entry. This includes old entries that another
+// process has copied to the new disk because it did not know of the loss. Called with p.lock held.
 func (p *placement) discardBeforeLoss() {
 	lost := p.log[entryLost].Timestamp
 	maps.DeleteFunc(p.log, func(_ string, e format.ListEntry) bool { return e.Timestamp < lost })

@@ -20,13 +20,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Several registries write while the disk is replaced. None of them may copy the old topology to
-// the new disk, because the old node would then be missing forever.
+// Several registries write while the disk is replaced. No registry is allowed to copy the old topology to the new
+// disk, because the old node would then be missing forever.
 func TestDiskIsReplacedDuringWrites(t *testing.T) {
 	dir, address := filepath.Join(t.TempDir(), "data"), "127.0.0.1:0"
 	var server *node.Node
 	open := func() {
-		require.EventuallyWithT(t, func(t *assert.CollectT) { // the previous node may still be closing
+		// Retry, because the previous node may still be closing.
+		require.EventuallyWithT(t, func(t *assert.CollectT) {
 			n, err := node.OpenDir(dir, []uint32{1}, node.Config{Listen: address, Sync: node.SyncNone, Logger: slog.New(slog.DiscardHandler)})
 			if assert.NoError(t, err) {
 				server, address = n, n.Addr().String()
@@ -63,8 +64,8 @@ func TestDiskIsReplacedDuringWrites(t *testing.T) {
 	}
 }
 
-// Two registries concurrently mark the groups of a new store as in sync. The slower registry must
-// not overwrite the entries of the faster one.
+// Two registries concurrently mark the groups of a new store as in sync. The slower registry must not overwrite the
+// entries of the faster registry.
 func TestSlowRegistryKeepsGroupCount(t *testing.T) {
 	servers := ellipticstest.Start(t, 1, 2, 3)
 	open := func() *groups.KV {

@@ -29,30 +29,34 @@ const (
 
 // The names of the entries, and prefixes of such names.
 const (
-	// idPrefix precedes an id on the ring. The value is the node's address. The entry is dropped
-	// when the node has left.
+	// idPrefix starts the name of an entry for an id on the ring. The entry's value is the node's address. The entry
+	// is dropped when the node has left.
 	idPrefix = "id:"
-	// leavePrefix precedes an id of a node that is leaving. The value is the node's address. The id
-	// does not count as missing while that address is connected.
+	// leavePrefix starts the name of an entry for an id of a leaving node. The entry's value is the node's address.
+	// The id does not count as missing while that address is connected.
 	leavePrefix = "leave:"
-	// leftPrefix precedes the address of a node that has left permanently.
+	// leftPrefix starts the name of an entry for a node that has left permanently. The node's address follows the
+	// prefix.
 	leftPrefix = "left:"
-	// entryBalanced holds the fingerprint of the last ring for which no record was misplaced.
+	// entryBalanced names the entry whose value is the fingerprint of the latest ring for which no record was
+	// misplaced.
 	entryBalanced = "clean"
-	// entryChanged holds the fingerprint of a different ring, with which a process is about to write.
+	// entryChanged names the entry whose value is the fingerprint of a changed ring. A process logs this entry
+	// before it writes with that ring.
 	entryChanged = "changed"
-	// ringPrefix precedes the fingerprint of a ring with which a process has written. Unlike
-	// entryChanged, these entries do not replace each other.
+	// ringPrefix starts the name of an entry for a ring with which a process has written. The ring's fingerprint
+	// follows the prefix, so unlike entryChanged, these entries do not replace each other.
 	ringPrefix = "ring:"
-	// entryMoved records when records were last moved, which leaves empty records to be removed.
+	// entryMoved names the entry that records when records were last moved. A move leaves empty records behind,
+	// which must be removed later.
 	entryMoved = "moved"
 	// entryLost records that the group has lost records. It voids all older entries.
 	entryLost = "lost"
 	// inSyncPrefix marks a node as in sync. It is followed by the name of one of the node's id entries. The value is
 	// kv.SyncState.GroupCount.
 	inSyncPrefix = "whole:"
-	// initialSyncPrefix replaces inSyncPrefix while the group count is 0. The separate name keeps a
-	// slow registry from overwriting the final entry.
+	// initialSyncPrefix is used instead of inSyncPrefix while the group count is 0. Because the names differ, a slow
+	// registry cannot overwrite the entry that has the final group count.
 	initialSyncPrefix = "first:"
 	// entryGroupCount preserves kv.SyncState.GroupCount across a wipe. Without it, a store in
 	// which every group has lost a node would look like a new store, in which all groups are trusted.
@@ -95,7 +99,7 @@ func parseIDEntry(name string) (id wire.ID, ok bool) {
 	return id, err == nil
 }
 
-// entry returns an entry that is newer than all known ones, regardless of clock
+// entry returns a new log entry whose timestamp is later than that of all known entries, regardless of clock
 // differences. Called with p.lock held.
 func (p *placement) entry(name, note string) format.ListEntry {
 	e := format.Add(name, max(format.Timestamp(p.now().UnixNano()), p.log.newest()+1))
@@ -116,9 +120,9 @@ func (p *placement) record(ctx context.Context, v *view, entries ...format.ListE
 	return p.update(ctx, true), context.Cause(ctx)
 }
 
-// replicateLog gives each node the entries that it lacks, such as those from before it joined.
-// Otherwise, a process that starts while the older nodes are down would mistake a new node for the
-// entire group. Called with p.lock held.
+// replicateLog gives each node the entries that it lacks, such as the entries from before the node joined.
+// Otherwise, a process that starts while the older nodes are down would mistake a new node for the entire group.
+// Called with p.lock held.
 func (p *placement) replicateLog(ctx context.Context, backends []elliptics.BackendRef) {
 	if p.now().Sub(p.copyFailedAt) < refreshInterval {
 		return
@@ -235,7 +239,8 @@ func (p *placement) readLogs(ctx context.Context, backends []elliptics.BackendRe
 func (p *placement) readJournal(ctx context.Context, ref elliptics.BackendRef, key elliptics.Key) ([]byte, error) {
 	at := p.session.WithBackend(ref).WithTimeout(logTimeout)
 	rec, err := at.Read(ctx, key, 0, 0)
-	if kv.IsDamage(err) { // each entry has its own checksum
+	// Damage can be tolerated, because each entry has its own checksum.
+	if kv.IsDamage(err) {
 		rec, err = at.WithIOFlags(wire.IONoChecksum).Read(ctx, key, 0, 0)
 	}
 	switch {

@@ -35,9 +35,9 @@ func (v *view) owner(sess *elliptics.Session, id wire.ID) *elliptics.Session {
 	return sess
 }
 
-// writers returns the nodes to write a record to. While other registries may still use the previous
-// ring, these are the record's previous owner and then its owner; otherwise only its owner. Chunks
-// need only one node, because they are immutable and readers try every node.
+// writers returns the nodes to write a record to. Normally that is only the record's owner. While other registries
+// may still use the previous ring, the result is the previous owner followed by the current owner. Chunks need only
+// one node, because they are immutable and readers try every node.
 func (v *view) writers(id wire.ID, chunk bool) (list []elliptics.BackendRef) {
 	owner, ok := v.routes.Owner(id)
 	if !ok {
@@ -49,8 +49,8 @@ func (v *view) writers(id wire.ID, chunk bool) (list []elliptics.BackendRef) {
 	return append(list, owner)
 }
 
-// writeBoth writes a record to its previous owner and then to its owner. Both must accept it,
-// unless the previous owner is full, in which case no other registry can write there either.
+// writeBoth writes a record to its previous owner and then to its owner. Both nodes must accept the write. The
+// exception is a previous owner whose disk is full, because no other registry can write to that node either.
 func writeBoth(ctx context.Context, sess *elliptics.Session, nodes []elliptics.BackendRef, id wire.ID, w elliptics.Write) error {
 	previous, owner := sess.WithBackend(nodes[0]), sess.WithBackend(nodes[1])
 	_, err := previous.Write(ctx, id, w)
@@ -61,7 +61,8 @@ func writeBoth(ctx context.Context, sess *elliptics.Session, nodes []elliptics.B
 	if _, err = owner.Write(ctx, id, w); !written || w.IfChecksum == nil || !kv.IsConflict(err) {
 		return err
 	}
-	// Another registry may have copied the new version to the owner already.
+	// The owner has reported a conflict, but another registry may just have copied the new version to the owner.
+	// Retry with the checksum of the new data as the condition.
 	sum := sha512.Sum512(bytes.Join(w.Data, nil))
 	w.IfChecksum = &sum
 	if _, err = owner.Write(ctx, id, w); kv.IsConflict(err) {
@@ -97,8 +98,8 @@ func (v *view) order(id wire.ID) []elliptics.BackendRef {
 	return list
 }
 
-// retryOnDisconnect calls the function do, which sends requests to several nodes. If a node disconnects in the
-// meantime, it calls the function again without that node.
+// retryOnDisconnect calls the function in the parameter do, which sends requests to several nodes. If a node
+// disconnects in the meantime, it calls the function again without that node.
 func (p *placement) retryOnDisconnect(ctx context.Context, v *view, do func(v *view) error) error {
 	for {
 		err := do(v)
@@ -119,8 +120,8 @@ func isDisconnect(err error) bool {
 	return errors.Is(err, elliptics.ErrConnectionReset) || errors.Is(err, elliptics.ErrNoRoute) || errors.Is(err, elliptics.ErrAgain)
 }
 
-// disconnectTimeout bounds the wait until a stopping node has disconnected. It completes its
-// requests first.
+// disconnectTimeout bounds the wait until a stopping node has disconnected. Such a node completes its pending
+// requests before it disconnects.
 const disconnectTimeout = time.Second
 
 func (p *placement) awaitChange(ctx context.Context, v *view) (next *view, changed bool) {
@@ -152,9 +153,8 @@ func (p *placement) readOnce(ctx context.Context, v *view, key string, offset, s
 		return p.readAny(ctx, v, id, offset, size)
 	}
 	if offset > 0 {
-		// Except for chunks, only readers of a journal use an offset, to
-		// continue after the part they have read. That position is unknown in
-		// the union of several journals.
+		// Apart from chunks, only journals are read at an offset, to continue after the part that was already read.
+		// Such an offset has no meaning in the union of several nodes' journals, so refuse the read.
 		return kv.Value{}, &elliptics.Error{Op: "read", Group: p.group, Key: id, Err: wire.ErrTooBig}
 	}
 	return p.readNewest(ctx, v, id, offset, size)
@@ -255,8 +255,8 @@ func newest(list []nodeRecord) int {
 	return best
 }
 
-// readNewest reads the newest version of a record on any node, or the union of
-// a journal.
+// readNewest returns the newest version of a record on any node. For a journal, it returns the union of the entries
+// on all nodes.
 func (p *placement) readNewest(ctx context.Context, v *view, id wire.ID, offset, size uint64) (kv.Value, error) {
 	if err := p.checkReachable(v, id); err != nil {
 		return kv.Value{}, err
@@ -278,7 +278,8 @@ func (p *placement) readNewest(ctx context.Context, v *view, id wire.ID, offset,
 	flags := rec.UserFlags
 	rec.Release()
 	var copies [][]byte
-	for _, h := range slices.Backward(list) { // the owner last, as in readAll
+	// Read from the owner last, as readAll does.
+	for _, h := range slices.Backward(list) {
 		log, _, err := readJournal(ctx, p.session.WithBackend(h.ref), id)
 		if err != nil {
 			return kv.Value{}, err
@@ -314,9 +315,10 @@ func readJournal(ctx context.Context, at *elliptics.Session, id wire.ID) (log []
 	}
 }
 
-// copyNewestTo copies the newest version of a record to a node before a conditional write there. The parameter bySum
-// says whether the condition is a checksum. It fails with wire.ErrConflict for a journal on several nodes, because no
-// caller can have read that as a single record.
+// copyNewestTo copies the newest version of a record to a node before a conditional write to that node. The
+// parameter bySum says whether the condition is a checksum. If the record is a journal that is spread over several
+// nodes, copyNewestTo fails with wire.ErrConflict, because no caller can have read such a journal as a single
+// record.
 func (p *placement) copyNewestTo(ctx context.Context, v *view, id wire.ID, to elliptics.BackendRef, bySum bool) error {
 	if err := p.checkReachable(v, id); bySum && err != nil {
 		return err

@@ -20,7 +20,7 @@ type view struct {
 	ring        []wire.ID              // all known ids, including those of missing nodes
 	left        []string               // addresses of nodes that have left permanently
 
-	missing        []string           // addresses of known nodes whose ids are not connected
+	missing        []string           // addresses of known nodes whose ids no connected node has
 	missingIDs     map[wire.ID]string // the ids of the missing nodes, with their addresses
 	ringHistory    [][]wire.ID        // the rings with which records may have been written; set only if nodes are missing
 	historyUnknown bool               // ringHistory could not be determined, so a missing node may have any key
@@ -59,8 +59,8 @@ func (v *view) checkBalanced() error {
 	return nil
 }
 
-// missingNodesError explains why nodes are missing. A node is also missing if a node with other ids
-// is connected at its address, which is what a server does after its disk was replaced.
+// missingNodesError explains why nodes are missing. A node is also missing if a node with other ids is connected at
+// its address, which happens after the disk of a server was replaced.
 func (v *view) missingNodesError() error {
 	unreachable := slices.DeleteFunc(slices.Clone(v.missing), v.isConnected)
 	if len(unreachable) > 0 {

@@ -59,7 +59,8 @@ type wipeFixture struct {
 	nodes []*diskNode
 }
 
-// startInSync creates nodes, runs the first of them as a balanced group, and marks it in sync.
+// startInSync creates nodes, starts as many of them as the parameter running says, and makes them a balanced group
+// that is marked as in sync.
 func startInSync(t *testing.T, nodes, running int) *wipeFixture {
 	f := &wipeFixture{fixture: &fixture{T: t}}
 	for i := range nodes {
@@ -78,7 +79,7 @@ func startInSync(t *testing.T, nodes, running int) *wipeFixture {
 	return f
 }
 
-// restartRegistry replaces the store by one that has no cached state.
+// restartRegistry replaces the store with a new store that has no cached state.
 func (f *wipeFixture) restartRegistry(running int) {
 	var remotes []string
 	for _, n := range f.nodes {
@@ -137,7 +138,8 @@ func (f *wipeFixture) direct(i int) (s *elliptics.Session) {
 	return s
 }
 
-// copyLog replaces the topology log of a node by the entries of another node's log that keep accepts.
+// copyLog replaces the topology log of one node with entries from another node's log. It copies only the entries for
+// which the function keep returns true.
 func (f *wipeFixture) copyLog(from, to int, keep func(name string) bool) {
 	source, target := f.direct(from), f.direct(to)
 	rec, err := source.Read(f.Context(), source.Key("routes:"), 0, 0)
@@ -153,7 +155,7 @@ func (f *wipeFixture) copyLog(from, to int, keep func(name string) bool) {
 	require.NoError(f, err)
 }
 
-// removeMarkers turns the group into one that was written before disk markers existed.
+// removeMarkers removes the disk markers, so that the group looks as if a release without markers had written it.
 func (f *wipeFixture) removeMarkers() {
 	for i := range f.nodes {
 		f.copyLog(i, i, func(name string) bool { return !strings.HasPrefix(name, "disk:") })
@@ -254,7 +256,7 @@ func TestRestartedOrJoinedNodeStaysInSync(t *testing.T) {
 	f.restartRegistry(3)
 	require.Equal(t, before, f.state(), "after an upgrade")
 
-	// Both nodes get the same position on the ring when they leave.
+	// Nodes 2 and 1 leave one after the other, and both get the same position on the ring while leaving.
 	for i := 2; i > 0; i-- {
 		remote := f.nodes[i].remote
 		require.NoError(t, f.store.Leave(t.Context(), 1, remote))
@@ -266,7 +268,8 @@ func TestRestartedOrJoinedNodeStaysInSync(t *testing.T) {
 	}
 }
 
-// A node takes writes as soon as it has joined, before any merge.
+// A node accepts writes as soon as it has joined, even before any merge. A wipe of that node must therefore be
+// detected.
 func TestJoinedNodeIsWiped(t *testing.T) {
 	t.Parallel()
 	f := startInSync(t, 2, 1)
@@ -279,7 +282,7 @@ func TestJoinedNodeIsWiped(t *testing.T) {
 	require.ErrorContains(t, f.store.CheckBalanced(t.Context(), 1), "joined or left", "the merge is still needed")
 }
 
-// A replaced disk with new ids must not be reported as a node that needs to be started.
+// A node whose disk was replaced has new ids. The error must not tell the operator to start that node.
 func TestReplacedDiskIsNamed(t *testing.T) {
 	t.Parallel()
 	f := startInSync(t, 2, 2)
@@ -302,7 +305,8 @@ func TestMarkersAddNoRequests(t *testing.T) {
 	require.NoError(t, client.Settle(t.Context()))
 	f := &fixture{T: t, store: groups.New(client, groups.Options{Groups: []uint32{1, 2, 3}, ContentRequests: 8, OtherRequests: 8})}
 	requests := func() int { return servers.Requests(0, wire.CmdRead) + servers.Requests(0, wire.CmdWrite) }
-	// The first attempts include the setup of the topology log and the marker.
+	// Measure repeatedly, because the first attempts include the requests that set up the topology log and the
+	// marker.
 	require.EventuallyWithT(t, func(c *assert.CollectT) {
 		before := requests()
 		assert.NoError(c, f.write("a", record("a", "text", 1)))

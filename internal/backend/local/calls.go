@@ -12,8 +12,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// calls holds the same counters for direct calls to the node that an Elliptics
-// client keeps for network requests.
+// calls counts the direct calls to the node. It has the same counters that an Elliptics client keeps for network
+// requests.
 type calls struct {
 	ended, unanswered, refused, nanos atomic.Uint64
 	running                           atomic.Int64
@@ -64,8 +64,8 @@ func (c *call) limit() context.Context {
 	return c.ctx
 }
 
-// Do runs the function call with Options.Timeout, and traces and counts it as an operation on key. Package replicated
-// uses it for operations that go through Raft.
+// Do runs the given function with Options.Timeout, and traces and counts the call as an operation on key. Package
+// replicated uses Do for operations that go through Raft.
 func (s *KV) Do(ctx context.Context, op, key string, call func(context.Context) error) error {
 	c := s.begin(ctx, op, key, s.ID(key))
 	return c.end(call(c.limit()))

@@ -1,7 +1,6 @@
-// Package local implements kv.Store on the embedded Elliptics node, for a
-// registry whose images are in one local directory. It calls the node directly
-// and bypasses the wire protocol. Clients that are connected to the node at the
-// same time, such as tools, see the changes to each record in the same order.
+// Package local implements kv.Store on the embedded Elliptics node, for a registry whose images are in one local
+// directory. It calls the node directly and bypasses the wire protocol. Other clients, such as tools, can be
+// connected to the node at the same time. They see the changes to each record in the same order as this store does.
 package local
 
 import (

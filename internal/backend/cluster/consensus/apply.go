@@ -32,7 +32,8 @@ func apply(records Records, index uint64, changes []Change) ([]Outcome, error) {
 		if err != nil {
 			return nil, &RecordError{c.Key, err}
 		}
-		// Removing a missing record leaves a tombstone too, so that a chunk with that key is not fetched later.
+		// The outcome Missing does not skip the change. Removing a missing record also writes a tombstone, so that a
+		// chunk with that key is not fetched later.
 		if outcomes[i] = c.decide(index, &old); outcomes[i] != Done && outcomes[i] != Missing {
 			continue
 		}

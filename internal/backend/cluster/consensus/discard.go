@@ -5,8 +5,8 @@ import "context"
 // discardBatch is the number of log slots that the member's goroutine erases before it handles other events.
 const discardBatch = 256
 
-// DiscardEntries erases the applied log entries up to an index from the disk. A member that still needs them gets a
-// snapshot instead.
+// DiscardEntries erases the applied log entries up to an index from the disk. A member that still needs these
+// entries gets a snapshot instead.
 func (r *Runner) DiscardEntries(ctx context.Context, upTo uint64) error {
 	for slot := uint64(0); slot < r.member.log.capacity; slot += discardBatch {
 		if err := r.Do(ctx, func(m *Member) error { return m.log.discard(upTo, slot, slot+discardBatch) }); err != nil {
@@ -16,8 +16,8 @@ func (r *Runner) DiscardEntries(ctx context.Context, upTo uint64) error {
 	return nil
 }
 
-// discard drops the applied entries up to an index from the log, and erases those in a range of slots, whose end is
-// exclusive. It also erases the leftovers of truncations and snapshots.
+// discard drops the applied entries up to the index upTo from the log. On disk, it erases the dropped entries in the
+// slots [firstSlot, endSlot). In these slots it also erases entries that a truncation or a snapshot has left behind.
 func (l *log) discard(upTo, firstSlot, endSlot uint64) error {
 	upTo = min(upTo, l.applied.index)
 	if upTo >= l.first {

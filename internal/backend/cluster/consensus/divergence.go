@@ -12,13 +12,15 @@ import (
 //
 // A conflict does not show which side is in the minority: the sender may be a leader that was suspended while the
 // rest of the group was rolled back. So neither side stops at first. A leader that keeps its quorum without the
-// other member adds a verdict to its summaries, and only a verdict makes a member stop.
+// other member adds the verdict flag to its summaries. A member stops only when it receives that flag.
 
-// verdictTicks is how long a leader must outlast a conflict before it issues a verdict. A leader without a quorum
-// steps down within two election timeouts (CheckQuorum; thesis, section 6.2).
+// verdictTicks is how long a leader must stay in office after noticing a conflict before it issues a verdict.
+// Staying that long proves that the leader has a quorum, because a leader without a quorum steps down within two
+// election timeouts (CheckQuorum; thesis, section 6.2).
 const verdictTicks = 2*electionTicks + 1
 
-// conflictTicks is how long a conflict with a member that no longer sends messages stays in the status.
+// conflictTicks is how long the status keeps reporting a conflict after the other member has stopped sending
+// messages.
 const conflictTicks = 5 * electionTicks
 
 // msgSummary is the type of a message that carries nothing but a summary. Raft ignores messages of this type when
@@ -27,8 +29,8 @@ const msgSummary = pb.MsgUnreachable
 
 // peer holds what this member knows about another member.
 type peer struct {
-	activeUntil int   // the tick at which the last accepted message stops counting as recent
-	lastEpoch   epoch // from the peer's last summary
+	activeUntil int   // the tick until which the peer counts as recently active
+	lastEpoch   epoch // the newest epoch in the peer's latest summary
 	legacy      bool  // the peer's last message had no summary
 
 	comparedAt  int  // the tick at which the peer's last summary was compared
@@ -99,11 +101,13 @@ func (m *Member) admit(msg *pb.Message) (bool, error) {
 		return false, err
 	}
 	if msg.GetTerm() < m.raft.BasicStatus().GetTerm() {
-		return true, nil // Raft rejects the message, and tells its sender the current term.
+		// The message has an old term. Raft rejects it, and tells the sender the current term.
+		return true, nil
 	}
 	switch msg.GetType() {
 	case pb.MsgHeartbeat:
-		// A heartbeat commits only entries that its recipient has acknowledged.
+		// The commit index in a heartbeat covers only entries that the recipient has acknowledged. If this member
+		// does not have the entry at that index, it has lost acknowledged entries.
 		if c := msg.GetCommit(); c > m.log.last() || m.log.history.at(c).differs(theirs.epochs.at(c)) {
 			return false, ErrLostEntries
 		}
@@ -112,14 +116,15 @@ func (m *Member) admit(msg *pb.Message) (bool, error) {
 			return false, m.diverge(fmt.Sprintf("the leader has a different entry at the committed index %d", index))
 		}
 	case pb.MsgAppResp:
-		// A diverged follower of a version without summaries acknowledges its own commit index.
+		// A diverged follower that runs a release without summaries acknowledges its own commit index, which can be
+		// beyond the end of this member's log. Drop such an acknowledgement.
 		return msg.GetReject() || msg.GetIndex() <= m.log.last() || msg.GetTerm() > m.log.state.hard.GetTerm(), nil
 	}
 	return true, nil
 }
 
 // compare reports whether the summary of a message agrees with this member's log. If it does not, compare replies
-// with this member's own summary. It expands an abridged summary.
+// with this member's own summary. If the received summary is abridged, compare fills in the omitted epochs.
 func (m *Member) compare(msg *pb.Message, p *peer, theirs *summary) (agree bool, err error) {
 	own := m.summary()
 	p.lastEpoch = theirs.epochs.last()
@@ -130,7 +135,8 @@ func (m *Member) compare(msg *pb.Message, p *peer, theirs *summary) (agree bool,
 	}
 	if theirs.has(abridged) {
 		if theirs.epochs = own.epochs.upTo(p.lastEpoch.first); theirs.epochs.last() != p.lastEpoch {
-			reply() // The sender learns that it must send its whole history.
+			// The reply tells the sender to send its whole history.
+			reply()
 			return false, nil
 		}
 	}
@@ -146,8 +152,9 @@ func (m *Member) compare(msg *pb.Message, p *peer, theirs *summary) (agree bool,
 	if !p.contradicts {
 		return msg.GetType() != msgSummary, nil
 	}
-	// A member that was rolled back to an earlier configuration can have a quorum of its own. The larger group wins.
-	// If two working groups have the same size, neither stops.
+	// A member that was rolled back to an earlier configuration can have a quorum of its own, so both sides can
+	// issue verdicts. In that case the side with fewer voters stops. If both sides have a leader and the same number
+	// of voters, neither side stops.
 	if theirs.has(verdict) && (theirs.voters > own.voters || theirs.voters == own.voters && !m.hasLeader()) {
 		return false, m.diverge(fmt.Sprintf("its log, committed up to entry %d, contradicts the log of the leader of term %d", own.commit, theirs.term))
 	}
@@ -161,8 +168,8 @@ func (m *Member) contradictsHorizon(leader *summary) bool {
 	return h.index > m.log.committed() && leader.leads(m.log.state.hard.GetTerm()) && leader.epochs.at(min(h.index, leader.last)).differs(h.epoch)
 }
 
-// checkOwnLeadership stops a leader whose log lacks entries that it has received in a snapshot. Only voters that
-// were rolled back can elect such a member.
+// checkOwnLeadership stops this member if it is the leader although its log lacks entries whose effects it has
+// received in a snapshot. Such a member can be elected only by voters that were rolled back.
 func (m *Member) checkOwnLeadership() error {
 	if own := m.summary(); m.contradictsHorizon(&own) {
 		return m.diverge(fmt.Sprintf("it has records up to entry %d from a snapshot, and the cluster has lost those entries", m.log.horizon.index))
@@ -171,7 +178,8 @@ func (m *Member) checkOwnLeadership() error {
 }
 
 // replacesCommitted returns the index of a committed entry that a MsgApp contradicts, or 0. This check needs no
-// summary, so it also works with a leader of an older version, but it cannot detect a reused term.
+// summary, so it also works when the leader runs an older release. However, it cannot detect that two leaders have
+// used the same term.
 func (m *Member) replacesCommitted(msg *pb.Message) uint64 {
 	index, term, entries := msg.GetIndex(), msg.GetLogTerm(), msg.GetEntries()
 	for index <= m.log.committed() {

@@ -41,8 +41,9 @@ func (g *group) image(ids ...uint64) (restore func()) {
 	}
 }
 
-// split returns three members of which 2 and 3 were rolled back and then went on without 1. Member 1 still believes
-// that it is the leader, and has the acknowledged value "lost"; the others have "kept".
+// split returns a group of three members. Members 2 and 3 were rolled back and then continued without member 1.
+// Member 1 still believes that it is the leader, and stores the acknowledged value "lost". Members 2 and 3 store the
+// value "kept".
 func split(t *testing.T, reuseTerm bool, laterWrites int) *group {
 	g := newGroup(t)
 	g.capacity = 16
@@ -69,7 +70,8 @@ func split(t *testing.T, reuseTerm bool, laterWrites int) *group {
 	return g
 }
 
-// The minority stops and keeps its data, whether or not it wakes up as a leader, and however far it is behind.
+// The member in the minority stops and keeps its data. It does not matter whether that member still believes that it
+// is the leader, or how far it is behind.
 func TestDivergedMemberStops(t *testing.T) {
 	for name, c := range map[string]struct {
 		reuseTerm, restart bool
@@ -104,7 +106,8 @@ func TestDivergedMemberStops(t *testing.T) {
 	}
 }
 
-// Two members that contradict each other form no quorum, and neither can tell that it is the one to stop.
+// Two members whose logs contradict each other do not form a quorum. Neither member stops, because neither can tell
+// which log is wrong.
 func TestDivergedMemberCountsTowardNoQuorum(t *testing.T) {
 	g := split(t, true, 0)
 	g.connect([]uint64{1, 2})
@@ -115,7 +118,8 @@ func TestDivergedMemberCountsTowardNoQuorum(t *testing.T) {
 	require.Equal(t, []string{"lost", "kept"}, []string{g.value(1), g.value(2)})
 }
 
-// A leader of a version without summaries is caught when it tries to replace a committed entry.
+// Older releases send no log summaries. Even without summaries, a member stops with ErrDiverged when the leader
+// tries to replace one of the member's committed entries.
 func TestDivergenceWithoutSummaries(t *testing.T) {
 	g := split(t, false, 0)
 	g.start(1)
@@ -125,7 +129,8 @@ func TestDivergenceWithoutSummaries(t *testing.T) {
 	require.Len(t, g.stopped, 1)
 }
 
-// A follower is rolled back to a log that is long enough for the leader's commit index, but has other entries.
+// A follower is rolled back to a log that reaches the leader's commit index, but contains different entries. The
+// follower must stop instead of committing these entries.
 func TestRolledBackFollowerCommitsNoStaleEntries(t *testing.T) {
 	g := newGroup(t, 1, 2, 3)
 	g.elect(1)
@@ -148,8 +153,8 @@ func TestRolledBackFollowerCommitsNoStaleEntries(t *testing.T) {
 	require.Empty(t, g.value(1))
 }
 
-// A member has received part of a snapshot when the others are rolled back. Its log is a prefix of theirs, but its
-// records are not.
+// A member has received part of a snapshot when the other members are rolled back. Its log is still a prefix of
+// their logs, but its records contain changes that the other members have lost.
 func TestSnapshotPartFromLostHistory(t *testing.T) {
 	g := newGroup(t)
 	g.capacity = 16
@@ -175,8 +180,9 @@ func TestSnapshotPartFromLostHistory(t *testing.T) {
 	require.ErrorIs(t, g.stopped[3], ErrDiverged)
 }
 
-// An older version moves the checkpoint without updating the history. The history must then be rebuilt from the log,
-// or the member would take a later leader's entries for those of its last known epoch.
+// An older release moves the checkpoint without updating the stored history of epochs. After the next upgrade, the
+// history must be rebuilt from the log. Otherwise the member would attribute the entries of a later leader to the
+// last epoch that it has stored.
 func TestHistoryAfterDowngrade(t *testing.T) {
 	g := newGroup(t)
 	g.capacity = 16

@@ -17,8 +17,8 @@ type Change struct {
 
 	// IfNotNewer refuses the change if the record has a newer timestamp.
 	IfNotNewer bool
-	// IfSum refuses the change if the record exists and its data has a different SHA-512. A sum of zeros therefore
-	// allows only the creation of a record.
+	// IfSum refuses the change if the record exists and the SHA-512 of its data differs from this sum. An all-zero
+	// sum matches no data, so it allows only the creation of a record.
 	IfSum *[64]byte
 }
 
@@ -33,7 +33,8 @@ const (
 	Refused
 	// Missing means that the record to remove did not exist.
 	Missing
-	// Replayed means that the record already reflected this entry or a later one, so the original outcome is unknown.
+	// Replayed means that the record already reflected this log entry or a later entry, so the original outcome is
+	// unknown.
 	Replayed
 )
 
@@ -47,10 +48,11 @@ const (
 
 // Limits for the EntrySize of a proposal, in bytes.
 const (
-	// MaxEntrySize leaves room for the framing within the 2 GiB of a protobuf message.
+	// MaxEntrySize is the absolute limit. An entry of this size, plus framing, fits into the 2 GiB of a protobuf
+	// message.
 	MaxEntrySize = 2000 << 20
-	// MaxPortableEntrySize leaves room for the framing within the 64 MiB that every version accepts in a message. A
-	// caller may exceed it only if all members can receive larger messages.
+	// MaxPortableEntrySize is the limit that works with every release. An entry of this size, plus framing, fits
+	// into a message of 64 MiB. A caller may exceed this limit only if all members can receive larger messages.
 	MaxPortableEntrySize = 62 << 20
 )
 
@@ -64,7 +66,7 @@ var (
 	errMalformed    = errors.New("malformed Raft data")
 )
 
-// EntrySize returns an upper bound for the size of the entry that holds some changes, in bytes.
+// EntrySize returns an upper bound for the size of a log entry that contains the given changes, in bytes.
 func EntrySize(changes ...Change) int64 {
 	size := int64(8)
 	for i := range changes {
@@ -79,7 +81,8 @@ func encode(id uint64, changes []Change) ([]byte, error) {
 	keys := make(map[Key]bool, len(changes))
 	for _, c := range changes {
 		if keys[c.Key] {
-			return nil, errDuplicateKey // The record would ignore the second change as a replay.
+			// Refuse duplicate keys, because the second change to a record would be ignored as a replay.
+			return nil, errDuplicateKey
 		}
 		if IsReserved(&c.Key) {
 			return nil, errReserved

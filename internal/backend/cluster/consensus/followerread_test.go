@@ -16,9 +16,10 @@ func TestFollowerReadNeedsNoHeartbeats(t *testing.T) {
 	require.True(t, g.results[7])
 }
 
-// A leader has been replaced without noticing. It must not answer a read of a member that can still reach it.
+// A leader has been replaced without noticing. It must not answer a read request from a member that can still reach
+// it.
 func TestDeposedLeaderAnswersNoRead(t *testing.T) {
-	// depose lets the majority elect its first member and acknowledge a change, while member 1 is cut off.
+	// depose cuts member 1 off. The given majority then elects its first listed member and acknowledges a change.
 	depose := func(g *group, majority ...uint64) {
 		g.connect(majority)
 		g.tick(30*electionTicks, majority...)
@@ -52,7 +53,7 @@ func TestDeposedLeaderAnswersNoRead(t *testing.T) {
 		g := newGroup(t, 1, 2, 3)
 		g.elect(1)
 		depose(g, 2, 3)
-		// A member that still follows member 1 would forward such a request to it.
+		// Build the read request that a member would forward to member 1 if it still took member 1 for the leader.
 		request := &pb.Message{Type: pb.MsgReadIndex.Enum(), From: new(uint64(2)), To: new(uint64(1)), Entries: []*pb.Entry{{Data: make([]byte, 8)}}}
 		s := g.members[2].summary()
 		s.attachTo(request)

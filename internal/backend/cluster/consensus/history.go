@@ -17,7 +17,7 @@ import (
 type epoch struct {
 	term  uint64
 	first uint64 // index of the first entry
-	id    uint64 // random; 0 if the leader ran a version that assigns no IDs
+	id    uint64 // random; 0 if the leader ran a release that assigns no epoch IDs
 }
 
 // epochIDSize is the length of the data of an epoch's first entry. Versions without epochs read such an entry as a
@@ -26,7 +26,8 @@ const epochIDSize = 8
 
 // epochStartedBy returns the epoch whose first entry is e, or false if e does not begin an epoch.
 func epochStartedBy(e *pb.Entry, previousTerm uint64) (epoch, bool) {
-	// The first leader of a group can have the term of the bootstrap position, which no leader wrote.
+	// A new term normally begins an epoch. The first entry of a group is an exception: it begins an epoch even if it
+	// has the same term as the bootstrap position, because no leader wrote that position.
 	if e.GetTerm() == previousTerm && e.GetIndex() != bootstrapIndex+1 {
 		return epoch{}, false
 	}
@@ -44,7 +45,7 @@ type history []epoch
 // maxEpochs bounds a history. An encoded epoch takes about 15 bytes.
 const maxEpochs = 1024
 
-// add returns the history with one more epoch, and without the oldest one if it is full.
+// add returns the history with e appended. If the history is full, the oldest epoch is dropped.
 func (h history) add(e epoch) history {
 	return append(slices.Clip(h[max(0, len(h)+1-maxEpochs):]), e)
 }
@@ -129,8 +130,8 @@ func parseNumbers(b []byte, numbers ...*uint64) ([]byte, error) {
 	return b, nil
 }
 
-// horizon is the newest entry whose effects a snapshot may have stored in a member's records. While it is ahead of
-// the applied index, the records depend on entries that are not in the member's log.
+// horizon is the newest entry whose effects a snapshot may have stored in a member's records. While the horizon is
+// ahead of the applied index, the records depend on entries that are not in the member's log.
 type horizon struct {
 	index uint64
 	epoch epoch // zero if unknown
@@ -148,8 +149,8 @@ func (l *log) saveHistory() error {
 	return nil
 }
 
-// loadHistory reads the record of saveHistory. It returns false if the record is missing or damaged, or if it is
-// older than the checkpoint, which means that a version without epochs has run since.
+// loadHistory reads the record that saveHistory has written. It returns false if the record is missing, damaged, or
+// older than the checkpoint. An older record means that a release without epochs has run in the meantime.
 func (l *log) loadHistory() bool {
 	r, err := l.records.Get(historyKey)
 	if err != nil {

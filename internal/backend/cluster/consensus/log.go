@@ -17,8 +17,8 @@ import (
 //
 // The log is a ring buffer: an entry overwrites the slot given by its index modulo the capacity, so neither
 // compaction nor truncation deletes anything. Each slot also holds the term of the preceding entry. By the Log
-// Matching property (thesis, section 3.5), a chain of entries whose terms link up is a valid log, and the leftovers
-// of a truncated tail do not link up with their replacements.
+// Matching property (thesis, section 3.5), a sequence of entries is a valid log if each slot names the term of the
+// entry before it. Entries that are left over from a truncated tail fail this check, so they are ignored.
 type log struct {
 	records    Records
 	capacity   uint64
@@ -26,7 +26,7 @@ type log struct {
 	applied    position    // the last applied entry; at or after the checkpoint
 	first      uint64      // index of the oldest entry
 	terms      []uint64    // terms of the entries, starting at the index first-1
-	lastChange uint64      // no membership change in the log has a higher index
+	lastChange uint64      // upper bound for the index of the newest membership change in the log
 	recent     []*pb.Entry // cache of the newest entries
 	recentSize int         // bytes of data in recent
 	failure    error       // the error that the method Entries has returned; Raft panics on such an error
@@ -39,7 +39,7 @@ type log struct {
 // state is the persistent state of a member apart from its entries.
 type state struct {
 	hard *pb.HardState
-	// applied is the checkpoint. Entries up to it are never replayed, so their slots can be reused.
+	// applied is the checkpoint. Entries up to the checkpoint are never replayed, so their slots can be reused.
 	applied position
 }
 
@@ -74,7 +74,7 @@ func reservedKey(n uint64) Key {
 // IsReserved reports whether a key belongs to a member's log or state. Such records are not replicated.
 func IsReserved(k *Key) bool { return string(k[:reservedSize]) == string(reserved[:reservedSize]) }
 
-// The reserved keys that are not slots of the log.
+// These reserved keys name the records that are not slots of the log.
 var (
 	stateKey    = reservedKey(math.MaxUint64)
 	historyKey  = reservedKey(math.MaxUint64 - 1)
@@ -114,7 +114,7 @@ func (l *log) reset() {
 	l.recent, l.recentSize, l.lastChange = nil, 0, 0
 }
 
-// scan rebuilds the in-memory state from the slots that link up with the checkpoint.
+// scan rebuilds the in-memory state from the slots whose entries form an unbroken sequence with the checkpoint.
 func (l *log) scan() error {
 	l.reset()
 	hasHistory := l.loadHistory()
@@ -130,8 +130,8 @@ func (l *log) scan() error {
 	}
 	l.state.hard.Commit = new(l.committed())
 
-	// Entries before the checkpoint serve only to catch up lagging members without a snapshot, so an unreadable entry
-	// there is not an error.
+	// Now read backwards from the checkpoint. These older entries only let lagging members catch up without a
+	// snapshot, so an unreadable entry ends the loop and is not an error.
 	var olderTerms []uint64
 	var olderEpochs history
 	for term := l.applied.term; l.first > 1; l.first-- {
@@ -180,7 +180,8 @@ func (l *log) append(entries []*pb.Entry, commit uint64) (synced Sync, err error
 		}
 		l.truncate(i)
 		// Single-server membership changes are safe only if a member is at most one configuration behind its log
-		// (thesis, section 4.1). So the log must not continue past a committed change without recording the commit.
+		// (thesis, section 4.1). So if the stored commit index does not cover the latest membership change, store
+		// the new commit index before appending more entries.
 		if l.lastChange > l.state.hard.GetCommit() {
 			if err := l.storeCommit(min(commit, i-1)); err != nil {
 				return nil, err
@@ -223,7 +224,7 @@ func (l *log) add(e *pb.Entry) {
 	}
 }
 
-// truncate drops the entries from an index on. Their slots are not touched.
+// truncate drops the entries at and after the given index from memory. Their slots on disk are not changed.
 func (l *log) truncate(from uint64) {
 	if from > l.last() {
 		return
@@ -233,7 +234,8 @@ func (l *log) truncate(from uint64) {
 		l.terms = l.terms[:len(l.terms)-1]
 		if n := len(l.recent); n > 0 {
 			l.recentSize -= len(l.recent[n-1].GetData())
-			l.recent = l.recent[: n-1 : n-1] // limit the capacity, because Raft may still hold the dropped elements
+			// Limit the capacity, so that a later append does not overwrite elements that Raft may still reference.
+			l.recent = l.recent[: n-1 : n-1]
 		}
 	}
 }
@@ -247,8 +249,8 @@ func (l *log) save() (Sync, error) {
 	return l.records.Put(stateKey, Record{Index: 1, Data: b})
 }
 
-// checkpoint moves the checkpoint to the last applied entry, which frees slots. An entry that reuses a slot is
-// written later, so it cannot be durable without the checkpoint.
+// checkpoint moves the checkpoint to the last applied entry, which frees slots. No sync is needed: an entry that
+// reuses a slot is written after the checkpoint, so that entry cannot become durable before the checkpoint does.
 func (l *log) checkpoint() error {
 	l.state.applied = l.applied
 	return l.saveLazily()
@@ -264,7 +266,7 @@ func (l *log) storeCommit(index uint64) error {
 	return l.saveLazily()
 }
 
-// saveLazily writes the state, and leaves it to the next sync of the log to make it durable.
+// saveLazily writes the state without syncing it. The next sync of the log makes the state durable.
 func (l *log) saveLazily() error {
 	b, err := l.prepareState()
 	if err != nil {
@@ -273,7 +275,8 @@ func (l *log) saveLazily() error {
 	return l.records.Apply(stateKey, Record{Index: 1, Data: b}, false)
 }
 
-// prepareState returns the encoded state. If the checkpoint has moved, it first stores the history up to there.
+// prepareState returns the encoded state. If the checkpoint has moved, it first stores the history up to the new
+// checkpoint.
 func (l *log) prepareState() ([]byte, error) {
 	if l.historyStamp != l.state.applied.index {
 		if err := l.saveHistory(); err != nil {
@@ -351,7 +354,7 @@ func (l *log) snapshot() *pb.Snapshot {
 
 // restore discards all entries, and continues the log after a snapshot. The caller must save the state.
 func (l *log) restore(s *pb.Snapshot) error {
-	var epochs history // unknown if the leader's version has no epochs
+	var epochs history // stays empty if the leader runs a release without epochs
 	if len(s.GetData()) > 0 {
 		var format uint64
 		b, err := parseNumbers(s.GetData(), &format)

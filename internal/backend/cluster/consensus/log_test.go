@@ -15,8 +15,8 @@ func entries(from, term uint64, n int) (list []*pb.Entry) {
 	return list
 }
 
-// After a restart, the log ends at the entry that replaced its tail, although the later slots still hold entries with
-// a higher term.
+// A new entry has replaced the tail of the log. After a restart, the log ends at that entry, although the later
+// slots still contain old entries with a higher term.
 func TestLogIgnoresTruncatedTail(t *testing.T) {
 	d := newDisk()
 	open := func() *log {
@@ -68,8 +68,8 @@ func TestLogReusesSlots(t *testing.T) {
 	}
 }
 
-// A follower receives an entry that replaces one of its own, together with a commit index that covers it. Wherever
-// a crash interrupts the writes, the replaced entry must not count as committed after the restart.
+// A follower receives an entry that replaces an entry in its log, together with a commit index that covers the new
+// entry. No matter where a crash interrupts the writes, the old entry must not count as committed after the restart.
 func TestCrashDoesNotCommitReplacedEntry(t *testing.T) {
 	for kept, all := 0, 1; kept <= all; kept++ {
 		d := newDisk()

@@ -24,8 +24,8 @@ type Config struct {
 	// Voters is the initial configuration of a new group. It is empty for a member that joins an existing group,
 	// and ignored once Records holds a log.
 	Voters []uint64
-	// LogCapacity is the number of entries that the log holds; the default is 8192. It must never change. A member
-	// that is further behind gets a snapshot.
+	// LogCapacity is the number of entries that the log holds; the default is 8192. The capacity must never change.
+	// A member that lags by more entries than this gets a snapshot.
 	LogCapacity uint64
 }
 
@@ -41,10 +41,10 @@ type Member struct {
 	random    func() uint64
 	work      Work // accumulates until Advance returns it
 	syncing   int  // number of writes that wait for the disk
-	lastAck   ack  // see repeatsAck
+	lastAck   ack  // the latest acknowledgement that was sent; see repeatsAck
 
 	ticks         int // number of ticks since Open
-	leaderContact int // the tick at which this member last was the leader, or heard from one
+	leaderContact int // the latest tick at which this member was the leader or heard from a leader
 
 	failed         error // why the member has stopped
 	divergenceSync Sync  // makes the divergence mark durable, if one was written
@@ -59,7 +59,8 @@ type Work struct {
 	Send []*pb.Message
 	// Snapshots holds the parts of snapshots to send.
 	Snapshots []*SnapshotTask
-	// Writes must be passed to Written in this order, each after its Sync.Wait has returned nil.
+	// Writes are the pending disk writes. The caller must pass them to Member.Written in this order, each after its
+	// Sync.Wait has returned nil.
 	Writes []Write
 	// Results holds the outcomes of this member's proposals.
 	Results []Result
@@ -71,7 +72,7 @@ type Work struct {
 
 // Write is a write to the log that must be durable before the member sends its responses.
 type Write struct {
-	Sync      Sync // nil if the write only has to wait for the preceding ones
+	Sync      Sync // nil if this write only has to wait for the preceding writes
 	responses []*pb.Message
 }
 
@@ -83,9 +84,9 @@ type Result struct {
 
 const (
 	electionTicks      = 10
-	maxMessage         = 1 << 20  // bytes of entries in a message, unless a single entry is larger
-	maxUncommitted     = 16 << 20 // bytes of entries at which a leader accepts no more proposals
-	maxInflight        = 256      // unacknowledged messages per follower
+	maxMessage         = 1 << 20  // maximum bytes of entries in a message, unless a single entry is larger
+	maxUncommitted     = 16 << 20 // bytes of uncommitted entries at which a leader stops accepting proposals
+	maxInflight        = 256      // maximum number of unacknowledged messages per follower
 	defaultLogCapacity = 8192     // entries
 )
 
@@ -103,7 +104,8 @@ func Open(cfg Config) (*Member, error) {
 	m := &Member{id: cfg.ID, log: l, peers: map[uint64]*peer{}, transfers: map[uint64]*transfer{}, random: randomID}
 	m.failed = storedDivergence(mark, cfg.ID)
 	m.ahead.Store(l.horizon.index)
-	// Start at a random round, so that a response from before a restart matches no new read.
+	// Start the numbering of ReadIndex rounds at a random value, so that a response from before a restart does not
+	// match a new read.
 	m.requests.round = m.random() / 2
 	err = m.guard(func() error {
 		m.raft, err = raft.NewRawNode(&raft.Config{
@@ -161,11 +163,13 @@ func (m *Member) step(msg *pb.Message) error {
 	switch msg.GetType() {
 	case pb.MsgProp:
 		if msg.Index != nil && !m.requests.remembers(msg.GetTerm(), msg.GetIndex()) {
-			return nil // The sender repeats the proposal after it has caught up, unless it finds it in the log.
+			// Drop the proposal. Its sender repeats it after catching up, unless the sender finds it in the log.
+			return nil
 		}
 		for _, e := range msg.GetEntries() {
 			if m.peer(msg.GetFrom()).legacy && len(e.GetData()) > MaxPortableEntrySize {
-				continue // The proposal's sender might not be able to receive the entry.
+				// Skip the proposal, because its sender might not be able to receive the resulting entry.
+				continue
 			}
 			if err := m.accept(msg.GetTerm(), e.GetData()); err != nil {
 				return err
@@ -176,13 +180,16 @@ func (m *Member) step(msg *pb.Message) error {
 		m.lastAck = ack{}
 	case pb.MsgReadIndex:
 		if !m.knowsCommitted() {
-			return nil // The sender retries.
+			// Drop the request; its sender will retry.
+			return nil
 		}
 		if m.answerConfirmedRead(msg) {
 			return nil
 		}
 	case pb.MsgApp:
-		// Entries must not overwrite the slots of entries after the checkpoint. The leader resends the excess.
+		// The log is a ring buffer, and new entries must not overwrite the slots that are still needed after the
+		// checkpoint. If the message has more entries than fit, truncate it. The leader later resends the entries
+		// that were cut off.
 		limit := m.log.state.applied.index + m.log.capacity
 		if last := msg.GetIndex() + uint64(len(msg.GetEntries())); last > limit && msg.GetIndex() <= limit {
 			msg = proto.CloneOf(msg)
@@ -196,7 +203,8 @@ func (m *Member) step(msg *pb.Message) error {
 			m.work.Send = append(m.work.Send, &pb.Message{Type: pb.MsgSnapStatus.Enum(), From: new(m.id), To: msg.From, Context: msg.GetContext()})
 			return nil
 		}
-	case pb.MsgSnapStatus: // The sender has refused a MsgSnap.
+	case pb.MsgSnapStatus:
+		// The sender of this message has refused a MsgSnap from this member.
 		if t := m.transfers[msg.GetFrom()]; t != nil && m.isCurrent(t) && bytes.Equal(msg.GetContext(), t.encode()) {
 			m.abortTransfer(t.to)
 		}
@@ -214,9 +222,9 @@ func (m *Member) Written(w Write) {
 // IsLeader reports whether the member believes that it is the leader.
 func (m *Member) IsLeader() bool { return m.raft.BasicStatus().RaftState == raft.StateLeader }
 
-// learnerIndex returns the highest log index whose acknowledgment need not wait for learners. A single voter commits
-// entries alone, so it waits for every responsive learner in order to have a second copy. With more voters, learners
-// delay nothing.
+// learnerIndex returns the highest log index up to which proposals can be acknowledged as far as the learners are
+// concerned. A single voter commits entries alone. To have a second copy, it delays each acknowledgement until every
+// responsive learner has stored the entry. With several voters, acknowledgements never wait for learners.
 func (m *Member) learnerIndex() uint64 {
 	index := uint64(math.MaxUint64)
 	if c := m.log.applied.members; len(c.GetVoters()) != 1 || len(c.GetLearners()) == 0 || !m.IsLeader() {
@@ -230,8 +238,9 @@ func (m *Member) learnerIndex() uint64 {
 	return index
 }
 
-// Advance does everything that needs no waiting, and returns the work that is left to the caller. An error means that
-// the member has stopped. It then ignores all input, so the rest of the group elects a leader without it.
+// Advance does everything that needs no waiting, and returns the work that is left to the caller. An error means
+// that the member has stopped. A stopped member ignores all input, so the rest of the group elects a leader without
+// it.
 func (m *Member) Advance() (Work, error) {
 	m.do(func() error {
 		for m.requestReadIndex(); m.raft.HasReady(); m.requestReadIndex() {
@@ -239,7 +248,8 @@ func (m *Member) Advance() (Work, error) {
 				return err
 			}
 		}
-		m.requests.changing = false // From here on, log.lastChange covers the change.
+		// From here on, log.lastChange shows that the membership change is pending.
+		m.requests.changing = false
 		m.requests.expire(m.ticks, m.log.last())
 		m.advanceTransfers()
 		return m.checkOwnLeadership()
@@ -282,8 +292,9 @@ func (m *Member) handle(rd raft.Ready) error {
 	return nil
 }
 
-// identifyEpoch puts a random ID into the empty entry with which Raft begins this member's leadership. Raft's log and
-// its outgoing messages point to the same entry, and nothing has been stored or sent yet.
+// identifyEpoch puts a random ID into the empty entry with which Raft begins this member's leadership. Changing the
+// entry in place is safe, because Raft's log and its outgoing messages point to the same entry, and nothing has been
+// stored or sent yet.
 func (m *Member) identifyEpoch(entries []*pb.Entry) {
 	for _, e := range entries {
 		if e.GetType() == pb.EntryNormal && len(e.GetData()) == 0 && m.IsLeader() && e.GetTerm() == m.raft.BasicStatus().GetTerm() {
@@ -307,7 +318,8 @@ func (m *Member) write(msg *pb.Message) (err error) {
 		if err := m.log.restore(msg.GetSnapshot()); err != nil {
 			return err
 		}
-		for _, p := range m.requests.proposals { // The snapshot may include any of them.
+		// The snapshot may include the effects of any pending proposal, so their outcomes are unknown.
+		for _, p := range m.requests.proposals {
 			m.work.Lost = append(m.work.Lost, p.id)
 		}
 		m.requests.proposals = nil
@@ -326,7 +338,8 @@ func (m *Member) write(msg *pb.Message) (err error) {
 	if err := m.log.storeCommit(msg.GetCommit()); err != nil {
 		return err
 	}
-	if w.Sync == nil && m.syncing == 0 { // For example, only the commit index has changed.
+	// Respond at once if there is no sync to wait for, for example because only the commit index has changed.
+	if w.Sync == nil && m.syncing == 0 {
 		return m.respond(w.responses)
 	}
 	m.syncing++
@@ -334,7 +347,7 @@ func (m *Member) write(msg *pb.Message) (err error) {
 	return nil
 }
 
-// apply applies committed entries, and takes a checkpoint after every eighth of the log.
+// apply applies committed entries. It takes a checkpoint whenever it has applied an eighth of the log's capacity.
 func (m *Member) apply(msg *pb.Message) error {
 	at := &m.log.applied
 	again := false
@@ -353,8 +366,10 @@ func (m *Member) apply(msg *pb.Message) error {
 		if err != nil {
 			return err
 		}
-		again = again || e.GetType() != pb.EntryNormal // Proposals have waited for the membership change.
-		// A proposal of an earlier term that has not been applied by now never will be, so it can be repeated.
+		// After a membership change, retry the proposals that had to wait for it.
+		again = again || e.GetType() != pb.EntryNormal
+		// Retry the pending proposals when a new term begins. A proposal of an earlier term that has not been
+		// applied by now will never be applied, so repeating it is safe.
 		again = again || at.term != e.GetTerm()
 		at.index, at.term = e.GetIndex(), e.GetTerm()
 	}
@@ -374,7 +389,8 @@ func (m *Member) apply(msg *pb.Message) error {
 // applyChanges applies an entry that changes records.
 func (m *Member) applyChanges(e *pb.Entry) error {
 	if len(e.GetData()) == 0 {
-		return nil // The entry begins an epoch without an ID.
+		// The entry has no changes: it begins an epoch that has no ID.
+		return nil
 	}
 	id, changes, err := decode(e.GetData())
 	if err != nil {
@@ -411,7 +427,8 @@ func (m *Member) applyMembership(e *pb.Entry, change confChange) error {
 	return nil
 }
 
-// respond delivers the responses of a finished write or apply, to Raft or to other members.
+// respond delivers the responses that were waiting for entries to be stored or applied. Each response goes either to
+// the local Raft node or to another member.
 func (m *Member) respond(responses []*pb.Message) error {
 	for _, r := range responses {
 		if r.GetTo() != m.id {

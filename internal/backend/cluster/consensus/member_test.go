@@ -42,7 +42,7 @@ func TestSingleVoterReadAfterRestart(t *testing.T) {
 	require.Equal(t, "x", string(d.now[keys[0]].Data))
 }
 
-// Neither proposals nor repairs can write reserved keys, and a repair never replaces a later version.
+// Neither proposals nor repairs can write reserved keys, and a repair never replaces a newer version of the record.
 func TestRepairRecord(t *testing.T) {
 	d := newDisk()
 	m, err := Open(Config{ID: 1, Records: d, Voters: []uint64{1}})
@@ -68,7 +68,7 @@ func TestLostEntries(t *testing.T) {
 	require.ErrorIs(t, err, ErrLostEntries)
 }
 
-// A snapshot part has a bounded number of records, and a large record gets a part of its own.
+// A snapshot part has a bounded number of records, and a large record is sent in a separate part.
 func TestSnapshotPartSizes(t *testing.T) {
 	const records = 2*maxPartRecords + 1
 	d := newDisk()
@@ -86,7 +86,8 @@ func TestSnapshotPartSizes(t *testing.T) {
 	require.Equal(t, []int{maxPartRecords, maxPartRecords, 1, 1, 1}, sizes)
 }
 
-// A later version may add a condition, an entry type, or a snapshot format. Guessing would make this member diverge.
+// A later release may add a condition, an entry type, or a snapshot format. A member that receives such data must
+// stop, because guessing its meaning would make the member diverge.
 func TestUnknownFormatStopsMember(t *testing.T) {
 	conditional, err := encode(1, []Change{{Key: keys[0], Data: []byte("x")}})
 	require.NoError(t, err)

@@ -8,7 +8,8 @@ import (
 )
 
 // Only the leader changes the membership, and only one change can be pending at a time (thesis, chapter 4). The
-// methods in this file propose a change and return; Members shows when it has been applied.
+// methods in this file propose a change and return without waiting. The method Members shows when the change has
+// been applied.
 
 // Errors of membership changes. Each text is meant to be printed after a member's name, as in
 // "reg2 is still catching up".
@@ -26,8 +27,8 @@ var (
 	ErrChangePending = errors.New("has not finished the previous membership change")
 )
 
-// Members returns the applied configuration. In a joint configuration, voters are the new voters, and learners
-// includes the old voters that are being demoted.
+// Members returns the applied configuration. In a joint configuration, the result voters contains the new voters,
+// and the result learners includes the old voters that are being demoted.
 func (m *Member) Members() (voters, learners []uint64) {
 	c := m.log.applied.members
 	if next := c.GetLearnersNext(); len(next) > 0 {

@@ -35,7 +35,7 @@ type input struct {
 	key       Key
 	timestamp uint64
 	data      string
-	old       string // the value that a swap expects; "" means no record
+	old       string // the value that a swap expects; "" means that the record must not exist
 }
 
 type output struct {
@@ -112,7 +112,8 @@ var model = porcupine.Model{
 	},
 }
 
-// run simulates a group under ordinary faults, and returns the violation, or "".
+// run simulates a group under ordinary faults. It returns a description of the violated guarantee, or "" if there is
+// none.
 func run(t *testing.T, seed uint64, plant string) (*world, string) {
 	w := newWorld(t, seed, plant, false)
 	for range steps {

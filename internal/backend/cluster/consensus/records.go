@@ -14,8 +14,8 @@ type Record struct {
 	Data      []byte
 }
 
-// Records is the storage of a member. Each write is atomic. A crash can undo writes that were not synced, but it
-// undoes a write only together with all later ones.
+// Records is the storage of a member. Each write is atomic. A crash can undo writes that were not synced, but if it
+// undoes a write, it also undoes all later writes.
 type Records interface {
 	// Get returns the newest state of a record, synced or not. It returns the zero Record if there is none.
 	Get(Key) (Record, error)
@@ -27,8 +27,8 @@ type Records interface {
 	Apply(key Key, r Record, more bool) error
 	// Erase deletes a record without leaving a tombstone. It starts no sync.
 	Erase(Key) error
-	// Scan calls f for each record from a key on, in the order of the keys, until f returns false. It may skip
-	// reserved records. The callback may retain the data.
+	// Scan calls f for each record whose key is at or after the given key, in key order, until f returns false. It
+	// may skip reserved records. The callback may retain the data.
 	Scan(from Key, f func(Key, Record) bool) error
 }
 

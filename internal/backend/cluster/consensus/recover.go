@@ -18,8 +18,9 @@ type Recovery struct {
 	Index uint64
 	// Newest is the highest timestamp in the records and the log.
 	Newest uint64
-	// LostChanges counts the log entries that are damaged or missing and may not have been applied, and
-	// the conditional changes that could not be applied because their record is damaged.
+	// LostChanges is the number of changes that may be lost. It includes log entries that are damaged or missing and
+	// may not have been applied. It also includes conditional changes that could not be applied because their record
+	// is damaged.
 	LostChanges int
 	// Incomplete is set if some records are newer than the log, as during a snapshot. Other records
 	// can then be much older.
@@ -27,11 +28,11 @@ type Recovery struct {
 }
 
 // Recover makes cfg.ID the only voter of a new group that starts from a member's records. It applies all entries of
-// the old log, committed or not, and starts a new log. It skips log entries, records, and Raft state whose errors the
-// function isDamage accepts as damage, and stops at any other error. It never uses the data that cfg.Records.Scan
-// returns.
+// the old log, committed or not, and starts a new log. If reading a log entry, a record, or the Raft state fails
+// with an error for which isDamage returns true, Recover skips that item. Any other error stops Recover. It never
+// uses the data that cfg.Records.Scan returns.
 //
-// The caller must make sure that no other member of the old group will talk to this one again.
+// The caller must make sure that no other member of the old group will talk to this member again.
 func Recover(cfg Config, isDamage func(error) bool) (Recovery, error) {
 	r, err := planRecovery(cfg, isDamage)
 	if err != nil {
@@ -102,7 +103,8 @@ func (r *recovery) readCheckpoint() (position, error) {
 	stored, err := r.log.records.Get(stateKey)
 	switch {
 	case err != nil && r.isDamage(err):
-		// Entries are applied in order, so only the entry of the newest record can be incomplete.
+		// The stored checkpoint is damaged, so derive it from the highest index of any record. Entries are applied
+		// in order, so only the entry with that index can be partly applied.
 		return position{index: max(r.highest, 1) - 1}, nil
 	case err != nil:
 		return position{}, err
@@ -130,7 +132,8 @@ func (r *recovery) readLog(checkpoint position) (last uint64, err error) {
 		}
 		if err == nil && info.Index > checkpoint.index {
 			stored = append(stored, info.Index)
-			r.Index = max(r.Index, info.Index) // No old entry may appear to follow the new log.
+			// Start the new log above every old entry, so that no old entry appears to continue the new log.
+			r.Index = max(r.Index, info.Index)
 		}
 	}
 	slices.Sort(stored)
@@ -138,7 +141,8 @@ func (r *recovery) readLog(checkpoint position) (last uint64, err error) {
 	last = checkpoint.index
 	previous := checkpoint // the last readable entry
 	lose := func(upTo uint64) {
-		// Entries below the newest record were applied, and are not needed any more.
+		// Count only the entries from the highest record index on as lost. Earlier entries have already been
+		// applied.
 		if from := max(last+1, r.highest); from <= upTo {
 			r.LostChanges += int(upTo - from + 1)
 		}
@@ -155,7 +159,8 @@ func (r *recovery) readLog(checkpoint position) (last uint64, err error) {
 		}
 		adjacent := index == previous.index+1 && previous.term != 0
 		if termBefore < previous.term || adjacent && termBefore != previous.term {
-			break // The rest is left over from entries that a later leader replaced.
+			// The remaining slots are left over from entries that a later leader has replaced.
+			break
 		}
 		lose(index - 1)
 		last, previous = index, position{index: index, term: e.GetTerm()}

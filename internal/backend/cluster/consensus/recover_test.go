@@ -28,7 +28,8 @@ func (d badSectors) Get(k Key) (Record, error) {
 func (d badSectors) Put(k Key, r Record) (Sync, error) {
 	delete(d.bad, k)
 	_, err := d.disk.Put(k, r)
-	return nil, err // The tests decide when the disk syncs.
+	// Return no Sync to wait for, because the tests decide when the disk syncs.
+	return nil, err
 }
 
 // commitAlone makes a change through a member that is the only voter.
@@ -45,7 +46,7 @@ func commitAlone(t *testing.T, m *Member, d *disk, id uint64, c Change) Outcome 
 	return outcome
 }
 
-// A member that was receiving a snapshot has records that are far ahead of its log. They must accept
+// A member that was receiving a snapshot has records that are far ahead of its log. These records must still accept
 // changes after the recovery.
 func TestRecoverDuringSnapshot(t *testing.T) {
 	d := newDisk()
@@ -69,8 +70,8 @@ func TestRecoverRefusesNewLearner(t *testing.T) {
 	require.ErrorIs(t, err, ErrNeverSynced)
 }
 
-// Whichever log entry is damaged, or the Raft state, all other changes survive, and the report counts
-// the change that is lost.
+// The test damages each log entry in turn, and also the Raft state. In every case all other changes survive, and the
+// report counts the lost change.
 func TestRecoverPastDamage(t *testing.T) {
 	const changes, applied, capacity = 6, 3, 128
 	for damaged := range changes + 1 {
@@ -87,7 +88,8 @@ func TestRecoverPastDamage(t *testing.T) {
 					bad = reservedKey(d.now[key].Index % capacity)
 				}
 			}
-			for i := applied; i < changes; i++ { // A power failure undid these.
+			// Simulate a power failure that has undone the effects of these changes.
+			for i := applied; i < changes; i++ {
 				require.NoError(t, d.Erase(Key{byte(i + 1)}))
 			}
 			cfg.Records = badSectors{d, map[Key]bool{bad: true}}
@@ -103,7 +105,8 @@ func TestRecoverPastDamage(t *testing.T) {
 			require.Equal(t, checked, r)
 			require.False(t, r.Incomplete)
 
-			// The entry of the newest record may have had further changes, so it counts as well.
+			// The entry that wrote the newest record may have contained further changes, so damage to that entry
+			// also counts as a lost change.
 			require.Equal(t, damaged >= applied-1 && damaged < changes, r.LostChanges == 1)
 			m, err = Open(cfg)
 			require.NoError(t, err)

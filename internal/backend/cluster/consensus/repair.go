@@ -2,8 +2,8 @@ package consensus
 
 import "cmp"
 
-// RepairRecord replaces a damaged record with another member's copy. That member had applied the log up to index. It
-// fails with ErrCatchingUp if this member may have a later version of the record.
+// RepairRecord replaces a damaged record with another member's copy. The parameter index is the other member's
+// applied index. RepairRecord fails with ErrCatchingUp if this member may have a later version of the record.
 func (m *Member) RepairRecord(k Key, r Record, index uint64) error {
 	if IsReserved(&k) {
 		return errReserved

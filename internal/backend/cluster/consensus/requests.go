@@ -12,9 +12,9 @@ import (
 // A member retries its proposals and reads, because messages and leaders get lost. Each proposal must nevertheless
 // be applied at most once (compare client sessions; thesis, section 6.3).
 //
-// A proposal names a term, and only the leader of that term accepts it, at most once. When a member has applied an
-// entry of a later term without seeing its proposal, the proposal can never be committed, and the member repeats it
-// in the new term.
+// Each proposal carries a term. Only the leader of that term accepts the proposal, and it does so at most once. If
+// the proposer applies an entry of a later term without having seen its proposal, the proposal can never be
+// committed, so the proposer repeats it in the new term.
 //
 // Reads use ReadIndex (thesis, section 6.4). All waiting reads share one request, which is called a round.
 
@@ -22,13 +22,13 @@ import (
 type proposal struct {
 	id   uint64
 	data []byte
-	term uint64 // the term in which it was proposed; 0 before the first attempt
+	term uint64 // the term in which the proposal was sent; 0 before the first attempt
 }
 
 // read is a linearizable read that is waiting.
 type read struct {
 	id    uint64
-	round uint64 // the round that covers it; 0 if none has been sent
+	round uint64 // the ReadIndex round that covers this read; 0 if none has been sent
 	index uint64 // the read index; 0 until the leader has responded
 }
 
@@ -39,18 +39,20 @@ const (
 	rememberTicks = 600
 )
 
-// requests holds a member's waiting proposals and reads, and a leader's memory of accepted proposals.
+// requests contains a member's pending proposals and reads. On the leader, it also contains the IDs of accepted
+// proposals.
 type requests struct {
 	proposals []*proposal
 	reads     []*read
-	round     uint64 // the last round that was sent
-	inFlight  bool   // whether that round is unanswered
+	round     uint64 // number of the latest ReadIndex round that was sent
+	inFlight  bool   // whether the latest round is still unanswered
 	changing  bool   // whether a membership change has been proposed and is not yet in the log
 
-	// The IDs of accepted proposals are kept in two generations.
-	term          uint64 // the term in which they were accepted
+	// The leader keeps the IDs of accepted proposals in two sets: accepted has the recent IDs, and old has the IDs
+	// from the period before.
+	term          uint64 // the term in which these proposals were accepted
 	accepted, old map[uint64]struct{}
-	rotated       int    // the tick at which the set accepted last replaced the set old
+	rotated       int    // the latest tick at which the IDs were moved from accepted to old
 	oldEnd        uint64 // upper bound for the log indexes of the proposals in the set old
 	forgotten     uint64 // upper bound for the log indexes of the expired proposals
 	uncommitted   int64  // bytes of the accepted proposals that are not applied yet
@@ -83,7 +85,7 @@ func (m *Member) Cancel(id uint64) {
 	r.reads = slices.DeleteFunc(r.reads, func(r *read) bool { return r.id == id })
 }
 
-// forward sends a proposal to the leader, unless that could make it apply twice.
+// forward sends a proposal to the leader, unless the proposal could then be applied twice.
 func (m *Member) forward(p *proposal) error {
 	s := m.raft.BasicStatus()
 	if p.term == 0 || p.term < m.log.applied.term {
@@ -105,15 +107,15 @@ func (m *Member) forward(p *proposal) error {
 }
 
 // accept appends a proposal to the leader's log. It drops duplicates, proposals for another term, and proposals that
-// must wait; their senders retry.
+// cannot be appended yet. The sender of a dropped proposal retries.
 func (m *Member) accept(term uint64, data []byte) error {
 	s, r := m.raft.BasicStatus(), &m.requests
 	if s.RaftState != raft.StateLeader || s.GetTerm() != term || m.log.last()-m.log.applied.index > m.log.capacity/2 {
 		return nil
 	}
-	// No proposal follows a membership change until the change is applied. Otherwise a promoted member that does not
-	// yet know of its promotion could have a longer log than a leader that lost its last entries in a crash, and
-	// neither could be elected.
+	// Accept no proposal while a membership change is waiting to be applied. Otherwise an election could deadlock: a
+	// promoted learner that does not know of its promotion yet could have a longer log than a leader that has lost
+	// its last entries in a crash. Neither of the two could then be elected.
 	if r.changing || m.log.lastChange > m.log.applied.index || m.log.applied.term != term {
 		return nil
 	}
@@ -121,7 +123,8 @@ func (m *Member) accept(term uint64, data []byte) error {
 		r.term, r.accepted, r.old = term, map[uint64]struct{}{}, nil
 		r.oldEnd, r.forgotten, r.uncommitted = 0, 0, 0
 	}
-	// Raft's own limit would admit a large entry only when no other is uncommitted, which steady writes can prevent.
+	// Limit the uncommitted bytes here instead of using Raft's own limit. Raft would admit a large entry only when
+	// all earlier entries are committed, and under steady writes that may never happen.
 	if r.uncommitted >= maxUncommitted {
 		return nil
 	}
@@ -151,8 +154,9 @@ func (r *requests) expire(tick int, last uint64) {
 	r.oldEnd, r.forgotten = last, r.oldEnd
 }
 
-// remembers reports whether the leader of a term would recognize a duplicate from a member that has applied the log
-// up to an index. A member does not repeat a proposal that it has applied, so only later entries matter.
+// remembers reports whether the leader of the given term would recognize a repeated proposal as a duplicate. The
+// parameter applied is the applied index of the proposer. A member never repeats a proposal that it has applied, so
+// the leader only has to remember the proposals after that index.
 func (r *requests) remembers(term, applied uint64) bool {
 	return r.term != term || applied >= r.forgotten
 }
@@ -182,7 +186,8 @@ func (m *Member) retry() error {
 	return nil
 }
 
-// requestReadIndex starts a round for all reads that have none. Only one round is in flight at a time.
+// requestReadIndex sends one ReadIndex request, called a round, for all reads that no earlier round covers. Only one
+// round is in flight at a time.
 func (m *Member) requestReadIndex() {
 	r := &m.requests
 	if r.inFlight || !slices.ContainsFunc(r.reads, func(r *read) bool { return r.round == 0 }) {
@@ -201,20 +206,22 @@ func (m *Member) requestReadIndex() {
 	m.raft.ReadIndex(binary.LittleEndian.AppendUint64(nil, r.round))
 }
 
-// knowsCommitted returns false on a leader that has not yet applied an entry of its own term, and whose commit index
-// may therefore be too low. Raft skips this check for a single voter.
+// knowsCommitted reports whether this member's commit index is safe to use for reads. It returns false on a leader
+// that has not yet applied an entry of its own term, because that leader's commit index may be too low. Raft makes
+// the same check, but skips it for a single voter.
 func (m *Member) knowsCommitted() bool {
 	return !m.IsLeader() || m.log.applied.term == m.raft.BasicStatus().GetTerm()
 }
 
-// setReadIndex gives the result of a round to the reads that it covers.
+// setReadIndex stores the read index from the leader's response in each read that the response covers.
 func (r *requests) setReadIndex(s raft.ReadState) {
 	if len(s.RequestCtx) != 8 {
 		return
 	}
 	round := binary.LittleEndian.Uint64(s.RequestCtx)
 	if round > r.round {
-		return // The request was sent before this member restarted.
+		// Ignore the response, because its request was sent before this member restarted.
+		return
 	}
 	if round == r.round {
 		r.inFlight = false
@@ -226,7 +233,7 @@ func (r *requests) setReadIndex(s raft.ReadState) {
 	}
 }
 
-// finishProposal stops tracking an applied proposal, and reports whether it was this member's.
+// finishProposal stops tracking an applied proposal, and reports whether this member had proposed it.
 func (r *requests) finishProposal(id uint64) bool {
 	n := len(r.proposals)
 	r.proposals = slices.DeleteFunc(r.proposals, func(p *proposal) bool { return p.id == id })

@@ -27,7 +27,7 @@ type Network interface {
 type Runner struct {
 	member     *Member
 	network    Network
-	events     chan func(*Member) // run by the member's goroutine
+	events     chan func(*Member) // functions for the member's goroutine to run
 	writes     chan Write         // writes that are waiting for their sync
 	written    chan Write         // writes that have been synced
 	installing ctxlock.Mutex      // admits one incoming snapshot part at a time
@@ -41,11 +41,12 @@ type Runner struct {
 	confirmed atomic.Pointer[time.Time]
 
 	// Only the member's goroutine uses these fields.
-	waiting map[uint64]chan<- answer // by the ID of the proposal or read
+	waiting map[uint64]chan<- answer // channels of the waiting callers, by proposal ID or read ID
 	held    []held                   // delayed answers, in the order of their log indexes
 }
 
-// held is the answer to a proposal that waits for learners to store the log up to an index; see learnerIndex.
+// held is a delayed answer to a proposal. The answer is delivered once the learners have stored the log up to the
+// proposal's index; see learnerIndex.
 type held struct {
 	index uint64
 	id    uint64
@@ -108,10 +109,12 @@ func Run(cfg Config, network Network) (*Runner, error) {
 // stop ends the runner because its member has failed.
 func (r *Runner) stop(cause error) { r.cancel(fmt.Errorf("%w: %w", ErrStopped, cause)) }
 
-// Diverged stops the member with ErrDiverged, also after later restarts. It is for callers that have found the
-// member's records to differ from the majority's. It returns an error if the member has stopped for another reason.
+// Diverged stops the member with ErrDiverged, and keeps it stopped across restarts. Call it after finding that the
+// member's records differ from the records of the majority. It returns an error if the member has already stopped
+// for another reason.
 func (r *Runner) Diverged(reason string) error {
-	_ = r.post(r.ctx, func(m *Member) { m.do(func() error { return m.diverge(reason) }) }) // Err reports a failure.
+	// The error of post can be ignored, because Runner.Err reports any failure.
+	_ = r.post(r.ctx, func(m *Member) { m.do(func() error { return m.diverge(reason) }) })
 	r.goroutines.Wait()
 	if err := r.Err(); !errors.Is(err, ErrDiverged) {
 		return err
@@ -119,8 +122,8 @@ func (r *Runner) Diverged(reason string) error {
 	return nil
 }
 
-// RequireEntry stops the member with ErrLostEntries if its log ends before index. It is for callers that have learned
-// from other members that this member once applied the entry at that index. Call it before the member receives any
+// RequireEntry stops the member with ErrLostEntries if its log ends before index. The index comes from other
+// members, which know that this member once applied that entry. Call RequireEntry before the member receives any
 // message.
 func (r *Runner) RequireEntry(ctx context.Context, index uint64) error {
 	return r.Do(ctx, func(m *Member) error {
@@ -164,9 +167,9 @@ func (r *Runner) ReadBarrier(ctx context.Context) error {
 	return r.call(ctx, func(m *Member, id uint64) error { m.ReadIndex(id); return nil }).err
 }
 
-// ReadBarrierAsOf waits until the local records include every change that was acknowledged before t, and reads are
-// monotonic. It skips the round trip if a Change or ReadBarrier that started after t has succeeded. This is not a
-// lease: the clock only orders events within this process.
+// ReadBarrierAsOf waits until the local records include every change that was acknowledged before t, and until reads
+// of these records are monotonic. It skips the round trip if a Change or ReadBarrier that started after t has
+// succeeded. This is not a lease: the clock only orders events within this process.
 func (r *Runner) ReadBarrierAsOf(ctx context.Context, t time.Time) error {
 	if c := r.confirmed.Load(); c != nil && c.After(t) && r.member.inOrder(r.Status().Applied) && r.ctx.Err() == nil {
 		return nil
@@ -235,14 +238,15 @@ func (r *Runner) InstallSnapshotPart(ctx context.Context, p SnapshotPart) error 
 		return err
 	}
 	return r.Do(ctx, func(m *Member) error {
-		if m.log.applied.index != applied { // Entries have changed the records during the scan.
+		// Log entries have changed the records during the scan, so install the whole part again with a new scan.
+		if m.log.applied.index != applied {
 			return m.InstallSnapshotPart(p)
 		}
 		return m.installPart(&p, stored, obsolete)
 	})
 }
 
-// RepairRecord calls Member.RepairRecord after the member has stopped. It blocks until then.
+// RepairRecord waits until the member has stopped, and then calls Member.RepairRecord.
 func (r *Runner) RepairRecord(k Key, rec Record, index uint64) error {
 	r.goroutines.Wait()
 	return r.member.RepairRecord(k, rec, index)
@@ -329,7 +333,8 @@ func (r *Runner) run() {
 			if status.IsLeader {
 				r.watchdog.leaderless.Store(0)
 			}
-			r.status.Store(status) // Callers must see the new status when they get their answers.
+			// Publish the status first, because callers must see the new status when they get their answers.
+			r.status.Store(status)
 			more = r.handle(work)
 		}
 		r.release()
@@ -337,8 +342,8 @@ func (r *Runner) run() {
 	}
 }
 
-// syncDivergenceMark waits until the mark of a member that has just diverged is durable. If that fails, the member
-// finds the conflict again after its next start.
+// syncDivergenceMark waits until the divergence mark is durable, after the member has diverged. If the sync fails,
+// the member detects the conflict again after its next start.
 func (r *Runner) syncDivergenceMark() {
 	if sync := r.member.divergenceSync; sync != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), markTimeout)
@@ -359,7 +364,8 @@ func (r *Runner) handle(work Work) (more bool) {
 		select {
 		case r.writes <- work.Writes[i]:
 			i++
-		case w := <-r.written: // Otherwise this goroutine and sync could deadlock.
+		case w := <-r.written:
+			// Keep receiving finished writes here. Otherwise this goroutine and the sync goroutine could deadlock.
 			r.member.Written(w)
 			more = true
 		case <-r.ctx.Done():
@@ -378,7 +384,7 @@ func (r *Runner) handle(work Work) (more bool) {
 	return more
 }
 
-// release delivers the held answers whose entries the learners have stored.
+// release delivers the delayed answers whose log entries the learners have now stored.
 func (r *Runner) release() {
 	if len(r.held) == 0 {
 		return
@@ -428,5 +434,6 @@ func (r *Runner) sendPart(task *SnapshotTask) {
 	if err == nil {
 		err = r.network.SendSnapshotPart(r.ctx, task.To, part)
 	}
-	_ = r.post(r.ctx, func(m *Member) { m.ReportSnapshot(task, err) }) // It fails only after the member has stopped.
+	// The error can be ignored, because post fails only after the member has stopped.
+	_ = r.post(r.ctx, func(m *Member) { m.ReportSnapshot(task, err) })
 }

@@ -155,7 +155,8 @@ func TestRunner(t *testing.T) {
 	require.ErrorIs(t, err, context.Canceled)
 }
 
-// A successful call covers reads as of an earlier time. Later reads, and reads during a snapshot, need a quorum.
+// After a successful call, a read barrier for an earlier time needs no quorum. A barrier for a later time needs a
+// quorum, and so does any barrier while a snapshot is being installed.
 func TestReadBarrierAsOf(t *testing.T) {
 	n := &network{runners: map[uint64]*Runner{}}
 	for id := range uint64(2) {

@@ -9,13 +9,13 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// group runs members through a scripted scenario. Disks sync immediately, and a message is delivered if pass
-// returns true for it.
+// group runs members through a scripted scenario. Disks sync immediately, and a message is delivered if the function
+// in the field pass returns true for it.
 type group struct {
 	t        *testing.T
 	disks    map[uint64]*disk
 	members  map[uint64]*Member
-	capacity uint64 // of the logs of members that start; 0 means the default
+	capacity uint64 // log capacity for members that are started; 0 means the default
 	queue    []*pb.Message
 	pass     func(*pb.Message) bool
 	results  map[uint64]bool // IDs of the acknowledged proposals and completed reads
@@ -31,7 +31,7 @@ func newGroup(t *testing.T, voters ...uint64) *group {
 	return g
 }
 
-// start opens a member. If it has run before, its disk keeps every write, as after kill -9.
+// start opens a member. If the member has run before, its disk keeps every write, as after kill -9.
 func (g *group) start(id uint64, voters ...uint64) {
 	if g.disks[id] == nil {
 		g.disks[id] = newDisk()
@@ -121,8 +121,9 @@ func (g *group) elect(id uint64) {
 	require.True(g.t, m.IsLeader())
 }
 
-// A cluster grows from three voters to five. Member 2 receives both promotions in one message, which commits the
-// first, and then restarts. If it forgot that commit, it would be two configurations behind and form a second quorum.
+// A cluster grows from three voters to five. Member 2 receives both promotions in one message, which also commits
+// the first promotion. Member 2 then restarts. If it forgot that commit, it would be two configurations behind and
+// form a second quorum.
 func TestTwoMembershipChangesInOneMessage(t *testing.T) {
 	g := newGroup(t, 1, 2, 3)
 	g.elect(1)
@@ -134,14 +135,16 @@ func TestTwoMembershipChangesInOneMessage(t *testing.T) {
 		g.tick(3, 1)
 	}
 
-	// 2 misses the first change. 3 stores it, and is cut off before it hears that it is committed.
+	// Member 2 misses the first change. Member 3 stores the change, but is cut off before it learns that the change
+	// is committed.
 	first := leader.log.last() + 1
 	g.pass = func(m *pb.Message) bool { return m.GetTo() != 2 && (m.GetTo() != 3 || m.GetCommit() < first) }
 	require.NoError(t, leader.SetVoters([]uint64{1, 2, 3, 4}))
 	g.run()
 	require.Equal(t, []uint64{1, 2, 3, 4}, leader.log.applied.members.GetVoters())
 
-	// 2 is back and gets both. It is killed before it hears that the second is committed.
+	// Member 2 is reachable again and receives both changes. It is killed before it learns that the second change is
+	// committed.
 	g.pass = func(m *pb.Message) bool { return m.GetTo() != 3 && (m.GetTo() != 2 || m.GetCommit() <= first) }
 	require.NoError(t, leader.SetVoters([]uint64{1, 2, 3, 4, 5}))
 	g.run()
@@ -169,8 +172,8 @@ func TestTwoMembershipChangesInOneMessage(t *testing.T) {
 	}
 }
 
-// A leader accepts no proposals while a membership change is pending. A change that another leader has replaced
-// must not count as pending when its author becomes the leader again.
+// A leader accepts no proposals while a membership change is pending. If another leader has overwritten the change,
+// the change must not count as pending when the member that proposed it becomes the leader again.
 func TestReplacedMembershipChangeDoesNotBlockProposals(t *testing.T) {
 	g := newGroup(t, 1, 2, 3)
 	g.elect(1)
@@ -204,7 +207,7 @@ func TestReadIndexResponseFromBeforeRestart(t *testing.T) {
 	for range 40 {
 		g := newGroup(t, 1, 2, 3)
 		g.elect(1)
-		var late []*pb.Message // a slow connection to 2
+		var late []*pb.Message // messages that a slow connection to member 2 has delayed
 		g.pass = func(m *pb.Message) bool {
 			if m.GetTo() == 2 {
 				late = append(late, m)
@@ -218,7 +221,8 @@ func TestReadIndexResponseFromBeforeRestart(t *testing.T) {
 		g.run()
 		require.True(t, g.results[77])
 
-		g.start(2) // The connections survive, as after the repair of a record.
+		// Restart the member. Its connections survive, as they do when it restarts after the repair of a record.
+		g.start(2)
 		m := g.members[2]
 		m.ReadIndex(2)
 		var reads []uint64
@@ -235,7 +239,8 @@ func TestReadIndexResponseFromBeforeRestart(t *testing.T) {
 	require.Zero(t, stale, "of 40 reads missed a change that was acknowledged before they began")
 }
 
-// A member is suspended after sending a proposal, and repeats it when the leader no longer remembers its ID.
+// A member is suspended after sending a proposal, and repeats the proposal when the leader no longer remembers the
+// proposal's ID. The proposal must still be applied only once.
 func TestProposalOfSuspendedMemberIsAppliedOnce(t *testing.T) {
 	g := newGroup(t, 1, 2, 3)
 	g.elect(1)
@@ -254,7 +259,8 @@ func TestProposalOfSuspendedMemberIsAppliedOnce(t *testing.T) {
 	require.Equal(t, "xy", string(g.disks[1].now[keys[0]].Data))
 }
 
-// A leader limits its uncommitted entries, but a large entry does not have to wait until there are none.
+// A leader limits the total size of its uncommitted entries. Even so, a large proposal does not have to wait until
+// all earlier entries are committed.
 func TestLargeProposalFollowsUncommittedEntries(t *testing.T) {
 	g := newGroup(t, 1, 2, 3)
 	g.elect(1)

@@ -10,19 +10,19 @@ import (
 )
 
 // session is a client that keeps reading a member's records after one successful request, as Runner.ReadBarrierAsOf
-// allows. Each read must see the state after some entry. That entry must be no older than anything that was applied
-// when the request began, or than the session's previous read.
+// allows. Each read must see the state after some entry. That entry must be at least as new as every entry that was
+// applied when the request began, and at least as new as the state that the session's previous read saw.
 type session struct {
 	member *Member
-	at     uint64 // the lowest index that is consistent with its reads
+	at     uint64 // the lowest log index that is consistent with the session's reads so far
 }
 
 func (s *session) begin(r *request) { *s = session{r.member, r.known} }
 
-// replay extends the expected states by the entries that a member is the first to apply.
+// replay computes the expected state after each entry that m has applied before any other member.
 func (w *world) replay(m *Member) {
 	for index := uint64(len(w.states)); index <= m.log.applied.index && w.violation == ""; index++ {
-		// The entry's slot may have been reused, but the cache still has it.
+		// Look the entry up in the cache, because its slot on disk may already have been reused.
 		i := slices.IndexFunc(m.log.recent, func(e *pb.Entry) bool { return e.GetIndex() == index })
 		if i < 0 {
 			w.violation = fmt.Sprintf("entry %d was skipped by all members", index)

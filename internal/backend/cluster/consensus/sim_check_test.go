@@ -51,7 +51,7 @@ func (w *world) settle() bool {
 	return false
 }
 
-// answered reports whether no member owes an answer to a client.
+// answered reports whether all client requests have been answered.
 func (w *world) answered() bool {
 	for i, c := range w.clients {
 		if c == nil {
@@ -60,7 +60,8 @@ func (w *world) answered() bool {
 		if slices.ContainsFunc(w.members, func(s *server) bool { return s.member == c.member }) {
 			return false
 		}
-		w.abandon(i) // Its member has crashed or left the group.
+		// The member that had the request has crashed or left the group.
+		w.abandon(i)
 	}
 	return true
 }
@@ -88,8 +89,8 @@ func (w *world) agree() bool {
 	return true
 }
 
-// check verifies that the members have the same records and that the history is linearizable. It returns the
-// violation, or "".
+// check verifies that the members have the same records and that the history is linearizable. It returns a
+// description of the violated guarantee, or "" if there is none.
 func (w *world) check() string {
 	if w.violation != "" {
 		return w.violation
@@ -106,7 +107,8 @@ func (w *world) check() string {
 		}
 	}
 	for i, c := range w.abandoned {
-		if w.applied[c.id] { // Writes that were never committed would only slow the search down.
+		// Include only committed writes, because the other writes would only slow down the linearizability check.
+		if w.applied[c.id] {
 			w.history = append(w.history, porcupine.Operation{ClientId: len(w.clients) + i, Input: c.input, Output: output{unknown: true}, Call: c.began, Return: math.MaxInt64})
 		}
 	}

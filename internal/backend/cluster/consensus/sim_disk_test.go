@@ -13,7 +13,7 @@ type disk struct {
 	now, stable map[Key]Record
 	changes     []change           // writes that are not synced
 	done        int                // number of writes that have been synced or lost
-	lies        bool               // whether it reports writes as synced before they are
+	lies        bool               // whether the disk reports writes as synced before they are durable
 	corrupt     func(Key, *Record) // if not nil, it alters records before they are stored
 	broken      bool               // whether reads and writes fail
 }

@@ -11,8 +11,9 @@ import (
 // Clients see a violation of these invariants only after a long chain of further faults, which random events rarely
 // produce. The tests in scenario_test.go script such chains.
 
-// checkConfigurationLag verifies that a member that has just started knows all but the last membership change in its
-// log to be committed. A member that is two configurations behind can form a second quorum.
+// checkConfigurationLag checks a member that has just started. The member must know that every membership change in
+// its log is committed, except for the newest change. A member that is two configurations behind could form a second
+// quorum.
 func (w *world) checkConfigurationLag(m *Member) {
 	entries, err := m.log.Entries(m.log.committed()+1, m.log.last()+1, math.MaxUint64)
 	require.NoError(w.t, err)
@@ -27,8 +28,8 @@ func (w *world) checkConfigurationLag(m *Member) {
 	}
 }
 
-// checkPendingChange verifies that a member waits only for a membership change that is in its log. As the leader, it
-// would otherwise refuse all proposals forever.
+// checkPendingChange verifies that a member waits only for a membership change that is in its log. If it waited for
+// any other change and became the leader, it would refuse all proposals forever.
 func (w *world) checkPendingChange(m *Member) {
 	if m.log.lastChange > m.log.last() {
 		w.violation = fmt.Sprintf("member %d waits for the membership change %d, but its log ends at %d", m.id, m.log.lastChange, m.log.last())

@@ -10,8 +10,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// A planted bug disables one safeguard from the outside. The simulation must find each of them, which shows that its
-// faults and checks are strong enough to notice the loss of that safeguard.
+// A planted bug disables one safeguard without changing the product code. The simulation must find every planted
+// bug. That shows that its faults and checks are strong enough to notice when the safeguard is missing.
 
 // Bugs that ordinary faults reveal.
 var plantedBugs = []string{
@@ -89,7 +89,7 @@ func (w *world) plantInMember(s *server) {
 	}
 }
 
-// plantInMessage returns a message as its recipient sees it.
+// plantInMessage returns the message that the recipient gets, after the planted bug has altered it.
 func (w *world) plantInMessage(msg *pb.Message, from, to *server) *pb.Message {
 	legacy := from.legacy || to.legacy || w.plant == "no summaries"
 	if w.plant == "read responses from before a restart" && msg.GetType() == pb.MsgReadIndexResp {
@@ -112,7 +112,7 @@ func (w *world) plantInMessage(msg *pb.Message, from, to *server) *pb.Message {
 	return msg
 }
 
-// plantInPart returns a snapshot part as its recipient sees it.
+// plantInPart returns the snapshot part that the recipient gets, after the planted bug has altered it.
 func (w *world) plantInPart(p SnapshotPart, to *server) SnapshotPart {
 	var c partContext
 	_, err := parseNumbers(p.Context, c.fields()...)

@@ -14,7 +14,7 @@ import (
 // linearizable. The remaining guarantee is that members which serve reads together have the same records.
 
 // rollBack sometimes saves an image of a server's disk, and sometimes restores a random subset of the servers from
-// their images, with or without an outage of the rest.
+// their images. During a restore, the other servers may have an outage.
 func (w *world) rollBack(s *server) {
 	switch n := w.rng.IntN(5000); {
 	case n < 10:
@@ -39,7 +39,7 @@ func isRollbackError(err error) bool {
 }
 
 // checkReaders ends all faults, and compares the records of the members that then complete a linearizable read
-// through the same leader. It returns the violation, or "".
+// through the same leader. It returns a description of the violated guarantee, or "" if there is none.
 func (w *world) checkReaders() string {
 	w.heal()
 	for range 300 {
@@ -56,7 +56,7 @@ func (w *world) checkReaders() string {
 	if w.violation != "" {
 		return w.violation
 	}
-	readers := map[uint64]*server{} // by leader
+	readers := map[uint64]*server{} // keyed by the ID of the reader's leader
 	for _, s := range w.servers {
 		if s.member == nil || !s.served {
 			continue
@@ -78,10 +78,11 @@ func (w *world) checkReaders() string {
 	return ""
 }
 
-// finalRead is the ID of the reads of checkReaders.
+// finalRead is the request ID that checkReaders uses for its reads.
 const finalRead = 1
 
-// runWithRollbacks simulates a group whose disks are rolled back, and returns the violation, or "".
+// runWithRollbacks simulates a group whose disks are rolled back. It returns a description of the violated
+// guarantee, or "" if there is none.
 func runWithRollbacks(t *testing.T, seed uint64, plant string) (*world, string) {
 	w := newWorld(t, seed, plant, true)
 	for i := 0; i < steps && w.violation == ""; i++ {

@@ -23,10 +23,11 @@ type server struct {
 	session     session
 	image       map[Key]Record // an earlier state of the disk
 	partitioned bool
-	legacy      bool   // whether its messages lose their summaries and histories, as with older versions
-	stopped     error  // why the member has stopped after a rollback
-	served      bool   // whether the member has answered finalRead
-	lastChange  uint64 // for a planted bug
+	// legacy simulates an older release by removing the summaries and histories from the server's messages.
+	legacy     bool
+	stopped    error  // why the member has stopped after a rollback
+	served     bool   // whether the member has answered finalRead
+	lastChange uint64 // used only by a planted bug
 }
 
 // flight is a snapshot part on its way to another server.
@@ -54,13 +55,13 @@ type world struct {
 	rollbacks       bool   // whether disks are restored from earlier images
 	fixedMembership bool
 	churn           bool // whether the membership changes often
-	faulty          bool // false after heal
+	faulty          bool // whether faults are injected; false after the method heal
 
 	now      int64
 	servers  []*server
 	messages []*pb.Message
 	flights  []*flight
-	late     []*flight     // parts that can arrive again, or after their sender has given up
+	late     []*flight     // snapshot parts that can arrive twice, or after their sender has timed out
 	echoes   []*pb.Message // requests and responses that can arrive again much later
 	clients  []*request
 	// abandoned holds the writes whose clients got no answer.
@@ -82,7 +83,8 @@ type world struct {
 const testCapacity = 16
 
 func newWorld(t *testing.T, seed uint64, plant string, rollbacks bool) *world {
-	cryptotest.SetGlobalRandom(t, seed) // raft's election timeouts
+	// This makes Raft's random election timeouts reproducible.
+	cryptotest.SetGlobalRandom(t, seed)
 	w := &world{t: t, rng: rand.New(rand.NewPCG(seed, 1)), plant: plant, faulty: true, clients: make([]*request, 4), states: []map[Key]value{{}, {}}}
 	w.rollbacks, w.fixedMembership = rollbacks, rollbacks && seed%2 == 0
 	w.inputs, w.applied, w.churn = map[uint64]input{}, map[uint64]bool{}, seed%4 == 3
@@ -158,8 +160,9 @@ func (w *world) crash(s *server) {
 	}
 }
 
-// restart replaces a member at once, as after the repair of a record. Its connections survive, so a client's first
-// request can meet delayed messages for the previous member.
+// restart replaces a member with a new instance at once, as happens after the repair of a record. The connections
+// survive, so the new instance can receive delayed messages for the old instance while it handles a client's first
+// request.
 func (w *world) restart(s *server, client int) {
 	if s.member == nil {
 		return
@@ -179,8 +182,8 @@ func (w *world) restart(s *server, client int) {
 	}
 }
 
-// failed handles the error of a member, and reports whether there was one. A broken disk crashes the server, and works
-// again afterwards.
+// failed handles the error of a member, and reports whether there was one. If the disk is broken, the server
+// crashes, and the disk works again afterwards.
 func (w *world) failed(s *server, err error) bool {
 	if errors.Is(err, errBroken) {
 		w.crash(s)
@@ -275,7 +278,7 @@ func (w *world) abandon(client int) {
 
 func (w *world) request(client int) {
 	s := w.servers[w.rng.IntN(len(w.servers))]
-	// Clients prefer members that can answer. Otherwise all of them would soon be waiting in vain.
+	// Clients prefer members that can answer. Otherwise all clients would soon be waiting in vain.
 	if s.member == nil || (s.partitioned || !s.member.hasLeader()) && w.rng.IntN(100) > 0 {
 		return
 	}
@@ -323,7 +326,7 @@ func (w *world) deliver(n int) {
 	w.advance(to)
 }
 
-// maxEchoes bounds the delivered messages that can arrive again.
+// maxEchoes limits how many delivered messages are kept in order to be delivered again later.
 const maxEchoes = 64
 
 // advanceFlight moves a snapshot part one stage further: it is read, sealed, and then delivered or lost.
@@ -435,7 +438,8 @@ func (w *world) step() {
 			w.advanceFlight(w.rng.IntN(len(w.flights)))
 		}
 	case n < 9935:
-		if s.member != nil { // Minutes pass between two messages.
+		// Simulate a pause of minutes between two messages.
+		if s.member != nil {
 			s.member.requests.expire(s.member.requests.rotated+rememberTicks, s.member.log.last())
 		}
 	case n < 9952:

@@ -22,13 +22,14 @@ type SnapshotPart struct {
 	// is zero.
 	From, To Key
 	Last     bool
-	// Index is the leader's applied index before it read the records. The recipient removes its older records in
-	// the range unless the part lists them. An incremental part has the index 0, and so removes nothing.
+	// Index is the leader's applied index before it read the records. The recipient removes each local record in the
+	// key range that is older than Index and is not included in the part. An incremental part has the Index 0, so it
+	// removes nothing.
 	Index   uint64
 	Keys    []Key
 	Records []Record
 	// Context identifies the transfer to which the part belongs. It has at most 100 bytes, and is opaque to the
-	// network. It is empty if the leader runs a version that sends none.
+	// network. It is empty if the leader runs an older release that sends no context.
 	Context []byte
 }
 
@@ -44,7 +45,7 @@ type partContext struct {
 // transferPosition is a point in a transfer.
 type transferPosition struct {
 	transfer uint64 // random ID
-	parts    uint64 // number of parts before this point
+	parts    uint64 // number of parts that were sent before this point
 }
 
 func (p transferPosition) encode() []byte { return appendNumbers(nil, p.transfer, p.parts) }
@@ -97,8 +98,8 @@ func obsoleteKeys(records Records, p *SnapshotPart) (obsolete []Key, err error) 
 
 func compareKeys(a, b Key) int { return bytes.Compare(a[:], b[:]) }
 
-// installPart stores the records of a part, starting at the index given by first, and replaces the obsolete local
-// records with tombstones. The caller has stored the preceding records with storeRecords.
+// installPart stores the records of a part, starting at the position in the parameter first, and replaces the
+// obsolete local records with tombstones. The caller has already stored the preceding records with storeRecords.
 func (m *Member) installPart(p *SnapshotPart, first int, obsolete []Key) error {
 	c, err := m.storeRecords(p, first, len(p.Keys))
 	if err != nil {
@@ -164,14 +165,15 @@ func (m *Member) checkPart(p *SnapshotPart) (c partContext, err error) {
 	}
 	switch s := m.raft.BasicStatus(); {
 	case c.readAt < m.log.state.applied.index:
-		// The part could restore a record whose tombstone has been erased.
+		// Refuse the part, because it could bring back a removed record whose tombstone has already been erased.
 		return refuse("it is older than this member's checkpoint")
 	case len(p.Context) == 0:
 	case c.leader != s.Lead || c.term != s.GetTerm() || c.term != m.log.state.hard.GetTerm() || m.peer(c.leader).contradicts:
-		// A member follows a leader only after comparing their histories.
+		// Accept parts only from the current leader, because this member has compared its history with that leader's
+		// history.
 		return refuse("its sender is not this member's leader")
 	case c.parts > 0 && c.transferPosition != m.received, c.base > m.log.applied.index:
-		// Parts are not synced, so those from before a restart may be lost.
+		// Installed parts are not synced to disk, so parts that arrived before a restart may have been lost.
 		return refuse("this member does not have the preceding parts")
 	}
 	return c, nil
@@ -179,14 +181,16 @@ func (m *Member) checkPart(p *SnapshotPart) (c partContext, err error) {
 
 // hasAllParts reports whether every part that a MsgSnap relies on has been installed since this member started.
 func (m *Member) hasAllParts(msg *pb.Message) bool {
-	// Without a context, the leader's version does not count parts.
+	// An empty context means that the leader runs an older release, which does not count parts. There is nothing to
+	// check in that case.
 	return len(msg.GetContext()) == 0 || bytes.Equal(msg.GetContext(), m.received.encode())
 }
 
-// markAhead must be called before storing a record that may reflect entries after the applied index.
+// markAhead notes that the records may reflect log entries up to the given index. It must be called before storing a
+// record that may reflect entries after the applied index.
 func (m *Member) markAhead(index uint64) { m.ahead.Store(max(m.ahead.Load(), index)) }
 
 // inOrder reports whether the records reflect a prefix of the log, given the applied index. If they do not, one read
-// could see a change, and the next read could miss an earlier change to another record. It is safe for concurrent
-// use.
+// could see a change, and the next read could miss an earlier change to another record. The method is safe for
+// concurrent use.
 func (m *Member) inOrder(applied uint64) bool { return m.ahead.Load() <= applied }

@@ -18,7 +18,7 @@ func numbered(i int) (k Key) {
 	return k
 }
 
-// hooked is a network that calls before for each snapshot part.
+// hooked is a network that calls the function in its field before whenever a snapshot part is about to be sent.
 type hooked struct {
 	*network
 	before func(SnapshotPart)
@@ -35,7 +35,7 @@ func (m *memory) Erase(k Key) error {
 	return m.disk.Erase(k)
 }
 
-// filled returns a disk with n records that predate the log, like those of a bootstrap member.
+// filled returns a disk with n records that predate the log, like the records of a bootstrap member.
 func filled(n int) *memory {
 	m := &memory{disk: newDisk()}
 	for i := range n {
@@ -149,8 +149,8 @@ func TestSnapshotPartFromDeposedLeader(t *testing.T) {
 	})
 }
 
-// More entries are appended during a snapshot than the log holds. Here the log holds 64 entries, a snapshot takes
-// two seconds, and 50 entries arrive in each second.
+// A snapshot transfer finishes even if more entries are appended during the transfer than fit into the log. Here the
+// log has room for 64 entries, a snapshot takes two seconds, and 50 entries arrive in each second.
 func TestSnapshotConvergesUnderLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &network{runners: map[uint64]*Runner{}}
@@ -191,8 +191,8 @@ func (d spinning) Scan(from Key, f func(Key, Record) bool) error {
 	return err
 }
 
-// Reading one part from a spinning disk takes longer than an election timeout. It must delay neither heartbeats nor
-// commits.
+// Reading one part from a spinning disk takes longer than an election timeout. The read must delay neither
+// heartbeats nor commits.
 func TestSnapshotFromSlowDiskKeepsLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &network{runners: map[uint64]*Runner{}}

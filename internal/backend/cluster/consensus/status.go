@@ -18,7 +18,7 @@ type Status struct {
 	AppliedTerm uint64 // term of the last applied entry
 
 	// InstallingSnapshot reports whether the member has stored parts of a snapshot, and has not yet applied the log
-	// up to their index. Until it has, its records mix older and newer states. A restart does not reset this.
+	// up to their index. Until then, its records are a mix of older and newer states. The flag survives a restart.
 	InstallingSnapshot bool
 
 	// Conflicts lists the members whose logs have contradicted this member's in the last five seconds. Their
@@ -30,9 +30,9 @@ type Status struct {
 	// is empty.
 	Voters, Outgoing, Learners []uint64
 
-	// SinceLeaderContact is the time since this member last accepted a message from a leader, or since it started if
-	// it has accepted none. It is 0 on the leader. It does not advance while the member is blocked on its disk,
-	// whereas Runner.Leaderless does.
+	// SinceLeaderContact is the time since this member last accepted a message from a leader. If the member has
+	// never accepted such a message, it is the time since the member started. It is 0 on the leader. Unlike
+	// Runner.Leaderless, it does not advance while the member is blocked on its disk.
 	SinceLeaderContact time.Duration
 
 	// Progress has an element for each member, including the leader, in the order of their IDs. It is nil unless

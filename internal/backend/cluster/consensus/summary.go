@@ -12,7 +12,7 @@ type summary struct {
 	term   uint64
 	commit uint64
 	last   uint64 // index of the last entry
-	voters uint64 // size of the applied configuration
+	voters uint64 // number of voters in the applied configuration
 	epochs history
 }
 
@@ -21,7 +21,8 @@ type summaryFlags uint64
 const (
 	// fromLeader means that the sender is the leader of the summary's term.
 	fromLeader summaryFlags = 1 << iota
-	// abridged means that the summary has only the last epoch, because the recipient is believed to have it too.
+	// abridged means that the summary contains only the newest epoch, because the sender believes that the
+	// recipient's log has that epoch too.
 	abridged
 	// objection means that the recipient's previous message contradicted the sender's log.
 	objection
@@ -68,8 +69,9 @@ func (s *summary) contradicts(other *summary) bool {
 	return s.epochs.at(index).differs(other.epochs.at(index)) || s.epochs.reusesTerm(other.epochs)
 }
 
-// bindingIndex returns the index up to which this log must agree with the committed entries of the other log. For a
-// leader, that is its entire log, unless the leader is out of date (Leader Completeness; thesis, section 3.6.1).
+// bindingIndex returns the index up to which this log must agree with the committed entries of the other log. If
+// this log belongs to a leader, the index covers the entire log, unless that leader is out of date (Leader
+// Completeness; thesis, section 3.6.1).
 func (s *summary) bindingIndex(other *summary) uint64 {
 	if s.leads(other.term) {
 		return s.last

@@ -15,7 +15,7 @@ import (
 // only the records that changed during the pass before, until the recipient can continue from the log.
 
 const (
-	// partSize and maxPartRecords bound a part. A record that is larger than partSize gets a part of its own.
+	// partSize and maxPartRecords bound a part. A record that is larger than partSize is sent in a separate part.
 	// One part is in flight at a time, so a transfer advances by one part per round trip.
 	partSize       = 4 << 20 // bytes
 	maxPartRecords = 4096
@@ -34,8 +34,8 @@ type transfer struct {
 	snapshot  *pb.Snapshot // applied position when this pass began
 	base      uint64       // index of the previous pass's snapshot; 0 if this pass sends every record
 
-	next    Key              // first unsent key, if this pass sends every record
-	pending []Key            // sorted unsent keys, if this pass is incremental
+	next    Key              // the first unsent key; used only if this pass sends every record
+	pending []Key            // the unsent keys in order; used only if this pass is incremental
 	changed map[Key]struct{} // keys that have changed since this pass began; nil if there are too many
 
 	sent     bool // whether all parts have been delivered
@@ -45,12 +45,13 @@ type transfer struct {
 
 func (t *transfer) index() uint64 { return t.snapshot.GetMetadata().GetIndex() }
 
-// SnapshotTask asks the member's caller to send one part of a snapshot. The caller must call Read, then
-// Member.SealSnapshotPart, send the part, and finally call Member.ReportSnapshot, also after an error.
+// SnapshotTask asks the member's caller to send one part of a snapshot. The caller must call Read, call
+// Member.SealSnapshotPart, and send the part. Finally it must call Member.ReportSnapshot, even if an earlier step
+// has failed.
 type SnapshotTask struct {
 	To uint64 // ID of the recipient
 
-	transfer *transfer // only the member may use it
+	transfer *transfer // must be accessed only by the member's goroutine
 	records  Records
 	base     uint64
 	readAt   uint64
@@ -59,8 +60,8 @@ type SnapshotTask struct {
 	part     SnapshotPart
 }
 
-// Read reads the records of the part, which holds about size bytes. It may run concurrently with the member, so that
-// a slow disk does not delay heartbeats.
+// Read reads about size bytes of records for the part. It may run concurrently with the member, so that a slow disk
+// does not delay heartbeats.
 func (t *SnapshotTask) Read(size int) error {
 	p := &t.part
 	*p = SnapshotPart{Last: true}
@@ -134,7 +135,8 @@ func (m *Member) ReportSnapshot(task *SnapshotTask, err error) {
 	})
 }
 
-// isCurrent reports whether a pass belongs to this member's current leadership and has not been replaced.
+// isCurrent reports whether the pass t was started in this member's current term as leader, and has not been
+// replaced by a newer pass.
 func (m *Member) isCurrent(t *transfer) bool {
 	return m.failed == nil && m.transfers[t.to] == t && m.IsLeader() && m.raft.BasicStatus().GetTerm() == t.term
 }
@@ -143,7 +145,9 @@ func (m *Member) isCurrent(t *transfer) bool {
 func (m *Member) startPass(to uint64) {
 	p, ok := m.progressOf(to)
 	if !ok || p.State != tracker.StateSnapshot {
-		return // This member has stepped down, or the recipient has caught up, since Raft asked for the snapshot.
+		// No snapshot is needed any more: since Raft asked for it, this member has stepped down or the recipient has
+		// caught up.
+		return
 	}
 	t := &transfer{
 		transferPosition: transferPosition{transfer: m.random()}, to: to, term: m.raft.BasicStatus().GetTerm(),
@@ -205,7 +209,8 @@ func (m *Member) advanceTransfers() {
 		case m.ticks-t.sentAt > transferTicks:
 			m.abortTransfer(to)
 		case p.State != tracker.StateSnapshot:
-			// The recipient is reading the log. If the log overtakes it, the next pass can still be incremental.
+			// The recipient is now catching up from the log. Keep the transfer, so that the next pass can still be
+			// incremental if the recipient falls too far behind again.
 		case p.Match >= t.index():
 			m.startPass(to)
 		case m.ticks >= t.resendAt:

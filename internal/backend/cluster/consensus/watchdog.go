@@ -10,7 +10,7 @@ import (
 type watchdog struct {
 	leaderless atomic.Int64 // ticks since the member last was the leader or heard from one
 	busy       atomic.Int64 // ticks since the member last finished an event
-	syncing    atomic.Int64 // one more than the ticks since the current sync began; 0 if there is no sync
+	syncing    atomic.Int64 // 0 if no sync is running; otherwise 1 plus the ticks since the sync began
 }
 
 // run counts ticks until done is closed.
@@ -26,19 +26,20 @@ func (w *watchdog) run(done <-chan struct{}) {
 		w.leaderless.Add(1)
 		w.busy.Add(1)
 		if n := w.syncing.Load(); n > 0 {
-			w.syncing.CompareAndSwap(n, n+1) // This fails if the sync has just ended.
+			// The swap fails if the sync has just ended, which leaves the counter alone.
+			w.syncing.CompareAndSwap(n, n+1)
 		}
 	}
 }
 
-// Leaderless returns the time since the member last was the leader or received a message from one. Leaders whose logs
-// conflict with the member's do not count.
+// Leaderless returns the time since the member last was the leader or received a message from one. Messages from a
+// leader whose log conflicts with this member's log are ignored.
 func (r *Runner) Leaderless() time.Duration {
 	return time.Duration(r.watchdog.leaderless.Load()) * tick
 }
 
-// Stalled returns how long the member has been processing one event, or waiting for one sync. Only a slow or hung disk
-// makes this long.
+// Stalled returns how long the member has been processing one event, or waiting for one sync. The result is large
+// only if the disk is slow or hangs.
 func (r *Runner) Stalled() time.Duration {
 	return time.Duration(max(r.watchdog.busy.Load(), r.watchdog.syncing.Load())) * tick
 }

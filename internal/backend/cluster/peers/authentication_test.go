@@ -32,8 +32,8 @@ func sign(t *testing.T, template, parent *x509.Certificate, by ed25519.PrivateKe
 	return der, key
 }
 
-// invalidCertificates returns certificates that a peer could build without the secret, including from the certificates
-// that a member presents.
+// invalidCertificates returns certificates that a peer could build without the secret, including certificates that
+// are derived from those that a member presents.
 func invalidCertificates(t *testing.T, keys *Secrets) map[string]tls.Certificate {
 	t.Helper()
 	member := keys.creds.Load().config.Certificates[0]
@@ -44,7 +44,8 @@ func invalidCertificates(t *testing.T, keys *Secrets) map[string]tls.Certificate
 	}
 	own, ownKey := sign(t, authority(), nil, nil)
 	child, childKey := sign(t, &x509.Certificate{}, authority(), ownKey)
-	// A member could sign this one, but a member is not a certificate authority.
+	// A member could sign this certificate with its own key. It must be refused, because a member is not a
+	// certificate authority.
 	grandchild, grandchildKey := sign(t, &x509.Certificate{}, leaf, member.PrivateKey.(ed25519.PrivateKey))
 	return map[string]tls.Certificate{
 		"another secret":               secretsOf(t, NewSecret()).creds.Load().config.Certificates[0],
@@ -117,7 +118,7 @@ func TestClientRefusesInvalidCertificates(t *testing.T) {
 	}
 }
 
-// Authentication works however wrong the clocks are.
+// Authentication works no matter how wrong the clocks are.
 func TestClocks(t *testing.T) {
 	secret := NewSecret()
 	at := func(year int) *Secrets {

@@ -38,7 +38,7 @@ type Client struct {
 	self    func() Greeting
 
 	mu    sync.Mutex
-	creds *tlsCredentials // the credentials with which the transport in the field http was created
+	creds *tlsCredentials // the credentials that were used to create the field http
 	http  *http.Transport
 }
 
@@ -86,8 +86,9 @@ func (c *Client) call(ctx context.Context, to uint64, address, path string, body
 	if to != 0 {
 		r.Header.Set(toHeader, strconv.FormatUint(to, 16))
 	}
-	// The Expect header makes a refusal arrive before the body is sent, but costs a round trip. Chunks and snapshot
-	// parts do without it: they go to a known member, whose message stream reports a refusal.
+	// The Expect header lets a refusal arrive before the body is sent, but it costs a round trip. Omit the header
+	// for chunks and snapshot parts. They go to a known member, and a refusal by that member already shows on the
+	// stream of Raft messages.
 	if isTransfer := to != 0 && r.ContentLength > 0; body != nil && body != http.NoBody && !isTransfer {
 		r.Header.Set("Expect", "100-continue")
 	}

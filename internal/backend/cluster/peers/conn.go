@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// conn is a connection whose writes fail after stallTimeout. If the field reads is set, its reads have the same
-// timeout.
+// conn is a connection whose writes fail after stallTimeout. If the boolean field named reads is true, read calls
+// have the same timeout.
 type conn struct {
 	net.Conn
 	reads bool

@@ -39,7 +39,7 @@ func newCredentials(secrets []string) (*tlsCredentials, error) {
 		}
 		key := ed25519.NewKeyFromSeed(seed)
 		authority := &x509.Certificate{Version: 3, PublicKeyAlgorithm: x509.Ed25519, PublicKey: key.Public(), BasicConstraintsValid: true, IsCA: true}
-		// The dates are required, but never checked.
+		// X.509 requires validity dates, but members never check them.
 		leaf := &x509.Certificate{NotBefore: time.Unix(0, 0), NotAfter: time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC)}
 		der, err := x509.CreateCertificate(rand.Reader, leaf, authority, public, key)
 		if err != nil {
@@ -54,7 +54,7 @@ func newCredentials(secrets []string) (*tlsCredentials, error) {
 		ClientAuth:         tls.RequireAnyClientCert,
 		InsecureSkipVerify: true, // Names and dates are ignored; VerifyConnection checks the signature.
 		VerifyConnection:   r.verify,
-		// A session ticket could outlive a secret.
+		// Disable session tickets, because a ticket could stay valid after its secret has been removed.
 		SessionTicketsDisabled:      true,
 		DynamicRecordSizingDisabled: true,
 	}
@@ -72,7 +72,8 @@ func (r *tlsCredentials) equals(other *tlsCredentials) bool {
 func (r *tlsCredentials) verify(state tls.ConnectionState) error {
 	certs := state.PeerCertificates
 	for _, c := range certs[:min(len(certs), maxSecrets)] {
-		// TLS proves possession of the first certificate's key only. The other certificates could have been copied.
+		// Consider only certificates for the same key as the first certificate. TLS proves that the peer owns only
+		// that key, and certificates for other keys could have been copied.
 		if !bytes.Equal(c.RawSubjectPublicKeyInfo, certs[0].RawSubjectPublicKeyInfo) {
 			continue
 		}

@@ -66,8 +66,8 @@ func (c *clientConn) Write(b []byte) (written int, err error) {
 	return written, nil
 }
 
-// ReadFrom copies in blocks of gatherSize. net/http calls it for a body of known length, and would otherwise use 32
-// KiB.
+// ReadFrom copies in blocks of gatherSize. net/http calls it for a body of known length, and would otherwise copy in
+// blocks of 32 KiB.
 func (c *clientConn) ReadFrom(r io.Reader) (int64, error) {
 	buffer := gatherBuffers.Get().(*gatherBuffer)
 	defer gatherBuffers.Put(buffer)
@@ -82,7 +82,7 @@ func (c *clientConn) Close() error { return c.records.Close() }
 type gatherer struct {
 	net.Conn
 	mu   sync.Mutex
-	held []byte // nil unless writes are being gathered
+	held []byte // the gathered bytes; nil unless writes are being gathered
 }
 
 // hold makes the gatherer append all writes to the given buffer, until flush is called.

@@ -12,7 +12,7 @@ type Format uint64
 const (
 	// FormatInitial limits a message to 64 MiB.
 	FormatInitial Format = 1
-	// FormatLargeMessages raises that limit, so that a message can hold any log entry.
+	// FormatLargeMessages raises the message size limit, so that a message can hold any log entry.
 	FormatLargeMessages Format = 2
 	// CurrentFormat is the newest format that this version understands.
 	CurrentFormat = FormatLargeMessages

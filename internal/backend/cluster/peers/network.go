@@ -23,7 +23,8 @@ import (
 const (
 	messagesPath     = "/consensus/messages"
 	snapshotPartPath = "/consensus/piece"
-	// contextParameter carries SnapshotPart.Context in the query, where older versions ignore it.
+	// contextParameter is the name of the URL query parameter that carries SnapshotPart.Context. Older releases
+	// ignore it.
 	contextParameter = "context"
 
 	// A stream drops messages when its queue has reached one of these limits.
@@ -35,7 +36,7 @@ const (
 	largeMessage = 2 << 20
 
 	// A message stream sends a keepalive every second, and is closed if the peer does not acknowledge anything for
-	// five seconds. TCP alone would take minutes to notice a partition, or its end.
+	// five seconds. TCP alone would take minutes to notice that a partition has begun or ended.
 	keepaliveInterval = time.Second
 	streamTimeout     = 5 * time.Second
 
@@ -67,7 +68,7 @@ func NewNetwork(c *Client) *Network {
 
 // member holds the outgoing message streams to another member.
 type member struct {
-	ctx    context.Context // ends when the member is removed or its address changes
+	ctx    context.Context // canceled when the member is removed or its address changes
 	cancel context.CancelFunc
 	main   *stream
 	// bulk is a second stream. It is opened for the first large message, and carries all log entries from then on.
@@ -81,7 +82,7 @@ type stream struct {
 	address string
 	queue   chan []byte // length-prefixed messages
 	queued  atomic.Int64
-	failure atomic.Pointer[error] // nil while connected, and during the first attempt
+	failure atomic.Pointer[error] // the latest error; nil while connected and during the first attempt
 	format  atomic.Uint64         // the peer's Format when the stream last connected
 }
 
@@ -249,7 +250,8 @@ func (s *stream) run(ctx context.Context, c *Client) error {
 	resp, err := c.call(ctx, s.id, s.address, messagesPath, &outbox{stream: s, ctx: ctx, replaced: c.secrets.creds.Load().replaced, ticks: ticks.C, rest: make([]byte, 4)})
 	if err == nil {
 		defer resp.Body.Close()
-		greeting, _ := GreetingOf(resp.Header) // Without a greeting, the format is unknown.
+		// If there is no greeting, the peer's format stays unknown.
+		greeting, _ := GreetingOf(resp.Header)
 		s.format.Store(uint64(greeting.Format))
 		s.failure.Store(nil)
 		for b := make([]byte, 16); err == nil; _, err = resp.Body.Read(b) {
@@ -280,7 +282,8 @@ func (o *outbox) Read(b []byte) (n int, err error) {
 		case <-o.ticks:
 			o.rest = make([]byte, 4) // An empty message is a keepalive.
 		case <-o.replaced:
-			return 0, io.EOF // Reconnect with the new credentials.
+			// End the stream, so that it reconnects with the new credentials.
+			return 0, io.EOF
 		case <-o.ctx.Done():
 			return 0, context.Cause(o.ctx)
 		}

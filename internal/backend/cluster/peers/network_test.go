@@ -265,7 +265,8 @@ func TestLargeEntryDelaysNoHeartbeat(t *testing.T) {
 	received, release := make(chan uint64, 3), make(chan struct{})
 	address := listen(t, secret, 2, func(m *pb.Message) {
 		if len(m.GetEntries()) > 0 {
-			<-release // stands for a slow link
+			// Blocking here simulates a slow link.
+			<-release
 		}
 		received <- m.GetIndex()
 	})

@@ -112,8 +112,8 @@ func readMessages(r io.Reader, receive func(*pb.Message)) error {
 	}
 }
 
-// readExactly reads size bytes, into the given buffer if they fit. Before the data arrives, it allocates at most
-// maxBuffer, so a length prefix alone cannot cause a large allocation.
+// readExactly reads size bytes. It uses the given buffer if the buffer is large enough. It allocates at most
+// maxBuffer bytes before the data arrives, so a length prefix alone cannot cause a large allocation.
 func readExactly(r io.Reader, size int, buffer []byte) ([]byte, error) {
 	b := buffer[:0]
 	for _, end := range []int{min(size, maxBuffer), size} {

@@ -50,9 +50,9 @@ func isSecret(s string) bool {
 	return plainSecret.MatchString(s) || len(s) == secretLength && strings.HasPrefix(s, secretPrefix) && checksum(s[:secretLength-sumLength]) == s[secretLength-sumLength:]
 }
 
-// Secrets holds the credentials derived from the cluster's secret file. The file may contain two secrets; the process
-// then proves that it knows both, and accepts peers that know either. To rotate the secret without downtime, add the
-// new one on all members, and then remove the old one on all members.
+// Secrets holds the credentials derived from the cluster's secret file. The file may contain two secrets; the
+// process then proves that it knows both, and accepts peers that know either. To rotate the secret without downtime,
+// add the new secret on all members, and then remove the old secret on all members.
 type Secrets struct {
 	file  string
 	mu    sync.Mutex // serializes Reload
@@ -66,7 +66,7 @@ func ReadSecrets(file string) (*Secrets, error) {
 }
 
 // Reload reads the file again. After an error, the previous secrets stay in use. If the secrets have changed,
-// connections from peers that know none of the new ones are closed.
+// connections from peers that know none of the new secrets are closed.
 func (k *Secrets) Reload() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()

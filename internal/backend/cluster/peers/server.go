@@ -20,8 +20,9 @@ const (
 	// headerTimeout bounds the TLS handshake, and separately the header of a request.
 	headerTimeout = 5 * time.Second
 	idleTimeout   = 2 * time.Minute
-	// maxUnauthenticated bounds the connections that have not made a request yet. A new connection evicts the oldest
-	// of them, which is unlikely to belong to a member, because members authenticate quickly.
+	// maxUnauthenticated bounds the connections that have not made a request yet. At the limit, a new connection
+	// evicts the oldest such connection. The evicted connection is unlikely to belong to a member, because members
+	// authenticate quickly.
 	maxUnauthenticated = 256
 	maxConnections     = 1024
 	maxHeader          = 16 << 10 // bytes
@@ -134,7 +135,7 @@ func (g *guarded) Read(b []byte) (n int, err error) {
 
 // connections tracks the connections of a server.
 type connections struct {
-	all             sync.WaitGroup // counts connections and listeners
+	all             sync.WaitGroup // tracks the open connections and listeners
 	mu              sync.Mutex
 	closed          bool
 	unauthenticated []net.Conn // oldest first
@@ -182,7 +183,8 @@ func (s *connections) track(c net.Conn, state http.ConnState) {
 	}
 }
 
-// closeRevoked waits for changes of the secrets, and closes the connections of peers that know none of the new ones.
+// closeRevoked waits for changes of the secrets, and closes the connections of peers that know none of the new
+// secrets.
 func (s *connections) closeRevoked(ctx context.Context, secrets *Secrets) {
 	for r := secrets.creds.Load(); ; {
 		select {
@@ -193,7 +195,8 @@ func (s *connections) closeRevoked(ctx context.Context, secrets *Secrets) {
 		r = secrets.creds.Load()
 		s.mu.Lock()
 		for _, c := range s.unauthenticated {
-			abort(c) // The connection's handshake may have used the old secrets.
+			// Close the connection, because its handshake may have used the old secrets.
+			abort(c)
 		}
 		for c := range s.members {
 			if r.verify(c.(*tls.Conn).ConnectionState()) != nil {

@@ -59,7 +59,7 @@ func bit(set bool) byte {
 }
 
 // decodePart parses a snapshot part, whose data then aliases b. It verifies that the keys are sorted and within the
-// range, because the recipient removes the records in the range that the part does not list.
+// range, because the recipient removes the records in the range that are absent from the part.
 func decodePart(b []byte) (p consensus.SnapshotPart, err error) {
 	end := len(b) - 4
 	if len(b) < partHeader || crc32.Checksum(b[:end], castagnoli) != binary.LittleEndian.Uint32(b[end:]) || b[128] > 1 {

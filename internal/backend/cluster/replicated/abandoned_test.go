@@ -26,7 +26,7 @@ type world struct {
 	acked   map[int]bool
 	next    int
 	ids     uint64
-	planted bool // the planted bug: every chunk with a single copy is discarded
+	planted bool // enables a planted bug that discards every chunk with a single copy
 }
 
 func (w *world) join(votes bool) *member {
@@ -102,7 +102,8 @@ func (w *world) step() {
 					need--
 				}
 			default:
-				o.inSync = false // the writer notifies the member
+				// The writer tells the member that it has missed the chunk.
+				o.inSync = false
 			}
 		}
 		w.acked[w.next] = need <= 0
@@ -129,7 +130,8 @@ func (w *world) step() {
 			m.lost = true
 			w.join(false)
 			for _, o := range w.members {
-				o.inSync = false // every member compares its chunks when another one becomes unreachable
+				// Every member compares its chunks when another member becomes unreachable.
+				o.inSync = false
 			}
 		}
 	case 9: // a new member replaces the lost voter, or the cluster grows

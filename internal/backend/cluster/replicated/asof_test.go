@@ -34,8 +34,9 @@ func readNumber(ctx context.Context, s kv.Store, key string) (int, error) {
 	return strconv.Atoi(string(v.Data))
 }
 
-// Operations on different members each write their own record, and then read the records of all members. Of any
-// two concurrent operations, at least one sees the other's write. Each also sees all writes that ended before it began.
+// Operations on different members each write their own record, and then read the records of all members. Of any two
+// concurrent operations, at least one sees the other's write. Each operation also sees all writes that ended before
+// the operation began.
 func TestAnnounceThenRead(t *testing.T) {
 	t.Parallel()
 	ms := newMachines(t, 3)
@@ -95,7 +96,8 @@ func TestStepIsOneEntry(t *testing.T) {
 			mu.Lock()
 			defer mu.Unlock()
 			for _, e := range msg.GetEntries() {
-				if msg.GetType() == pb.MsgApp && len(e.GetData()) > 8 { // A leader's first entry holds only an ID.
+				// Skip a leader's first entry, which contains only the 8-byte epoch ID.
+				if msg.GetType() == pb.MsgApp && len(e.GetData()) > 8 {
 					entries[string(e.GetData())] = true
 				}
 			}

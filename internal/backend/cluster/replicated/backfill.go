@@ -29,14 +29,15 @@ const (
 type backfill struct {
 	wake chan struct{}
 
-	mu          sync.Mutex
-	requested   uint64 // number of times that a comparison has been requested
-	finished    uint64 // the value of the field requested when the last finished comparison began
+	mu        sync.Mutex
+	requested uint64 // number of times that a comparison has been requested
+	// finished is the value that the request counter had at the start of the most recently completed comparison.
+	finished    uint64
 	last        comparisonResult
-	lastContact time.Time // when this member was last known to hear a leader
+	lastContact time.Time // when this member last had contact with a leader
 
 	// The following fields describe the running comparison.
-	position atomic.Uint64 // the first bytes of the latest chunk ID
+	position atomic.Uint64 // the first bytes of the chunk ID that the comparison has reached
 	began    atomic.Int64  // when the comparison began, in nanoseconds since 1970
 	missing  atomic.Int64  // chunks that were found on other members and are not stored here yet
 
@@ -53,7 +54,8 @@ type comparisonResult struct {
 func (b *backfill) init() {
 	b.wake = make(chan struct{}, 1)
 	b.lastContact = time.Now()
-	b.request() // request a comparison, because the previous process may have missed chunks
+	// Request a comparison at startup, because the previous process may have missed chunks.
+	b.request()
 }
 
 func (b *backfill) request() {
@@ -86,17 +88,18 @@ type Progress struct {
 	Done float64
 	// Left estimates the remaining time of the running comparison. It is 0 if there is no estimate.
 	Left time.Duration
-	// Missing counts the chunks that the running comparison has found and not fetched yet.
+	// Missing is the number of the chunks that the running comparison has found and not fetched yet.
 	Missing uint64
-	// Fetched counts the bytes that were backfilled since the process started.
+	// Fetched is the number of bytes that were backfilled since the process started.
 	Fetched uint64
 
 	// Compared is when the last comparison finished, or the zero time if none has.
 	Compared time.Time
 	// ComparedIndex is the log index that was applied when the last finished comparison began. The member has every
-	// chunk that was acknowledged before that entry was committed, except for the chunks that Lost counts.
+	// chunk that was acknowledged before that entry was committed, except for the chunks that are counted in the
+	// field Lost.
 	ComparedIndex uint64
-	// Lost counts the chunks that this member lacks because every copy that the comparison found is damaged.
+	// Lost is the number of chunks that this member lacks because every copy that the comparison found is damaged.
 	Lost uint64
 }
 
@@ -119,7 +122,8 @@ func (s *KV) Progress() Progress {
 	return p
 }
 
-// InSync reports whether this member has compared its chunks since it last may have missed any, and has been in
+// InSync reports whether this member is known to have all chunks. That requires a finished chunk comparison that
+// began after the latest event that could have made the member miss a chunk. The member must also have been in
 // contact with a leader ever since.
 func (s *KV) InSync() bool {
 	b := &s.chunks.backfill
@@ -128,11 +132,11 @@ func (s *KV) InSync() bool {
 	return b.finished == b.requested && time.Since(b.lastContact) < contactTimeout
 }
 
-// Backfill makes this member compare its chunks with those of the other members, and fetch the missing ones.
+// Backfill makes this member compare its chunks with the chunks of the other members, and fetch the missing chunks.
 // It returns immediately. The member is not in sync until that comparison has finished.
 func (s *KV) Backfill() { s.chunks.backfill.request() }
 
-// RequestBackfill calls Backfill on a member, which can be this one.
+// RequestBackfill calls Backfill on the given member, which may be this member itself.
 func (s *KV) RequestBackfill(ctx context.Context, member uint64) error {
 	if member == s.id() {
 		s.Backfill()
@@ -141,8 +145,8 @@ func (s *KV) RequestBackfill(ctx context.Context, member uint64) error {
 	return s.peers.Missed(ctx, member)
 }
 
-// watchContact requests a comparison after this member was cut off or suspended. The writers that noticed
-// its absence would tell it, but they may have crashed since.
+// watchContact requests a chunk comparison after this member was cut off or suspended. Normally the members that
+// wrote chunks in the meantime notify this member, but they may have crashed since.
 func (s *KV) watchContact() {
 	b := &s.chunks.backfill
 	for sleep.For(s.ctx, contactInterval) == nil {
@@ -190,7 +194,8 @@ func (s *KV) runBackfill() {
 		if moreLost {
 			s.log.Error("some chunks are damaged on every machine that has them; run fsck to find the affected images", "chunks", result.lost)
 		}
-		if first { // the previous process may have known of chunks that other members missed
+		// The previous process may have known of chunks that other members have missed.
+		if first {
 			for _, m := range s.others() {
 				s.miss(m)
 			}

@@ -6,14 +6,14 @@ import (
 	"sync"
 )
 
-// borrowedBuffer is a writer's memory, which it needs back once a quorum has stored the data. Transfers to
-// slower members then continue on a copy. Usually no copy is needed.
+// borrowedBuffer is memory that belongs to the writer of a chunk. The writer needs the memory back once a quorum has
+// stored the data, so transfers to slower members then continue on a copy. Usually no copy is needed.
 type borrowedBuffer struct {
 	size int64
 
 	mu      sync.RWMutex
 	parts   [][]byte
-	readers int // open readers that have not reached the end
+	readers int // number of readers that are not closed and have not reached the end
 }
 
 func borrow(parts [][]byte) *borrowedBuffer {
@@ -24,7 +24,7 @@ func borrow(parts [][]byte) *borrowedBuffer {
 	return l
 }
 
-// open returns a reader of the data. It must be called before end.
+// open returns a reader of the data. It must not be called after the method end.
 func (l *borrowedBuffer) open() io.ReadCloser {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -32,7 +32,7 @@ func (l *borrowedBuffer) open() io.ReadCloser {
 	return &borrowedReader{borrowedBuffer: l}
 }
 
-// end releases the writer's memory. Unfinished readers continue on a copy.
+// end gives the memory back to the writer. Unfinished readers continue on a copy of the data.
 func (l *borrowedBuffer) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

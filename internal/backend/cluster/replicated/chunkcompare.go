@@ -28,7 +28,8 @@ var errTooFewLists = errors.New("cannot compare chunks, because too few voters l
 // compareChunks is one round of anti-entropy: it merges the sorted chunk lists of all reachable members, and
 // fetches the chunks that this member lacks.
 func (s *KV) compareChunks(ctx context.Context) (result comparisonResult, err error) {
-	// The barrier applies the tombstones of removed chunks, which must not be fetched again.
+	// Wait for a read barrier first, so that this member has the tombstones of removed chunks and does not fetch
+	// these chunks again.
 	barrier, cancel := context.WithTimeout(ctx, chunkTimeout)
 	defer cancel()
 	member := s.Member()
@@ -42,8 +43,8 @@ func (s *KV) compareChunks(ctx context.Context) (result comparisonResult, err er
 	if err != nil {
 		return result, err
 	}
-	// A recovered cluster began with the chunks of a single member, so its voters can lack acknowledged chunks
-	// that a rejoining learner still has.
+	// In a recovered cluster, a chunk that a learner has is never treated as abandoned. Such a cluster began with
+	// the chunks of a single member, so its voters can lack acknowledged chunks that a rejoining learner still has.
 	recovered := s.recovered != nil && s.recovered()
 	isLearner := func(member uint64) bool { return !slices.Contains(status.Voters, member) }
 	abandoned := func(c listedChunk) bool {
@@ -67,8 +68,8 @@ func (s *KV) compareChunks(ctx context.Context) (result comparisonResult, err er
 	return comparisonResult{index: status.Applied, ended: time.Now(), lost: lost.Load()}, nil
 }
 
-// openLists reads the first page from every member that answers. Each acknowledged chunk is on a majority of
-// the voters, so the lists are sufficient if they overlap with every majority.
+// openLists reads the first page of chunk IDs from every member that answers. Each acknowledged chunk is stored on a
+// majority of the voters, so the lists are sufficient if the answering members overlap with every possible majority.
 func (s *KV) openLists(ctx context.Context, voters []uint64) ([]*chunkList, error) {
 	var lists []*chunkList
 	var silent []uint64
@@ -93,7 +94,7 @@ func (s *KV) openLists(ctx context.Context, voters []uint64) ([]*chunkList, erro
 type chunkList struct {
 	member uint64
 	voter  bool
-	inSync bool      // as the member reported with the latest page
+	inSync bool      // whether the member was in sync when it sent the latest page
 	ids    []wire.ID // the rest of the latest page
 	from   wire.ID   // where the next page begins
 	ended  bool
@@ -122,8 +123,8 @@ type listedChunk struct {
 	holders []uint64
 }
 
-// mergeLists consumes the IDs up to the end of the shortest page. It returns more = false when all lists have
-// ended.
+// mergeLists merges and consumes the chunk IDs of all lists, up to the point where the first page runs out. The
+// result more is false when all lists have ended.
 func mergeLists(lists []*chunkList) (found []listedChunk, more bool) {
 	end := lastID
 	for _, l := range lists {
@@ -157,8 +158,8 @@ func mergeLists(lists []*chunkList) (found []listedChunk, more bool) {
 }
 
 // isAbandoned reports whether a chunk was never acknowledged, or was removed while its holders were unreachable.
-// That is the case if a majority of the voters lacks it although they are in sync. A single voter is no
-// evidence, because it may have lost the chunk.
+// That is assumed if a majority of the voters is in sync and still lacks the chunk. If the cluster has a single
+// voter, no chunk is considered abandoned, because that voter may have lost the chunk.
 func isAbandoned(holders []uint64, lists []*chunkList, self uint64, voters int) bool {
 	lack := 0
 	for _, l := range lists {
@@ -169,8 +170,8 @@ func isAbandoned(holders []uint64, lists []*chunkList, self uint64, voters int) 
 	return lack > max(1, voters/2)
 }
 
-// reconcileChunks fetches the listed chunks that this member lacks, and discards old abandoned ones. It adds the
-// chunks without an intact copy to the parameter lost.
+// reconcileChunks fetches the listed chunks that this member lacks, and discards old abandoned chunks. It increments
+// the counter in the parameter lost for each chunk that has no intact copy.
 func (s *KV) reconcileChunks(ctx context.Context, found []listedChunk, abandoned func(listedChunk) bool, lost *atomic.Uint64) error {
 	b := &s.chunks.backfill
 	var missing []listedChunk
@@ -215,9 +216,9 @@ func (s *KV) reconcileChunks(ctx context.Context, found []listedChunk, abandoned
 	return nil
 }
 
-// fetchListed stores a chunk from one of its holders, unless it is old and abandoned, or was removed since it
-// was listed. It fails with wire.ErrChecksum if all copies are damaged. It does not hedge, which would load a
-// slow link twice.
+// fetchListed fetches a chunk from a member that has it, and stores the chunk. It skips a chunk that is old and
+// abandoned, or that was removed after it was listed. It fails with wire.ErrChecksum if all copies are damaged. It
+// sends no hedged requests, because they would double the load on a slow link.
 func (s *KV) fetchListed(ctx context.Context, listed listedChunk, abandoned bool) (failed error) {
 	for _, i := range rand.Perm(len(listed.holders)) {
 		fetch, cancel := context.WithTimeout(ctx, chunkTimeout)
@@ -232,15 +233,16 @@ func (s *KV) fetchListed(ctx context.Context, listed listedChunk, abandoned bool
 			s.chunks.backfill.fetched.Add(uint64(len(c.Data)))
 			return s.StoreChunk(ctx, listed.id, c)
 		case kv.IsNotFound(err):
-		case failed == nil || !kv.IsDamage(err): // a holder that did not answer may have an intact copy
+		case failed == nil || !kv.IsDamage(err):
+			// Prefer errors other than damage, because a member that did not answer may have an intact copy.
 			failed = err
 		}
 	}
 	return failed
 }
 
-// List returns a page of the IDs of this member's chunks, beginning at the ID first. The page is empty at the end of
-// the list. It also returns the result of InSync.
+// List returns one page of the IDs of this member's chunks, beginning at the ID in the parameter first. The page is
+// empty at the end of the list. List also returns the result of InSync.
 func (s *KV) List(ctx context.Context, first wire.ID) (ids []wire.ID, inSync bool, err error) {
 	if err := s.stalled(); err != nil {
 		return nil, false, err

@@ -25,21 +25,23 @@ const announcementKey = "cluster:next-voters"
 // announcement names the voters that a leader is about to install.
 type announcement struct {
 	// Term is the leader's term. The announcement expires when an entry of a later term is applied, because the
-	// change can no longer be committed then. A leader that predates announcements would never withdraw it.
+	// change can no longer be committed then. The expiry is needed because a new leader that runs a release without
+	// announcements would never withdraw the announcement.
 	Term   uint64   `json:"term"`
 	Voters []uint64 `json:"voters"`
 }
 
-// AnnounceVoters makes chunk writes wait for a majority of the given future voters as well. Only the leader
-// of the given term may call it; an empty list withdraws the announcement. A chunk comparison that reports at
-// least the returned index began after the announcement.
+// AnnounceVoters makes chunk writes wait for a majority of the given future voters as well. Only the leader of the
+// given term may call it; an empty list withdraws the announcement. If a member's Progress.ComparedIndex is at least
+// the returned index, its chunk comparison began after the announcement.
 func (s *KV) AnnounceVoters(ctx context.Context, term uint64, voters []uint64) (index uint64, err error) {
 	old, err := s.Metadata(ctx, announcementKey)
 	lost := kv.IsLost(err)
 	if err != nil && !lost {
 		return 0, err
 	}
-	// The check follows the read, so that the compare-and-swap fails if a newer leader has announced since.
+	// Check the leadership only after reading the record. If a newer leader makes an announcement after this check,
+	// the compare-and-swap below fails.
 	if status := s.Member().Status(); !status.IsLeader || status.AppliedTerm != term {
 		return 0, ErrChanged
 	}
@@ -61,7 +63,8 @@ func (s *KV) AnnounceVoters(ctx context.Context, term uint64, voters []uint64) (
 // parseAnnouncement returns the zero announcement for a record that does not exist.
 func parseAnnouncement(b []byte) (a announcement) {
 	if len(b) > 0 {
-		_ = json.Unmarshal(b, &a) // only AnnounceVoters writes the record, and its checksum was verified
+		// The error can be ignored: only AnnounceVoters writes the record, and its checksum was verified.
+		_ = json.Unmarshal(b, &a)
 	}
 	return a
 }
@@ -77,8 +80,8 @@ type chunkQuorum struct {
 
 // chunkQuorum returns the quorum according to the entries that this member has applied.
 func (s *KV) chunkQuorum(ctx context.Context) (q chunkQuorum, err error) {
-	// The announcement is read first. In the other order, a change could finish between the two reads, and
-	// neither would show the new voters.
+	// Read the announcement before the Raft status. In the opposite order, a change of the voters could finish
+	// between the two reads, and neither read would show the new voters.
 	b, err := s.Metadata(ctx, announcementKey)
 	if err != nil && !kv.IsLost(err) {
 		return q, err
@@ -103,7 +106,7 @@ func (q chunkQuorum) reachedBy(stored []uint64) bool {
 		(len(q.future) == 0 || isMajority(stored, q.future))
 }
 
-// isMajority reports whether members include more than half of the voters.
+// isMajority reports whether the given members include more than half of the voters.
 func isMajority(members, voters []uint64) bool {
 	n := 0
 	for _, v := range voters {

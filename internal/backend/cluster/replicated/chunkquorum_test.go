@@ -20,7 +20,8 @@ func TestChunkWriteWaitsForAnnouncedVoters(t *testing.T) {
 		writer, future := followers[0], followers[1]
 		announce := func(voters ...uint64) {
 			require.Eventually(t, func() bool {
-				for _, id := range ms.ids() { // a busy machine can cause an election
+				// Try every member, because the leader can change when the test machine is busy.
+				for _, id := range ms.ids() {
 					if _, err := ms.store(id).AnnounceVoters(t.Context(), ms.store(id).Member().Status().Term, voters); err == nil {
 						return true
 					}

@@ -53,14 +53,14 @@ const (
 	// maxSending limits the chunks, of up to 4 MiB each, that are in flight to one member.
 	maxSending = 16
 	listLength = 4096
-	coldSize   = 1 << 20 // size in bytes from which a received chunk is dropped from the page cache
+	coldSize   = 1 << 20 // received chunks of at least this many bytes are dropped from the page cache
 )
 
 // chunkState tracks chunk transfers, and the store's background goroutines.
 type chunkState struct {
-	all       sync.WaitGroup // counts the background goroutines
+	all       sync.WaitGroup // tracks the background goroutines
 	backfill  backfill
-	receiving *semaphore.Weighted // see Admit
+	receiving *semaphore.Weighted // limits the incoming chunks in memory; see Admit
 
 	mu      sync.Mutex
 	closed  bool
@@ -102,14 +102,14 @@ func (c *chunkState) slots(member uint64) *semaphore.Weighted {
 	return c.sending[member]
 }
 
-// StoreChunk stores a chunk from another member, and returns when it is durable. Large chunks are dropped
-// from the page cache, or every push to the cluster would evict the data that this member's clients pull.
+// StoreChunk stores a chunk from another member, and returns when it is durable. Large chunks are dropped from the
+// page cache. Otherwise every push to the cluster would evict the data that this member's clients pull.
 func (s *KV) StoreChunk(ctx context.Context, id wire.ID, c Chunk) error {
 	return s.putChunk(ctx, id, c.Attributes, [][]byte{c.Data}, len(c.Data) >= coldSize, func() {})
 }
 
-// putChunk stores a chunk locally, and returns when it is durable. It calls the function written before it waits for
-// the sync.
+// putChunk stores a chunk locally, and returns when it is durable. It calls the callback in the parameter written
+// after the write and before waiting for the sync.
 func (s *KV) putChunk(ctx context.Context, id wire.ID, a Attributes, data [][]byte, cold bool, written func()) error {
 	old, err := s.records.Get(ctx, id, false)
 	if err != nil || !old.Exists && old.Index > 0 { // the chunk was removed in the meantime
@@ -124,7 +124,7 @@ func (s *KV) putChunk(ctx context.Context, id wire.ID, a Attributes, data [][]by
 	return err
 }
 
-// appendChunk adds a chunk to the engine's log, unless that would need the disk's reserve.
+// appendChunk adds a chunk to the engine's log, unless the write would have to use the reserved disk space.
 func (s *KV) appendChunk(ctx context.Context, id wire.ID, a Attributes, data [][]byte, cold bool) (wait func(context.Context) error, err error) {
 	c := engine.Change{
 		Data: data, Timestamp: kv.WireTime(a.Timestamp), UserFlags: a.Flags, Flags: checksummed, Cold: cold, UseReserve: true, Reclaim: true,
@@ -153,15 +153,15 @@ func (s *KV) others() []uint64 {
 	return slices.DeleteFunc(slices.Concat(status.Voters, status.Learners), func(m uint64) bool { return m == s.id() })
 }
 
-// missedChunks counts the chunks that this member could not send to another one.
+// missedChunks tracks how many chunks this member has failed to send to one other member.
 type missedChunks struct {
-	count     uint64 // chunks that the member has missed
+	count     uint64 // number of chunks that the other member has missed
 	notified  uint64 // value of the field count when the member was last notified
 	notifying bool   // whether notifyMissed is running
 }
 
-// miss records that a member has missed a chunk. The member starts a backfill as soon as it can be
-// notified.
+// miss records that a member has missed a chunk. That member is notified as soon as it is reachable, and then starts
+// a backfill.
 func (s *KV) miss(member uint64) {
 	if member == s.id() {
 		s.Backfill()
@@ -182,7 +182,8 @@ func (s *KV) miss(member uint64) {
 	}
 }
 
-// notifyMissed retries until a member has been notified of the last chunk that it missed.
+// notifyMissed tells a member that it has missed chunks. It retries until a notification has arrived that covers the
+// most recently missed chunk.
 func (s *KV) notifyMissed(member uint64, l *missedChunks) {
 	for wait := 100 * time.Millisecond; ; wait = min(2*wait, maxBackfillRetry) {
 		_ = sleep.For(s.ctx, wait)

@@ -11,7 +11,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A slow member does not hold on to the writer's memory, and still gets the chunk.
+// A transfer to a slow member does not keep the writer's buffer in use, and the slow member still gets the chunk.
 func TestSlowMachineKeepsNoMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ms := newMachines(t, 3)
@@ -45,8 +45,8 @@ func TestSlowMachineKeepsNoMemory(t *testing.T) {
 	})
 }
 
-// A member that fails to store a chunk fetches it later, even if that member is the writer, and even if the other
-// members store the chunk only after its first comparison.
+// A member that fails to store a chunk fetches the chunk later. This also works if that member is the writer, and if
+// the other members store the chunk only after that member's first comparison.
 func TestFailedChunkWriteIsBackfilled(t *testing.T) {
 	for name, failing := range map[string]uint64{"own": 1, "other": 3} {
 		t.Run(name, func(t *testing.T) {

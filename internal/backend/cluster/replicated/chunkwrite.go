@@ -15,7 +15,7 @@ import (
 const (
 	// learnerTimeout is how long a write waits for learners after the only voter has the chunk.
 	learnerTimeout = 2 * time.Second
-	// quorumRecheck is how often a write that waits for future voters checks whether they are still needed.
+	// quorumRecheck is how often a write that waits for future voters checks whether these voters are still needed.
 	quorumRecheck = 500 * time.Millisecond
 )
 
@@ -27,7 +27,7 @@ type chunkWrite struct {
 	data       [][]byte
 	borrowed   *borrowedBuffer // the chunk's data, lent to the transfers to other members
 	users      atomic.Int32    // number of goroutines that read the field data directly
-	done       func()          // called when the count in users drops to zero
+	done       func()          // called when the field users drops to zero
 	results    chan writeResult
 	returned   chan struct{} // closed when the writer no longer waits
 
@@ -52,7 +52,8 @@ func (s *KV) writeChunk(ctx context.Context, id wire.ID, a Attributes, data [][]
 	defer w.use()()
 	defer w.borrowed.end()
 	defer close(w.returned)
-	// The context queued limits the wait for a send slot. A member that gets no slot backfills the chunk later.
+	// The context named queued limits the wait for a send slot. If no slot for a member becomes free in time, that
+	// member backfills the chunk later.
 	queued, stop := context.WithCancel(ctx)
 	defer stop()
 	for confirmed := false; ; {
@@ -71,8 +72,9 @@ func (s *KV) writeChunk(ctx context.Context, id wire.ID, a Attributes, data [][]
 		if confirmed, err = w.await(ctx, q); err != nil {
 			return err
 		}
-		// This member may not have learned of a change of the voters yet. After the read barrier, every change
-		// is either visible to chunkQuorum, or was announced after the chunk was stored.
+		// This member may not know of a recent change of the voters yet, so wait for a read barrier and check the
+		// quorum again. After the barrier, every change is either visible to chunkQuorum or was announced after the
+		// chunk was stored.
 		if confirmed {
 			if err := s.Member().ReadBarrierAsOf(ctx, time.Now()); err != nil {
 				return statusOf(err)
@@ -81,8 +83,8 @@ func (s *KV) writeChunk(ctx context.Context, id wire.ID, a Attributes, data [][]
 	}
 }
 
-// use registers a goroutine that reads the data. The callback done is not called until the returned function release
-// has been called.
+// use registers a goroutine that reads the chunk's data. The goroutine must call the returned function when it has
+// finished. The callback w.done is not called before that.
 func (w *chunkWrite) use() (release func()) {
 	w.users.Add(1)
 	return sync.OnceFunc(func() {
@@ -119,7 +121,8 @@ func (w *chunkWrite) start(queued context.Context, member uint64) bool {
 		}
 		if err != nil {
 			<-w.returned
-			s.miss(member) // the member may have compared its chunks before any other member had this one
+			// Notify the member, because its latest comparison may have run before any other member had this chunk.
+			s.miss(member)
 		}
 	})
 	if !started {
@@ -131,7 +134,7 @@ func (w *chunkWrite) start(queued context.Context, member uint64) bool {
 }
 
 // withSlot calls the function write once fewer than maxSending chunks are on their way to a member. Canceling the
-// context queued ends the wait for a slot, but does not cancel a write that has begun.
+// context in the parameter queued ends the wait for a slot, but does not cancel a write that has begun.
 func (s *KV) withSlot(queued context.Context, member uint64, write func(context.Context) error) error {
 	slots := s.chunks.slots(member)
 	if err := slots.Acquire(queued, 1); err != nil {
@@ -143,8 +146,9 @@ func (s *KV) withSlot(queued context.Context, member uint64, write func(context.
 	return write(ctx)
 }
 
-// await waits until the quorum has stored the chunk. It returns false without an error if the caller should
-// read the quorum again: the leader withdraws a change of the voters when a future voter fails.
+// await waits until the quorum has stored the chunk. It returns false without an error if the caller should call
+// chunkQuorum again. The quorum can change during the wait, because the leader withdraws a change of the voters when
+// a future voter fails.
 func (w *chunkWrite) await(ctx context.Context, q chunkQuorum) (reached bool, err error) {
 	var recheck, learners <-chan time.Time
 	if q.isChanging() {
@@ -178,8 +182,8 @@ func (w *chunkWrite) await(ctx context.Context, q chunkQuorum) (reached bool, er
 	}
 }
 
-// awaitsLearners reports whether the write also waits for learners. With a single voter they hold the only
-// redundant copies, so the write waits for them as long as they keep up.
+// awaitsLearners reports whether the write also waits for learners. If the cluster has a single voter, the learners
+// store the only redundant copies, so the write waits for the learners as long as they keep up.
 func (w *chunkWrite) awaitsLearners(q chunkQuorum) bool {
 	return len(q.voters) == 1 && len(w.store.Missed()) == 0
 }

@@ -13,12 +13,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
-// Raft assumes that members which applied the same entries have the same records. A rolled-back disk, a
-// write outside the log, or a bug breaks that silently, so each member compares its records with those of
-// the others, range by range, as CockroachDB's consistency checker and etcd's corruption check do.
+// Raft assumes that members which applied the same entries have the same records. A rolled-back disk, a write
+// outside the log, or a bug breaks that silently, so each member compares its records with the records of the other
+// members, range by range, as CockroachDB's consistency checker and etcd's corruption check do.
 
 const (
-	// defaultCompareInterval is the pause between two ranges. A million records take about 40 minutes.
+	// defaultCompareInterval is the pause between the comparisons of two ranges. At this pace, a pass over a million
+	// records takes about 40 minutes.
 	defaultCompareInterval = 5 * time.Second
 	// These are the pauses after a pass, as multiples of the compare interval. The longer pause applies if all
 	// members were compared.
@@ -31,7 +32,7 @@ const (
 type Comparer interface {
 	// Digest returns the result of KV.Digest on another member.
 	Digest(ctx context.Context, member uint64, first wire.ID) (*Digest, error)
-	// CheckRange has another member call KV.CheckRange.
+	// CheckRange makes another member call KV.CheckRange.
 	CheckRange(ctx context.Context, member uint64, first wire.ID) error
 }
 
@@ -101,8 +102,8 @@ func (s *KV) CompareNextRange(ctx context.Context, pass *Comparison, enforce boo
 	return nil
 }
 
-// reportOutvoted asks the other members that differ from the majority to check themselves. A member
-// never stops on the word of one peer.
+// reportOutvoted asks the other members that differ from the majority to check themselves. Each of them repeats the
+// comparison, because a member never stops only because one peer says so.
 func (s *KV) reportOutvoted(ctx context.Context, v verdict, first wire.ID) {
 	ctx, cancel := context.WithTimeout(ctx, 3*digestTimeout)
 	defer cancel()
@@ -110,7 +111,7 @@ func (s *KV) reportOutvoted(ctx context.Context, v verdict, first wire.ID) {
 		if member == s.id() {
 			continue
 		}
-		// On failure, the member finds the difference later in its own pass.
+		// If the call fails, only log a warning. The other member will find the difference later in its own pass.
 		if err := s.peers.(Comparer).CheckRange(ctx, member, first); err != nil {
 			s.log.Warn("cannot tell another machine that it has diverged", "member", fmt.Sprintf("%x", member), "error", err)
 		}
@@ -130,8 +131,8 @@ func (s *KV) stopDiverged(example wire.ID) error {
 	return s.Member().Diverged("record " + example.Short() + " differs from the majority's")
 }
 
-// compareRange compares the range that starts at an ID, and lists the members that gave no digest. Because
-// the consequences are severe, it reports a difference only if a second round of digests confirms it.
+// compareRange compares the range that starts at an ID, and also returns the members that sent no digest. Because a
+// difference can stop a member, compareRange reports a difference only if a second round of digests confirms it.
 func (s *KV) compareRange(ctx context.Context, first wire.ID) (v verdict, absent []uint64, err error) {
 	v, absent, err = s.compareOnce(ctx, first)
 	if err != nil || len(v.differing) == 0 {

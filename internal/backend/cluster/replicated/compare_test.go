@@ -98,7 +98,7 @@ func TestDivergedMemberStaysStopped(t *testing.T) {
 		v := ms.storeEverywhere(1, false)
 		wrong := ms.writeOutsideLog(3)
 
-		// Two members that differ cannot tell who is right.
+		// Stop member 2. The two remaining members differ, and cannot tell which of them is right.
 		dir := ms.stop(2)
 		require.NoError(t, wrong.Member().ReadBarrier(t.Context()))
 		pass := compareAll(t, ms.store(1), true)
@@ -137,7 +137,8 @@ func TestCompareInBackground(t *testing.T) {
 	})
 }
 
-// A record differs only in its bytes, as a list does after two members have missed different appends.
+// Two copies of a record have the same metadata but different data. This happens to a list when two members have
+// missed different appends.
 func TestCompareFindsDifferentData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ms := newMachines(t, 3)

@@ -41,7 +41,7 @@ func (ms *machines) storeEverywhere(seed byte, isChunk bool) stored {
 	return v
 }
 
-// read reads a part, as a pull does, and returns kv.ErrCorrupt if the data is wrong.
+// read reads a part of the value, as a pull does. It returns kv.ErrCorrupt if the data is wrong.
 func (v stored) read(ctx context.Context, s kv.Store) error {
 	got, err := s.Read(ctx, 1, v.key, 100, 5000)
 	if err != nil {
@@ -81,8 +81,8 @@ func (ms *machines) readers(id uint64) []kv.Store {
 	return []kv.Store{ms.all[id].store, ms.all[id].outside}
 }
 
-// A damaged value is read from another member, and repaired. It counts as lost only if all copies are damaged,
-// because a registry then hides the blob from the whole cluster.
+// A damaged value is read from another member, and repaired. The value must be reported as lost only if all copies
+// are damaged, because such a report makes a registry hide the blob from the whole cluster.
 func TestDamage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ms := newMachines(t, 3)
@@ -129,7 +129,7 @@ func TestDamage(t *testing.T) {
 	})
 }
 
-// A member finds and repairs damage in unread data, and the metrics count the repairs.
+// A member finds and repairs damage in data that no client reads, and the metrics count the repairs.
 func TestVerify(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ms := newMachines(t, 3)
@@ -164,7 +164,8 @@ func TestRepairPastAHungMachine(t *testing.T) {
 		ms := newMachines(t, 3)
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		for seed := range byte(6) { // members are asked for chunks in random order
+		// Repeat with several chunks, because members are asked for a chunk in random order.
+		for seed := range byte(6) {
 			v := ms.storeEverywhere(seed, seed > 0)
 			ms.damage(1, v)
 			ms.hung.Store(2)
@@ -174,7 +175,8 @@ func TestRepairPastAHungMachine(t *testing.T) {
 	})
 }
 
-// A member without room for a chunk serves it from the other members, and does not report it to tools as lost.
+// A member that has no disk space for a chunk serves the chunk from the other members, and does not tell tools that
+// the chunk is lost.
 func TestReadWithoutSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disks := fullDisks(t)

@@ -19,7 +19,8 @@ import (
 const (
 	// maxDigestEntries limits the records and tombstones in one Digest.
 	maxDigestEntries = 2048
-	// A Digest also ends when reading the data has reached one of these limits, so that it does not occupy the disk.
+	// A Digest also ends early when reading the records' data reaches one of these limits, so that computing it does
+	// not keep the disk busy.
 	maxDigestData = 8 << 20 // bytes
 	maxDigestTime = 500 * time.Millisecond
 	// MaxDigestSize is an upper bound for the size of an encoded Digest, in bytes.
@@ -35,8 +36,8 @@ type Digest struct {
 	Entries []DigestEntry
 }
 
-// DigestEntry identifies the version of one record. The metadata describes only the last change, so lists that
-// differ in an earlier append differ only in Sum.
+// DigestEntry identifies the version of one record. The metadata fields describe only the latest change. If two
+// copies of a list differ in an earlier append, only the field Sum shows the difference.
 type DigestEntry struct {
 	ID                     wire.ID
 	Index                  uint64 // log index of the entry that last changed the record
@@ -45,7 +46,8 @@ type DigestEntry struct {
 	Sum                    uint32 // CRC-32C of the data
 }
 
-// notComparable is the index of a record that a member cannot read. Like a record that has just changed, it is skipped.
+// notComparable is the value of DigestEntry.Index for a record that a member cannot read. The comparison skips such
+// a record, as it skips records that have just changed.
 const notComparable = math.MaxUint64
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
@@ -79,11 +81,11 @@ func (d *Digest) UnmarshalBinary(b []byte) error {
 	return err
 }
 
-// Digest describes this member's records, starting at the ID first, up to the size limits of one Digest. It fails
-// without a quorum, and while the member receives a snapshot.
+// Digest describes this member's records, starting at the ID in the parameter first, up to the size limits of one
+// Digest. It fails without a quorum, and while the member receives a snapshot.
 func (s *KV) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
-	// The barrier keeps the members that are compared close together. Otherwise, one of them could have
-	// erased the tombstone of a record that the other still has.
+	// Wait for a read barrier, so that the compared members are at nearly the same log index. Otherwise one member
+	// could already have erased the tombstone of a record that another member still has.
 	m := s.Member()
 	if err := m.ReadBarrier(ctx); err != nil {
 		return nil, statusOf(err)
@@ -107,7 +109,8 @@ func (s *KV) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
 			e.Live, e.Timestamp, e.Flags, e.Size = true, uint64(kv.TimestampOf(r.Timestamp)), r.UserFlags, r.Size
 			b, err := data()
 			if e.Sum, read = crc32.Checksum(b, castagnoli), read+len(b); err != nil {
-				e.Index = notComparable // Damage is not divergence. Readers and verifyRange repair it.
+				// Skip the record, because damage is not divergence. Readers and verifyRange repair the damage.
+				e.Index = notComparable
 			}
 		}
 		if id != spaceProbe {
@@ -127,14 +130,15 @@ func (s *KV) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
 // verdict is the result of comparing the digests of several members for one range.
 type verdict struct {
 	last      wire.ID            // last ID that all digests cover
-	records   int                // live records of the comparing member that were compared with another member's
+	records   int                // number of this member's live records that were compared with another member
 	differing map[uint64]wire.ID // for each member that differs from the comparing member, the ID of one differing record
 	// outvoted holds the ID of one differing record for each member that differs from a majority of the voters.
 	outvoted map[uint64]wire.ID
 }
 
-// judge compares digests that start at the same ID. It skips a record if any member has changed it after
-// the lowest applied index, because the members may then be at different points of its history.
+// judge compares digests that start at the same ID. It skips a record if any member has changed the record after the
+// lowest applied index of all digests, because the members may then legitimately have different versions of the
+// record.
 func judge(self uint64, digests map[uint64]*Digest, voters []uint64) verdict {
 	v := verdict{last: lastID, differing: map[uint64]wire.ID{}, outvoted: map[uint64]wire.ID{}}
 	common := digests[self].Applied
@@ -145,7 +149,8 @@ func judge(self uint64, digests map[uint64]*Digest, voters []uint64) verdict {
 		}
 	}
 	changed := map[wire.ID]bool{}
-	versions := map[wire.ID]map[uint64]DigestEntry{} // Missing records and tombstones are the zero entry.
+	// A missing record and a tombstone are both represented by the zero DigestEntry.
+	versions := map[wire.ID]map[uint64]DigestEntry{}
 	for member, d := range digests {
 		for _, e := range d.Entries {
 			switch {
@@ -196,8 +201,8 @@ func majorityVersion(of map[uint64]DigestEntry, digests map[uint64]*Digest, vote
 	return DigestEntry{}, false
 }
 
-// keepLowest stores id as a member's example unless the stored ID is lower. This makes a verdict independent of the
-// order of map iteration.
+// keepLowest stores id as the example of a differing record for a member, unless a lower ID is already stored. This
+// makes a verdict independent of the order of map iteration.
 func keepLowest(examples map[uint64]wire.ID, member uint64, id wire.ID) {
 	if old, ok := examples[member]; !ok || bytes.Compare(id[:], old[:]) < 0 {
 		examples[member] = id

@@ -11,8 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// digestOfHistory returns what a member reports that has applied a history up to an index when its scan
-// begins, and applies more during the scan. It has erased some old tombstones.
+// digestOfHistory returns the digest of a simulated member. The member has applied the history up to the given index
+// when its scan begins, and applies more entries during the scan. It has erased some old tombstones.
 func digestOfHistory(random *rand.Rand, history []DigestEntry, applied, erasedBelow int) *Digest {
 	d := &Digest{Applied: uint64(applied), Last: lastID}
 	at := applied
@@ -31,8 +31,8 @@ func digestOfHistory(random *rand.Rand, history []DigestEntry, applied, erasedBe
 	return d
 }
 
-// Members at different points of one history never differ. A member with one wrong record is outvoted,
-// and no other member is.
+// Members that have applied different prefixes of the same history are never reported as differing. A member with
+// one wrong record is outvoted, and all other members are not.
 func TestJudge(t *testing.T) {
 	found := 0
 	for seed := range uint64(2000) {
@@ -48,7 +48,8 @@ func TestJudge(t *testing.T) {
 		for member := range uint64(4) { // Member 4 is a learner.
 			digests[member+1] = digestOfHistory(random, history, 40+random.IntN(10), 40)
 		}
-		if d := digests[2]; random.IntN(4) == 0 { // Its digest is full earlier.
+		// This member's digest reaches its size limit earlier than the other digests.
+		if d := digests[2]; random.IntN(4) == 0 {
 			d.Entries = d.Entries[:len(d.Entries)/2]
 			d.Last = d.Entries[len(d.Entries)-1].ID
 		}

@@ -14,8 +14,8 @@ import (
 // maxBatchSize is the size in bytes at which a batch continues in another log entry.
 const maxBatchSize = 8 << 20
 
-// propose commits changes of different records, in as few entries as their size allows. After an error, it returns the
-// outcomes of the leading changes that were committed.
+// propose commits changes of different records, in as few entries as their size allows. After an error, it still
+// returns the outcomes of the changes that were committed before the error.
 func (s *KV) propose(ctx context.Context, changes ...consensus.Change) (outcomes []consensus.Outcome, err error) {
 	for len(changes) > 0 {
 		n, size := 1, consensus.EntrySize(changes[0])
@@ -34,8 +34,8 @@ func (s *KV) propose(ctx context.Context, changes ...consensus.Change) (outcomes
 	return outcomes, nil
 }
 
-// checkReceivable returns an error unless every member can receive an entry of the given size in bytes. An entry that
-// a majority cannot receive would block all later ones.
+// checkReceivable returns an error unless every member can receive an entry of the given size in bytes. An entry
+// that a majority cannot receive would block all later entries.
 func (s *KV) checkReceivable(size int64) error {
 	if size <= consensus.MaxPortableEntrySize {
 		return nil

@@ -13,7 +13,7 @@ import (
 )
 
 // During a rolling upgrade, a batch of any size is split into entries that the older version can receive. A single
-// change that it cannot receive is refused, and blocks nothing.
+// change that is too large for the older version is refused, and does not block later changes.
 func TestLargeWritesBesideOlderVersion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ms := newMachines(t, 2)

@@ -15,9 +15,10 @@ const (
 	slowFetch = time.Second
 )
 
-// fetchWindow runs the downloads of a backfill concurrently. A long link needs many of them, because each waits for
-// a round trip. On a slow link, that many would exceed chunkTimeout. So the window grows with each quick download,
-// and shrinks with each slow one. Only one goroutine may use it.
+// fetchWindow runs the downloads of a backfill concurrently. A high-latency link needs many concurrent downloads,
+// because each download waits for a round trip. On a low-bandwidth link, that many downloads would exceed
+// chunkTimeout. So the window grows with each quick download, and shrinks with each slow download. Only one
+// goroutine may use a fetchWindow.
 type fetchWindow struct {
 	group         *errgroup.Group
 	size, running int

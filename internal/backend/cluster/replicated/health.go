@@ -27,8 +27,8 @@ var (
 	errTooManyChunks = errors.New("too many chunks are being received at the same time")
 )
 
-// readErrors counts the read errors of a disk. Each record adds only one error until it is replaced, however many
-// clients request it.
+// readErrors counts the read errors of a disk. An unreadable record is counted only once until the record is
+// replaced, no matter how many clients request it.
 type readErrors struct {
 	mu      sync.Mutex
 	count   uint64
@@ -70,8 +70,8 @@ func (s *KV) hangs() bool {
 	return s.Member().Stalled() >= s.failFastAfter || began != nil && time.Since(*began) >= s.failFastAfter
 }
 
-// probe repeats a read that has timed out, without a deadline, to tell a slow disk from one that hangs.
-// One probe runs at a time.
+// probe repeats a read that has timed out, this time without a deadline. That distinguishes a slow disk from a hung
+// disk. One probe runs at a time.
 func (s *KV) probe(id wire.ID) {
 	if s.probing.CompareAndSwap(nil, new(time.Now())) {
 		s.chunks.start(func() {
@@ -81,7 +81,7 @@ func (s *KV) probe(id wire.ID) {
 	}
 }
 
-// ReadErrors returns how many reads the disk has failed since the start.
+// ReadErrors returns the number of disk reads that have failed since the process started.
 func (s *KV) ReadErrors() uint64 {
 	s.readErrors.mu.Lock()
 	defer s.readErrors.mu.Unlock()
@@ -125,7 +125,7 @@ func (s *KV) stalled() error {
 }
 
 // Admit waits until there is memory for an incoming chunk. Call it before receiving the chunk, and call the returned
-// function release after StoreChunk.
+// function after StoreChunk.
 func (s *KV) Admit(ctx context.Context) (release func(), err error) {
 	if err := s.stalled(); err != nil {
 		return nil, err

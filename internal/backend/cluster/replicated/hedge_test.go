@@ -13,8 +13,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
-// With any delays, each member is asked once, in order, and none delays the next request for
-// longer than hedgeAfter. The bubble fails the test if a call outlives the loop.
+// Whatever the members' delays are, each member is asked once and in order, and no member delays the next request
+// for longer than hedgeAfter. The synctest bubble fails the test if a call is still running after the loop.
 func TestHedged(t *testing.T) {
 	for seed := range uint64(300) {
 		synctest.Test(t, func(t *testing.T) {

@@ -18,9 +18,9 @@ func metadataKey(name string) consensus.Key {
 	return consensus.Key(sha512.Sum512([]byte("note:" + name)))
 }
 
-// Metadata returns a metadata record as this member has applied it, without a read barrier, or nil if the
-// record does not exist. A damaged record is repaired from another member first. If no member has an intact
-// copy, kv.IsLost is true for the error.
+// Metadata returns the local copy of a metadata record, or nil if the record does not exist. It does not wait for a
+// read barrier. A damaged record is first repaired from another member. If no member has an intact copy, kv.IsLost
+// is true for the error.
 func (s *KV) Metadata(ctx context.Context, name string) ([]byte, error) {
 	id := wire.ID(metadataKey(name))
 	r, err := s.records.Get(ctx, id, true)

@@ -8,7 +8,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// Many pulls of one bad sector do not make a disk look like a failing one.
+// Many pulls that hit the same bad sector do not make the disk count as failing.
 func TestReadErrorsCountEachRecordOnce(t *testing.T) {
 	var e readErrors
 	for range 2 * FailingDisk {

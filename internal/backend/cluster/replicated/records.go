@@ -18,7 +18,7 @@ import (
 type records struct {
 	all       nodelink.Records
 	ctx       context.Context
-	bootstrap bool          // see Config
+	bootstrap bool          // see Config.Bootstrap
 	damaged   func(wire.ID) // called when a scan hits a damaged record; must not block
 }
 
@@ -49,8 +49,8 @@ func (r records) recordOf(s nodelink.Record) consensus.Record {
 	}
 }
 
-// changeOf returns the engine's change that stores a record or its tombstone. The change may use the
-// disk's reserve: it is already committed, so every replica must store it, even on a full disk.
+// changeOf returns the engine.Change that stores a record or its tombstone. The change may use the reserved disk
+// space, because it is already committed and every replica must store it, even on a full disk.
 func changeOf(r consensus.Record) engine.Change {
 	c := engine.Change{
 		Timestamp: kv.WireTime(format.Timestamp(r.Timestamp)), UserFlags: r.Flags, Index: r.Index,
@@ -76,7 +76,8 @@ func (r records) Put(k consensus.Key, rec consensus.Record) (consensus.Sync, err
 
 func (r records) Apply(k consensus.Key, rec consensus.Record, more bool) error {
 	c := changeOf(rec)
-	c.Lazy = true // The log entry is already durable.
+	// No sync is needed, because the log entry is already durable.
+	c.Lazy = true
 	_, err := r.all.Put(r.ctx, wire.ID(k), c, more)
 	return err
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// DamageAdvice tells the operator what to do about a damaged member of a cluster with several
-// members. The member may hold the last copy of some data, so the advice depends on the other voters.
+// DamageAdvice tells the operator what to do about a damaged member of a cluster with several members. The member
+// may hold the last copy of some data, so the advice depends on whether the other voters have a quorum.
 const DamageAdvice = "keep this data directory; if cluster status shows that the other machines have a quorum, run cluster rejoin here; " +
 	"otherwise, save the images with export, and run cluster recover"
 
@@ -23,9 +23,9 @@ const DamageAdvice = "keep this data directory; if cluster status shows that the
 type Recovery struct {
 	// Newest is the time of the newest change, or the zero time if there is none.
 	Newest time.Time
-	// LostChanges counts the changes in the log that may be missing because of damage.
+	// LostChanges is the number of changes in the log that may be missing because of damage.
 	LostChanges int
-	// DamagedRecords counts the records that cannot be read. Chunks are not checked.
+	// DamagedRecords is the number of records that cannot be read. Chunks are not checked.
 	DamagedRecords int
 	// Incomplete is set if the member was receiving a snapshot, or has lost the end of its log.
 	Incomplete bool
@@ -36,7 +36,7 @@ type Offline struct {
 	records records
 }
 
-// OpenOffline takes over a group of a node, which then serves no requests for it.
+// OpenOffline takes over a group of a node. From then on, the node serves no requests for that group.
 func OpenOffline(ctx context.Context, n *node.Node, group uint32) (*Offline, error) {
 	all, err := nodelink.Replicate(n, group, requests{&KV{ready: make(chan struct{}), ctx: ctx}})
 	if err != nil {
@@ -54,8 +54,8 @@ func (o *Offline) Check() (Recovery, error) {
 	return o.report(r)
 }
 
-// Recover makes the replica a new cluster whose only member is id, and replaces the metadata record that the
-// parameter note names with the given text.
+// Recover turns the replica into a new cluster whose only member is id. It also replaces one metadata record: the
+// parameter note is the name of that record, and text is its new content.
 func (o *Offline) Recover(id uint64, note string, text []byte) (Recovery, error) {
 	r, err := consensus.Recover(consensus.Config{ID: id, Records: withoutData{o.records}}, kv.IsDamage)
 	if err != nil {
@@ -97,8 +97,9 @@ func (r withoutData) Scan(from consensus.Key, f func(consensus.Key, consensus.Re
 	})
 }
 
-// runOrSalvage starts the Raft member. If its log is damaged and the cluster has no other member, it
-// restarts the log from the records: no peer could repair it, and none can disagree with the result.
+// runOrSalvage starts the Raft member. If the log is damaged and the cluster has no other member, runOrSalvage
+// starts a new log from the existing records. In that case no peer could repair the log, and no peer can disagree
+// with the result.
 func (s *KV) runOrSalvage() error {
 	err := s.run()
 	if !kv.IsDamage(err) {
@@ -123,16 +124,17 @@ func (s *KV) runOrSalvage() error {
 
 // repairOrKeep repairs a damaged record that blocks the log or a snapshot.
 //
-// If no member has a good copy, it stores the damaged bytes again under a valid checksum of the engine.
-// The registry's records and journals have checksums of their own, so readers still find the damage,
-// and fsck can still salvage a journal, exactly as in a standalone registry.
+// If no member has a good copy, repairOrKeep stores the damaged bytes again, so that the engine's checksum is valid.
+// The registry's records and journals have checksums of their own, so readers still find the damage, and fsck can
+// still salvage a journal, exactly as in a standalone registry.
 func (s *KV) repairOrKeep(ctx context.Context, id wire.ID) error {
 	err := s.repair(ctx, id)
 	if !kv.IsDamage(err) {
 		return err
 	}
 	state, failed := s.records.Get(ctx, id, true)
-	if !kv.IsDamage(failed) { // It was replaced meanwhile, or the disk error may be temporary.
+	// The record was replaced in the meantime, or the error is a disk error that may be temporary.
+	if !kv.IsDamage(failed) {
 		return failed
 	}
 	if !state.Exists || format.RecordKindOf(state.UserFlags) == format.RecordForeign {

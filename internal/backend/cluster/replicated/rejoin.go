@@ -12,11 +12,11 @@ import (
 // eraseBatch bounds the keys that EraseRecords holds in memory.
 const eraseBatch = 4096
 
-// EraseRecords durably erases the Raft log and all replicated records, so that this member can join a cluster
-// as a new member. Chunks stay: they are immutable and have unique IDs, so they are valid in any history.
-// The Raft member must not be running.
+// EraseRecords durably erases the Raft log and all replicated records, so that this member can join a cluster as a
+// new member. Chunks stay: they are immutable and have unique IDs, so they are valid whichever log the member
+// follows. The Raft member must not be running.
 func (s *KV) EraseRecords(ctx context.Context) error {
-	// The log goes first, so that a half-erased directory cannot be mistaken for an intact member.
+	// Erase the log before the records, so that a half-erased directory cannot be mistaken for an intact member.
 	for _, reserved := range []bool{true, false} {
 		err := s.eraseWhere(ctx, func(id wire.ID, r nodelink.Record) bool {
 			return consensus.IsReserved((*consensus.Key)(&id)) == reserved && (!r.Exists || isReplicated(r.UserFlags))
@@ -25,7 +25,7 @@ func (s *KV) EraseRecords(ctx context.Context) error {
 			return err
 		}
 	}
-	// Erasures are lazy. A later write that is synced makes them durable.
+	// Erasing does not sync. Write a marker and wait for its sync, which makes the erasures durable too.
 	marker := wire.ID(metadataKey("erased"))
 	wait, err := s.records.Put(ctx, marker, changeOf(consensus.Record{Removed: true}), false)
 	if err != nil {
@@ -66,8 +66,8 @@ func (s *KV) eraseWhere(ctx context.Context, match func(wire.ID, nodelink.Record
 // id returns the Raft ID of this member. It changes when the member rejoins.
 func (s *KV) id() uint64 { return s.memberID.Load() }
 
-// becomeNewMember replaces a member that has lost acknowledged entries, and therefore must never vote again. It
-// returns false if the member has to stay stopped.
+// becomeNewMember gives this member a new ID after it has lost acknowledged entries, because it must never vote
+// under its old ID again. It returns false if the member has to stay stopped.
 func (s *KV) becomeNewMember() bool {
 	s.Member().Close()
 	for s.rejoin != nil && s.ctx.Err() == nil {

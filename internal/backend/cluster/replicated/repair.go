@@ -16,7 +16,7 @@ import (
 )
 
 // Callers see a cluster as one group, and they quarantine data that the group reports as lost. So a member reports
-// damaged or missing data only after checking with the others.
+// damaged or missing data only after checking with the other members.
 
 // maybeElsewhere returns the error for data that may still exist on a member that did not answer.
 func maybeElsewhere(err error) error {
@@ -28,8 +28,8 @@ func (s *KV) Repairs() (records, chunks uint64) {
 	return s.replaced.records.Load(), s.replaced.chunks.Load()
 }
 
-// recordRepair counts the replacement of a damaged record. It logs a message, unless the disk is failing and would
-// flood the log.
+// recordRepair counts the replacement of a damaged record. It logs a message, unless the disk is failing, in which
+// case the messages would flood the log.
 func (s *KV) recordRepair(message string, id wire.ID) {
 	s.readErrors.replaced(id)
 	if s.ReadErrors() < FailingDisk {
@@ -47,11 +47,13 @@ func (s *KV) restore(ctx context.Context, id wire.ID, damaged bool) error {
 	case !here.Exists && here.Index > 0:
 		return wire.ErrNotFound // the record was removed
 	case here.Exists && !damaged:
-		return nil // A backfill has fetched it meanwhile.
+		// A backfill has fetched the chunk in the meantime.
+		return nil
 	case here.Exists && isReplicated(here.UserFlags):
 		return s.repair(ctx, id)
 	case here.Exists && format.RecordKindOf(here.UserFlags) != format.RecordChunk:
-		return wire.ErrChecksum // No other member has a copy of a local record.
+		// The record is not replicated, so no other member has a copy.
+		return wire.ErrChecksum
 	}
 	c, err := s.fetchChunk(ctx, id, here.Exists, hedgeAfter)
 	if err != nil {
@@ -64,10 +66,12 @@ func (s *KV) restore(ctx context.Context, id wire.ID, damaged bool) error {
 // readChunk reads a part of a chunk, from another member if necessary.
 func (s *KV) readChunk(ctx context.Context, key string, offset, size uint64) (kv.Value, error) {
 	id := s.ID(key)
-	v, err := s.own.ReadID(ctx, s.group, id, offset, size) // unlike Read, ReadID verifies checksums and so detects damage
+	// Use ReadID, because unlike Read it verifies checksums and so detects damage.
+	v, err := s.own.ReadID(ctx, s.group, id, offset, size)
 	damaged, slow := s.recordRead(id, err), errors.Is(err, wire.ErrTimeout)
 	switch {
-	case slow: // Fetch the chunk instead of waiting for the disk.
+	case slow:
+		// Fetch the chunk from another member instead of waiting for the disk.
 	case damaged, kv.IsNotFound(err):
 		here, failed := s.records.Get(ctx, id, false)
 		if failed != nil {
@@ -86,7 +90,8 @@ func (s *KV) readChunk(ctx context.Context, key string, offset, size uint64) (kv
 	if failed != nil {
 		return v, failed
 	}
-	// Do not store the chunk on a failing disk, where each partial read of a pull would rewrite the entire chunk.
+	// Store the fetched chunk, unless the disk is slow or failing. On a failing disk, each partial read of a pull
+	// would write the entire chunk again.
 	if !slow && s.ReadErrors() < FailingDisk && s.storeFetched(ctx, id, c, damaged) != nil {
 		s.Backfill() // Store the chunk later; this client is served from memory.
 	}
@@ -101,7 +106,7 @@ func (s *KV) readChunk(ctx context.Context, key string, offset, size uint64) (kv
 	return kv.NewValue(data, total, func() { Free(c.Data) }), nil
 }
 
-// storeFetched stores a chunk that a client is about to read, so the chunk stays in the page cache.
+// storeFetched stores a fetched chunk. It leaves the chunk in the page cache, because a client is about to read it.
 func (s *KV) storeFetched(ctx context.Context, id wire.ID, c Chunk, damaged bool) error {
 	err := s.putChunk(ctx, id, c.Attributes, [][]byte{c.Data}, false, func() {})
 	if err == nil && damaged {
@@ -133,18 +138,21 @@ func (s *KV) fetchChunk(ctx context.Context, id wire.ID, damaged bool, delay tim
 			lack++
 		}
 	}
-	if failed != nil && lack <= len(voters)/2 { // a chunk that a majority lacks was removed, or never acknowledged
+	// A member that did not answer may still have the chunk. But if a majority lacks the chunk, it was removed or
+	// never acknowledged.
+	if failed != nil && lack <= len(voters)/2 {
 		return Chunk{}, maybeElsewhere(failed)
 	}
 	return Chunk{}, lost
 }
 
-// Record returns this member's copy of a record, and its applied index, for a peer that repairs its own
+// Record returns this member's copy of a record, and this member's applied index. A peer calls it to repair its own
 // copy.
 func (s *KV) Record(ctx context.Context, id wire.ID) (consensus.Record, uint64, error) {
 	barrier, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	_ = s.Member().ReadBarrier(barrier) // Ignore the error, because there may be no quorum without the member that asks.
+	// Ignore the error, because the cluster may have no quorum while the requesting member is stopped.
+	_ = s.Member().ReadBarrier(barrier)
 	var r consensus.Record
 	var index uint64
 	err := s.Member().Do(ctx, func(*consensus.Member) (err error) {
@@ -153,7 +161,7 @@ func (s *KV) Record(ctx context.Context, id wire.ID) (consensus.Record, uint64, 
 		return err
 	})
 	if errors.Is(err, consensus.ErrStopped) {
-		// A stopped member hands out no records, but it still tells its peers that a copy is damaged.
+		// A stopped member returns no records, but it still tells its peers if its own copy is damaged.
 		if _, damage := s.records.Get(ctx, id, true); kv.IsDamage(damage) {
 			return consensus.Record{}, 0, damage
 		}
@@ -187,10 +195,12 @@ func (s *KV) repair(ctx context.Context, id wire.ID) error {
 		switch {
 		case err != nil:
 		case index == 0 && r.Index == 0:
-			continue // A new learner has no copy, and can only get one from a snapshot.
+			// Skip a new learner. It has no copy of the record until it receives a snapshot.
+			continue
 		case member.Err() == nil:
 			err = member.Do(ctx, func(m *consensus.Member) error { return m.RepairRecord(consensus.Key(id), r, index) })
-		default: // The member has stopped because of this record.
+		default:
+			// The local Raft member has stopped because of this record.
 			err = member.RepairRecord(consensus.Key(id), r, index)
 		}
 		if err == nil {
@@ -208,9 +218,9 @@ func (s *KV) repair(ctx context.Context, id wire.ID) error {
 	return wire.ErrChecksum
 }
 
-// repairSources returns the members that can have a copy of a record. The applied configuration is not enough for
-// this, because a member that stops while it replays its log has the outdated configuration of the entry at which it
-// stopped.
+// repairSources returns the members that can have a copy of a record. It does not rely on the applied Raft
+// configuration alone. If this member has stopped while replaying its log, that configuration dates from the entry
+// at which it stopped, and can be outdated.
 func (s *KV) repairSources() ([]uint64, error) {
 	if s.members == nil {
 		return s.others(), nil
@@ -222,8 +232,8 @@ func (s *KV) repairSources() ([]uint64, error) {
 	return slices.DeleteFunc(members, func(m uint64) bool { return m == s.id() }), nil
 }
 
-// repairLater repairs a record that has made a snapshot fail, in the background. Raft retries the
-// snapshot.
+// repairLater starts a background repair of a record that has made a snapshot fail. Raft retries the snapshot by
+// itself.
 func (s *KV) repairLater(id wire.ID) {
 	if !s.repairs.CompareAndSwap(false, true) {
 		return
@@ -239,8 +249,8 @@ func (s *KV) repairLater(id wire.ID) {
 	})
 }
 
-// readRepaired calls the function read. If the record is damaged, readRepaired repairs it and calls the function
-// again.
+// readRepaired calls the function in the parameter read. If that function finds the record damaged, readRepaired
+// repairs the record and calls the function again.
 func (s *KV) readRepaired(ctx context.Context, id wire.ID, read func() (kv.Value, error)) (kv.Value, error) {
 	v, err := read()
 	if !s.recordRead(id, err) {

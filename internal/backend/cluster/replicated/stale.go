@@ -19,7 +19,8 @@ const (
 	quorumLostAfter = 3 * time.Second
 	// leaderSuspectAfter is how long heartbeats must be missing before a read barrier is unlikely to succeed.
 	leaderSuspectAfter = 500 * time.Millisecond
-	// leaderPollInterval is how often a read that may be stale checks whether an election has ended.
+	// leaderPollInterval is how often a read checks whether an election has ended, if that read is allowed to return
+	// stale data.
 	leaderPollInterval = 10 * time.Millisecond
 )
 
@@ -31,7 +32,8 @@ func (s *KV) readBarrier(ctx context.Context, key string) error {
 		return nil
 	}
 	err := s.own.Do(ctx, "settle", key, func(ctx context.Context) error {
-		if err := s.checkAvailable(); err != nil && !s.isOnlyVoter() { // The only voter can serve from its cache.
+		// A sole voter is exempt, because it can still serve reads from its cache.
+		if err := s.checkAvailable(); err != nil && !s.isOnlyVoter() {
 			return err
 		}
 		return s.explain(statusOf(s.Member().ReadBarrierAsOf(ctx, t)))
@@ -47,8 +49,8 @@ func (s *KV) leaderIsSuspect() bool {
 	return m.Status().Leader == 0 || m.Leaderless() >= leaderSuspectAfter
 }
 
-// fallsBack reports whether a read is answered from local state. It waits for an election in progress,
-// because a member with a quorum must never serve stale data.
+// fallsBack reports whether a read should be answered from the local records, which may be stale. If an election is
+// in progress, fallsBack waits for it to end, because a member with a quorum must never serve stale data.
 func (s *KV) fallsBack(ctx context.Context) bool {
 	stale := kv.StaleReadsOf(ctx)
 	if stale == nil {
@@ -76,7 +78,7 @@ func (s *KV) canServeStale() bool {
 	return m.Err() == nil && m.Consistent() && isMember && !s.hangs() && (s.excluded == nil || !s.excluded())
 }
 
-// noQuorum counts the voters that this member can reach.
+// noQuorum returns an error that says how many voters this member can reach.
 func (s *KV) noQuorum() *kv.NoQuorumError {
 	voters := s.Member().Status().Voters
 	e := &kv.NoQuorumError{Voters: len(voters)}
@@ -96,8 +98,8 @@ func (e clusterError) Unwrap() error { return e.error }
 // IsClusterError reports whether err comes from a write or a read barrier of a cluster.
 func IsClusterError(err error) bool { return errors.As(err, &clusterError{}) }
 
-// explain marks the error of a write or a read barrier for IsClusterError. If the member has no leader,
-// it adds a kv.NoQuorumError.
+// explain wraps the error of a write or a read barrier so that IsClusterError recognizes it. If the member has no
+// leader, explain also adds a kv.NoQuorumError.
 func (s *KV) explain(err error) error {
 	if err == nil || IsClusterError(err) {
 		return err

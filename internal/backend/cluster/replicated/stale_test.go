@@ -29,7 +29,7 @@ func TestStaleReads(t *testing.T) {
 		require.NoError(t, record.read(ctx, ms.store(3)))
 		require.Nil(t, reads.Used(), "a member with a quorum uses the read barrier")
 
-		// The member starts alone, as after a power failure.
+		// Stop all members and start only member 3, as could happen after a power failure.
 		dirs := []string{ms.stop(1), ms.stop(2), ms.stop(3)}
 		ms.config.FailFastAfter = 3 * time.Second
 		s := ms.start(3, dirs[2]).store
@@ -54,7 +54,8 @@ func TestStaleReads(t *testing.T) {
 	})
 }
 
-// During a snapshot, the records are a mix of two states of the cluster.
+// A member serves no stale reads while it installs a snapshot, because its records are then a mix of two states of
+// the cluster.
 func TestNoStaleReadsDuringSnapshot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ms := newMachinesWith(t, 3, replicated.Config{})

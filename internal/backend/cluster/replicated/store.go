@@ -27,32 +27,32 @@ type Config struct {
 	// ID, LogCapacity, and Voters are passed to consensus.Config.
 	ID, LogCapacity uint64
 	Voters          []uint64
-	// Bootstrap means that the cluster started from this member's records. The other members receive them in a
-	// snapshot, which replaces their own.
+	// Bootstrap means that the cluster started from this member's records. The other members receive these records
+	// in a snapshot, which replaces their own records.
 	Bootstrap bool
 	Peers     Peers
 	Logger    *slog.Logger
-	// Rejoin is called when the member has stopped with consensus.ErrLostEntries. It must have the cluster accept a
-	// new ID, call EraseRecords, and return that ID. Without Rejoin, the member stays stopped.
+	// Rejoin is called when the member has stopped with consensus.ErrLostEntries. The function must get a new ID
+	// accepted by the cluster, call EraseRecords, and return that ID. If Rejoin is nil, the member stays stopped.
 	Rejoin func(context.Context) (id uint64, err error)
-	// VerifyInterval is the pause between two of the 65,536 steps in which the member checks its disk. The
-	// default is 40 s.
+	// VerifyInterval is the pause between two steps of the member's check of its own disk. A full check takes 65,536
+	// steps. The default is 40 s.
 	VerifyInterval time.Duration
 	// CompareInterval is the pause between two ranges of the comparison of records. The default is 5 s.
 	CompareInterval time.Duration
 	// FailFastAfter is how long the member may be without a leader, or wait for its disk, before requests fail
 	// immediately. The default of 15 s outlasts elections and quick restarts.
 	FailFastAfter time.Duration
-	// OnlyMember reports whether the cluster has no other member. It must not depend on the log, which
-	// may be damaged. If it is nil, other members are assumed to exist.
+	// OnlyMember reports whether the cluster has no other member. The function must not depend on the log, which may
+	// be damaged. If OnlyMember is nil, other members are assumed to exist.
 	OnlyMember func() bool
 	// Members returns the IDs of all members according to the newest known membership, or nil if that is not
 	// known yet. If Members itself is nil, the applied configuration is used.
 	Members func() []uint64
 	// Recovered reports whether the cluster was created by the command cluster recover. It may be nil.
 	Recovered func() bool
-	// Excluded reports whether this member is leaving the cluster, or is refused by it. It then serves no
-	// stale reads. It may be nil.
+	// Excluded reports whether this member is leaving the cluster, or is refused by it. Such a member serves no
+	// stale reads. The function may be nil.
 	Excluded func() bool
 	// Reachable reports whether another member answers. It is used only for messages, and may be nil.
 	Reachable func(id uint64) bool
@@ -79,15 +79,15 @@ type KV struct {
 
 	lastComparison atomic.Pointer[Comparison]
 
-	// See Config.
+	// These functions are copied from Config, which documents them.
 	onlyMember, excluded, recovered func() bool
 	members                         func() []uint64
 	reachable                       func(id uint64) bool
 
-	// The health of the disk.
+	// These fields track the health of the disk.
 	readErrors readErrors
 	probing    atomic.Pointer[time.Time]               // start of the running probe, or nil
-	replaced   struct{ records, chunks atomic.Uint64 } // counts of repairs
+	replaced   struct{ records, chunks atomic.Uint64 } // numbers of repaired records and chunks
 }
 
 var (
@@ -98,8 +98,8 @@ var (
 	_ kv.LocalWriter  = (*KV)(nil)
 )
 
-// New returns a store for a group of a node, which must have exactly one backend for it. Requests that
-// reach the group through the node wait until Start. Close the store before the node.
+// New returns a store for one group of a node. The node must have exactly one backend for that group. Requests that
+// reach the group through the node wait until Start is called. Close the store before closing the node.
 func New(n *node.Node, group uint32, opts local.Options) (*KV, error) {
 	s := &KV{own: local.New(n, group, opts), group: group, ready: make(chan struct{})}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
@@ -142,8 +142,8 @@ func (s *KV) run() error {
 	return err
 }
 
-// supervise restarts the Raft member after a storage failure, such as a full disk. A member stops in that
-// case because it may neither skip an entry nor refuse it. A member that has diverged, or needs an
+// supervise restarts the Raft member after a storage failure, such as a full disk. The Raft member stops on such a
+// failure because it is not allowed to skip or refuse a committed entry. A member that has diverged, or needs an
 // upgrade, stays stopped.
 func (s *KV) supervise() {
 	for {
@@ -176,7 +176,8 @@ func (s *KV) supervise() {
 			s.log.Error("storage failed; this machine stays out of the cluster until it works again", "error", err)
 			s.Member().Close()
 			_ = sleep.For(s.ctx, restartDelay)
-			// Wait for the disk before restarting, because on a read-only disk a restarted member would look healthy.
+			// Wait until the disk accepts writes again before restarting the member. If the member were restarted on
+			// a read-only disk, it would wrongly appear healthy.
 			for s.records.Err() != nil && s.ctx.Err() == nil {
 				_ = sleep.For(s.ctx, restartDelay)
 			}
@@ -196,7 +197,7 @@ func (s *KV) Close() {
 	}
 }
 
-// Member returns the current Raft member. It is replaced after each restart.
+// Member returns the current Raft member. Each restart replaces the Raft member with a new instance.
 func (s *KV) Member() *consensus.Runner { return s.member.Load() }
 
 // Trace sets the tracer for all calls. It must be called before the store is used.
@@ -307,8 +308,8 @@ func (s *KV) Remove(ctx context.Context, _ uint32, key string) error {
 	})
 }
 
-// remove replaces a record or a chunk with a tombstone. The tombstone's time and kind determine when it is
-// erased.
+// remove replaces a record or a chunk with a tombstone. When the tombstone is erased depends on its timestamp, and
+// on whether it stands for a record or a chunk.
 func (s *KV) remove(ctx context.Context, id wire.ID, isChunk bool) error {
 	c := consensus.Change{Key: consensus.Key(id), Remove: true, Timestamp: uint64(time.Now().UnixNano())}
 	if isChunk {
@@ -324,12 +325,12 @@ func (s *KV) ForgetID(ctx context.Context, _ uint32, id wire.ID, ts format.Times
 	})
 }
 
-// Refuse makes this member refuse the writes of its clients, with a reason. A nil reason accepts them
-// again.
+// Refuse makes this member refuse the writes of its clients with the given error. Calling Refuse with nil makes the
+// member accept writes again.
 func (s *KV) Refuse(why error) { s.refuses.Store(&why) }
 
-// checkWritable returns an error if writes are refused, or if the disk is full and ctx may not use the
-// reserve.
+// checkWritable returns an error if writes are refused, or if the disk is full and ctx does not permit using the
+// reserved disk space.
 func (s *KV) checkWritable(ctx context.Context, size int) error {
 	if err := s.refusal(); err != nil {
 		return err
@@ -373,9 +374,9 @@ func statusOf(err error) error {
 	return fmt.Errorf("%w: %w", wire.ErrNoRoute, err)
 }
 
-// stoppedError returns the error for a request to a stopped member. The reason for the stop is included as
-// text only. It can contain the status of another record, such as wire.ErrChecksum, and callers would then
-// report the record that they asked for as lost.
+// stoppedError returns the error for a request to a stopped member. The reason for the stop is included as text and
+// is not wrapped. The reason can contain the status of a different record, such as wire.ErrChecksum. If it were
+// wrapped, callers would report the record that they asked for as lost.
 func stoppedError(reason error) error {
 	status := wire.ErrNoRoute
 	switch {

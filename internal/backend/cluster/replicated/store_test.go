@@ -86,8 +86,8 @@ func (ms *machines) ids() (ids []uint64) {
 	return ids
 }
 
-// openNode opens a node without a socket, which would keep a simulated clock from advancing. It does not sync, and
-// reserves no disk space.
+// openNode opens a node that has no socket, because a socket would keep the simulated clock from advancing. The node
+// does not sync, and reserves no disk space.
 func openNode(dir string) (*node.Node, error) {
 	return node.Open(node.Config{Sync: node.SyncNone, MinFree: 1, Backends: []node.Backend{{ID: 1, Group: 1, Dir: dir}}})
 }
@@ -218,8 +218,8 @@ func TestOneOrderOnAllMachines(t *testing.T) {
 	kvtest.CheckLinearizable(t, 40, func(int) bool { return false }, stores...)
 }
 
-// A topology log describes the node of one member, so it is not replicated. On another member it would name an
-// unreachable node, which would block garbage collection.
+// A topology log describes the node of one member, so it is not replicated. On another member, the topology log
+// would name an unreachable node, which would block garbage collection.
 func TestTopologyLogIsNotReplicated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ms := newMachines(t, 3)
@@ -244,7 +244,7 @@ func requireChunk(t *testing.T, s kv.Store, i int) {
 	v.Release()
 }
 
-// A member that was stopped backfills the chunks that it missed, and drops those that were removed meanwhile.
+// A member that was stopped backfills the chunks that it missed, and drops the chunks that were removed meanwhile.
 func TestMachineReturns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ms := newMachines(t, 3)
@@ -267,7 +267,8 @@ func TestMachineReturns(t *testing.T) {
 			require.NoError(t, ms.store(1).Remove(ctx, 1, key))
 		}
 		back := ms.start(3, dir)
-		requireChunk(t, back.store, chunks) // before the backfill
+		// The chunk must be readable even before the backfill has finished.
+		requireChunk(t, back.store, chunks)
 		require.Eventually(t, back.store.InSync, time.Minute, 10*time.Millisecond)
 		ms.stop(1)
 		ms.stop(2)
@@ -345,8 +346,8 @@ type fullDisk struct {
 	nodelink.Records
 	full      atomic.Bool
 	noContent atomic.Int32                  // number of chunk writes that will fail
-	delay     atomic.Int64                  // of the remaining chunk writes, in nanoseconds
-	hang      atomic.Pointer[chan struct{}] // syncs of records wait until it is closed
+	delay     atomic.Int64                  // delay of each chunk write that does not fail, in nanoseconds
+	hang      atomic.Pointer[chan struct{}] // if set, syncs of records block until this channel is closed
 }
 
 func (d *fullDisk) Put(ctx context.Context, id wire.ID, c engine.Change, more bool) (func(context.Context) error, error) {
@@ -372,7 +373,7 @@ func (d *fullDisk) Put(ctx context.Context, id wire.ID, c engine.Change, more bo
 	}, err
 }
 
-// fullDisks gives the members that start afterwards disks that can be full.
+// fullDisks makes every member that is started afterwards use a fullDisk, so that the test can simulate a full disk.
 func fullDisks(t *testing.T) map[*node.Node]*fullDisk {
 	disks := map[*node.Node]*fullDisk{}
 	replicate := nodelink.Replicate
@@ -435,7 +436,8 @@ func (d *damaged) Put(ctx context.Context, id wire.ID, c engine.Change, more boo
 	return d.Records.Put(ctx, id, c, more)
 }
 
-// A member repairs a damaged record before it evaluates a condition on it, so all members get the same outcome.
+// A member repairs a damaged record before it evaluates a write condition on that record, so all members get the
+// same outcome.
 func TestConditionOnADamagedRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disks := map[*node.Node]*damaged{}
@@ -464,8 +466,8 @@ func TestConditionOnADamagedRecord(t *testing.T) {
 	})
 }
 
-// A member that was stopped for very long gets a snapshot, and discards the chunks that were removed meanwhile.
-// No other member backfills them from it.
+// A member that was stopped for very long gets a snapshot, and discards the chunks that were removed meanwhile. The
+// other members must not backfill the removed chunks from that member.
 func TestRemovedContentDoesNotReturn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ms := newMachinesWith(t, 3, replicated.Config{LogCapacity: 64})

@@ -23,7 +23,7 @@ const (
 	recordPath = "/records/"
 	missedPath = "/missed"
 
-	// Members of earlier versions answer these paths with 404, and are reported as not compared.
+	// Members that run an older release answer these paths with 404. Such members are reported as not compared.
 	digestPath     = "/compare/digest/"
 	checkRangePath = "/compare/check/"
 
@@ -117,7 +117,7 @@ func (t Transport) Record(ctx context.Context, from uint64, id wire.ID) (r conse
 	return r, index, err
 }
 
-// record is the JSON form of a record. Its field Contains is the sender's applied index.
+// record is the JSON form of a record. The field named Contains carries the sender's applied index.
 type record struct {
 	*consensus.Record
 	Contains *uint64
@@ -241,7 +241,8 @@ func Handle(mux *http.ServeMux, store *KV, whenReady func(http.HandlerFunc) http
 		rec, index, err := s.Record(r.Context(), id)
 		if err == nil {
 			w.Header().Set("Content-Type", "application/json")
-			_ = json.NewEncoder(w).Encode(record{&rec, &index}) // The peer notices a truncated response.
+			// Ignore the error: the peer notices a truncated response.
+			_ = json.NewEncoder(w).Encode(record{&rec, &index})
 		}
 		return err
 	})
@@ -271,7 +272,8 @@ func Handle(mux *http.ServeMux, store *KV, whenReady func(http.HandlerFunc) http
 			return err
 		}
 		b, err := d.MarshalBinary()
-		_, _ = w.Write(b) // The peer refuses a truncated digest.
+		// Ignore the error: the peer refuses a truncated digest.
+		_, _ = w.Write(b)
 		return err
 	})
 	handle("POST "+checkRangePath+"{id}", func(s *KV, first wire.ID, _ http.ResponseWriter, r *http.Request) error {

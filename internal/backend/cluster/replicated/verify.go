@@ -43,8 +43,8 @@ func boundsOf(slice uint16) (first, last wire.ID) {
 	return first, last
 }
 
-// verifyRange reads the records and chunks in a range of IDs, and replaces unreadable ones with the copy of
-// another member. It logs those that it cannot replace.
+// verifyRange reads the records and chunks in a range of IDs, and replaces each unreadable value with another
+// member's copy. It logs the values that it cannot replace.
 func (s *KV) verifyRange(ctx context.Context, first, last wire.ID) error {
 	var damaged []wire.ID
 	err := s.records.Scan(ctx, first, last, func(id wire.ID, r nodelink.Record, data func() ([]byte, error)) bool {
