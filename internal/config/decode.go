@@ -143,7 +143,12 @@ func shown(key string, value any) string {
 	if strings.HasSuffix(key, "secret") || strings.HasSuffix(key, "password") || key == "auth" || strings.HasPrefix(key, "auth.") && strings.Count(key, ".") == 1 {
 		return ""
 	}
-	return fmt.Sprintf(" %q", fmt.Sprint(value))
+	s := fmt.Sprint(value)
+	// A malformed URL cannot be parsed to remove only its password or its query.
+	if strings.ContainsAny(s, "@?") && (strings.Contains(s, "://") || strings.HasSuffix(key, "url") || strings.HasSuffix(key, "uri")) {
+		return ""
+	}
+	return fmt.Sprintf(" %q", s)
 }
 
 // decode decodes the value of a key. null counts as missing.

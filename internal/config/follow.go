@@ -80,6 +80,8 @@ func (d *decoder) checkFollow(c *Config) {
 			d.missing(key+"url", "; give the address of the source, such as https://registry.example.org")
 		case err == nil && u.User != nil:
 			d.refuse(key+"url", "the address is shown to users, so it must not contain credentials; use username and passwordfile")
+		case strings.ContainsAny(f.URL, "?#"):
+			d.refuse(key+"url", "the address is shown to users, so it must not contain a query or a fragment; for a token, use username and passwordfile")
 		case isOwnAddress(f.URL, &c.HTTP):
 			d.bad(key+"url", f.URL, "the address of another registry; this is the address of this one")
 		}
@@ -99,6 +101,11 @@ func (d *decoder) checkFollow(c *Config) {
 			d.missing(key+"exec.command", "; give a credential helper, such as docker-credential-ecr-login")
 		}
 		d.checkLogin(key, f.Password, f.PasswordFile, f.Exec != nil)
+		if f.Username != "" && f.Password+f.PasswordFile == "" && f.Exec == nil {
+			d.missing(key+"passwordfile", "; username needs a password")
+		} else if f.Username == "" && f.Password+f.PasswordFile != "" {
+			d.missing(key+"username", "; a password needs one")
+		}
 		if f.HasLogin() && c.Auth.Type() == "" {
 			d.warn(key+"url", "the source needs a login, but this registry has no auth section, so anyone who can reach it can pull the followed images")
 		}

@@ -37,6 +37,9 @@ func TestFollowSection(t *testing.T) {
 		hq + ", into: 'hq/*'}]":                                           "follow[0].into",
 		hq + ", into: 'hq.'}]":                                            "follow[0].into",
 		hq + ", into: quay.io}]\nmirror: {registries: [{name: quay.io}]}": "follow[0].into",
+		hq + ", username: a}]":                                            "username needs a password",
+		hq + ", password: b}]":                                            "follow[0].username: missing",
+		"follow: [{name: hq, url: hq}]":                                   `"hq"; expected an address, such as https://example.org`,
 		hq + ", check: 1ms}]":                                             "follow[0].check",
 		hq + ", maxchanged: 0}]":                                          "follow[0].maxchanged",
 		hq + ", passwordfile: /missing}]":                                 "follow[0].passwordfile",
@@ -44,5 +47,18 @@ func TestFollowSection(t *testing.T) {
 	} {
 		_, err := load(section)
 		require.ErrorContains(t, err, want, section)
+	}
+
+	for section, want := range map[string]string{
+		"follow: [{name: hq, url: 'https://hq.example.com/?token=S3CRET'}]":          "must not contain a query",
+		"follow: [{name: hq, url: 'http://u:S3CRET@127.0.0.1:x'}]":                   "follow[0].url",
+		"follow: ['https://u:S3CRET@hq.example.com']":                                "follow[0]",
+		"mirror: {registries: [{name: hq, url: 'u:S3CRET@hq.example.com'}]}":         "registries[0].url",
+		"proxy: {remoteurl: 'http://u:S3CRET@localhost:5000'}":                       "the address of this one",
+		"notifications: {endpoints: [{name: a, url: 'htp://u:S3CRET@example.com'}]}": "endpoints[0].url",
+	} {
+		_, err := load(section)
+		require.ErrorContains(t, err, want, section)
+		require.NotContains(t, err.Error(), "S3CRET", section)
 	}
 }

@@ -283,7 +283,7 @@ func groupList(n *yaml.Node) (groups []uint32, err error) {
 // checkNode checks the address of a node.
 func checkNode(node string) error {
 	if u, err := url.Parse(node); err == nil && u.Host != "" && u.Port() != "" {
-		return fmt.Errorf("%q is a URL; write %s", node, u.Host)
+		return fmt.Errorf("%q is a URL; write %s", u.Redacted(), u.Host)
 	}
 	if !strings.Contains(node, ":") && strings.ContainsFunc(node, unicode.IsLetter) {
 		return fmt.Errorf("%q has no port; write %s", node, net.JoinHostPort(node, nodePort))

@@ -196,7 +196,7 @@ var kinds = map[string]kind{
 	"":       {want: "a text"},
 	"path":   {"the path of a file", ExpandHome},
 	"regexp": {"regular expressions", func(s string) (string, error) { _, err := regexp.Compile(s); return s, unexpectedIf(err != nil) }},
-	"url":    {"an address, such as https://example.org/event", func(s string) (string, error) { return s, unexpectedIf(!isURL(s)) }},
+	"url":    {"an address, such as https://example.org", func(s string) (string, error) { return s, unexpectedIf(!isURL(s)) }},
 	"level": {"error, warn, info or debug", func(s string) (string, error) {
 		s = strings.ToLower(strings.TrimSpace(s))
 		if s == "warning" {
