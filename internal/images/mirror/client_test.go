@@ -7,7 +7,9 @@ import (
 	"io/fs"
 	"math/rand/v2"
 	"net/http"
+	"net/http/httptest"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -65,5 +67,36 @@ func TestSortByPushOrdersVersions(t *testing.T) {
 		random.Shuffle(len(tags), func(i, j int) { tags[i], tags[j] = tags[j], tags[i] })
 		mirror.SortByPush(tags)
 		require.Equal(t, want, tags)
+	}
+}
+
+func TestClientRedactsEchoedCredentials(t *testing.T) {
+	t.Parallel()
+	for _, echoing := range []string{"registry with passwords", "registry with tokens", "token server"} {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			_, token, _ := strings.Cut(r.Header.Get("Authorization"), " ")
+			switch {
+			case token == "":
+				w.Header().Set("WWW-Authenticate", `Bearer realm="http://`+r.Host+`/token"`)
+				if echoing == "registry with passwords" {
+					w.Header().Set("WWW-Authenticate", `Basic realm="r"`)
+				}
+				w.WriteHeader(http.StatusUnauthorized)
+			case r.URL.Path == "/token" && echoing != "token server":
+				fmt.Fprint(w, `{"token":"T0KEN"}`)
+			default:
+				w.WriteHeader(http.StatusForbidden)
+				fmt.Fprintf(w, `{"errors":[{"code":"S3CRET","message":"bad %s\nof S3CRET"}]}`, token)
+			}
+		}))
+		t.Cleanup(server.Close)
+		client, err := mirror.NewClient(mirror.ClientOptions{
+			URL: server.URL, Credentials: func(context.Context, bool) (string, string, error) { return "us", "S3CRET", nil },
+		})
+		require.NoError(t, err)
+		t.Cleanup(client.Close)
+		_, err = client.Tags(t.Context(), "app")
+		require.ErrorContains(t, err, "bad [redacted] of [redacted]", echoing)
+		require.NotContains(t, strings.ToUpper(err.Error()), "S3CRET", echoing)
 	}
 }

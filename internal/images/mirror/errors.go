@@ -148,12 +148,27 @@ func (u *upstream) failed(err error) *Error {
 		if response.URL != nil {
 			e.RetryAfter, _ = u.retryAfter.get(response.URL.Host + response.URL.Path)
 		}
+		for i := range response.Errors { // Codes are printed in lower case, which would hide a secret from redact.
+			response.Errors[i].Code = u.redact(response.Errors[i].Code, nil)
+		}
 		e.Status, e.Err = response.StatusCode, fmt.Errorf("its token server responds with %s: %w", http.StatusText(response.StatusCode), response.Errors)
 	case errors.Is(err, auth.ErrBasicCredentialNotFound):
 		e.Status, e.Err = http.StatusUnauthorized, errors.New("it requires a password: "+u.loginHint)
+		return e
 	}
+	e.Err = redactedError{e.Err, u.redact(e.Err.Error(), nil)}
 	return e
 }
+
+// redactedError replaces the text of an error that may quote a response.
+type redactedError struct {
+	error
+	text string
+}
+
+func (e redactedError) Error() string { return e.text }
+
+func (e redactedError) Unwrap() error { return e.error }
 
 // refused returns the error for an unexpected response.
 func (u *upstream) refused(resp *http.Response) error {
@@ -168,8 +183,8 @@ func (u *upstream) refused(resp *http.Response) error {
 		return errProxyNotFound
 	}
 	text := http.StatusText(resp.StatusCode)
-	if detail != "" {
-		text += ": " + detail
+	if detail = u.redact(detail, resp.Request.Header); detail != "" {
+		text += ": " + detail[:min(len(detail), 200)]
 	}
 	err := fmt.Errorf("status %d %s", resp.StatusCode, strings.TrimSpace(text))
 	if u.isRedirected(resp.Request) {

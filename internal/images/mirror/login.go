@@ -2,9 +2,13 @@ package mirror
 
 import (
 	"context"
+	"encoding/base64"
 	"net/http"
 	"net/netip"
+	"net/url"
+	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"oras.land/oras-go/v2/registry/remote/auth"
@@ -66,4 +70,28 @@ func (u *upstream) refusedNetworks(ctx context.Context) ([]netip.Prefix, error) 
 		}
 	}
 	return slices.DeleteFunc(refused, func(p netip.Prefix) bool { return p.Addr().IsLoopback() }), nil
+}
+
+// authorization matches the value of an Authorization header, but not prose such as "basic authentication".
+var authorization = regexp.MustCompile(`\b(Basic|Bearer) [\w.~+/=-]{16,}`)
+
+// redact prepares text from upstream for an error message. It joins the lines, and removes the
+// credentials, which some servers echo. sent is the header of the request, or nil.
+func (u *upstream) redact(text string, sent http.Header) string {
+	u.mu.Lock()
+	login := u.login
+	u.mu.Unlock()
+	_, token, _ := strings.Cut(sent.Get("Authorization"), " ")
+	secrets := []string{token, login.RefreshToken, login.Password}
+	if login.Password != "" {
+		secrets = slices.Insert(secrets, 0, base64.RawStdEncoding.EncodeToString([]byte(login.Username+":"+login.Password)))
+	}
+	var pairs []string
+	for _, secret := range secrets {
+		if secret != "" {
+			pairs = append(pairs, secret, "[redacted]", url.QueryEscape(secret), "[redacted]")
+		}
+	}
+	text = authorization.ReplaceAllString(strings.NewReplacer(pairs...).Replace(text), "$1 [redacted]")
+	return strings.Join(strings.Fields(text), " ")
 }

@@ -68,7 +68,7 @@ func (u *upstream) manifest(ctx context.Context, repository, reference string, l
 	case d == "":
 		d = digest.FromBytes(content)
 	case d.Validate() != nil:
-		return wrong(fmt.Sprintf("a manifest with the invalid digest %q", string(d)))
+		return wrong(fmt.Sprintf("a manifest with the invalid digest %q", u.redact(string(d), resp.Request.Header)))
 	case d.Algorithm().FromBytes(content) != d:
 		return wrong("a manifest that does not match its digest")
 	}

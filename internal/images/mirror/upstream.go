@@ -245,6 +245,5 @@ func errorMessage(resp *http.Response) (code, message string, known bool) {
 	if json.Unmarshal(text, &body) != nil || len(body.Errors) == 0 {
 		return "", "", false
 	}
-	detail := strings.Join(strings.Fields(body.Errors[0].Message), " ")
-	return body.Errors[0].Code, detail[:min(len(detail), 200)], true
+	return body.Errors[0].Code, body.Errors[0].Message, true
 }
