@@ -104,7 +104,7 @@ func (f *exportFlags) run(cmd *cobra.Command, destination string, repositories [
 		return err
 	}
 	if f.since != "" {
-		if f.options.Since, err = backup.ReadBase(cmd.Context(), f.since); err != nil {
+		if f.options.Since, err = backup.ReadBase(cmd.Context(), f.since, destination); err != nil {
 			return cli.Usagef("--since: %v", explainPermission(err))
 		}
 	}

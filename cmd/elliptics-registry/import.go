@@ -247,14 +247,14 @@ func printImported(w io.Writer, r *backup.ImportReport, quiet bool) {
 			}
 		}
 		for _, note := range r.Notes {
-			fmt.Fprintln(w, "note:", note)
+			fmt.Fprintln(w, "note:", cli.Printable(note))
 		}
 		for _, k := range r.Kept {
 			fmt.Fprintf(w, "kept: %s:%s, since %s; --overwrite replaces it\n", k.Repository, k.Tag, k.Reason)
 		}
 	}
 	for _, p := range r.Problems {
-		fmt.Fprintln(w, "failed:", p)
+		fmt.Fprintln(w, "failed:", cli.Printable(p.String()))
 	}
 	if n := r.ProblemCount - len(r.Problems); n > 0 {
 		fmt.Fprintln(w, "and", cli.Plural(n, "other problem"))

@@ -17,6 +17,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
@@ -109,9 +110,17 @@ func TestExportSince(t *testing.T) {
 	require.Zero(t, run(export+"DIR/week1.tar").status)
 	require.Contains(t, run(export+"DIR/week2.tar --since DIR/week1.tar").out, "left out 2 blobs of earlier exports")
 	require.Contains(t, run(export+"DIR/backup --snapshot --since DIR/week1.tar").message(t), "every snapshot must be complete")
+	require.Contains(t, run(export+"DIR/week1.tar --since DIR/./week1.tar").message(t), "would replace")
 	require.Equal(t, cli.StatusUsage, run(export+"DIR/week3.tar --since DIR/nowhere").status)
 
 	r := run("import --data DIR/inside DIR/week2.tar")
 	require.Equal(t, cli.StatusProblems, r.status)
 	require.Contains(t, r.out, "it is in the earlier export week1.tar")
+}
+
+func TestImportEscapesNewlines(t *testing.T) {
+	t.Parallel()
+	var out strings.Builder
+	printImported(&out, &backup.ImportReport{Notes: []string{"a\nb"}, Problems: []backup.Problem{{Repository: "c\nd", Reason: "e\nf"}}}, false)
+	require.Contains(t, out.String(), `note: a\nb`+"\n"+`failed: c\nd: e\nf`)
 }

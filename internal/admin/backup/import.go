@@ -74,6 +74,7 @@ type Importer struct {
 
 	mu     sync.Mutex
 	report ImportReport
+	moved  map[string]images.Tag // the previous states of the tags that were moved, by REPOSITORY:TAG
 }
 
 // NewImporter returns an importer that reads files; Run runs it.
@@ -86,6 +87,7 @@ func NewImporter(source Source, target *images.Store, opt ImportOptions) *Import
 
 func newImporter(source catalog, content transfer.Source, target *images.Store, opt ImportOptions) *Importer {
 	im := &Importer{source: source, target: target, opt: opt, report: ImportReport{DryRun: opt.DryRun, Repositories: []ImportedRepository{}}}
+	im.moved = make(map[string]images.Tag)
 	im.copier = transfer.NewCopier(content, target, transfer.Options{
 		By: by, Jobs: opt.Jobs, Rate: opt.Rate, Sparse: true, DryRun: opt.DryRun, Verify: opt.Verify,
 		Origin: func(repository string, d digest.Digest) string { return im.origins[repository+"@"+string(d)] },
@@ -132,6 +134,7 @@ func (im *Importer) Run(ctx context.Context) (*ImportReport, error) {
 	if err = g.Wait(); err == nil && !im.opt.DryRun {
 		err = im.restoreState(ctx)
 	}
+	im.noteRollbacks(ctx)
 	im.report.Complete = err == nil
 	im.report.sort()
 	return &im.report, err
@@ -174,9 +177,11 @@ func (im *Importer) repository(ctx context.Context, from string) error {
 	}
 	r.done.Repository = r.name
 	defer im.progress.repositoriesDone.Add(1)
-	if err := images.CheckRepository(r.name); err != nil {
+	if err := im.checkWritable(ctx, r.name); isProblem(ctx, err) {
 		im.problem(Problem{Repository: r.name, Reason: err.Error()})
 		return nil
+	} else if err != nil {
+		return err
 	}
 	r.copy = im.copier.Repository(from, r.name)
 	if im.salvage {
@@ -199,6 +204,14 @@ func (im *Importer) repository(ctx context.Context, from string) error {
 		return fmt.Errorf("%s: %w", r.name, err)
 	}
 	return err
+}
+
+// checkWritable refuses a repository that has an invalid name or follows another registry.
+func (im *Importer) checkWritable(ctx context.Context, name string) error {
+	if err := images.CheckRepository(name); err != nil {
+		return err
+	}
+	return transfer.RetryStorage(ctx, func() error { return im.target.CheckWriter(ctx, name, by) })
 }
 
 // copyImages imports the manifests of the source's repository, and collects their tags.
@@ -356,6 +369,9 @@ func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 	}
 	if err != nil {
 		return err
+	}
+	if now.Digest != "" {
+		r.recordMove(r.name, now)
 	}
 	r.count(func(done *ImportedRepository) { done.Tags++ })
 	r.mu.Lock()

@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 )
 
@@ -56,6 +58,42 @@ func (im *Importer) readState(ctx context.Context, names []string) error {
 		im.problem(Problem{Reason: fmt.Sprintf("the backup lacks %d of its %d repositories; import another one", n, total)})
 	}
 	return nil
+}
+
+// recordMove records the previous state of a moved tag for noteRollbacks.
+func (im *Importer) recordMove(repository string, old images.Tag) {
+	im.mu.Lock()
+	defer im.mu.Unlock()
+	if len(im.moved) < maxListed {
+		im.moved[repository+":"+old.Name] = images.Tag{TagChange: old.TagChange, History: old.History}
+	}
+}
+
+// noteRollbacks warns about tags that an older export has moved back. It is no error, because a
+// restore does that on purpose. The target knows only when it imported an image, so the evidence
+// is that the replaced image is absent from the tag's history in the export.
+func (im *Importer) noteRollbacks(ctx context.Context) {
+	if len(im.moved) == 0 {
+		return
+	}
+	has := func(states []images.TagChange, wanted images.TagChange) bool {
+		return slices.ContainsFunc(states, func(s images.TagChange) bool { return s.Digest == wanted.Digest })
+	}
+	var moment time.Time
+	_ = readState(ctx, im.source, func(l stateLine) error { // The first reading has reported any damage.
+		if l.Moment != nil {
+			moment = *l.Moment
+		}
+		if t := l.Tag; t != nil && len(t.States) > 0 {
+			old, moved := im.moved[t.Repository+":"+t.Name]
+			complete := len(t.States) < db.MaxHistory
+			if moved && moment.Before(old.Set) && !has(t.States, old.TagChange) && (complete || has(old.History, t.States[0])) {
+				im.note(fmt.Sprintf("%s:%s moves back to its state of %s, away from %s; unless this is a restore, import the newest export again",
+					t.Repository, t.Name, moment.Format(time.RFC3339), old.Digest))
+			}
+		}
+		return nil
+	})
 }
 
 // restoreState restores the data of the state file: tag histories, the digests of
@@ -127,6 +165,9 @@ func (im *Importer) tagState(ctx context.Context, t *stateTag) error {
 	}
 	if t.Immutable.Validate() != nil {
 		return nil
+	}
+	if isProblem(ctx, im.checkWritable(ctx, t.Repository)) {
+		return nil // The refusal of the repository has been reported.
 	}
 	return transfer.RetryStorage(ctx, func() error { return im.target.DecideTag(ctx, t.Repository, t.Name, t.Immutable) })
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"time"
 
@@ -35,14 +36,17 @@ func (e exportName) explain() error {
 type Base map[digest.Digest]exportName
 
 // ReadBase lists the blobs of an export. If that export is incremental too, the result includes
-// the blobs that it left out.
-func ReadBase(ctx context.Context, name string) (_ Base, err error) {
+// the blobs that it left out. It fails if the new export, at destination, would replace that export.
+func ReadBase(ctx context.Context, name, destination string) (_ Base, err error) {
 	if name, err = filepath.Abs(Newest(name)); err != nil {
 		return nil, err
 	}
 	target, err := filepath.EvalSymlinks(name)
 	if err != nil {
 		return nil, err
+	}
+	if isSameFile(target, destination) || isSameFile(target, filepath.Clean(destination)) {
+		return nil, fmt.Errorf("the new export would replace %s, whose blobs it leaves out; choose another destination", name)
 	}
 	r, err := ocilayout.Open(ctx, target)
 	if err != nil {
@@ -66,6 +70,13 @@ func ReadBase(ctx context.Context, name string) (_ Base, err error) {
 		return nil, err
 	}
 	return base, r.Blobs(ctx, func(d digest.Digest) { base[d] = self })
+}
+
+// isSameFile reports whether two paths lead to the same existing file or directory.
+func isSameFile(a, b string) bool {
+	first, errFirst := os.Stat(a)
+	second, errSecond := os.Stat(b)
+	return errFirst == nil && errSecond == nil && os.SameFile(first, second)
 }
 
 // omit reports whether a blob is left out of the export, and records that in the state file.

@@ -1,10 +1,14 @@
 package backup
 
 import (
+	"os"
 	"path/filepath"
 	"testing"
 
+	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
 func TestExportSince(t *testing.T) {
@@ -14,7 +18,7 @@ func TestExportSince(t *testing.T) {
 			opt := ExportOptions{Verify: true}
 			if since != "" {
 				var err error
-				opt.Since, err = ReadBase(t.Context(), filepath.Join(dir, since+suffix))
+				opt.Since, err = ReadBase(t.Context(), filepath.Join(dir, since+suffix), filepath.Join(dir, name+suffix))
 				require.NoError(t, err)
 			}
 			opt.DryRun = true
@@ -52,6 +56,63 @@ func TestExportSince(t *testing.T) {
 }
 
 func TestBaseMustBeAnExport(t *testing.T) {
-	_, err := ReadBase(t.Context(), newLayout(t, t.TempDir()).dir)
+	_, err := ReadBase(t.Context(), newLayout(t, t.TempDir()).dir, "new.tar")
 	require.ErrorContains(t, err, "is not a complete export")
+}
+
+func TestExportKeepsItsBase(t *testing.T) {
+	t.Chdir(t.TempDir())
+	for _, base := range []string{"base", "base.tar"} {
+		runExport(t, registry(t), base, ExportOptions{})
+		require.NoError(t, os.Symlink(base, "link-"+base))
+		absolute, err := filepath.Abs(base)
+		require.NoError(t, err)
+		for _, other := range []string{base, absolute, "link-" + base, "missing/../" + base} {
+			_, err := ReadBase(t.Context(), base, other)
+			require.ErrorContains(t, err, "would replace", other)
+			_, err = ReadBase(t.Context(), other, base)
+			require.ErrorContains(t, err, "would replace", other)
+		}
+	}
+}
+
+func TestImportOfOlderExportWarns(t *testing.T) {
+	s, target := registry(t), registry(t)
+	var weeks []Source
+	for _, layer := range []string{"a", "b", "c", "a"} {
+		pusher{t, s, "app"}.image(layer, nil, "latest")
+		weeks = append(weeks, openSource(t, runExport(t, s, t.TempDir(), ExportOptions{}).Path))
+	}
+	previous := 0
+	for _, week := range []int{0, 2, 1, 0, 2, 3} { // The last step is a rollback in the source itself.
+		for _, dryRun := range []bool{true, false} {
+			report := runImport(t, weeks[week], target, ImportOptions{DryRun: dryRun})
+			require.Empty(t, report.Problems)
+			require.Equal(t, 1, report.Total.Tags)
+			if week < previous {
+				require.Len(t, report.Notes, 1)
+				require.Contains(t, report.Notes[0], "app:latest moves back")
+			} else {
+				require.Empty(t, report.Notes)
+			}
+		}
+		previous = week
+	}
+}
+
+func TestImportRefusesFollowedRepository(t *testing.T) {
+	s, target := registry(t), registry(t)
+	pusher{t, s, "app"}.image("a layer", nil, "latest")
+	source := openSource(t, runExport(t, s, t.TempDir(), ExportOptions{}).Path)
+	owner, err := target.Owner(t.Context(), "app")
+	require.NoError(t, err)
+	owner.Source, owner.Repository = "hq", "app"
+	require.NoError(t, target.SetOwner(t.Context(), "app", owner))
+	for _, dryRun := range []bool{true, false} {
+		report := runImport(t, source, target, ImportOptions{DryRun: dryRun})
+		require.Contains(t, problems(report)["app"], "follow promote hq")
+		require.Equal(t, ImportedRepository{}, report.Total)
+	}
+	_, err = target.Blob(t.Context(), "app", digest.FromString("a layer"))
+	require.ErrorIs(t, err, images.ErrBlobUnknown)
 }
