@@ -288,7 +288,7 @@ func TestTypos(t *testing.T) {
 	_, err = config.ParseParameters(map[string]any{"nodes": "a:1:2", "nodeflags": list("mix_stats")})
 	require.ErrorContains(t, err, "storage.elliptics.nodeflags: unknown flag mix_stats; did you mean mix_states?")
 	_, err = config.ParseParameters(map[string]any{"nodes": "a:1:2", "elliptics_node_flags": list("join")})
-	require.ErrorContains(t, err, "storage.elliptics.elliptics_node_flags: the flag join is for nodes")
+	require.ErrorContains(t, err, "storage.elliptics.elliptics_node_flags: the flag join applies only to nodes")
 }
 
 func TestBothNames(t *testing.T) {
