@@ -171,7 +171,7 @@ func printWelcome(w io.Writer, s *config.Settings, server *server.Server) {
 	if _, ok := server.Addr().(*net.TCPAddr); ok {
 		here := server.PushAddress(&s.Config.HTTP)
 		if mirrored := s.Config.Proxy.RemoteURL; mirrored != "" {
-			fmt.Fprintf(w, "  pull from  %s, what %s has\n", here, mirrored)
+			fmt.Fprintf(w, "  pull from  %s, a cache of %s\n", here, config.WithoutLogin(mirrored))
 		} else {
 			fmt.Fprintf(w, "  push to    %s, as in: docker push %s/hello:1\n", here, here)
 		}

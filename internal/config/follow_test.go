@@ -62,3 +62,8 @@ func TestFollowSection(t *testing.T) {
 		require.NotContains(t, err.Error(), "S3CRET", section)
 	}
 }
+
+func TestWithoutLogin(t *testing.T) {
+	require.Equal(t, "https://example.org/v2", config.WithoutLogin("https://anna:secret@example.org/v2"))
+	require.Equal(t, "https://example.org", config.WithoutLogin("https://example.org"))
+}

@@ -245,6 +245,16 @@ func isURL(s string) bool {
 	return err == nil && u.Host != "" && (u.Scheme == "http" || u.Scheme == "https")
 }
 
+// WithoutLogin returns a valid URL without its user name and password, for display.
+func WithoutLogin(address string) string {
+	u, err := url.Parse(address)
+	if err != nil || u.User == nil {
+		return address
+	}
+	u.User = nil
+	return u.String()
+}
+
 // ExpandHome replaces ~ at the beginning of a path with the home directory,
 // like a shell. If the literal path exists, it is used unchanged, because
 // earlier versions created such directories. ExpandHome fails for ~user, and if

@@ -65,7 +65,7 @@ func (s *Server) cluster(ctx context.Context) web.Cluster {
 	now := s.ready.condition(ctx)
 	c := web.Cluster{Status: now.Status, Reasons: now.Reasons, Needed: now.Needed, Nodes: []web.Node{}, Collected: s.host.collector.Stats().Last}
 	if u := s.config.Proxy.RemoteURL; u != "" {
-		c.Upstream = append(c.Upstream, u)
+		c.Upstream = append(c.Upstream, config.WithoutLogin(u))
 	}
 	for _, r := range s.config.Mirror.Registries {
 		c.Upstream = append(c.Upstream, r.Name)
