@@ -15,8 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// bench is the interface of the compared engines; docs/design.md has the results. All of
-// them sync every put, with group commit.
+// bench is the interface of the storage engines that the benchmarks compare. Each engine syncs every put, with
+// group commit. The results are in docs/design.md.
 type bench interface {
 	put(k Key, v []byte) error
 	get(k Key) (int, error)
@@ -89,8 +89,8 @@ func (p pebbleStore) compact() error {
 	return p.Compact(context.Background(), []byte{0}, []byte{0xff, 0xff}, true)
 }
 
-// BenchmarkEngine measures durable puts with one and with sixteen writers, and
-// gets with a warm page cache.
+// BenchmarkEngine measures durable puts, both with one writer and with sixteen writers. It also measures reads from
+// a warm page cache.
 func BenchmarkEngine(b *testing.B) {
 	for _, size := range []int{128, 64 << 10, 1 << 20} {
 		value := pattern(1, size)
@@ -183,8 +183,8 @@ func diskBytes(t testing.TB, dir string) (n int64) {
 	return n
 }
 
-// writtenBytes returns how much this process has written to the disk so far; 0
-// where the system does not report it.
+// writtenBytes returns how much this process has written to the disk so far, or 0 if the operating system does not
+// report that number.
 func writtenBytes() (n int64) {
 	b, _ := os.ReadFile("/proc/self/io")
 	for line := range strings.Lines(string(b)) {

@@ -7,8 +7,9 @@ import (
 	"syscall"
 )
 
-// bytesOnDisk returns the allocated size of a file. The parameter want is the expected size. The result is 0 if the
-// allocated size is much less than that, and the expected size if the allocated size is unknown.
+// bytesOnDisk returns the disk space that is allocated to a file. The parameter want is the expected size. If much
+// less than the expected size is allocated, the result is 0. If the allocated size is unknown, the result is the
+// expected size.
 func bytesOnDisk(info os.FileInfo, want int64) int64 {
 	st, ok := info.Sys().(*syscall.Stat_t)
 	if !ok {

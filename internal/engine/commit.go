@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// append allocates space for a frame, writes it, and makes it the newest state of
-// its key, whose lock must be held.
+// append allocates space in the log for a frame, writes the frame, and makes the result the newest state of the
+// frame's key. The caller must hold the lock of that key.
 func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (*Commit, error) {
 	size := frameSize(f.dataLen)
 	cost := min(int64(size), s.opt.MaxUnsynced)
@@ -42,7 +42,7 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 	}
 	s.seq++
 	f.seq, f.durable, c.seq = s.seq, s.durable, s.seq
-	if f.version == 0 { // a nonzero version was set by compaction
+	if f.version == 0 { // keep a nonzero version, which compaction has set
 		f.version = f.seq
 	}
 	c.segment, c.pos, c.end = g, pos, pos+size
@@ -57,14 +57,14 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 		err = s.diskReserve.useUpTo(f.reserve, func() error { return g.write(pos, f, data) })
 	}
 	if err != nil {
-		// Replace the failed frame with a void, so that readers of the log can skip it.
+		// Replace the failed frame with a void frame, which readers of the log skip.
 		if verr := s.diskReserve.use(func() error { return g.void(pos, *f) }); verr != nil {
 			err = s.fail(fmt.Errorf("%w; rolling back the write also failed: %w", err, verr))
 		} else {
 			err = diskError(err)
 		}
 		f.kind = kindVoid
-		c.end = pos // the file may be shorter than the frame
+		c.end = pos // do not count the failed frame, because the file may end before the frame does
 	}
 	c.record, _ = old.apply(f, g.id, pos)
 
@@ -77,7 +77,8 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 	default:
 		c.record = old
 	}
-	awaited := s.awaited >= c.seq // a later change that is not lazy may be waiting for this one
+	// A later change that is not lazy may be waiting for this change. In that case, the syncer must run now.
+	awaited := s.awaited >= c.seq
 	s.mu.Unlock()
 	if awaited || s.syncRequests.Load() > 0 {
 		s.wakeSyncer()
@@ -96,8 +97,8 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 // lazySync is the longest delay before a lazy change is synced.
 const lazySync = time.Second
 
-// requestSync makes the syncer sync without delay until the returned function done is called. A single sync would not
-// be enough, since writes may still be in progress.
+// requestSync makes the syncer sync continuously, without its usual delay, until the caller calls the returned
+// function. A single sync would not be enough, because some writes may still be in progress during that sync.
 func (s *DB) requestSync() (done func()) {
 	s.syncRequests.Add(1)
 	s.wakeSyncer()
@@ -133,12 +134,12 @@ func (s *DB) syncer() {
 	}
 }
 
-// awaitSync waits until a sync is due: because of the time, the amount of data,
-// or a waiting caller.
+// awaitSync waits until a sync is due. A sync is due when the sync interval has passed, when enough unsynced data
+// has accumulated, or when a caller is waiting for a sync.
 func (s *DB) awaitSync() {
 	interval := s.opt.SyncInterval
 	if s.opt.Sync == SyncNone {
-		interval = 30 * time.Second // needed only to keep the index current
+		interval = 30 * time.Second // in this mode, syncs serve only to keep the index up to date
 	}
 	due := time.NewTimer(interval)
 	defer due.Stop()
@@ -160,7 +161,8 @@ func (s *DB) awaitSync() {
 // syncOnce syncs the longest prefix of the pending changes that is completely written. It
 // returns false if that prefix is empty.
 func (s *DB) syncOnce() bool {
-	// Let other goroutines write first: a sync costs the same for more changes.
+	// Yield, so that other goroutines can add their changes first. One sync costs the same no matter how many
+	// changes it covers.
 	runtime.Gosched()
 	s.mu.Lock()
 	n := 0

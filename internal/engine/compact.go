@@ -39,7 +39,7 @@ func (s *DB) compactor() {
 		case <-ctx.Done():
 		}
 	}()
-	loggedFull := false // whether a full disk was logged
+	loggedFull := false // true once the full disk has been reported in the log
 	for {
 		s.diskReserve.refill()
 		if sleep.For(ctx, compactInterval) != nil {
@@ -70,8 +70,9 @@ func (s *DB) Compact(ctx context.Context) error {
 	return err
 }
 
-// retireActive closes the active segment, so that it can be compacted, if its garbage exceeds the number of bytes in
-// the parameter dead. This matters on a small disk, where the active segment is a large part of the store.
+// retireActive stops appending to the active segment, so that the segment can be compacted. It does so only if the
+// segment contains more bytes of garbage than the parameter dead specifies. This matters on a small disk, where the
+// active segment is a large part of the store.
 func (s *DB) retireActive(ctx context.Context, dead int64) error {
 	if err := s.flush(ctx); err != nil { // flush first, because unsynced data would be counted as garbage
 		return err
@@ -84,42 +85,44 @@ func (s *DB) retireActive(ctx context.Context, dead int64) error {
 	return nil
 }
 
-// ignoredDead is the amount of garbage, in bytes, that is not worth compacting. Every
-// compaction leaves a little.
+// ignoredDead is the amount of garbage, in bytes, that is not worth compacting. Every compaction leaves a little
+// garbage behind.
 const ignoredDead = 4 << 10
 
 var errNoRoomToCompact = fmt.Errorf("%w: compacting a segment needs more room; delete more data, or free disk space", ErrNoSpace)
 
 const (
-	// roomTimeout is how long a change that frees space waits for the compaction lock.
-	// roomPollInterval is how often it checks whether another compaction has freed
-	// enough.
+	// roomTimeout is how long a change waits for the compaction lock when the disk is full and the change's purpose
+	// is to release space. roomPollInterval is how often the waiting change checks whether another compaction has
+	// already released enough space.
 	roomTimeout      = 10 * time.Second
 	roomPollInterval = 10 * time.Millisecond
-	// minDeadShare means that 1/64 of a segment must be garbage before a blocked change
-	// compacts it.
+	// minDeadShare sets the minimum share of garbage (1/64) that a segment must have before a change that is
+	// blocked on a full disk compacts the segment.
 	minDeadShare = 64
-	// maxIdleMoves limits consecutive compactions that free nothing. Some are allowed,
-	// because merging the extents of a record may pay off only in later segments.
+	// maxIdleMoves is the maximum number of consecutive compactions that release no space. A few such compactions
+	// are allowed, because merging the extents of a record may release space only when later segments are
+	// compacted.
 	maxIdleMoves = 16
 )
 
 // spaceRequest describes the space that a change needs after it failed on a full disk.
 type spaceRequest struct {
 	size  uint64 // frame size in bytes
-	files int    // number of reserve files that the change may use; with 0, it does not wait for space
-	freed int64  // DB.freed before the attempt
+	files int    // the number of reserve files that the change may use; if 0, the change does not wait for space
+	freed int64  // the value of DB.freed before the change was attempted
 }
 
-// hasRoomFor reports whether there is now enough space.
+// hasRoomFor reports whether the disk now has enough space for the request n.
 func (s *DB) hasRoomFor(n spaceRequest) bool {
 	spare, ok := s.diskReserve.available(n.files)
 	return s.freed.Load() != n.freed && ok && spare >= int64(n.size)
 }
 
-// makeRoom compacts segments, most dead bytes first, until there is room for a change that frees space. It returns
-// false if that is impossible. If no segment is worth compacting, it waits for a compaction of the index, which can
-// grow to several times its size between compactions.
+// makeRoom compacts segments until the disk has room for the change described by n, and returns false if that is
+// impossible. It is used for changes whose purpose is to release space. It starts with the segments that have the
+// most garbage. If no segment is worth compacting, makeRoom waits for a compaction of the index, because the index
+// can grow to several times its compacted size.
 func (s *DB) makeRoom(ctx context.Context, n spaceRequest) bool {
 	wait, cancel := context.WithTimeout(ctx, roomTimeout)
 	defer cancel()
@@ -130,7 +133,7 @@ func (s *DB) makeRoom(ctx context.Context, n spaceRequest) bool {
 		case s.compacting <- struct{}{}:
 			defer func() { <-s.compacting }()
 			ours = true
-		case <-look.C: // check periodically, because the compaction that holds the lock may take long
+		case <-look.C: // check periodically, because the compaction that has the lock may take a long time
 			if s.hasRoomFor(n) {
 				return true
 			}
@@ -139,7 +142,7 @@ func (s *DB) makeRoom(ctx context.Context, n spaceRequest) bool {
 		}
 	}
 	least, idle := s.fileBytes(), 0
-	for !s.hasRoomFor(n) { // another compaction may have freed enough already
+	for !s.hasRoomFor(n) { // another compaction may already have released enough space
 		g := s.bestToCompact(ctx)
 		if g == nil && s.index.db.shrinks() && wait.Err() == nil {
 			<-look.C
@@ -167,8 +170,8 @@ func (s *DB) fileBytes() (n int64) {
 	return n
 }
 
-// bestToCompact returns the segment with the highest share of garbage. It returns nil if
-// no segment is worth compacting, or if there is no room to do so.
+// bestToCompact returns the segment with the highest share of garbage. It returns nil if no segment is worth
+// compacting, or if there is no room for a compaction.
 func (s *DB) bestToCompact(ctx context.Context) *segment {
 	worth := s.opt.SegmentSize / minDeadShare
 	if s.retireActive(ctx, worth) != nil {
@@ -182,7 +185,7 @@ func (s *DB) bestToCompact(ctx context.Context) *segment {
 			todo = append(todo, g)
 		}
 	}
-	slices.SortFunc(todo, func(a, b *segment) int { // by the share of live bytes
+	slices.SortFunc(todo, func(a, b *segment) int { // sort by the share of live bytes
 		return cmp.Compare(float64(s.live[a.id])/float64(a.end), float64(s.live[b.id])/float64(b.end))
 	})
 	s.mu.Unlock()
@@ -201,14 +204,15 @@ func (s *DB) bestToCompact(ctx context.Context) *segment {
 	return nil
 }
 
-// fits reports whether there is room for all live data of a segment. Moving only
-// a part would free nothing.
+// fits reports whether the disk has room for a copy of all live data of a segment. Moving only a part of the data
+// would release no space.
 func (s *DB) fits(g *segment) bool {
 	s.mu.Lock()
 	live := s.live[g.id]
 	s.mu.Unlock()
 	spare, ok := s.diskReserve.available(reserveForStore)
-	return !ok || live == 0 || spare > live+s.diskReserve.fileSize // one reserve file is left for the index
+	// Leave the space of one reserve file for the index.
+	return !ok || live == 0 || spare > live+s.diskReserve.fileSize
 }
 
 // compactSegments compacts each segment whose percentage of live bytes is below the parameter percent.
@@ -233,7 +237,8 @@ func (s *DB) compactSegments(ctx context.Context, percent int64, rate int64) err
 			todo = append(todo, g)
 		}
 	}
-	// Compact the emptiest segments first, because on a full disk they make room for the rest.
+	// Compact the emptiest segments first, because on a full disk, that makes room for compacting the other
+	// segments.
 	slices.SortFunc(todo, func(a, b *segment) int { return cmp.Compare(s.live[a.id], s.live[b.id]) })
 	s.mu.Unlock()
 	for _, g := range todo {
@@ -257,11 +262,11 @@ func (s *DB) compactSegments(ctx context.Context, percent int64, rate int64) err
 	return nil
 }
 
-// compactSegment moves live data to the end of the log and removes the file.
-// Concurrent changes win. After a crash, there may be two copies, of which the
-// index refers to one.
+// compactSegment moves the live data of a segment to the end of the log, and removes the segment's file. A
+// concurrent change of a record takes precedence over the moved copy. After a crash, the log may contain two copies
+// of the data; the index refers to only one of them.
 func (s *DB) compactSegment(ctx context.Context, g *segment, rate int64) error {
-	if err := s.flush(ctx); err != nil { // the counters only cover durable changes
+	if err := s.flush(ctx); err != nil { // flush first, because the live-byte counters cover only durable changes
 		return err
 	}
 	s.mu.Lock()
@@ -273,7 +278,8 @@ func (s *DB) compactSegment(ctx context.Context, g *segment, rate int64) error {
 			return err
 		}
 		needed := false
-		if f.kind == kindDelete { // check without the key's lock, because the check may be slow
+		// Check whether the tombstone is still needed. The check may be slow, so it runs without the key's lock.
+		if f.kind == kindDelete {
 			var err error
 			if needed, err = s.mayBeOlder(ctx, g.id, &f.key); err != nil {
 				return err
@@ -289,15 +295,14 @@ func (s *DB) compactSegment(ctx context.Context, g *segment, rate int64) error {
 		return err
 	})
 	if err == nil {
-		// This frame confirms that everything before it is durable. Otherwise, if
-		// the index was lost, the missing segment would look like the result of a
-		// crash.
+		// Append a marker frame, which confirms that all earlier frames are durable. Without the marker, a rebuild
+		// of the index would mistake the gap left by the removed segment for the result of a crash.
 		_, err = s.append(ctx, nil, &frame{kind: kindVoid, version: markVersion, reserve: reserveForStore}, nil)
 	}
 	s.copied.Add(moved)
 	s.mu.Lock()
 	if g.refs--; errors.Is(err, ErrCorrupt) {
-		s.lost[g.id] = struct{}{} // keep the segment, because some of its records are readable
+		s.lost[g.id] = struct{}{} // keep the segment, because some of its records may still be readable
 	}
 	s.mu.Unlock()
 	if err != nil {
@@ -306,13 +311,13 @@ func (s *DB) compactSegment(ctx context.Context, g *segment, rate int64) error {
 	if err := s.flush(ctx); err != nil {
 		return err
 	}
-	// The index on disk must no longer refer to the file.
+	// Flush the index before the file is removed, so that the index on disk no longer refers to the file.
 	if err := s.index.flush(ctx); err != nil {
 		return err
 	}
 	s.mu.Lock()
 	dead := s.live[g.id] <= 0
-	if !dead { // the rest is damaged and cannot be moved
+	if !dead { // the remaining live data is damaged and could not be moved
 		s.lost[g.id] = struct{}{}
 	}
 	s.mu.Unlock()
@@ -343,8 +348,9 @@ func (s *DB) flush(ctx context.Context) error {
 	}
 }
 
-// move copies the live data that the key of f has in segment g to the end of the log, and returns the number of bytes
-// copied. The parameter needed says whether a tombstone must be kept.
+// move copies the live data of one record from segment g to the end of the log, and returns the number of bytes
+// copied. The key of the frame f identifies the record. If f is a tombstone, the parameter named "needed" says
+// whether the tombstone must be kept.
 func (s *DB) move(ctx context.Context, g *segment, f *frame, needed bool) (moved int64, err error) {
 	if f.kind == kindVoid {
 		return 0, nil
@@ -379,12 +385,16 @@ func (s *DB) move(ctx context.Context, g *segment, f *frame, needed bool) (moved
 		return 0, err
 	}
 	parts := cur.runsIn(g.id)
-	stays := len(parts) == 0 // the record needs only frame headers from this segment
+	// If there are no parts to move, the record needs only frame headers from this segment, so its data stays in
+	// place.
+	stays := len(parts) == 0
 	for i := 0; i < len(parts); i++ {
 		p := parts[i]
 		piece := make([]byte, min(copyPiece, p.to-p.from))
 		if err := snap.ReadAt(piece, int64(p.from)); err != nil {
-			if alone := snap.rec.partsIn(g.id, p); len(alone) > 0 && alone[0] != p { // an adjacent extent is damaged
+			// The damage may be in an adjacent extent from another segment. Retry with only the extents that are in
+			// this segment.
+			if alone := snap.rec.partsIn(g.id, p); len(alone) > 0 && alone[0] != p {
 				parts = append(parts, alone...)
 				continue
 			}
@@ -410,9 +420,8 @@ func (s *DB) move(ctx context.Context, g *segment, f *frame, needed bool) (moved
 	return moved, err
 }
 
-// Iterate calls f for each record with from <= key <= to, in key order. It is not
-// a snapshot: concurrent changes may or may not appear. The Snapshot is only
-// valid within f.
+// Iterate calls f for each record with from <= key <= to, in key order. The iteration is not atomic, so it may or
+// may not see concurrent changes. The Snapshot passed to f is valid only until f returns.
 func (s *DB) Iterate(ctx context.Context, from, to Key, f func(Key, *Snapshot) error) error {
 	if err := s.flush(ctx); err != nil && s.failure() == nil {
 		return err
@@ -422,7 +431,7 @@ func (s *DB) Iterate(ctx context.Context, from, to Key, f func(Key, *Snapshot) e
 	if err != nil {
 		return err
 	}
-	defer func() { _ = it.Close() }() // its error is returned below
+	defer func() { _ = it.Close() }() // the iterator's error is returned below
 	for it.First(); it.Valid(); it.Next() {
 		if err := ctx.Err(); err != nil {
 			return err
@@ -431,7 +440,7 @@ func (s *DB) Iterate(ctx context.Context, from, to Key, f func(Key, *Snapshot) e
 		copy(key[:], it.Key()[1:])
 		snap, err := s.Get(ctx, key)
 		if errors.Is(err, ErrNotFound) {
-			continue // deleted meanwhile
+			continue // the record was deleted in the meantime
 		}
 		if err != nil {
 			return err

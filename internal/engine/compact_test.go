@@ -26,8 +26,8 @@ func compactUntilDone(t testing.TB, s *DB) int64 {
 	return 0
 }
 
-// Compaction of an idle store terminates however much was deleted, even if old segments
-// keep other live data, and after a restart.
+// Compaction of an idle store comes to an end, no matter how much was deleted. This is also true if old segments
+// still contain live data, and after a restart.
 func TestCompactionOfDeletionsEnds(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -79,8 +79,8 @@ func TestCompactionOfDeletionsEnds(t *testing.T) {
 	}
 }
 
-// A tombstone survives compaction while an older segment holds its key, because the index
-// may be lost.
+// Compaction keeps a tombstone as long as an older segment contains its key. Otherwise the record would come back
+// if the index were lost.
 func TestCompactionKeepsTombstones(t *testing.T) {
 	fs := vfs.NewMem()
 	opt := Options{FS: fs, SegmentSize: 32 << 10}
@@ -106,7 +106,8 @@ func TestCompactionKeepsTombstones(t *testing.T) {
 	requireRecord(t, s, key(1), pattern(1, 5000))
 }
 
-// After a crash right after a compaction, the index on disk must not refer to removed files.
+// If the store crashes right after a compaction, the index on disk must not refer to the files that the compaction
+// has removed.
 func TestCrashAfterCompaction(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -118,8 +119,11 @@ func TestCrashAfterCompaction(t *testing.T) {
 		for i := range 100 {
 			require.NoError(t, set(s, key(i), pattern(i, 3000)))
 		}
-		require.NoError(t, s.index.flush(context.Background())) // the index on disk has the old locations
-		for _, n := range []int{3000, 100} {                    // also removes the segment of the index's log position
+		// flush now, so that the index on disk has the records' old locations
+		require.NoError(t, s.index.flush(context.Background()))
+		// Overwrite the records twice, so that compaction also removes the segment that the index's stored log
+		// position points into.
+		for _, n := range []int{3000, 100} {
 			for i := range 100 {
 				if i%3 > 0 {
 					require.NoError(t, set(s, key(i), pattern(i+1000, n)))
@@ -180,7 +184,7 @@ func TestAppendsToLongRecords(t *testing.T) {
 	}
 }
 
-// Random changes, compactions, and losses of the index lose no data, and never bring back
+// A random sequence of changes, compactions, and deletions of the index never loses data, and never brings back
 // truncated or deleted data.
 func TestCompactionAndLostIndex(t *testing.T) {
 	if testing.Short() {

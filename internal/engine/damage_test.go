@@ -50,8 +50,8 @@ func TestFlippedBytes(t *testing.T) {
 		flip(t, fs, name, at)
 		require.LessOrEqual(t, check(s), 1, "byte %d", at)
 
-		// The same holds if the index is rebuilt from the damaged segments,
-		// except that a damaged last frame looks like a crash.
+		// If the index is rebuilt from the damaged segments, the damage still affects only one record. The
+		// exception is a damaged last frame, which recovery treats as the result of a crash.
 		damaged := copyFiles(t, fs, "store")
 		require.NoError(t, damaged.RemoveAll(filepath.Join("store", "index")))
 		r, err := Open("store", Options{FS: damaged, MinFree: 1, Logger: quiet})
@@ -73,7 +73,7 @@ func TestDamageIsNotACrash(t *testing.T) {
 	}
 	require.NoError(t, s.Close())
 	name := filepath.Join("store", segmentFiles(t, fs)[0])
-	flip(t, fs, name, 3*int64(frameSize(1000))+8) // the header of the fourth frame
+	flip(t, fs, name, 3*int64(frameSize(1000))+8) // corrupt the header of the fourth frame
 	require.NoError(t, fs.RemoveAll(filepath.Join("store", "index")))
 	s = newStore(t, Options{FS: fs})
 	requireMissing(t, s, key(3))
@@ -82,7 +82,8 @@ func TestDamageIsNotACrash(t *testing.T) {
 	}
 }
 
-// A torn last frame looks the same after a crash and after corruption, so it is always logged.
+// Recovery cannot tell whether an incomplete last frame was caused by a crash or by corruption, so it always logs
+// such a frame.
 func TestEndOfTheLogIsIncomplete(t *testing.T) {
 	for _, size := range []int{0, 10, 9000} {
 		for _, short := range []int64{0, 1, 100} {
@@ -145,7 +146,7 @@ func TestIndexIsRebuilt(t *testing.T) {
 			require.NoError(t, s.Close())
 			damage(fs)
 			s = newStore(t, Options{FS: fs, SegmentSize: 1 << 20})
-			for i := range 200 { // damage may be detected only when it is read
+			for i := range 200 { // read the records, because damage to the index may be detected only by a read
 				if _, err := get(s, key(i)); err != nil && !errors.Is(err, ErrNotFound) {
 					require.ErrorIs(t, err, ErrCorrupt)
 				}
@@ -186,7 +187,8 @@ func TestForgedFrames(t *testing.T) {
 	require.NoError(t, set(s, key(3), pattern(3, 100)))
 	require.NoError(t, s.Close())
 	name := filepath.Join("store", segmentFiles(t, fs)[0])
-	flip(t, fs, name, int64(at)-int64(frameSize(uint64(len(bytes))))+8) // the header before the forged one
+	// Corrupt the header of the frame whose data contains the forged frame.
+	flip(t, fs, name, int64(at)-int64(frameSize(uint64(len(bytes))))+8)
 	require.NoError(t, fs.RemoveAll(filepath.Join("store", "index")))
 	s = newStore(t, Options{FS: fs})
 	requireRecord(t, s, key(7), []byte("genuine"))
@@ -196,7 +198,7 @@ func TestForgedFrames(t *testing.T) {
 // With NoGaps, a store refuses to open if any durable change is missing.
 func TestNoGaps(t *testing.T) {
 	const records = 12
-	for lost := range records - 1 { // the loss of the last one looks like a crash
+	for lost := range records - 1 { // skip the last record, whose loss looks like a crash
 		fs := vfs.NewMem()
 		s := newStore(t, Options{FS: fs, SegmentSize: 4 << 10})
 		var file string

@@ -7,15 +7,15 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// database is a pebble.DB. The interface keeps pebble's types out of DB:
-// otherwise, every importing package would instantiate pebble's generic types
-// again, which costs seconds and megabytes in a fresh build.
+// database is the part of pebble.DB that the engine uses. The interface keeps pebble's types out of the type DB.
+// Otherwise every package that imports the engine would instantiate pebble's generic types again, which makes a
+// fresh build seconds slower and megabytes larger.
 type database interface {
 	writes
 	Get(key []byte) (value []byte, closer io.Closer, err error)
 	AsyncFlush() (flushed <-chan struct{}, err error)
 	Close() error
-	// shrinks reports whether a compaction is about to free disk space.
+	// shrinks reports whether a compaction of the index is about to release disk space.
 	shrinks() bool
 	newBatch() writeBatch
 	newIter(context.Context, *pebble.IterOptions) (iterator, error)
@@ -26,13 +26,13 @@ type writes interface {
 	Delete(key []byte, o *pebble.WriteOptions) error
 }
 
-// writeBatch is a pebble.Batch.
+// writeBatch is the part of pebble.Batch that the engine uses.
 type writeBatch interface {
 	writes
 	Commit(o *pebble.WriteOptions) error
 }
 
-// iterator is a pebble.Iterator.
+// iterator is the part of pebble.Iterator that the engine uses.
 type iterator interface {
 	SeekPrefixGE(key []byte) bool
 	First() bool

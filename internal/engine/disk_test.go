@@ -29,8 +29,8 @@ func (d *badDisk) on(fs vfs.FS) vfs.FS {
 	}))
 }
 
-// After a failed sync, or a failed write that cannot be undone, no more changes are
-// acknowledged. Acknowledged data stays readable, also after a restart.
+// After a failed sync, or a failed write that cannot be undone, no more changes are acknowledged. Acknowledged data
+// stays readable, even after a restart.
 func TestDiskFails(t *testing.T) {
 	for name, kind := range map[string]errorfs.OpKind{"sync": errorfs.OpFileSyncData, "write": errorfs.OpFileWriteAt} {
 		t.Run(name, func(t *testing.T) {
@@ -80,7 +80,7 @@ func TestDiskFull(t *testing.T) {
 	}
 	disk.bad.Store(true)
 	var full error
-	for i := 0; full == nil && i < 100; i++ { // until the preallocated space is used up
+	for i := 0; full == nil && i < 100; i++ { // write until the preallocated space is used up
 		full = set(s, key(100+i), pattern(i, 5000))
 	}
 	require.ErrorIs(t, full, ErrNoSpace)
@@ -106,7 +106,7 @@ func (c *lineCounter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// The index retries a failed compaction without a pause, which must not flood the log.
+// Pebble retries a failed compaction of the index without a pause. These retries must not flood the log.
 func TestUnreadableIndexTablesAreLoggedSparingly(t *testing.T) {
 	var bad atomic.Bool
 	var failures atomic.Int64

@@ -12,9 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// crowd simulates a registry whose small records fill a disk. Each image has one record
-// that a deletion replaces, and several that only garbage collection removes. Every step
-// also appends to a journal.
+// crowd simulates a registry whose small records fill a disk. Each image has one record that a deletion replaces,
+// and several records that only garbage collection removes. Every step also appends to a journal.
 type crowd struct {
 	t    *testing.T
 	rng  *rand.Rand
@@ -152,9 +151,9 @@ func (c *crowd) check() {
 	}
 }
 
-// A disk that is full of small records can be emptied, even after deletions have used
-// their part of the reserve. Garbage collection always finds room, before and after a
-// restart, and afterwards almost as much fits as before.
+// A disk that is full of small records can be emptied, even after deletions have used their part of the reserve.
+// Garbage collection always finds room, both before and after a restart. Afterwards, the disk can store almost as
+// many records as it did originally.
 func TestDiskFullOfSmallRecords(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one thing after the other, for minutes with the race detector")
@@ -166,7 +165,7 @@ func TestDiskFullOfSmallRecords(t *testing.T) {
 			c.restart()
 			removed, rounds := 0, 1
 			if size >= 20_000 { // with smaller images, the tombstones take too much space
-				rounds = 4 // each change makes the index larger until it is compacted
+				rounds = 4 // each change enlarges the index until the index is compacted
 				c.fs.delayIndex(300 * time.Millisecond)
 			}
 			for i := range first * rounds {

@@ -24,10 +24,9 @@ var (
 	faultSeed   = flag.Uint64("fault-seed", 1, "the first seed of TestFaults")
 )
 
-// TestFaults changes records while one of liveFaults is active, stops the store or cuts
-// its power, applies one of restFaults to its files, and restarts it on a healthy disk.
-// There must be no wrong bytes, hangs, panics, or unreported losses, and the store must
-// work again.
+// TestFaults changes records while one of the faults in liveFaults is active. It then stops the store or simulates
+// a power loss, damages the files with one of the faults in restFaults, and restarts the store on a healthy disk.
+// There must be no wrong bytes, hangs, panics, or unreported losses, and the store must work again.
 func TestFaults(t *testing.T) {
 	rounds := *faultRounds
 	if testing.Short() {
@@ -35,7 +34,7 @@ func TestFaults(t *testing.T) {
 	}
 	for i := range rounds {
 		seed := *faultSeed + uint64(i)
-		// The lengths are coprime, so every pair of faults is eventually tested.
+		// The lengths of liveFaults and restFaults are coprime, so every pair of faults is eventually tested.
 		live, rest := liveFaults[i%len(liveFaults)], restFaults[i%len(restFaults)]
 		t.Run(fmt.Sprintf("%d %s, %s", seed, live.name, rest.name), func(t *testing.T) {
 			(&faultRound{t: t, rng: rand.New(rand.NewPCG(seed, 5)), seed: seed, live: live, rest: rest}).run()
@@ -157,8 +156,8 @@ func (r *faultRound) run() {
 	r.again(disk)
 }
 
-// work has several clients change records. While the disk is failing, any
-// change may be refused, but acknowledged changes must persist.
+// work runs several clients that change records. While the disk is failing, any change may be refused, but
+// acknowledged changes must persist.
 func (r *faultRound) work(s *DB, changes int, failing bool) {
 	var wg sync.WaitGroup
 	for w := range faultWriters {
@@ -260,7 +259,7 @@ func (r *faultRound) reads(s *DB, failing bool) (bad []error) {
 	return bad
 }
 
-// again corrupts a file, restarts on a healthy disk, and checks all records.
+// again corrupts a file, restarts the store on a healthy disk, and checks all records.
 func (r *faultRound) again(disk *vfs.MemFS) {
 	t := r.t
 	var files []string

@@ -20,7 +20,7 @@ type faultFS struct {
 	mu     sync.Mutex
 	fault  fault
 	rng    *rand.Rand
-	after  int // operations that succeed before the fault begins
+	after  int // the number of operations that succeed before the fault begins
 	struck int // the number of injected errors
 	room   int64
 	total  int64            // size of the disk
@@ -62,8 +62,8 @@ func (f *faultFS) strike(op, path string) error {
 	return fl.err
 }
 
-// take allocates disk space for a file up to offset end, and fails if the disk
-// is full.
+// take allocates simulated disk space so that a file extends to the offset in the parameter named "end". It fails
+// if the disk is full.
 func (f *faultFS) take(path string, end int64) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -103,7 +103,7 @@ func (f *faultFS) delayIndex(d time.Duration) {
 	f.delay = d
 }
 
-// free sets the free space of the disk, in bytes.
+// free sets the amount of unused space on the simulated disk to n bytes.
 func (f *faultFS) free(n int64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -132,7 +132,7 @@ func (f *faultFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error)
 		return nil, err
 	}
 	f.give(name)
-	if err := f.take(name, 1); err != nil { // an inode
+	if err := f.take(name, 1); err != nil { // charge one byte, which represents the file's inode
 		return nil, err
 	}
 	if f.cache != nil {
@@ -304,7 +304,7 @@ func (f *faultFile) Preallocate(off, n int64) error {
 	return f.File.Preallocate(off, n)
 }
 
-// sync calls do, unless an error is injected.
+// sync calls the function passed to it, which performs the real sync, unless an error is injected instead.
 func (f *faultFile) sync(do func() error) error {
 	err := f.fs.strike("sync", f.path)
 	if f.fs.cache != nil {

@@ -45,8 +45,8 @@ func (f slowFile) SyncData() error {
 	return f.File.SyncData()
 }
 
-// An iterator sees a change that is being synced, although that change is neither pending
-// nor in the index.
+// An iterator sees a change that is being synced, although that change has already left DB.pending and is not yet
+// in the index.
 func TestIterateDuringSync(t *testing.T) {
 	for _, mode := range []SyncMode{SyncAlways, SyncInterval, SyncNone} {
 		t.Run(mode.String(), func(t *testing.T) {
@@ -103,7 +103,7 @@ func TestIterateDuringWrite(t *testing.T) {
 				seen := 0
 				done := make(chan error, 1)
 				go func() { done <- s.Iterate(ctx, Key{}, lastKey(), func(Key, *Snapshot) error { seen++; return nil }) }()
-				synctest.Wait() // everything waits for the write
+				synctest.Wait() // let all goroutines block on the write
 				close(fs.hold)
 				fs.hold = nil
 				require.NoError(t, <-written)

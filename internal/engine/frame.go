@@ -31,15 +31,17 @@ var errNoFrame = errors.New("no valid frame starts at this position")
 
 // frame is the decoded header of a log entry.
 type frame struct {
-	seq      uint64
-	key      Key
-	kind     frameKind
-	dataLen  uint64
-	offset   uint64
-	info     Info
-	keep     uint64 // put only: bytes of the previous version that are kept
-	prev     uint64 // for a put with keep > 0, the tag of the version that the put changes; 0 if unknown
-	version  uint64 // sequence number of the change that a delete or copy refers to; equal to seq for a put
+	seq     uint64
+	key     Key
+	kind    frameKind
+	dataLen uint64
+	offset  uint64
+	info    Info
+	keep    uint64 // put only: the number of bytes of the previous version that are kept
+	prev    uint64 // for a put with keep > 0, the tag of the version that the put changes; 0 if unknown
+	// version is the sequence number of the change that a delete frame or a copy frame refers to. For a put frame,
+	// version equals seq.
+	version  uint64
 	durable  uint64 // frames up to this sequence number were durable when this frame was written
 	tableSum uint32
 	parts    *record // map only: the locations of the record's extents
@@ -48,11 +50,12 @@ type frame struct {
 	cold     bool    // see Change.Cold; not stored
 }
 
-// markVersion is the version of a marker, which is a void frame that replaces nothing. A void that replaces another
-// frame keeps the version of that frame instead.
+// markVersion is the value of the version field in a marker. A marker is a void frame that was appended on its own,
+// not written in place of another frame. A void frame that replaces another frame keeps the version of the replaced
+// frame.
 const markVersion = 1
 
-// isMark reports whether the frame is a void that replaces nothing.
+// isMark reports whether the frame is a marker: a void frame that does not replace another frame.
 func (f *frame) isMark() bool {
 	return f.kind == kindVoid && f.key == Key{} && f.dataLen == 0 && f.version == markVersion && f.seq != markVersion
 }
@@ -63,8 +66,7 @@ func tableSize(dataLen uint64) uint64 { return 4 * blocks(dataLen) }
 
 func frameSize(dataLen uint64) uint64 { return headerSize + tableSize(dataLen) + dataLen }
 
-// table computes the checksums of a frame's blocks from its data, in pieces of
-// any length.
+// table computes the checksum of each block of a frame's data. The data may be supplied in pieces of any length.
 type table struct {
 	sums []byte
 	sum  uint32 // running checksum of the incomplete block
@@ -82,7 +84,7 @@ func (t *table) add(d []byte) {
 	}
 }
 
-// end adds the checksum of an incomplete last block.
+// end completes the table. If the final block is only partly filled, end adds the checksum of that block.
 func (t *table) end() {
 	if t.fill > 0 {
 		t.sums = binary.LittleEndian.AppendUint32(t.sums, t.sum)
@@ -90,19 +92,19 @@ func (t *table) end() {
 	}
 }
 
-// maxBehind is the largest value of seq - durable that fits in a header.
+// maxBehind is the largest difference between frame.seq and frame.durable that a header can store.
 const maxBehind = 1<<24 - 1
 
-// The header's length field holds the data length in its lowest lengthBits bits, and frame.prev in the remaining
-// bits.
+// lengthBits is the number of low bits of the header's length field that contain the data length. The remaining
+// bits of that field contain frame.prev.
 const lengthBits = 40
 
-// tagOf returns the 24 bits with which a put identifies the version that it
+// tagOf returns the 24-bit tag of a version. A put frame uses this tag to identify the version that the put
 // changes.
 func tagOf(version uint64) uint64 { return version%(1<<24-1) + 1 }
 
-// seal encodes the header into h, for a segment with this salt. h must already hold the
-// checksum table after the header.
+// seal encodes the frame's header into h, using the salt of the segment that the frame is written to. The buffer h
+// must already contain the checksum table, after the space for the header.
 func (f *frame) seal(h []byte, salt uint32) {
 	le := binary.LittleEndian
 	f.tableSum = crc32.Checksum(h[headerSize:], castagnoli)
@@ -128,7 +130,7 @@ func (f *frame) seal(h []byte, salt uint32) {
 	le.PutUint32(h[4:], crc32.Update(salt, castagnoli, h[8:headerSize]))
 }
 
-// decode parses a header, without its data.
+// decode parses and verifies the frame header in h. It does not look at the frame's data.
 func (f *frame) decode(h []byte, salt uint32) error {
 	le := binary.LittleEndian
 	if len(h) < headerSize || string(h[:4]) != frameMagic || le.Uint32(h[4:]) != crc32.Update(salt, castagnoli, h[8:headerSize]) {
@@ -159,8 +161,8 @@ func (f *frame) decode(h []byte, salt uint32) error {
 	return nil
 }
 
-// checkBlocks verifies whole blocks of data against a frame's table. The parameter first is the number of the first
-// block.
+// checkBlocks verifies whole blocks of data against a frame's table. The parameter named "first" is the number of
+// the block at which the data begins.
 func checkBlocks(table []byte, first uint64, data []byte) error {
 	for i := uint64(0); i*blockSize < uint64(len(data)); i++ {
 		block := data[i*blockSize : min((i+1)*blockSize, uint64(len(data)))]

@@ -24,7 +24,7 @@ func fullStore(t *testing.T) (*DB, *faultFS, Options) {
 	fs.free(0)
 	fs.set(fault{full: true, err: syscall.ENOSPC, short: true}, 0)
 	var err error
-	for i := 0; err == nil && i < 100; i++ { // until the preallocated space is used up
+	for i := 0; err == nil && i < 100; i++ { // write until the preallocated space is used up
 		err = set(s, key(1000+i), pattern(i, 3000))
 	}
 	require.ErrorIs(t, err, ErrNoSpace)
@@ -66,8 +66,8 @@ func TestFullToTheLastByte(t *testing.T) {
 	}
 }
 
-// On a full disk whose reserve other programs have taken, nothing hangs or
-// panics, and no data is lost.
+// If the disk is full and other programs have taken the space of the reserve, nothing hangs or panics, and no data
+// is lost.
 func TestFullDiskWithoutReserve(t *testing.T) {
 	s, fs, opt := fullStore(t)
 	for s.diskReserve.releaseFile() {
@@ -154,8 +154,8 @@ func TestNoInodes(t *testing.T) {
 	within(t, 10*time.Second, "stopping", func() { _ = s.Close() })
 }
 
-// Pebble exits the process after a failed write of its MANIFEST, and retries a failed
-// table forever. In both cases the store must become read-only instead.
+// Pebble normally exits the process after a failed write of its MANIFEST file, and retries a failed write of a
+// table forever. In both cases, the store must become read-only instead.
 func TestIndexCannotBeWritten(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -202,15 +202,16 @@ func TestIndexCannotBeWritten(t *testing.T) {
 	}
 }
 
-// setFreeing is like set, for a write that belongs to an operation that frees space.
+// setFreeing is like the function set, but marks the write as part of an operation whose purpose is to release disk
+// space.
 func setFreeing(s *DB, k Key, data []byte) error {
 	return update(s, k, func(*Snapshot) *Change {
 		return &Change{Data: [][]byte{data}, Size: uint64(len(data)), UseReserve: true}
 	})
 }
 
-// Writes that free space may use part of the reserve. The rest is kept for
-// deletions and compaction, which make room for such writes again.
+// On a full disk, a write may use a part of the reserve if its operation releases disk space. The rest of the
+// reserve is kept for deletions and compaction, which make room for more such writes.
 func TestReserveServesWritesThatFreeSpace(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -245,8 +246,8 @@ func TestReserveServesWritesThatFreeSpace(t *testing.T) {
 	requireRecord(t, s, key(95), pattern(95, 3000))
 }
 
-// A disk that is repeatedly filled and emptied holds the same amount each time,
-// even if a tenth of the data is kept.
+// A disk that is repeatedly filled and emptied can store the same amount each time, even if a tenth of the data is
+// never deleted.
 func TestFullDiskIsEmptiedAndFilledAgain(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")

@@ -25,16 +25,16 @@ type index struct {
 	db      database
 	recent  recentRecords
 	fsys    *indexFS
-	damaged atomic.Bool // marked for a rebuild at the next start
+	damaged atomic.Bool // the index is marked for a rebuild at the next start
 }
 
 // Each index key starts with one of these bytes.
 const (
-	keyRecord   = 'r' // record's key → record
-	keySegment  = 's' // segment number, big-endian → live bytes
-	keyPosition = 'p' // → log position up to which the index is complete
-	keyRecords  = 'n' // → number of records
-	keySources  = 'b' // → the source segments of a rebuild in progress
+	keyRecord   = 'r' // followed by a record's key; the value is the encoded record
+	keySegment  = 's' // followed by a big-endian segment number; the value is its live bytes
+	keyPosition = 'p' // the value is the log position up to which the index is complete
+	keyRecords  = 'n' // the value is the number of records
+	keySources  = 'b' // the value lists the source segments of a rebuild in progress
 )
 
 // The directories of the index. A rebuilt index replaces the old index only when it is complete.
@@ -44,9 +44,8 @@ const (
 	indexOldDir = "index-old"
 )
 
-// indexCache is the size of the block cache, in bytes. It has room for the
-// filters of some ten million records, without which a lookup of a missing key
-// would need disk reads.
+// indexCache is the size of the block cache, in bytes. The cache has room for the Bloom filters of about ten
+// million records. Without cached filters, looking up a missing key would need disk reads.
 const indexCache = 32 << 20
 
 // openIndex opens or creates the database in a subdirectory.
@@ -60,20 +59,22 @@ func (s *DB) openIndex(name string, create bool) (x *index, err error) {
 	opt := &pebble.Options{
 		FS:                          h,
 		Cache:                       cache,
-		DisableWAL:                  true, // the segments are the log
+		DisableWAL:                  true, // the segments serve as the write-ahead log
 		MemTableStopWritesThreshold: 4,
-		L0StopWritesThreshold:       1 << 20, // never stall writes, because a compaction may be waiting for them to free space
-		MaxOpenFiles:                200,
-		L0CompactionThreshold:       4, // keys are random, so each compaction rewrites the next level
-		Logger:                      pebbleLogger{log, h},
-		FormatMajorVersion:          pebble.FormatNewest,
-		CompactionConcurrencyRange:  func() (int, int) { return 1, 1 },
-		ErrorIfNotExists:            !create,
-		ErrorIfExists:               create,
+		// Never stall writes to the index. An index compaction may itself be waiting for disk space that only these
+		// writes can release.
+		L0StopWritesThreshold:      1 << 20,
+		MaxOpenFiles:               200,
+		L0CompactionThreshold:      4, // keys are random, so each compaction rewrites the next level
+		Logger:                     pebbleLogger{log, h},
+		FormatMajorVersion:         pebble.FormatNewest,
+		CompactionConcurrencyRange: func() (int, int) { return 1, 1 },
+		ErrorIfNotExists:           !create,
+		ErrorIfExists:              create,
 	}
 	indexSizes(opt, s.diskReserve.fileSize*reserveFiles)
 	var once sync.Once
-	// Rate-limit the log, because pebble retries without a pause.
+	// Limit the rate of log messages, because pebble retries a failed operation without a pause.
 	failures := rate.Sometimes{First: 20, Interval: 10 * time.Second}
 	opt.EventListener = &pebble.EventListener{
 		DataCorruption: func(info pebble.DataCorruptionInfo) {
@@ -105,9 +106,9 @@ func (s *DB) openIndex(name string, create bool) (x *index, err error) {
 	return x, nil
 }
 
-// indexSizes sizes pebble's memtable and tables so that the index always fits its
-// temporary files into the reserve. A flush takes 1/16 of the reserve. A compaction takes
-// about ten tables, because each level is ten times as large as the previous one.
+// indexSizes chooses the sizes of pebble's memtable and tables so that the index's temporary files always fit into
+// the disk reserve. A flush needs 1/16 of the reserve. A compaction needs room for about ten tables, because each
+// level is ten times as large as the previous level.
 func indexSizes(opt *pebble.Options, reserve int64) {
 	fit := func(share, least, most int64) int64 { return min(max(reserve/share, least), most) }
 	opt.MemTableSize = uint64(fit(16, 256<<10, 4<<20))
@@ -128,15 +129,15 @@ func guard(do func() error) (err error) {
 	return do()
 }
 
-// errIndex means that some records cannot be found until the next start rebuilds
-// the index. Unlike ErrCorrupt, no data is lost.
+// errIndex means that some records cannot be found until the next start rebuilds the index. Unlike ErrCorrupt, it
+// does not mean that data is lost.
 var errIndex = errors.New("the index is damaged; the next start rebuilds it")
 
-// damagedMark is a file that makes the next Open rebuild the index.
+// damagedMark is the name of a marker file whose presence makes the next Open rebuild the index.
 const damagedMark = "index-damaged"
 
-// markDamaged schedules a rebuild of the index for the next start. Pebble may call it
-// while holding its locks.
+// markDamaged schedules a rebuild of the index for the next start. Pebble may call markDamaged while pebble's own
+// locks are held.
 func (s *DB) markDamaged(path string, why error) {
 	s.opt.Logger.Error("the index is damaged: some records cannot be found until the next start, which rebuilds it", "file", path, "error", why)
 	err := s.diskReserve.use(func() error {
@@ -158,7 +159,7 @@ func (s *DB) reportDamage(x *index) {
 	}
 }
 
-// indexCloseTimeout limits each step of closing a store.
+// indexCloseTimeout is the timeout for each step of closing a store.
 const indexCloseTimeout = 3 * time.Second
 
 // close closes the database. If that times out, it detaches the index from the disk and
@@ -181,7 +182,7 @@ func (x *index) close() error {
 	return fmt.Errorf("%w: closing the index failed", errIndex)
 }
 
-// flush makes the index durable. On a full disk, it waits for room.
+// flush makes the index durable. On a full disk, flush waits until there is disk space.
 func (x *index) flush(ctx context.Context) error {
 	var done <-chan struct{}
 	err := guard(func() (err error) {
@@ -205,14 +206,14 @@ func recordKey(key Key) []byte {
 	return append([]byte{keyRecord}, key[:]...)
 }
 
-// get returns nil for a missing key.
+// get returns the index entry of a key, or nil if the key does not exist.
 func (x *index) get(key Key) (*record, error) {
 	return x.recent.get(key, func() (*record, error) { return x.read(key) })
 }
 
-// read looks up a key in the database, bypassing the cache. It uses an iterator, because
-// pebble's Get ignores the Bloom filters of the last level, where most records are. Each
-// new record would then cost a disk read.
+// read looks up a key in the database, bypassing the cache. It uses an iterator instead of pebble's Get, because
+// Get ignores the Bloom filters of the lowest level, which contains most records. With Get, the lookup that
+// precedes each new record would cost a disk read.
 func (x *index) read(key Key) (r *record, err error) {
 	err = guard(func() error {
 		it, err := x.db.newIter(context.Background(), &pebble.IterOptions{UseL6Filters: true})
@@ -230,7 +231,7 @@ func (x *index) read(key Key) (r *record, err error) {
 	return r, nil
 }
 
-// view calls f with the value of a key, if there is one.
+// view calls f with the value of a key, if the key exists.
 func (x *index) view(key []byte, f func(value []byte) error) error {
 	return guard(func() error {
 		v, closer, err := x.db.Get(key)
@@ -251,7 +252,7 @@ func indexError(err error) error {
 	return err
 }
 
-// position returns the end of the log that the index covers.
+// position returns the log position up to which the index is complete.
 func (x *index) position() (p position, err error) {
 	err = x.view([]byte{keyPosition}, func(v []byte) error {
 		var ok bool
@@ -263,7 +264,7 @@ func (x *index) position() (p position, err error) {
 	return p, err
 }
 
-// load reads the counters.
+// load reads the counters that are stored in the index: the live bytes of each segment, and the number of records.
 func (x *index) load() (live map[uint64]int64, records int64, err error) {
 	live = make(map[uint64]int64)
 	err = guard(func() error {
@@ -306,7 +307,7 @@ func (x *index) begin() *batch {
 func (b *batch) set(key Key, r *record) {
 	b.changed = append(b.changed, &recentRecord{key: key, record: r})
 	if r == nil {
-		_ = b.b.Delete(recordKey(key), nil) // commit returns errors
+		_ = b.b.Delete(recordKey(key), nil) // any error is reported later, by the method commit
 		return
 	}
 	_ = b.b.Set(recordKey(key), r.encode(), nil)
@@ -341,9 +342,9 @@ func (l pebbleLogger) Errorf(format string, args ...any) {
 	l.log.Error("index: " + fmt.Sprintf(format, args...))
 }
 
-// Fatalf must not return. Inside guard it panics, so that the current call returns an
-// error. On one of pebble's background goroutines it calls runtime.Goexit, which releases
-// that goroutine's locks.
+// Fatalf handles a fatal error of pebble, which requires that this method does not return. If Fatalf is called
+// inside the function guard, it panics, and guard turns the panic into an error. On one of pebble's background
+// goroutines, Fatalf calls runtime.Goexit, which releases that goroutine's locks.
 func (l pebbleLogger) Fatalf(format string, args ...any) {
 	err := fmt.Errorf("%w: "+format, append([]any{errIndex}, args...)...)
 	l.fsys.noCompactions.Store(true)

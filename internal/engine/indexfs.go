@@ -14,12 +14,16 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// indexFS is the file system of pebble, and hides write errors from it. After a
-// failed write, pebble would end the process, or retry endlessly without a pause,
-// although the index can be rebuilt from the segments. So:
+// indexFS is the file system that pebble uses. It hides write errors from pebble, because after a failed write,
+// pebble would end the process or retry endlessly without a pause. Neither is necessary, since the index can be
+// rebuilt from the segments. Instead, indexFS handles write errors as follows:
 //
-//   - On a full disk, a write uses the reserve, and then waits until there is room. Meanwhile, the store refuses changes. Compactions of the index do not cause that: they wait before they start, or fail.
-//   - After any other error, or if the store closes and cannot wait, the index is detached. It then stays unchanged on disk, as after a crash, and pebble's writes stay in memory. The store is read-only.
+//   - On a full disk, a write uses the reserve, and then waits until there is room. While the write waits, the
+//     store refuses changes. Compactions of the index never block the store in this way, because they either wait
+//     for room before they start, or fail.
+//   - After any other error, or if the store is closing and cannot wait, the index is detached from the disk. The
+//     index files then stay unchanged, as after a crash, and pebble's further writes are kept in memory. The store
+//     becomes read-only.
 //
 // Read errors are returned.
 type indexFS struct {
@@ -27,18 +31,18 @@ type indexFS struct {
 	log     *slog.Logger
 	dir     string
 	reserve *diskReserve
-	// onDetach is called once, in its own goroutine, unless the reason is
-	// ErrClosed.
+	// onDetach is called once, in its own goroutine, when the index is detached from the disk. It is not called if
+	// the reason for detaching is ErrClosed.
 	onDetach func(error)
 
 	starting      atomic.Bool // set during Open, when waiting for disk space is pointless
 	noCompactions atomic.Bool // set when no further compactions may start
 	waiting       atomic.Int32
-	delayed       atomic.Int32 // compactions waiting for room
+	delayed       atomic.Int32 // the number of compactions that are waiting for disk space
 
 	mu           sync.Mutex
 	detachReason error
-	detachedCh   chan struct{} // closed when detached
+	detachedCh   chan struct{} // closed when the index is detached from the disk
 	ending       chan struct{} // closed before the database is closed
 	memory       map[string]*partialFile
 	size         int64 // total bytes in memory
@@ -47,7 +51,7 @@ type indexFS struct {
 // partialFile is a file that is partly or completely in memory.
 type partialFile struct {
 	path string // name of the part on disk
-	disk int64  // bytes on the disk
+	disk int64  // the number of bytes of the file that are on the disk
 	tail []byte
 }
 
@@ -79,10 +83,10 @@ func (fsys *indexFS) detached() error {
 	return fsys.detachReason
 }
 
-// full reports whether a write waits for room.
+// full reports whether a write to the index is waiting for disk space.
 func (fsys *indexFS) full() bool { return fsys.waiting.Load() > 0 }
 
-// inMemory returns the number of bytes that could not be written.
+// inMemory returns the number of bytes that are kept in memory because they could not be written to the disk.
 func (fsys *indexFS) inMemory() int64 {
 	fsys.mu.Lock()
 	defer fsys.mu.Unlock()
@@ -150,8 +154,8 @@ func isTransient(err error) bool {
 	return isNoSpace(err)
 }
 
-// once runs an operation that must not be retried: after a failed sync, the state
-// of the data is unknown.
+// once runs an operation, such as a sync, without retrying it on failure. A retry would be unsafe, because the
+// state of the data is unknown after a failed sync.
 func (fsys *indexFS) once(do func() error) {
 	if fsys.detached() != nil {
 		return
@@ -181,11 +185,11 @@ const compactionCategory vfs.DiskWriteCategory = "pebble-compaction"
 
 var errNoCompactions = errors.New("index compaction has stopped, because the index is closed or will be rebuilt at the next start")
 
-// Create creates a file, if necessary in memory.
+// Create creates a file on the disk, or in memory if the index is detached from the disk.
 func (fsys *indexFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	if category == compactionCategory && (fsys.noCompactions.Load() || fsys.detached() != nil) && !fsys.starting.Load() {
-		// A compaction into memory could grow without limit, and pebble would retry a
-		// failed one immediately. So block until the index is closed.
+		// Block until the index is closed. Letting the compaction write to memory could use unlimited memory, and
+		// returning an error would make pebble retry immediately.
 		<-fsys.ending
 		return nil, errNoCompactions
 	}
@@ -200,7 +204,7 @@ func (fsys *indexFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fi
 	return f, nil
 }
 
-// errNoIndexRoom aborts a compaction of the index when the disk is full. Pebble retries it.
+// errNoIndexRoom aborts a compaction of the index when the disk is full. Pebble then retries the compaction.
 var errNoIndexRoom = errors.New("no room to compact the index")
 
 // awaitCompactionRoom waits until the disk has room for a compaction of the index, in
@@ -221,7 +225,7 @@ func (fsys *indexFS) awaitCompactionRoom() bool {
 	}
 }
 
-// ReuseForWrite just calls Create, because pebble only reuses files of its log, which is disabled.
+// ReuseForWrite just calls Create. Pebble reuses only the files of its write-ahead log, and that log is disabled.
 func (fsys *indexFS) ReuseForWrite(_, newname string, category vfs.DiskWriteCategory) (vfs.File, error) {
 	return fsys.Create(newname, category)
 }
@@ -231,7 +235,7 @@ func (fsys *indexFS) OpenReadWrite(string, vfs.DiskWriteCategory, ...vfs.OpenOpt
 	return nil, errors.ErrUnsupported
 }
 
-// Open also opens files in memory.
+// Open opens a file, which may be on the disk, in memory, or partly in both.
 func (fsys *indexFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	r := fsys.find(name)
 	if r == nil {
@@ -267,7 +271,7 @@ func (fsys *indexFS) Remove(name string) error {
 	}
 	fsys.mu.Unlock()
 	if detached {
-		return nil // keep the file, because the index on disk may still need it
+		return nil // keep the file on disk, because the detached on-disk index may still need it
 	}
 	if err := fsys.FS.Remove(name); err != nil {
 		if isNotExist(err) {
@@ -309,7 +313,7 @@ func (fsys *indexFS) Link(oldname, newname string) error {
 	return errors.ErrUnsupported
 }
 
-// MkdirAll makes the index's directory.
+// MkdirAll creates the directory of the index.
 func (fsys *indexFS) MkdirAll(dir string, perm os.FileMode) error {
 	fsys.try(func() error { return fsys.FS.MkdirAll(dir, perm) })
 	return nil
@@ -318,7 +322,7 @@ func (fsys *indexFS) MkdirAll(dir string, perm os.FileMode) error {
 // Lock does nothing: the store's own lock covers the index.
 func (fsys *indexFS) Lock(string) (io.Closer, error) { return io.NopCloser(nil), nil }
 
-// List includes files in memory.
+// List returns the names of the files in a directory, including the files that are in memory.
 func (fsys *indexFS) List(dir string) ([]string, error) {
 	names, err := fsys.FS.List(dir)
 	fsys.mu.Lock()
@@ -338,7 +342,7 @@ func (fsys *indexFS) List(dir string) ([]string, error) {
 	return names, nil
 }
 
-// Stat includes files in memory.
+// Stat describes a file, which may be on the disk or in memory.
 func (fsys *indexFS) Stat(name string) (vfs.FileInfo, error) {
 	if r := fsys.find(name); r != nil {
 		return fsys.info(r), nil
@@ -375,7 +379,7 @@ type indexFile struct {
 	file vfs.File     // nil if no part of the file is on disk
 	disk int64        // bytes written to the disk
 	rest *partialFile // the part of the file that is in memory; nil if everything is on disk
-	at   int64        // position of Read
+	at   int64        // the offset at which the next Read continues
 	// compacts is set for output files of a compaction, whose writes are allowed to fail.
 	compacts bool
 }
@@ -464,7 +468,8 @@ func (f *indexFile) Close() error {
 	return nil
 }
 
-// Preallocate is only a hint. A full disk is reported by the following write instead.
+// Preallocate ignores errors, because preallocation is only a hint. If the disk is full, the following write
+// detects that instead.
 func (f *indexFile) Preallocate(offset, length int64) error {
 	if f.rest == nil && f.fsys.detached() == nil {
 		_ = f.file.Preallocate(offset, length)

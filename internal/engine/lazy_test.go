@@ -11,8 +11,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A crash undoes only a suffix of the lazy changes, and none that precede an acknowledged
-// change. Each record keeps the index of its last change. The Raft log relies on this.
+// A crash may undo only the most recent lazy changes, and never a lazy change that precedes an acknowledged change.
+// Each record keeps the Info.Index of its most recent surviving change. The Raft log relies on both properties.
 func TestCrashOfLazyChanges(t *testing.T) {
 	for seed := range 20 {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -20,7 +20,8 @@ func TestCrashOfLazyChanges(t *testing.T) {
 			rng := rand.New(rand.NewPCG(uint64(seed), 1))
 			fs := vfs.NewCrashableMem()
 			s := newStore(t, Options{FS: fs, SegmentSize: 64 << 10})
-			versions := make([]map[uint64][]byte, records) // by the index of the change
+			// the versions of each record, keyed by the Change.Index that wrote them
+			versions := make([]map[uint64][]byte, records)
 			for i := range versions {
 				versions[i] = map[uint64][]byte{}
 			}
@@ -86,7 +87,7 @@ func TestCrashOfLazyChanges(t *testing.T) {
 	}
 }
 
-// Waiting for a change always returns, in whichever order concurrent changes finish.
+// Commit.Wait always returns, regardless of the order in which concurrent changes finish.
 func TestWaitReturnsAmongLazyChanges(t *testing.T) {
 	s := newStore(t, Options{})
 	var writers sync.WaitGroup

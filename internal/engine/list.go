@@ -29,7 +29,8 @@ type listEntry struct {
 
 func (l listEntry) name() string { return segmentName(l.id, l.salt) }
 
-// readList returns nil if there is no list. A damaged list is an error.
+// readList reads the list of segments (listFile). It returns nil if the file does not exist, and an error if the
+// file is damaged.
 func (s *DB) readList() (map[uint64]listEntry, error) {
 	b, err := s.readSmall(listFile)
 	if err != nil || b == nil {
@@ -84,7 +85,7 @@ func (s *DB) writeList() error {
 		lines = append(lines, listEntry{id: g.id, salt: g.salt, size: g.synced})
 	}
 	for id, l := range s.missing {
-		if s.live[id] > 0 { // records still refer to the missing segment
+		if s.live[id] > 0 { // keep a missing segment in the list while records still refer to it
 			lines = append(lines, l)
 		}
 	}

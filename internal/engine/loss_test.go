@@ -25,8 +25,8 @@ const lossRecords = 40
 
 func lossContent(i int) []byte { return pattern(i, 5000) }
 
-// threeSegments returns a store with three segments that was either closed
-// cleanly or copied while running.
+// threeSegments returns the files of a store that has three segments. If killed is set, the files are copied while
+// the store is running. Otherwise the store is closed cleanly.
 func threeSegments(t *testing.T, killed bool) vfs.FS {
 	t.Helper()
 	fs := vfs.FS(vfs.NewMem())
@@ -50,7 +50,7 @@ func within(t testing.TB, d time.Duration, what string, f func()) {
 	select {
 	case <-done:
 	case <-time.After(d):
-		panic(what + " hangs") // a panic prints all goroutines
+		panic(what + " hangs") // use a panic, because it prints the stacks of all goroutines
 	}
 }
 
@@ -72,7 +72,7 @@ func cut(t testing.TB, fs vfs.FS, path string, size int64) {
 	require.NoError(t, f.Close())
 }
 
-// survey reads every record, and fails the test if one has wrong bytes.
+// survey reads every record, and fails the test if any record has wrong bytes.
 func survey(t testing.TB, s *DB) (right, damaged, missing int) {
 	t.Helper()
 	for i := range lossRecords {
@@ -93,8 +93,8 @@ func survey(t testing.TB, s *DB) (right, damaged, missing int) {
 	return right, damaged, missing
 }
 
-// If a segment in the middle is missing or truncated, the store logs that at startup,
-// reports its records as corrupted, and otherwise works.
+// If a segment in the middle of the log is missing or truncated, the store logs the loss at startup and reports the
+// segment's records as corrupted. All other records remain usable.
 func TestSegmentIsMissing(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -166,7 +166,7 @@ func TestEndOfTheLogIsMissing(t *testing.T) {
 	} {
 		for _, killed := range []bool{false, true} {
 			if killed && (strings.Contains(name, "emptied") || strings.Contains(name, "last cut") || strings.Contains(name, "list")) {
-				continue // indistinguishable from a crash
+				continue // skip this case, because the store cannot distinguish it from a crash
 			}
 			t.Run(name, func(t *testing.T) {
 				fs := threeSegments(t, killed)
@@ -242,7 +242,7 @@ func TestIndexIsDamaged(t *testing.T) {
 					info, err := fs.Stat(path)
 					require.NoError(t, err)
 					damage(t, fs, path, info.Size())
-					for range 2 { // damage may be detected only when it is read
+					for range 2 { // try twice, because damage to the index may be detected only by a read
 						s := newStore(t, lossOptions(fs))
 						for i := range lossRecords {
 							if got, err := get(s, key(i)); err == nil {
@@ -264,8 +264,8 @@ func TestIndexIsDamaged(t *testing.T) {
 	}
 }
 
-// The old index stays until the new one is complete, and a crash at any moment
-// of the exchange leaves one of them.
+// The old index is kept until the new index is complete. A crash at any moment of the replacement leaves one of the
+// two indexes usable.
 func TestIndexReplacementSurvivesCrash(t *testing.T) {
 	for name, change := range map[string]func(fs vfs.FS, at func(string) string){
 		"begun": func(fs vfs.FS, at func(string) string) {
@@ -317,14 +317,17 @@ func TestStoreIsLocked(t *testing.T) {
 	newStore(t, lossOptions(fs))
 }
 
-// A segment whose creation failed may reappear after a power loss.
+// The empty file of a segment whose creation failed may reappear after a power loss. The store must still open and
+// keep its data.
 func TestEmptySegmentReturns(t *testing.T) {
 	fs := vfs.NewMem()
 	s, err := Open("store", Options{FS: fs, MinFree: 1, Logger: quiet})
 	require.NoError(t, err)
 	require.NoError(t, set(s, key(1), []byte("data")))
 	require.NoError(t, s.Close())
-	for _, salt := range []uint32{1, 1<<32 - 1} { // sort the stray file both before and after the real segment
+	// With the first salt, the name of the empty file sorts before the name of the real segment. With the second
+	// salt, it sorts after that name.
+	for _, salt := range []uint32{1, 1<<32 - 1} {
 		empty := fs.PathJoin("store", segmentName(1, salt))
 		f, err := fs.Create(empty, diskCategory)
 		require.NoError(t, err)

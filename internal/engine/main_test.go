@@ -6,8 +6,7 @@ import (
 	"testing"
 )
 
-// The tests create much garbage and keep little, so the garbage collector can
-// run less often.
+// TestMain makes Go's garbage collector run less often, because the tests allocate a lot of short-lived memory.
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400)
 	os.Exit(m.Run())

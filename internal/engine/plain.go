@@ -11,8 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// plainFS refuses to open anything but regular files and directories. Opening a named
-// pipe blocks, and reading a device may never end.
+// plainFS is a file system that refuses to open anything but regular files and directories. The reason is that
+// opening a named pipe blocks, and reading a device may never end.
 type plainFS struct{ vfs.FS }
 
 // CheckPlain returns an error if path exists and is neither a file nor a
@@ -20,7 +20,7 @@ type plainFS struct{ vfs.FS }
 func CheckPlain(path string) error {
 	info, err := os.Stat(path)
 	if err != nil {
-		return nil // opening it will return the error
+		return nil // ignore the error here; opening the path will report it
 	}
 	return checkPlain(path, info)
 }
@@ -83,7 +83,8 @@ func (p plainFS) Lock(name string) (io.Closer, error) {
 	return p.FS.Lock(name)
 }
 
-// RemoveAll also removes a directory that the user owns but has no permissions on.
+// RemoveAll removes a directory tree. It also handles a directory that the user owns but has no permission to
+// access.
 func (p plainFS) RemoveAll(name string) error {
 	err := p.FS.RemoveAll(name)
 	if errors.Is(err, fs.ErrPermission) && os.Chmod(name, 0o700) == nil {
@@ -94,7 +95,7 @@ func (p plainFS) RemoveAll(name string) error {
 
 func (p plainFS) Unwrap() vfs.FS { return p.FS }
 
-// uninterrupted repeats a sync that a signal has interrupted.
+// uninterrupted calls the function sync, and calls it again whenever a signal interrupts it.
 func uninterrupted(sync func() error) error {
 	for {
 		if err := sync(); !errors.Is(err, syscall.EINTR) {

@@ -15,8 +15,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// If any of its files is replaced by a named pipe, a store either starts
-// without that file or reports it. It never blocks on the pipe.
+// If any file of a store is replaced by a named pipe, the store either starts without that file or reports an error
+// about the file. The store never blocks on the pipe.
 func TestNamedPipeInThePlaceOfAFile(t *testing.T) {
 	sound := filepath.Join(t.TempDir(), "store")
 	open := func(dir string) (*DB, error) { return Open(dir, Options{MinFree: 1, Logger: quiet}) }
@@ -85,8 +85,8 @@ func (f forbidden) Create(name string, category vfs.DiskWriteCategory) (vfs.File
 	return f.FS.Create(name, category)
 }
 
-// An index that the store's user cannot read or write counts as lost. It is
-// rebuilt, and the store accepts changes.
+// An index that the store's user cannot read or write is treated as lost. The index is rebuilt, and the store
+// accepts changes.
 func TestIndexWithoutPermission(t *testing.T) {
 	for _, what := range []string{"list", "open", "create"} {
 		t.Run(what, func(t *testing.T) {
@@ -105,7 +105,8 @@ func TestIndexWithoutPermission(t *testing.T) {
 	}
 }
 
-// unlocked allows everything again once the forbidden directory was renamed.
+// unlocked is like the file system forbidden, but allows all operations again once the forbidden directory has been
+// renamed.
 type unlocked struct{ *forbidden }
 
 func (u unlocked) Rename(from, to string) error {

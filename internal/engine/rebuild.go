@@ -14,8 +14,9 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// finishReplacement completes or undoes the replacement of an index that a crash has interrupted. If the old index
-// was moved away, the new index is complete; otherwise the new index is an unfinished rebuild.
+// finishReplacement cleans up after a crash that interrupted the replacement of the index. If the old index was
+// already moved away, the new index is complete and is moved into place; if there is no new index, the old index is
+// moved back. If the old index is still in place, the new index is an unfinished rebuild and is left alone.
 func (s *DB) finishReplacement() error {
 	rename := func(from, to string) error {
 		if err := s.opt.FS.Rename(filepath.Join(s.dir, from), filepath.Join(s.dir, to)); err != nil {
@@ -38,8 +39,8 @@ func (s *DB) finishReplacement() error {
 	return nil
 }
 
-// startRebuild opens the new index and returns the position to replay from. It
-// resumes an earlier rebuild of the same segments.
+// startRebuild opens the new index and returns the position to replay from. If an earlier rebuild from the same
+// segments was interrupted, startRebuild resumes that rebuild.
 func (s *DB) startRebuild() (from position, err error) {
 	s.building, s.resumed = true, false
 	path := filepath.Join(s.dir, indexNewDir)
@@ -65,7 +66,7 @@ func (s *DB) startRebuild() (from position, err error) {
 	return position{}, guard(func() error { return s.index.db.Set([]byte{keySources}, sources, pebble.NoSync) })
 }
 
-// resumeRebuild opens an unfinished index of an earlier start.
+// resumeRebuild opens the partly rebuilt index that an earlier start has left.
 func (s *DB) resumeRebuild() (from position, err error) {
 	x, err := s.openIndex(indexNewDir, false)
 	if err != nil {
@@ -108,8 +109,8 @@ func (s *DB) resumeRebuild() (from position, err error) {
 // sourceSize is the length of one entry in the result of sources, in bytes.
 const sourceSize = 20
 
-// sources encodes the number, salt, and size of each segment up to the segment number given by last. A resumed
-// rebuild compares them to detect changes.
+// sources encodes the number, salt, and size of each segment whose number is at most the parameter named "last". A
+// resumed rebuild compares this encoding with the stored encoding, to detect whether the segments have changed.
 func (s *DB) sources(last uint64) (list []byte, err error) {
 	for _, id := range s.segmentIDs() {
 		if id > last {
@@ -149,8 +150,8 @@ func (s *DB) saveRebuild() {
 	_ = s.index.flush(ctx) // on failure, the next start repeats the unsaved work
 }
 
-// openExistingIndex opens the existing index. It returns nil, or the reason why
-// it is unusable.
+// openExistingIndex opens the existing index. It returns nil on success, and otherwise the reason why the index is
+// unusable.
 func (s *DB) openExistingIndex(from *position) (why error) {
 	if !s.exists(indexDir) {
 		return errors.New("the index is missing")
@@ -222,7 +223,8 @@ func (s *DB) finishIndex() error {
 		if err := s.startCanceled(); err != nil {
 			return err
 		}
-		// Continue read-only with the index in memory. The next start repeats the replay.
+		// The index could not be written, so continue in read-only mode with the index in memory. The next start
+		// repeats the replay.
 		s.indexFailed(err)
 		return nil
 	}

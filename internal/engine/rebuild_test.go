@@ -21,7 +21,7 @@ import (
 type readFS struct {
 	vfs.FS
 	mu   sync.Mutex
-	sum  map[string]int // bytes, by file
+	sum  map[string]int // the number of bytes read from each file
 	read func(name string)
 }
 
@@ -85,8 +85,7 @@ func requireRebuilt(t *testing.T, s *DB) {
 	require.EqualValues(t, rebuildRecords*9/10, s.Stats().Records)
 }
 
-// A rebuild reads only the headers of frames that are known to be durable, not
-// their content.
+// For frames that are known to be durable, a rebuild reads only the headers and skips the data.
 func TestRebuildReadsHeaders(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -126,7 +125,7 @@ func TestRebuildResumes(t *testing.T) {
 
 		fs = newReadFS(mem)
 		opt = lossOptions(fs)
-		opt.Starting = ctx // already canceled, so only the end of the log is read
+		opt.Starting = ctx // the context is already canceled, so Open reads only the end of the log
 		_, err = Open("store", opt)
 		require.ErrorIs(t, err, context.Canceled)
 		for _, name := range names[:stop-1] {

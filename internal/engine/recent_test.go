@@ -17,7 +17,7 @@ func TestRecentRecords(t *testing.T) {
 	change := func() {
 		c := &recentRecord{key: keys[random.IntN(len(keys))]}
 		switch random.IntN(4) {
-		case 0: // deleted
+		case 0: // the record is deleted
 		case 1:
 			c.record = &record{extents: make([]extent, maxRecentExtents+1)}
 		default:

@@ -10,7 +10,7 @@ import (
 type extent struct {
 	at      uint64 // offset in the record
 	n       uint64
-	segment uint64 // 0 if these bytes are lost
+	segment uint64 // the number of the segment that contains the frame; 0 if these bytes are lost
 	pos     uint64 // offset of the frame in the segment
 	dataLen uint64 // length of the frame's data
 	skip    uint64 // offset of the extent in the frame's data
@@ -22,14 +22,14 @@ type record struct {
 	version uint64 // sequence number of the last change
 	segment uint64 // segment with the frame of the last change
 	pos     uint64
-	extents []extent // in order, without overlaps; gaps are zeros
-	// base lists the segments that hold the last complete version of the record and all
-	// changes since. Rebuilding the index needs these frames, even if all their bytes
-	// were overwritten.
+	extents []extent // sorted by offset, without overlaps; gaps between extents read as zeros
+	// base contains the numbers of the segments that store the most recent complete version of the record and all
+	// later changes. A rebuild of the index needs the frames of these changes, even if later changes have
+	// overwritten all their bytes.
 	base []uint64
 }
 
-// truncate truncates the extents to size.
+// truncate cuts off the parts of the extents that lie beyond the given record size.
 func truncate(extents []extent, size uint64) []extent {
 	out := make([]extent, 0, len(extents)+1)
 	for _, e := range extents {
@@ -42,7 +42,7 @@ func truncate(extents []extent, size uint64) []extent {
 	return out
 }
 
-// overlay replaces a range of the extents with e.
+// overlay inserts e into the extents, replacing whatever covered the same byte range.
 func overlay(extents []extent, e extent) []extent {
 	if e.n == 0 {
 		return extents
@@ -102,7 +102,8 @@ func (r *record) apply(f *frame, segment, pos uint64) (*record, bool) {
 		}
 		next.extents = truncate(have.extents, f.keep)
 		switch {
-		case f.keep > 0 && f.prev != 0 && f.prev != tagOf(have.version): // the version that this frame changes is missing
+		// The version that this frame changes is missing, so mark the bytes that the frame keeps as lost.
+		case f.keep > 0 && f.prev != 0 && f.prev != tagOf(have.version):
 			next.extents = []extent{{n: f.keep}}
 		case have.info.Size < f.keep:
 			next.extents = append(next.extents, extent{at: have.info.Size, n: f.keep - have.info.Size})
@@ -116,7 +117,9 @@ func (r *record) apply(f *frame, segment, pos uint64) (*record, bool) {
 			next.extents = overlay(nil, data)
 			break
 		}
-		if f.version > have.version { // the copied version is missing: a map or a newer change follows
+		// The version that was copied is missing, so mark the record's other bytes as lost for now. A map frame or
+		// a newer change follows in the log.
+		if f.version > have.version {
 			next.extents = []extent{{n: f.info.Size}}
 		} else {
 			next.segment, next.pos, next.base, next.extents = have.segment, have.pos, have.base, have.extents
@@ -179,7 +182,7 @@ func decodeRecord(b []byte) (*record, error) {
 	for len(b) > 0 {
 		r.base = append(r.base, next())
 	}
-	if len(r.base) == 0 { // written by an earlier version
+	if len(r.base) == 0 { // an earlier version of this program wrote the entry, without the field base
 		r.base = []uint64{r.segment}
 	}
 	if bad {
@@ -188,7 +191,8 @@ func decodeRecord(b []byte) (*record, error) {
 	return r, nil
 }
 
-// addLiveBytes adds the record's live bytes in each segment, multiplied by sign.
+// addLiveBytes adds the number of bytes that the record uses in each segment to that segment's entry in the map
+// live. The numbers are multiplied by sign, so -1 subtracts them.
 func (r *record) addLiveBytes(live map[uint64]int64, sign int64) {
 	if r == nil {
 		return
@@ -203,7 +207,7 @@ func (r *record) addLiveBytes(live map[uint64]int64, sign int64) {
 	}
 }
 
-// isOnePiece reports whether a single copy can contain the whole record.
+// isOnePiece reports whether a single copy frame can contain the whole record.
 func (r *record) isOnePiece() bool {
 	if len(r.extents) == 0 {
 		return r.info.Size == 0
@@ -223,11 +227,12 @@ type part struct{ from, to uint64 }
 // matters.
 const smallExtent = 64 << 10
 
-// runsIn returns the ranges to move when a segment is compacted. They are the record's extents in that segment,
-// joined with small adjacent extents, so that many small appends become one piece.
+// runsIn returns the byte ranges of the record that must be moved when the given segment is compacted. Each range
+// consists of extents in that segment, joined with small adjacent extents, so that many small appends are merged
+// into one piece.
 func (r *record) runsIn(segment uint64) (runs []part) {
 	var last part
-	used := false // whether the last run has data in the segment
+	used := false // whether the most recently added range has data in the segment
 	for _, e := range r.extents {
 		here := e.segment == segment
 		if e.segment == 0 || !here && e.n >= smallExtent {
@@ -247,7 +252,7 @@ func (r *record) runsIn(segment uint64) (runs []part) {
 	return runs
 }
 
-// partsIn returns the extents of a range that are in a segment.
+// partsIn returns the parts of the byte range p that are stored in the given segment.
 func (r *record) partsIn(segment uint64, p part) (parts []part) {
 	for _, e := range r.extents {
 		if e.segment == segment && e.at >= p.from && e.at+e.n <= p.to {
@@ -258,18 +263,18 @@ func (r *record) partsIn(segment uint64, p part) (parts []part) {
 }
 
 const (
-	// maxExtents is the number of extents above which an append merges the last extents.
-	// This keeps their number logarithmic.
+	// maxExtents is the number of extents above which an append also merges the extents at the end of the record.
+	// Merging makes the number of extents grow only logarithmically.
 	maxExtents = 32
-	// mergeSize limits what one append rewrites, in bytes.
+	// mergeSize is the maximum number of bytes that one append rewrites to merge extents.
 	mergeSize = 4 << 20
 )
 
-// mergeFrom returns the index of the first extent that an append of n bytes
-// rewrites, or len(extents).
+// mergeFrom returns the index of the first extent that an append of n bytes should rewrite to merge extents. It
+// returns len(extents) if nothing should be merged.
 func mergeFrom(extents []extent, size, n uint64) int {
 	count := len(extents)
-	// Only the last mergeSize bytes matter: the extents before them are large
+	// Consider only the extents in the last mergeSize bytes of the record. The earlier extents are already large
 	// enough.
 	first, tail := count, n
 	for first > 0 && extents[first-1].segment != 0 && tail+extents[first-1].n <= mergeSize {

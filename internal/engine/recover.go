@@ -10,7 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// lockFile is held by the process that has the store open.
+// lockFile is the name of the file that a process locks while it is using the store.
 const lockFile = "LOCK"
 
 // recover opens the files and updates the index from the segments.
@@ -46,8 +46,8 @@ func (s *DB) recover() error {
 	}
 	s.durable = s.seq
 	if n := len(ids); n > 0 && !unread {
-		// Never append to a truncated segment: the index may refer to the missing
-		// part.
+		// Continue appending to the newest segment, unless that segment was truncated. The index may still refer to
+		// the missing part of a truncated segment, so new frames must not go there.
 		if g := s.segments[ids[n-1]]; !g.truncated && g.id+1 == s.nextID() {
 			s.active = g
 		}
@@ -66,8 +66,8 @@ func (s *DB) recover() error {
 	return nil
 }
 
-// openAndReplay opens the index and replays the log after its position. If rebuildReason is not nil, it rebuilds the
-// index instead, because an earlier replay found the index corrupted.
+// openAndReplay opens the index and replays the log from the position that the index has recorded. If rebuildReason
+// is not nil, an earlier replay has found the index corrupted, and openAndReplay rebuilds the index instead.
 func (s *DB) openAndReplay(ids []uint64, rebuildReason error) (unread bool, err error) {
 	from, err := s.startIndex(ids, rebuildReason)
 	if err != nil {
@@ -79,8 +79,8 @@ func (s *DB) openAndReplay(ids []uint64, rebuildReason error) (unread bool, err 
 	return s.replay(ids, from)
 }
 
-// startAfterLoss starts a new segment after a loss, so that the next start finds
-// the end of the log.
+// startAfterLoss creates a new segment after the end of the log was lost, so that the next start of the store finds
+// an intact end of the log.
 func (s *DB) startAfterLoss() error {
 	var g *segment
 	err := s.diskReserve.use(func() (err error) {
@@ -88,7 +88,7 @@ func (s *DB) startAfterLoss() error {
 		return err
 	})
 	if isNoSpace(err) {
-		return nil // the first change tries again
+		return nil // the disk is full; the first change will try again to create the segment
 	}
 	if err != nil {
 		return err
@@ -108,8 +108,8 @@ func (s *DB) segmentIDs() []uint64 {
 	return ids
 }
 
-// nextID returns the number of the next segment. Numbers are never reused, not
-// even those of lost segments. DB.mu must be held, except during Open.
+// nextID returns the number of the next segment. Numbers are never reused, not even the numbers of lost segments.
+// DB.mu must be held, except during Open.
 func (s *DB) nextID() uint64 {
 	next := s.lastID + 1
 	for id := range s.segments {
@@ -150,8 +150,9 @@ func (s *DB) openSegments() error {
 	return nil
 }
 
-// addSegment adds an existing segment. If creating a segment fails, its file is removed and its number used again,
-// but a power failure can bring the file back. Such a file is empty.
+// addSegment registers an existing segment file, and handles two files that have the same segment number. This can
+// happen because, when the creation of a segment fails, its file is removed and its number is used again. A power
+// failure can then bring the removed file back. Such a file is always empty.
 func (s *DB) addSegment(g *segment) error {
 	other := s.segments[g.id]
 	if other == nil {
@@ -196,9 +197,9 @@ func makeDir(fs vfs.FS, dir string) error {
 	return nil
 }
 
-// startIndex opens the index, or starts a rebuild if it is unusable, and returns the position to replay from. If data
-// is missing, it returns an error, unless the index knows all affected records, in which case reading those records
-// fails.
+// startIndex opens the index, or starts a rebuild if it is unusable, and returns the position to replay from. If
+// data is missing and the index cannot tell which records are affected, startIndex returns an error. If the index
+// knows all affected records, the store starts, and reads of these records fail.
 func (s *DB) startIndex(ids []uint64, why error) (from position, err error) {
 	if err := s.finishReplacement(); err != nil {
 		return from, err
@@ -216,7 +217,7 @@ func (s *DB) startIndex(ids []uint64, why error) (from position, err error) {
 		return from, err
 	}
 	if why == nil {
-		if s.exists(indexNewDir) { // left by an obsolete rebuild
+		if s.exists(indexNewDir) { // remove the directory that an obsolete rebuild has left
 			return from, s.opt.FS.RemoveAll(filepath.Join(s.dir, indexNewDir))
 		}
 		return from, nil
@@ -224,7 +225,9 @@ func (s *DB) startIndex(ids []uint64, why error) (from position, err error) {
 	if had || len(ids) > 0 {
 		s.opt.Logger.Warn("the index is unusable; rebuilding it from the segments", "directory", s.dir, "segments", len(ids), "reason", why)
 	}
-	for id := range s.missing { // without an index, nothing refers to the missing segments
+	// The rebuilt index will not refer to the missing segments, so forget them. Only make sure that their numbers
+	// are not reused.
+	for id := range s.missing {
 		s.lastID = max(s.lastID, id)
 	}
 	clear(s.missing)
@@ -239,14 +242,16 @@ func (s *DB) exists(name string) bool {
 // loss is a missing or truncated segment.
 type loss struct {
 	what  string
-	known bool // the index knows which records the segment held
+	known bool // the index knows which records the segment contained
 }
 
-// findLosses compares the segments with the list and the index.
+// findLosses finds missing and truncated segments by comparing the segment files with listFile and with the index.
 func (s *DB) findLosses(list map[uint64]listEntry, from position, index bool) (out []loss) {
 	known := func(id uint64) bool { return index && id < from.segment }
 	if index {
-		for id, n := range s.live { // the list may be outdated or lost
+		// Check the segments that the index refers to as well, because the list of segments may be outdated or
+		// lost.
+		for id, n := range s.live {
 			if _, ok := list[id]; !ok && n > 0 && s.segments[id] == nil {
 				s.missing[id] = listEntry{id: id}
 			}
@@ -256,7 +261,8 @@ func (s *DB) findLosses(list map[uint64]listEntry, from position, index bool) (o
 		}
 	}
 	for id, l := range list {
-		// After a crash, the list may still contain a removed segment.
+		// After a crash, the list may still contain a segment that compaction has removed. So a segment without a
+		// file is not treated as missing if the index shows that the segment has no live data.
 		if s.segments[id] == nil && (!known(id) || s.live[id] > 0) {
 			s.missing[id] = l
 		}
@@ -271,7 +277,7 @@ func (s *DB) findLosses(list map[uint64]listEntry, from position, index bool) (o
 	for id, g := range s.segments {
 		want := list[id].size
 		g.synced = min(want, g.end)
-		if index && id < from.segment { // the index only covers durable data
+		if index && id < from.segment { // the index covers this whole segment, and the index refers only to durable data
 			g.synced = g.end
 		}
 		if index && id == from.segment {
@@ -316,7 +322,7 @@ func (s *DB) checkLosses(losses []loss, empty, wasUsed bool) error {
 	case s.opt.AcceptLoss:
 		s.opt.Logger.Error("segments are missing or truncated: their records are lost, as accepted with --accept-loss", "directory", s.dir, "lost", text)
 		return nil
-	case s.opt.NoGaps: // refuse, because the caller can replace this replica from its peers
+	case s.opt.NoGaps: // refuse to start, because the caller can restore this replica from its peers
 		return fmt.Errorf("%w: %s", ErrLoss, text)
 	}
 	return fmt.Errorf("%w: %s. Restore the files, or start once with --accept-loss to continue with the remaining data", ErrLoss, text)

@@ -22,8 +22,8 @@ func (s *DB) replay(ids []uint64, from position) (unread bool, err error) {
 	for _, id := range ids {
 		log.total += s.segments[id].end - start(id)
 	}
-	// Find the highest sequence number that any frame confirms as durable. Scan backward,
-	// and stop at the first segment that begins at or before that point.
+	// Find the highest sequence number that any frame confirms as durable. Scan backward, and stop at the first
+	// segment whose first frame is at or before that sequence number.
 	for _, id := range slices.Backward(ids) {
 		first := uint64(0)
 		_, failed, err := s.eachFrame(s.segments[id], start(id), s.unconfirmed(s.segments[id]), func(f *frame, _ uint64) error {
@@ -51,17 +51,17 @@ func (s *DB) replay(ids []uint64, from position) (unread bool, err error) {
 
 // replay is the state of crash recovery, which applies the log after the position of the index.
 //
-// No later frame confirms that the last frames, at most Options.MaxUnsynced bytes, are
-// durable. After a failed sync, Linux keeps the unwritten data in the page cache, marks
-// it as clean, and eventually drops it; another sync would succeed without writing it. So
-// these frames are rewritten and synced before they are trusted.
+// The frames at the end of the log, up to Options.MaxUnsynced bytes, have no later frame that confirms them as
+// durable. After a failed sync, Linux keeps the unwritten data in the page cache, marks it as clean, and eventually
+// drops it; another sync would succeed without writing it. The replay therefore rewrites and syncs these frames
+// before it trusts them.
 type replay struct {
 	store     *DB
-	last      uint64 // sequence number of the last frame
-	lastIn    uint64 // segment of the last frame
-	durable   uint64 // highest number that any frame confirms as durable
-	truncated bool   // a crash has truncated the log: drop the rest
-	unread    bool   // after a read error, missing frames may still exist
+	last      uint64 // sequence number of the most recently replayed frame
+	lastIn    uint64 // segment of the most recently replayed frame
+	durable   uint64 // highest sequence number that any frame confirms as durable
+	truncated bool   // a crash has truncated the log, so all further frames are dropped
+	unread    bool   // a read error has occurred, so frames that seem missing may still exist
 	failed    error  // the error that prevents rewriting frames
 
 	done, total uint64 // progress in bytes
@@ -72,13 +72,12 @@ type replay struct {
 // replayBatch is the number of frames per update of the index.
 const replayBatch = 1000
 
-// segment adds the frames of a segment from pos on to the index. It logs and
-// skips damage.
+// segment adds the frames of segment g to the index, starting at the offset pos. It logs and skips damaged frames.
 func (l *replay) segment(g *segment, pos uint64) error {
 	s := l.store
 	b := s.index.begin()
 	states := make(map[Key]*record)
-	var unconfirmed []Key // changed by rewritten frames
+	var unconfirmed []Key // the keys that the rewritten frames change
 	n, dropped, written := 0, 0, false
 	commit := func(end uint64) error {
 		if written {
@@ -114,8 +113,9 @@ func (l *replay) segment(g *segment, pos uint64) error {
 		if f.seq > l.last+1 && l.durable <= l.last && !l.unread {
 			l.truncated = true
 		}
-		// Other gaps in the sequence are harmless: a gap from an earlier crash is
-		// followed by voids, and compaction removes whole segments.
+		// With NoGaps, a gap in the sequence numbers is an error, except for two harmless kinds of gap. A gap that
+		// an earlier crash has left is followed by void frames. A gap that compaction has left consists of whole
+		// segments.
 		if s.opt.NoGaps && f.seq > l.last+1 && !l.truncated && f.kind != kindVoid && (g.id <= l.lastIn+1 || at > pos) {
 			return fmt.Errorf("%w: changes before byte %d of %s are damaged, and it is unknown which records they affect", ErrLoss, at, g.path)
 		}
@@ -128,10 +128,12 @@ func (l *replay) segment(g *segment, pos uint64) error {
 			written = true
 			return g.void(at, *f)
 		}
-		if f.seq > l.durable && !s.opt.ReadOnly { // A read-only store acknowledges nothing.
+		// Rewrite a frame that is not confirmed as durable. A read-only store skips this step, because it
+		// acknowledges no changes.
+		if f.seq > l.durable && !s.opt.ReadOnly {
 			written = true
 			l.rewrite(g, at, f)
-			if f.kind == kindPut || f.kind == kindDelete { // other kinds change no record
+			if f.kind == kindPut || f.kind == kindDelete { // frames of other kinds do not change a record
 				unconfirmed = append(unconfirmed, f.key)
 			}
 		}
@@ -182,10 +184,11 @@ func (l *replay) segment(g *segment, pos uint64) error {
 	return nil
 }
 
-// rewrite rewrites a frame unchanged.
+// rewrite writes a frame to its position again, without changing it, so that the next sync writes the frame to the
+// disk.
 func (l *replay) rewrite(g *segment, at uint64, f *frame) {
 	size := frameSize(f.dataLen)
-	if f.kind == kindVoid { // the data of a void is never read
+	if f.kind == kindVoid { // the data of a void frame is never read
 		size = headerSize
 	}
 	buf := make([]byte, min(size, writePiece))
@@ -206,8 +209,8 @@ func (l *replay) sync(g *segment) {
 	}
 }
 
-// fail records that the disk is not writable. The store becomes read-only, and
-// the index stays unchanged on disk, since it may only refer to durable data.
+// fail records that the disk is not writable. The store becomes read-only, and the index stays unchanged on disk,
+// because the index on disk must refer only to durable data.
 func (l *replay) fail(err error) {
 	if err != nil && l.failed == nil {
 		l.failed = l.store.fail(err)
@@ -215,8 +218,8 @@ func (l *replay) fail(err error) {
 	}
 }
 
-// failReads makes reads fail for records whose last change may not survive a
-// restart, as after a failed sync at run time.
+// failReads makes reads fail for the given keys, because the most recent change of each key may not survive a
+// restart. The store does the same after a sync fails during normal operation.
 func (s *DB) failReads(keys []Key, states map[Key]*record, why error) {
 	for _, key := range keys {
 		c := &Commit{store: s, key: key, record: states[key], done: make(chan struct{}), err: why}

@@ -14,19 +14,18 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// diskReserve is disk space (and inodes) reserved in files for operations that
-// must work on a full disk: those that free space, the index, and compaction. The
-// files are removed one by one when their space is needed, and recreated when the
-// disk has room.
+// diskReserve is disk space (and inodes) set aside in preallocated files, for the operations that must work on a
+// full disk. These are the writes of the index, compaction, and operations whose purpose is to release space. The
+// files are removed one by one when their space is needed, and are recreated when the disk has room.
 type diskReserve struct {
 	fs       vfs.FS
 	dir      string
 	log      *slog.Logger
-	fileSize int64 // bytes per file; 0 if there is no reserve
+	fileSize int64 // the intended size of each reserve file, in bytes; 0 if there is no reserve
 	existed  bool  // an earlier run had created reserve files
 
 	mu        sync.Mutex
-	allocated [reserveFiles]int64 // bytes per file
+	allocated [reserveFiles]int64 // the space that each reserve file currently occupies, in bytes
 }
 
 const (
@@ -34,10 +33,10 @@ const (
 	// ReservePrefix is the prefix of the names of the reserve files.
 	ReservePrefix = "reserve-"
 
-	// These are the numbers of reserve files that each kind of change may use. Each kind
-	// leaves some files for the kinds listed after it. Changes that free space only later
-	// must not starve those that free it now. Compaction may use all files, because no
-	// space is freed without it.
+	// These constants give the number of reserve files that each kind of change may use. Each kind leaves some
+	// files for the kinds that are listed after it, so that changes that release space only later cannot starve
+	// changes that release space immediately. Compaction may use all files, because no space is released without
+	// compaction.
 	reserveForRemoval = 2            // deletions that can be undone
 	reserveForReclaim = 3            // final deletions
 	reserveForDelete  = 4            // removal of records
@@ -52,13 +51,13 @@ const (
 	maxReserveShare = 16
 )
 
-// These determine the default sizes of segments and of the reserve. Half of the reserve
-// is for the engine itself: it holds the live data of a segment during compaction, and
-// the tables that the index writes meanwhile (see indexSizes).
+// These constants determine the default sizes of segments and of the reserve. Half of the reserve is for the engine
+// itself. That half has room for the live data of a segment during compaction, and for the tables that the index
+// writes in the meantime (see indexSizes).
 const (
 	minSegment      = 32 << 20
 	maxSegment      = 256 << 20
-	segmentShare    = 2048 // 1/2048 of the file system
+	segmentShare    = 2048 // a segment is 1/2048 of the file system
 	reserveSegments = 4    // size of the reserve, in segments
 )
 
@@ -134,10 +133,10 @@ func (s *DB) HasRoom(n int64) bool {
 
 func (r *diskReserve) path(i int) string { return filepath.Join(r.dir, fmt.Sprint(ReservePrefix, i+1)) }
 
-// exists reports whether an earlier run had a reserve.
+// exists reports whether an earlier run of the store had created reserve files.
 func (r *diskReserve) exists() bool { return r.existed }
 
-// missing returns how many bytes the reserve lacks.
+// missing returns the number of bytes by which the reserve is currently below its full size.
 func (r *diskReserve) missing() (n int64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -147,8 +146,8 @@ func (r *diskReserve) missing() (n int64) {
 	return n
 }
 
-// available returns how many bytes a change may write if it may use the given number of reserve files. The result ok
-// is false if the file system does not report its free space.
+// available returns how many bytes a change may write if it may use the given number of reserve files. The second
+// result is false if the file system does not report its free space.
 func (r *diskReserve) available(files int) (n int64, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -188,10 +187,12 @@ func (r *diskReserve) releaseUpTo(files int) bool {
 	return false
 }
 
-// use calls the function do. As long as that fails for lack of space, use frees a reserve file and calls it again.
+// use calls the function passed to it. As long as that function fails for lack of disk space, the method removes
+// one reserve file and calls the function again.
 func (r *diskReserve) use(do func() error) error { return r.useUpTo(reserveFiles, do) }
 
-// useUpTo is like the method use, but frees at most the given number of files in total.
+// useUpTo is like diskReserve.use, but stops removing reserve files once the number given in the parameter files
+// have been removed in total.
 func (r *diskReserve) useUpTo(files int, do func() error) error {
 	for {
 		err := do()
@@ -201,7 +202,7 @@ func (r *diskReserve) useUpTo(files int, do func() error) error {
 	}
 }
 
-// refill recreates missing files as long as there is room.
+// refill recreates the missing reserve files, as far as the disk has room for them.
 func (r *diskReserve) refill() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -225,8 +226,8 @@ func (r *diskReserve) refill() {
 	}
 }
 
-// allocate creates a file that occupies space. Some file systems, such as ZFS,
-// claim to preallocate but do not.
+// allocate creates a file that really occupies disk space. It does not rely on preallocation alone, because some
+// file systems, such as ZFS, report success without allocating anything.
 func (r *diskReserve) allocate(path string) error {
 	f, err := r.fs.Create(path, diskCategory)
 	if err != nil {
@@ -251,11 +252,11 @@ func (r *diskReserve) allocate(path string) error {
 	return errors.Join(err, f.Close())
 }
 
-// write fills a file where preallocation is unsupported. The data must not be
-// compressible.
+// write fills a reserve file with data, for file systems that do not support preallocation. The data is
+// pseudorandom, so that the file system cannot compress it.
 func (r *diskReserve) write(f vfs.File) error {
 	b := make([]byte, min(writePiece, r.fileSize))
-	x := rand.Uint64() | 1 // a different seed for each file, so that the file system cannot deduplicate them
+	x := rand.Uint64() | 1 // use a different seed for each file, so that the file system cannot deduplicate the files
 	for n := int64(0); n < r.fileSize; n += int64(len(b)) {
 		for i := range b {
 			x ^= x << 13
@@ -276,7 +277,7 @@ func isNoSpace(err error) bool {
 
 func isNotExist(err error) bool { return errors.Is(err, fs.ErrNotExist) }
 
-// diskError adds ErrNoSpace to errors of a full disk.
+// diskError wraps an error with ErrNoSpace if the error was caused by a full disk.
 func diskError(err error) error {
 	if isNoSpace(err) && !errors.Is(err, ErrNoSpace) {
 		return errors.Join(ErrNoSpace, err)

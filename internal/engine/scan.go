@@ -10,12 +10,13 @@ import (
 	"time"
 )
 
-// eachFrame calls f for the valid frames of a segment, and returns the end offset of the last one. It verifies the
-// data of the frames for which the function verify returns true. If verify is nil, it verifies no data and logs no
-// corruption.
+// eachFrame calls f for the valid frames of a segment, and returns the end offset of the last valid frame. It
+// verifies the data of the frames for which the function verify returns true. If verify is nil, it verifies no data
+// and logs no corruption.
 //
-// Corrupted frames are skipped. A read error is returned instead, because the data may be intact and a crash cannot
-// cause it. Only an Open with AcceptLoss skips read errors; eachFrame then reports them in its result unread.
+// Corrupted frames are skipped. A read error, in contrast, is returned, because the data may be intact and because
+// a crash cannot cause a read error. Only an Open with AcceptLoss skips read errors. In that case, eachFrame sets
+// its result named "unread" to true.
 func (s *DB) eachFrame(g *segment, pos uint64, verify func(f *frame, at uint64) bool, f func(fr *frame, at uint64) error) (end uint64, unread bool, err error) {
 	info, err := g.file.Stat()
 	if err != nil {
@@ -84,24 +85,27 @@ func (s *DB) eachFrame(g *segment, pos uint64, verify func(f *frame, at uint64) 
 		pos += frameSize(fr.dataLen)
 		end = pos
 	}
-	// Less than a header remains. Preallocated space is zeros.
+	// The rest of the file is too short for a header. Preallocated space contains zeros, so a nonzero byte here is
+	// the start of an incomplete frame, which is logged.
 	if rest := head[:size-min(pos, size)]; verify != nil && len(rest) > 0 && readFull(g, rest, pos) == nil && rest[0] != 0 {
 		s.opt.Logger.Error(incompleteEnd, "file", g.path, "at", pos)
 	}
 	return end, unread, nil
 }
 
-// unconfirmed returns a verify function for eachFrame during Open. It selects the frames that a crash may have torn,
-// which are the frames that no later frame confirms as durable. The confirming frame must come from the same run of
-// the program, because the next run drops torn frames and then declares everything durable. A gap in the sequence
-// numbers or a void marks such a restart.
+// unconfirmed returns a verify function for eachFrame during Open. It selects the frames that a crash may have
+// torn, which are the frames that no later frame confirms as durable. The confirming frame must come from the same
+// run of the program, because the next run drops torn frames and then declares everything durable. A gap in the
+// sequence numbers, or a void frame, shows where the program was restarted.
 func (s *DB) unconfirmed(g *segment) func(f *frame, at uint64) bool {
-	var confirmed, looked uint64 // offsets up to which frames are confirmed, and up to which they were examined
+	// The variable confirmed is the offset up to which frames are known to be durable. The variable looked is the
+	// offset up to which frames have been examined.
+	var confirmed, looked uint64
 	return func(f *frame, at uint64) bool {
 		if at >= looked {
 			confirmed, looked = s.lookAhead(g, at)
 		}
-		return at >= confirmed || f.kind == kindMap // replay decodes the data of a map
+		return at >= confirmed || f.kind == kindMap // always verify a map frame, because the replay decodes its data
 	}
 }
 
@@ -137,7 +141,7 @@ func (s *DB) lookAhead(g *segment, pos uint64) (confirmed, end uint64) {
 		end += size
 		ends = append(ends, end)
 	}
-	// The next segment confirms frames at the end of this one.
+	// Continue in the next segment, because its frames can confirm the frames at the end of this segment.
 	after := s.segments[g.id+1]
 	for at := uint64(0); after != nil && len(ends) > 0; {
 		size, ok := read(after, at)
@@ -151,8 +155,8 @@ func (s *DB) lookAhead(g *segment, pos uint64) (confirmed, end uint64) {
 
 const incompleteEnd = "dropped the incomplete last write of the log: a crash interrupted it before it was acknowledged, or the file is damaged"
 
-// isReadError reports whether a read itself failed, as opposed to the
-// verification of its data.
+// isReadError reports whether err comes from a failed read, rather than from data that was read but failed
+// verification.
 func isReadError(err error) bool {
 	return err != nil && !errors.Is(err, errNoFrame) && !errors.Is(err, ErrCorrupt)
 }
@@ -206,8 +210,8 @@ func (s *DB) checkFrame(g *segment, pos uint64, f *frame) error {
 // badBlock is how many bytes are skipped after a read error.
 const badBlock = 4096
 
-// findFrame searches for the next header in [pos, size). If it skips read errors, it returns the last error in the
-// result unread, even if it finds a header.
+// findFrame searches for the next header in [pos, size). If findFrame skips read errors, it returns the most recent
+// read error as its third result, even if it then finds a header.
 func (s *DB) findFrame(g *segment, pos, size uint64) (at uint64, ok bool, unread error) {
 	buf := make([]byte, 1<<20)
 	head := make([]byte, headerSize)
@@ -222,7 +226,7 @@ func (s *DB) findFrame(g *segment, pos, size uint64) (at uint64, ok bool, unread
 			if unread = err; !s.skipUnreadable {
 				return 0, false, err
 			}
-			if len(want) > badBlock { // narrow down the error
+			if len(want) > badBlock { // retry with smaller reads, to find out which block is unreadable
 				step = badBlock
 				continue
 			}

@@ -14,7 +14,7 @@ import (
 // segment is one file of the log.
 type segment struct {
 	id   uint64
-	salt uint32 // see frame.seal
+	salt uint32 // the random seed of the checksums in frame headers; see frame.seal
 	file vfs.File
 	path string
 
@@ -29,9 +29,8 @@ type segment struct {
 	truncated bool   // the file is shorter than it was when written
 }
 
-// allocateStep is how much space is preallocated at once, so that a full disk is detected
-// before a frame is written. It is limited to 1/8 of a segment, because unused space is
-// wasted.
+// allocateStep is how much space is preallocated at once, so that a full disk is detected before a frame is
+// written. The step is limited to 1/8 of a segment, because preallocated space that is never used is wasted.
 const (
 	allocateStep  = 8 << 20
 	allocateShare = 8
@@ -104,8 +103,9 @@ func syncDir(fs vfs.FS, dir string) error {
 	return d.Close()
 }
 
-// reserve allocates space in the log for a frame. If the disk is full, it may free space by removing some of the
-// preallocated files of the diskReserve; the parameter files is the maximum number. DB.mu must be held.
+// reserve assigns a position in the log to a frame of the given size. If the disk is full, the method may make room
+// by deleting some of the placeholder files that diskReserve keeps for this purpose. The parameter files is the
+// maximum number of placeholder files to delete. DB.mu must be held.
 func (s *DB) reserve(size uint64, files int) (*segment, uint64, error) {
 	if err := s.checkIndexRoom(files > 0); err != nil {
 		return nil, 0, err
@@ -125,7 +125,7 @@ func (s *DB) reserve(size uint64, files int) (*segment, uint64, error) {
 			s.trim(g)
 		}
 		g = n
-		s.wakeSyncer() // to update the index soon
+		s.wakeSyncer() // wake the syncer, so that the index is updated soon
 	}
 	if g.end+size > g.allocated {
 		if err := s.allocate(g, size, files); err != nil {
@@ -137,8 +137,9 @@ func (s *DB) reserve(size uint64, files int) (*segment, uint64, error) {
 	return g, pos, nil
 }
 
-// allocate preallocates space for a frame and, if there is enough, for later frames. On an almost full disk, it
-// allocates no more than the frame needs, since the next frame may not be allowed to use the remaining space.
+// allocate preallocates space for a frame and, if the disk has enough room, for later frames too. On an almost full
+// disk, it allocates no more than the frame needs, since the next frame may not be allowed to use the remaining
+// space.
 func (s *DB) allocate(g *segment, size uint64, files int) error {
 	left := uint64(s.opt.SegmentSize) - min(g.end, uint64(s.opt.SegmentSize))
 	step := max(size, min(allocateStep, uint64(s.opt.SegmentSize/allocateShare), left))
@@ -155,18 +156,19 @@ func (s *DB) allocate(g *segment, size uint64, files int) error {
 		step = size
 		err = s.diskReserve.useUpTo(files, func() error { return g.file.Preallocate(int64(g.end), int64(size)) })
 	}
-	if isNoSpace(err) { // the write would be incomplete
+	if isNoSpace(err) { // fail now, because the frame could be written only in part
 		return diskError(err)
 	}
-	if err != nil { // preallocation is unsupported: the write may fail instead
+	// Preallocation is not supported. Continue without it; if the disk is full, the write itself will fail.
+	if err != nil {
 		step = size
 	}
 	g.allocated = g.end + step
 	return nil
 }
 
-// trim frees the unused preallocated space of a segment once the segment is closed and
-// durable. This matters on small disks. DB.mu must be held.
+// trim frees the unused preallocated space of a segment once the segment is durable and receives no more frames.
+// This matters on small disks. DB.mu must be held.
 func (s *DB) trim(g *segment) {
 	if g != s.active && g.synced == g.end && g.allocated > g.end {
 		g.allocated = g.end
@@ -174,12 +176,12 @@ func (s *DB) trim(g *segment) {
 	}
 }
 
-// maxWaiting limits the frames that deletions and compaction may add to an index
-// that waits for disk space.
+// maxWaiting is the maximum number of frames that deletions and compaction may add to the index while the index is
+// waiting for disk space.
 const maxWaiting = 10_000
 
-// checkIndexRoom returns an error while the index waits for disk space, because
-// it would keep changes in memory. DB.mu must be held.
+// checkIndexRoom returns an error while the index is waiting for disk space, because further changes would
+// accumulate in memory. Up to maxWaiting urgent changes are allowed anyway. DB.mu must be held.
 func (s *DB) checkIndexRoom(urgent bool) error {
 	if !s.index.fsys.full() {
 		s.waiting = 0
@@ -192,18 +194,18 @@ func (s *DB) checkIndexRoom(urgent bool) error {
 	return fmt.Errorf("%w, not even for the index", ErrNoSpace)
 }
 
-// scratch pools buffers for small frames, which are written with a single call.
+// scratch is a pool of buffers in which small frames are assembled, so that each frame is written with a single
+// call.
 var scratch = sync.Pool{New: func() any { b := make([]byte, 0, 128<<10); return &b }}
 
-// writePiece is the largest single write. For larger writes, Linux allocates huge pages
-// in the page cache, which a virtual machine may have to reclaim from its host. Writes of
-// 4 MiB were half as fast, and delayed other writers of the file. Writes are aligned to
-// multiples of this size, because a write that ends within a page takes twice the CPU
-// time.
+// writePiece is the maximum size of a single write to a segment, in bytes. For larger writes, Linux allocates huge
+// pages in the page cache, which a virtual machine may have to reclaim from its host. In measurements, writes of 4
+// MiB were half as fast, and delayed other writers of the file. Writes are aligned to multiples of this size,
+// because a write that ends within a page takes twice the CPU time.
 const writePiece = 128 << 10
 
-// write writes a frame. The header of a large frame is written last, so that each piece is checksummed while it is in
-// the processor's cache. Nothing reads an incomplete frame.
+// write writes a frame. The header of a large frame is written last, so that each piece is checksummed while it is
+// in the processor's cache. This order is safe, because no reader accesses a frame before the frame is complete.
 func (g *segment) write(pos uint64, f *frame, data [][]byte) error {
 	size := frameSize(f.dataLen)
 	at := headerSize + tableSize(f.dataLen) // offset of the data in the frame
@@ -266,10 +268,10 @@ func writeEach(f vfs.File, parts [][]byte, pos int64) error {
 	return nil
 }
 
-// sync makes everything written durable.
+// sync makes all data that was written to the segment durable.
 func (g *segment) sync() error { return uninterrupted(g.file.SyncData) }
 
-// void replaces a frame with one that readers skip.
+// void overwrites the frame at pos with a void frame, which readers skip.
 func (g *segment) void(pos uint64, f frame) error {
 	f.kind = kindVoid
 	head := make([]byte, headerSize)
@@ -278,9 +280,9 @@ func (g *segment) void(pos uint64, f frame) error {
 	return err
 }
 
-// pin prevents the removal of a record's segments. It returns false if compaction has
-// already removed one; the index then has the new location. A segment that is missing for
-// another reason causes an error when it is read.
+// pin prevents the removal of a record's segments. It returns false if compaction has already removed one of these
+// segments. In that case, the index has the record's new location. A segment that is missing for another reason
+// causes an error when it is read.
 func (s *DB) pin(r *record) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -354,8 +356,7 @@ func (s *DB) retire(g *segment) error {
 	return nil
 }
 
-// removeFile removes the file of a segment. If that fails, the next Open finds it
-// again.
+// removeFile removes the file of a segment. If that fails, the next Open finds the segment again.
 func (s *DB) removeFile(g *segment) {
 	g.file.Close()
 	if err := s.opt.FS.Remove(g.path); err != nil {

@@ -31,8 +31,8 @@ func (s *DB) snapshot(key Key, r *record) (*Snapshot, bool) {
 // Info describes the record.
 func (p *Snapshot) Info() Info { return p.rec.info }
 
-// Version changes with each change of the record, but not when compaction moves
-// it.
+// Version returns a number that changes with each change of the record. The number stays the same when compaction
+// moves the record.
 func (p *Snapshot) Version() uint64 { return p.rec.version }
 
 // Position returns the location of the record: a file name relative to the
@@ -53,7 +53,7 @@ func (s *DB) position(r *record) (file string, offset uint64) {
 	return file, offset
 }
 
-// Close releases the files. It may be called repeatedly.
+// Close unpins the record's segment files. It may be called repeatedly.
 func (p *Snapshot) Close() {
 	if !p.closed.Swap(true) {
 		p.store.unpin(p.rec)
@@ -86,8 +86,8 @@ func (p *Snapshot) ReadCached(b []byte, off int64) error {
 	return p.Read(b, off, true)
 }
 
-// Read is the same as ReadAt if the parameter raw is false. Otherwise it skips checksums, and returns zeros for lost
-// bytes.
+// Read is like ReadAt. If the parameter named "raw" is true, Read does not verify checksums, and returns zeros in
+// place of lost bytes.
 func (p *Snapshot) Read(b []byte, off int64, raw bool) error {
 	readExtent := p.readExtent
 	if raw {
@@ -104,7 +104,7 @@ func (p *Snapshot) Read(b []byte, off int64, raw bool) error {
 		if e.at >= end {
 			break
 		}
-		if e.at > at { // a gap
+		if e.at > at { // a gap between extents reads as zeros
 			clear(b[:e.at-at])
 			b, at = b[e.at-at:], e.at
 		}
@@ -118,11 +118,11 @@ func (p *Snapshot) Read(b []byte, off int64, raw bool) error {
 	return nil
 }
 
-// verifyStep is how much is read at once, in whole blocks, so that it is verified
-// while in the processor's cache.
+// verifyStep is the number of bytes that are read at once. It is a whole number of blocks, and small enough that
+// the data is still in the processor's cache when it is verified.
 const verifyStep = 4 * blockSize
 
-// blockBuffers are for data that is only read to be verified.
+// blockBuffers is a pool of buffers for data that is read only to verify a checksum.
 var blockBuffers = sync.Pool{New: func() any { b := make([]byte, blockSize+headerSize+4); return &b }}
 
 // segmentOf returns the segment that an extent is in.
@@ -138,7 +138,7 @@ func (p *Snapshot) segmentOf(e extent) (*segment, error) {
 	return nil, fmt.Errorf("%w: %d bytes of the record are in segment %d, which is missing", ErrCorrupt, e.n, e.segment)
 }
 
-// readRaw is readExtent without verification.
+// readRaw is like readExtent, but does not verify checksums.
 func (p *Snapshot) readRaw(e extent, off uint64, b []byte) error {
 	g, err := p.segmentOf(e)
 	if err == nil {
@@ -158,10 +158,10 @@ func (p *Snapshot) readExtent(e extent, off uint64, b []byte) error {
 		return err
 	}
 	where := func(err error) error { return fmt.Errorf("%s at %d: %w", filepath.Base(g.path), e.pos, err) }
-	from := e.skip + off // within the frame's data
+	from := e.skip + off // the offset within the frame's data
 	buf := blockBuffers.Get().(*[]byte)
 	defer blockBuffers.Put(buf)
-	if e.dataLen <= blockSize { // a single read
+	if e.dataLen <= blockSize { // the frame is small enough for a single read
 		whole := (*buf)[:frameSize(e.dataLen)]
 		if err := p.fill(g, whole, e.pos); err != nil {
 			return where(err)
@@ -190,7 +190,7 @@ func (p *Snapshot) readExtent(e extent, off uint64, b []byte) error {
 		block := from / blockSize
 		start := block * blockSize
 		size := min(blockSize, e.dataLen-start)
-		if from != start || uint64(len(b)) < size { // only part of a block
+		if from != start || uint64(len(b)) < size { // the caller wants only a part of this block
 			data := (*buf)[:size]
 			if err := p.fill(g, data, base+start); err != nil {
 				return where(err)
@@ -202,7 +202,7 @@ func (p *Snapshot) readExtent(e extent, off uint64, b []byte) error {
 			b, from = b[n:], from+uint64(n)
 			continue
 		}
-		n := uint64(len(b)) / blockSize * blockSize // whole blocks, directly into b
+		n := uint64(len(b)) / blockSize * blockSize // read whole blocks directly into b
 		if start+uint64(len(b)) == e.dataLen {
 			n = uint64(len(b))
 		}
@@ -218,7 +218,8 @@ func (p *Snapshot) readExtent(e extent, off uint64, b []byte) error {
 	return nil
 }
 
-// checkHeader verifies that the buffer head begins with the frame that e refers to, and returns its table.
+// checkHeader verifies that the buffer in the parameter head begins with the header of the frame that e refers to.
+// It returns the frame's checksum table.
 func (p *Snapshot) checkHeader(g *segment, e extent, head []byte) (table []byte, err error) {
 	var f frame
 	if err := f.decode(head, g.salt); err != nil {
@@ -231,7 +232,7 @@ func (p *Snapshot) checkHeader(g *segment, e extent, head []byte) (table []byte,
 	return table, nil
 }
 
-// fill reads from a segment.
+// fill reads len(b) bytes from segment g, starting at the offset pos.
 func (p *Snapshot) fill(g *segment, b []byte, pos uint64) error {
 	if !p.cached {
 		return readFull(g, b, pos)
@@ -253,7 +254,7 @@ func readFull(g *segment, b []byte, pos uint64) error {
 	return err
 }
 
-// position is a position in the log.
+// position identifies a point in the log by its segment and offset.
 type position struct {
 	segment uint64
 	offset  uint64

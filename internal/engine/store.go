@@ -24,7 +24,7 @@ type Time = wire.Time
 
 // Info describes a record.
 type Info struct {
-	Size      uint64 // bytes
+	Size      uint64 // the size of the record, in bytes
 	Reserved  uint64 // opaque to the engine
 	Timestamp Time
 	UserFlags uint64
@@ -69,7 +69,7 @@ const (
 	SyncNone
 )
 
-// ParseSyncMode parses always, interval or none.
+// ParseSyncMode parses the name of a sync mode: "always", "interval" or "none".
 func ParseSyncMode(s string) (SyncMode, error) {
 	switch s {
 	case "always":
@@ -93,29 +93,28 @@ type Options struct {
 	// MinFree is the size in bytes of the reserve for operations on a full disk: deletions, compaction and the index.
 	// See setSizes for the default. The maximum is 1/16 of the file system.
 	MinFree int64
-	// MaxUnsynced limits the bytes that wait for a sync; default 64 MiB.
+	// MaxUnsynced is the maximum number of bytes that may be written but not yet synced. The default is 64 MiB.
 	MaxUnsynced int64
-	// AcceptLoss lets Open continue if files are missing or truncated and the
-	// affected records are unknown. Otherwise, it returns ErrLoss.
+	// AcceptLoss lets Open continue if files are missing or truncated and the affected records are unknown. Without
+	// AcceptLoss, Open then returns ErrLoss.
 	AcceptLoss bool
-	// NoGaps makes Open return ErrLoss if durable frames are so corrupted that their keys
-	// are unknown. Otherwise such frames are logged and skipped, which leaves their
-	// records missing or stale.
+	// NoGaps makes Open return ErrLoss if durable frames are so corrupted that their keys are unknown. Without
+	// NoGaps, such frames are logged and skipped, which leaves their records missing or stale.
 	NoGaps bool
-	// Used means that the directory has held a store before, so that Open treats an empty
-	// directory as data loss.
+	// Used tells Open that the directory has contained a store before. Open then treats an empty directory as data
+	// loss.
 	Used bool
 	// Starting is a context whose cancellation aborts Open. The next Open repeats the unfinished work. Default:
 	// context.Background().
 	Starting context.Context
-	// Progress is called about once a second while Open reads the log, with the
-	// bytes done and the total.
+	// Progress is called about once a second while Open reads the log. It receives the number of bytes read so far
+	// and the total number of bytes to read.
 	Progress func(done, total int64)
 	// ReadOnly opens the segments read-only and disables compaction. The caller must not
 	// make changes.
 	ReadOnly bool
-	// OnDamage is called once, in its own goroutine, when the index is found to
-	// be damaged: reopening the store rebuilds it.
+	// OnDamage is called once, in its own goroutine, when the index is found to be damaged. Reopening the store
+	// rebuilds the index.
 	OnDamage func()
 	Logger   *slog.Logger
 	FS       vfs.FS // default: the operating system's file system
@@ -163,7 +162,7 @@ type DB struct {
 	lock        io.Closer
 	diskReserve *diskReserve
 	index       *index
-	keys        [256]sync.Mutex // see lockOf
+	keys        [256]sync.Mutex // striped locks for the keys; see lockOf
 
 	listing        sync.Mutex    // held while the list of segments is written
 	compacting     chan struct{} // semaphore for compaction
@@ -173,11 +172,11 @@ type DB struct {
 	checkpointed   time.Time   // when the rebuild was last saved
 	skipped        bool        // the replay skipped unreadable parts of segments
 	opened         atomic.Bool // Open has finished
-	reportOnce     sync.Once   // see reportDamage
+	reportOnce     sync.Once   // ensures that reportDamage calls OnDamage only once
 	skipUnreadable bool        // Open continues after read errors
 
 	unsynced     *semaphore.Weighted
-	syncRequests atomic.Int32          // callers that wait for a sync
+	syncRequests atomic.Int32          // the number of callers that are waiting for a sync
 	syncDue      atomic.Bool           // a timer will sync the lazy changes
 	failed       atomic.Pointer[error] // why the store is read-only
 	closing      chan struct{}
@@ -190,7 +189,7 @@ type DB struct {
 	missing  map[uint64]listEntry // segments whose files are missing
 	removed  map[uint64]bool      // segments that compaction has removed
 	lastID   uint64               // highest segment number known to be used
-	waiting  int                  // changes added to the index while it waits for disk space
+	waiting  int                  // the number of changes added to the index while it waits for disk space
 	active   *segment
 	live     map[uint64]int64 // live bytes by segment
 	records  int64
@@ -202,7 +201,7 @@ type DB struct {
 	closed   bool
 	lost     map[uint64]struct{} // segments with read errors during compaction
 	copied   atomic.Int64        // bytes written by compaction
-	freed    atomic.Int64        // segments freed by compaction
+	freed    atomic.Int64        // the number of segments that compaction has freed
 }
 
 // Open opens or creates the store in a directory, and replays the part of the log that is
@@ -240,12 +239,11 @@ func Open(dir string, opt Options) (*DB, error) {
 	return s, nil
 }
 
-// closeTimeout limits Close: an unresponsive disk must not prevent the process
-// from ending.
+// closeTimeout is the time limit for Close, so that an unresponsive disk cannot prevent the process from ending.
 const closeTimeout = 8 * time.Second
 
-// Close makes everything durable and closes the files. Snapshots must be closed first. It takes at most ten seconds;
-// the next Open completes the index if necessary.
+// Close makes everything durable and closes the files. Snapshots must be closed first. Close takes at most ten
+// seconds. If it runs out of time, the next Open completes the index.
 func (s *DB) Close() error {
 	s.mu.Lock()
 	if s.closed {
@@ -299,8 +297,8 @@ func (s *DB) closeFiles() (err error) {
 	return err
 }
 
-// fail makes the store read-only: after a failed write or sync, the contents of
-// the disk are unknown.
+// fail makes the store read-only. It is called after a failed write or sync, because the contents of the disk are
+// then unknown.
 func (s *DB) fail(err error) error {
 	err = fmt.Errorf("%w: %w", ErrReadOnly, err)
 	if s.failed.CompareAndSwap(nil, &err) {
@@ -320,25 +318,24 @@ func (s *DB) failure() error {
 type Change struct {
 	Delete    bool // if set, the other fields are ignored
 	Data      [][]byte
-	Offset    uint64 // where Data is written in the record
+	Offset    uint64 // the offset in the record at which Data is written
 	Size      uint64 // new size of the record, which is truncated or extended with zeros
 	Reserved  uint64
 	Timestamp Time
 	UserFlags uint64
 	Flags     uint64
 	Index     uint64
-	// Lazy means that the change is already durable elsewhere, so readers do not wait for
-	// its sync. It is synced with the next change that is not lazy, or after a second.
+	// Lazy means that the change is already durable elsewhere, so readers do not wait for its sync. A lazy change
+	// is synced together with the next change that is not lazy, or after a second.
 	Lazy bool
-	// Cold marks data that is unlikely to be read soon. It is dropped from the page cache after its
-	// sync, so that it does not evict data that is in use.
+	// Cold marks data that is unlikely to be read soon. Such data is dropped from the page cache after its sync, so
+	// that it does not evict data that is in use.
 	Cold bool
-	// UseReserve allows a small change to use the reserve, because it belongs to
-	// an operation that frees space. If there is no room, it waits for
-	// compaction.
+	// UseReserve allows a small change to use the disk reserve. Set it if the change belongs to an operation whose
+	// purpose is to release disk space. If there is no room even in the reserve, the change waits for compaction.
 	UseReserve bool
-	// Reclaim lets a change with UseReserve use more of the reserve, because its
-	// operation frees space immediately.
+	// Reclaim lets a change that has UseReserve set use a larger part of the reserve. Set it if the change's
+	// operation releases disk space immediately.
 	Reclaim bool
 }
 
@@ -354,7 +351,7 @@ type Commit struct {
 	cost    int64
 	seq     uint64
 	void    bool // the frame changes no record
-	written bool // guarded by DB.mu
+	written bool // the write of the frame has finished; guarded by DB.mu
 	done    chan struct{}
 	err     error
 	now     bool // the change is acknowledged before it is durable
@@ -379,7 +376,7 @@ func (c *Commit) Position() (file string, offset uint64) {
 	return c.store.position(c.record)
 }
 
-// Wait returns when the change is acknowledged according to the SyncMode.
+// Wait blocks until the change is acknowledged according to the SyncMode.
 func (c *Commit) Wait(ctx context.Context) error {
 	if c.now || c.done == nil {
 		return nil
@@ -395,8 +392,8 @@ func (c *Commit) Wait(ctx context.Context) error {
 	}
 }
 
-// current returns the newest state of a key and, if it is not durable yet, its
-// change.
+// current returns the newest state of a key. If that state is not durable yet, current also returns the Commit that
+// produced the state.
 func (s *DB) current(key Key) (*record, *Commit, error) {
 	s.mu.Lock()
 	c := s.overlay[key]
@@ -412,8 +409,8 @@ func (s *DB) current(key Key) (*record, *Commit, error) {
 	return r, nil, err
 }
 
-// lockOf returns the striped lock for a key. It mixes several bytes, because derived keys
-// may differ in only a few.
+// lockOf returns the striped lock for a key. It mixes several bytes of the key, because keys that are derived from
+// each other may differ in only a few bytes.
 func (s *DB) lockOf(key *Key) *sync.Mutex { return &s.keys[key[0]^key[1]^key[63]] }
 
 // Get returns a record. It waits until the state is acknowledged according to the
@@ -427,7 +424,8 @@ func (s *DB) Get(ctx context.Context, key Key) (*Snapshot, error) {
 	})
 }
 
-// get implements Get and Newest. It calls the function wait if the newest change of the key is not durable yet.
+// get implements Get and Newest. It calls the function in the parameter named "wait" if the newest change of the
+// key is not durable yet.
 func (s *DB) get(ctx context.Context, key Key, wait func(*Commit) error) (*Snapshot, error) {
 	for range maxMoves {
 		if err := ctx.Err(); err != nil {
@@ -448,7 +446,7 @@ func (s *DB) get(ctx context.Context, key Key, wait func(*Commit) error) (*Snaps
 		if snap, ok := s.snapshot(key, r); ok {
 			return snap, nil
 		}
-		// Compaction has moved the record.
+		// Compaction has moved the record in the meantime, so look up the record again.
 	}
 	return nil, errMoved
 }
@@ -460,8 +458,8 @@ func (s *DB) Newest(ctx context.Context, key Key) (*Snapshot, error) {
 }
 
 // Recent is a non-blocking Get: it uses only cached index entries, and the Snapshot reads only from the page cache.
-// If the result known is false, the caller must use Get. A nil Snapshot with known set means that the record does not
-// exist.
+// If the second result is false, the entry is not cached and the caller must use Get. If the second result is true
+// and the Snapshot is nil, the record does not exist.
 func (s *DB) Recent(key Key) (snap *Snapshot, known bool) {
 	s.mu.Lock()
 	c, closed := s.overlay[key], s.closed
@@ -489,14 +487,12 @@ const maxMoves = 100
 
 var errMoved = fmt.Errorf("%w: an entry refers to a removed segment", errIndex)
 
-// Update performs an atomic read-modify-write of a record. fn receives the newest state,
-// which may not be durable yet, or nil if the record does not exist. It returns the
-// change, or nil for no change. fn is called again if the change had to wait for disk
-// space.
+// Update performs an atomic read-modify-write of a record. The function fn receives the newest state, which may not
+// be durable yet, or nil if the record does not exist. The function returns the change to make, or nil for no
+// change. It is called again if the change had to wait for disk space.
 //
-// When Update returns, the change is ordered before all later changes of the key; use
-// Commit.Wait to wait for the acknowledgement. The caller must not modify the data until
-// Update returns.
+// When Update returns, the change is ordered before all later changes of the key; use Commit.Wait to wait for the
+// acknowledgement. The caller must not modify the data until Update returns.
 func (s *DB) Update(ctx context.Context, key Key, fn func(old *Snapshot) (*Change, error)) (*Commit, error) {
 	for tries := 0; ; tries++ {
 		freed := s.freed.Load()
@@ -508,8 +504,8 @@ func (s *DB) Update(ctx context.Context, key Key, fn func(old *Snapshot) (*Chang
 	}
 }
 
-// maxRoomRetries limits how often a change retries because other changes took the space
-// that was freed for it.
+// maxRoomRetries limits how often a change is retried on a full disk. A retry is needed when other changes have
+// taken the space that compaction released for this change.
 const maxRoomRetries = 100
 
 // update is like Update, but does not wait for disk space.
@@ -544,7 +540,9 @@ func (s *DB) update(ctx context.Context, key Key, fn func(old *Snapshot) (*Chang
 		return nil, n, err
 	}
 	if change == nil || change.Delete && old == nil {
-		if last != nil { // wait for the pending change that produced the current state
+		// Nothing changes, but the current state is not durable yet. Return the pending change that produced this
+		// state, so that the caller waits for that change.
+		if last != nil {
 			return last, n, nil
 		}
 		return &Commit{store: s, key: key, record: old}, n, nil
@@ -564,13 +562,13 @@ func (s *DB) update(ctx context.Context, key Key, fn func(old *Snapshot) (*Chang
 		data = nil
 	} else if old != nil {
 		f.keep, f.prev = min(old.info.Size, change.Size), tagOf(old.version)
-		if change.Offset == old.info.Size && f.dataLen > 0 { // an append
+		if change.Offset == old.info.Size && f.dataLen > 0 { // the change appends to the record
 			from := mergeFrom(old.extents, old.info.Size, f.dataLen)
 			if from < len(old.extents) {
 				at := old.extents[from].at
 				if more := old.info.Size - at; !change.UseReserve || more <= maxReserveMerge || s.diskReserve.missing() == 0 {
 					tail := make([]byte, more)
-					if err := snap.ReadAt(tail, int64(at)); err == nil { // do not merge damaged parts
+					if err := snap.ReadAt(tail, int64(at)); err == nil { // merge only if the existing bytes are readable
 						data = append([][]byte{tail}, data...)
 						f.offset, f.dataLen = at, f.dataLen+more
 					}
@@ -578,7 +576,7 @@ func (s *DB) update(ctx context.Context, key Key, fn func(old *Snapshot) (*Chang
 			}
 		}
 	}
-	if f.offset == 0 && f.dataLen >= f.keep { // nothing of the old state remains
+	if f.offset == 0 && f.dataLen >= f.keep { // the change overwrites all bytes of the previous version
 		f.keep, f.prev = 0, 0
 	}
 	if change.UseReserve && !change.Delete && f.dataLen <= maxReserveWrite {

@@ -45,9 +45,9 @@ func TestChangesOfParts(t *testing.T) {
 		require.NoError(t, update(s, key(1), func(*Snapshot) *Change { return &c }))
 	}
 	require.NoError(t, set(s, key(1), []byte("0123456789")))
-	change(Change{Data: [][]byte{[]byte("ab")}, Offset: 3, Size: 10}) // in the middle
+	change(Change{Data: [][]byte{[]byte("ab")}, Offset: 3, Size: 10}) // write in the middle of the record
 	requireRecord(t, s, key(1), []byte("012ab56789"))
-	change(Change{Data: [][]byte{[]byte("X")}, Offset: 12, Size: 13}) // after a gap
+	change(Change{Data: [][]byte{[]byte("X")}, Offset: 12, Size: 13}) // write after a gap
 	requireRecord(t, s, key(1), []byte("012ab56789\x00\x00X"))
 	change(Change{Size: 4}) // truncate
 	requireRecord(t, s, key(1), []byte("012a"))
@@ -102,7 +102,7 @@ func TestSnapshotIsolation(t *testing.T) {
 	snap, err := s.Get(context.Background(), key(1))
 	require.NoError(t, err)
 	require.NoError(t, set(s, key(1), []byte("new")))
-	for i := range 4 { // fill segments, so that the old one can be reclaimed
+	for i := range 4 { // fill more segments, so that the segment with the old version can be reclaimed
 		require.NoError(t, set(s, key(2), pattern(i, 700_000)))
 	}
 	require.NoError(t, s.Compact(context.Background()))

@@ -17,7 +17,7 @@ import (
 
 var quiet = slog.New(slog.DiscardHandler)
 
-// newStore opens a store, on an in-memory file system unless opt sets one.
+// newStore opens a store. It uses an in-memory file system unless opt.FS is set.
 func newStore(t testing.TB, opt Options) *DB {
 	t.Helper()
 	if opt.FS == nil {
@@ -35,14 +35,13 @@ func newStore(t testing.TB, opt Options) *DB {
 	return s
 }
 
-// key returns the nth test key. The keys are spread over the key locks like
-// hashes.
+// key returns the nth test key. Like real hashed keys, the test keys are spread evenly over the striped key locks.
 func key(n int) (k Key) {
 	copy(k[:], fmt.Sprintf("%c%c-key-%d", byte(n), byte(n>>8), n))
 	return k
 }
 
-// set replaces a record and waits until that is acknowledged.
+// set replaces a record and waits until the change is acknowledged.
 func set(s *DB, k Key, data []byte) error {
 	return update(s, k, func(*Snapshot) *Change { return &Change{Data: [][]byte{data}, Size: uint64(len(data))} })
 }
@@ -70,8 +69,8 @@ func update(s *DB, k Key, fn func(*Snapshot) *Change) error {
 	return c.Wait(context.Background())
 }
 
-// get reads a whole record, both with and without checksum verification. The
-// remains of a damaged record must be readable without it.
+// get reads a whole record, both with and without checksum verification. The read without verification must succeed
+// even if the record is damaged.
 func get(s *DB, k Key) ([]byte, error) {
 	snap, err := s.Get(context.Background(), k)
 	if err != nil {

@@ -7,13 +7,13 @@ import (
 	"slices"
 )
 
-// A tombstone must outlive the record: if the index is lost, only the segments
-// show what exists. So compaction keeps a tombstone, and counts it as live, as
-// long as an older segment may contain its key. The keys of a segment are read
-// once, when the first tombstone needs them.
+// A tombstone must stay in the log for as long as older frames of its record do. If the index is lost, only the
+// segments show which records exist, and a missing tombstone would bring the record back. Compaction therefore
+// keeps a tombstone, and treats it as live data, as long as an older segment may contain the tombstone's key. The
+// keys of a segment are read once, when the first such check needs them.
 
-// bloomFilter holds the keys of a segment. With 12 bits per key and 8 probes, it has 0.3%
-// false positives.
+// bloomFilter is a Bloom filter of the keys in a segment. With 12 bits per key and 8 probes, it has 0.3% false
+// positives.
 type bloomFilter struct {
 	bits []uint64
 }
@@ -21,7 +21,8 @@ type bloomFilter struct {
 const (
 	filterBits   = 12
 	filterProbes = 8
-	// maxFilters limits the memory for filters, in bytes. They can be rebuilt.
+	// maxFilters limits the memory of the cached Bloom filters, in bytes. A filter that is not cached can be
+	// rebuilt from its segment.
 	maxFilters = 16 << 20
 )
 
@@ -60,7 +61,8 @@ type tombstones struct {
 	filters map[uint64]*bloomFilter
 	size    int // total size of the filters, in bytes
 	removed int // number of segments removed since Open
-	// counted holds, for each segment, the value of the field removed when its needed tombstones were last counted.
+	// counted records when the needed tombstones of each segment were most recently counted. The time is expressed
+	// as the value that the field named "removed" had at that moment.
 	counted map[uint64]int
 	needed  map[uint64]int64
 }
@@ -76,7 +78,7 @@ func (s *DB) forgetSegment(id uint64) {
 	g.removed++
 }
 
-// filterOf returns the filter of a segment that no longer changes.
+// filterOf returns the Bloom filter of a segment's keys. The segment must no longer receive frames.
 func (s *DB) filterOf(ctx context.Context, g *segment) (*bloomFilter, error) {
 	if f := s.tombstones.filters[g.id]; f != nil {
 		return f, nil
@@ -105,7 +107,7 @@ func (s *DB) filterOf(ctx context.Context, g *segment) (*bloomFilter, error) {
 	return f, nil
 }
 
-// mayBeOlder reports whether a segment older than the segment with the given id may contain key.
+// mayBeOlder reports whether the key may occur in a segment whose number is lower than id.
 func (s *DB) mayBeOlder(ctx context.Context, id uint64, key *Key) (bool, error) {
 	s.mu.Lock()
 	var older []*segment
@@ -116,7 +118,7 @@ func (s *DB) mayBeOlder(ctx context.Context, id uint64, key *Key) (bool, error) 
 		}
 	}
 	found := false
-	for other := range s.missing { // a missing segment may be restored later
+	for other := range s.missing { // a missing segment may contain the key, and may be restored later
 		found = found || other < id
 	}
 	s.mu.Unlock()

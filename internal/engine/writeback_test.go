@@ -14,14 +14,14 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// pageCache models how Linux handles a failed writeback: the sync marks the dirty pages
-// as clean. They stay readable until they are evicted, and no later sync writes them.
+// pageCache models how Linux handles a failed writeback: the failed sync marks the dirty pages as clean. These
+// pages stay readable until they are evicted, and no later sync writes them.
 type pageCache struct {
 	mu    sync.Mutex
 	files map[string]*cachedFile
 }
 
-// cachedFile holds the on-disk content of the pages that differ from the cache, by page number.
+// cachedFile contains the on-disk content of each page whose cached content is different, keyed by page number.
 type cachedFile struct {
 	dirty, lost map[int64][]byte
 }
@@ -46,7 +46,7 @@ func (c *pageCache) write(path string, file vfs.File, off int64, n int) {
 		old := f.lost[page]
 		if old == nil {
 			old = make([]byte, pageSize)
-			_, _ = file.ReadAt(old, page*pageSize) // zeros beyond the end
+			_, _ = file.ReadAt(old, page*pageSize) // bytes beyond the end of the file stay zero
 		}
 		delete(f.lost, page)
 		f.dirty[page] = old
@@ -87,8 +87,8 @@ func (c *pageCache) rename(from, to string) {
 	}
 }
 
-// evict drops all pages that are clean. It returns how many of them had contents
-// that the disk does not have.
+// evict drops all pages that are clean. It returns how many of the dropped pages had contents that the disk does
+// not have.
 func (c *pageCache) evict(t testing.TB, fs vfs.FS) (lost int) {
 	t.Helper()
 	c.mu.Lock()
@@ -115,8 +115,8 @@ func (c *pageCache) evict(t testing.TB, fs vfs.FS) (lost int) {
 	return lost
 }
 
-// After a failed sync and a restart, the data that the store serves survives the eviction
-// of the page cache.
+// After a failed sync and a restart, all data that the store serves is really on the disk, so the data is still
+// readable after the page cache is evicted.
 func TestRestartAfterFailedSync(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -174,7 +174,7 @@ func TestRestartAfterFailedSync(t *testing.T) {
 					change(s)
 				}
 				_ = s.Close()
-				if rng.IntN(3) == 0 { // the disk still fails
+				if rng.IntN(3) == 0 { // sometimes the disk keeps failing after the restart
 					if s, err := Open("store", opt); err == nil {
 						shown := make(map[int][]byte)
 						for n := range histories {

@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// ErrBusy is returned when a writer times out waiting for buffer memory that other writers hold.
+// ErrBusy is returned when a writer times out waiting for buffer memory that other writers are using.
 var ErrBusy = errors.New("all upload buffers are in use")
 
 // budget limits the buffer memory that all streams of a store share.

@@ -15,14 +15,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// ContentWriter stores a stream as chunks, which a record then references. It buffers
-// data in segments of 64 KiB, taken from the budget that all writers share
-// (Options.WriteMemory). One writer holds at most Options.ChunkSize × (1 +
-// Options.ChunksInFlight) bytes. It is not safe for concurrent use.
+// ContentWriter stores a stream as chunks, which a record then references. It buffers data in segments of 64 KiB,
+// taken from the budget that all writers share (Options.WriteMemory). One writer uses at most Options.ChunkSize ×
+// (1 + Options.ChunksInFlight) bytes. It is not safe for concurrent use.
 //
-// A writer that is blocked on its client or on memory frees its buffer by sending a short
-// chunk, and keeps at most one segment. A short chunk ends the current extent. The chunk
-// size then shrinks, and grows again after many full chunks, which limits both the number
+// When a writer has to wait for its client or for memory, it frees its buffer by sending a short chunk (a chunk
+// below the current chunk size), and keeps at most one segment. A short chunk ends the current extent. The writer
+// then reduces its chunk size, and raises the size again only after many full chunks. This limits both the number
 // of chunks and the number of extents.
 type ContentWriter struct {
 	// Sum, if set before the first write, hashes every byte written. It is updated in the
@@ -39,14 +38,15 @@ type ContentWriter struct {
 
 	mu      sync.Mutex      // guards the fields below, because the stall timer also sends chunks
 	extents []format.Extent // extents that this writer has sent
-	open    bool            // the last extent is still growing
-	// Trash entry that covers the open or next extent (see send_intent.go); nil until it is logged.
+	open    bool            // true while chunks can still be added to the last extent
+	// intent is the trash entry that announces the chunks of the current or next extent (see send_intent.go). It is
+	// nil until the entry is logged.
 	intent     *sendIntent
-	chunk      int // chunk size of the open or next extent, in bytes
+	chunk      int // chunk size of the current or next extent, in bytes
 	fullChunks int // number of consecutive full chunks
 	segs       []*segment
 	hashing    hashQueue
-	previous   hashQueue   // copy of hashing from when the last chunk was sent
+	previous   hashQueue   // a copy of the field hashing, taken when the most recent chunk was sent
 	lastWrite  time.Time   // when the client last sent data
 	stallTimer *time.Timer // created on first use
 	timerArmed bool
@@ -74,8 +74,8 @@ func (s *segment) data() []byte { return s.b[:s.n] }
 func (s *segment) free() []byte { return s.b[s.n:] }
 func (s *segment) full() bool   { return s.n == len(s.b) }
 
-// commit extends the segment by n bytes that the caller has written into its free space. It computes their checksum
-// immediately, while they are in the CPU cache.
+// commit extends the segment by n bytes that the caller has written into the unused part of the segment. It
+// computes the checksum of these bytes immediately, while they are in the CPU cache.
 func (s *segment) commit(n int) {
 	s.sum = format.BlockSum(s.sum, s.free()[:n])
 	s.n += n
@@ -84,24 +84,22 @@ func (s *segment) commit(n int) {
 const (
 	// writeStall is how long a client may be idle before its buffered data is stored.
 	writeStall = 2 * time.Second
-	// shortMemoryWait is how long a writer with buffered data waits for more memory
-	// before it sends a short chunk. memoryTimeout is how long it then waits before it
-	// fails with ErrBusy.
+	// shortMemoryWait is how long a writer with buffered data waits for more memory before it sends a short chunk.
+	// memoryTimeout is how long the writer continues to wait after that, before it fails with ErrBusy.
 	shortMemoryWait = 100 * time.Millisecond
 	memoryTimeout   = 30 * time.Second
 	// growAfter is the number of consecutive full chunks after which the chunk size grows.
 	growAfter = 16
-	// maxExtents limits the extents of one writer. The last extent uses chunks of one
-	// segment, so it never needs a short chunk.
+	// maxExtents is the maximum number of extents that one writer creates. In the final permitted extent, each
+	// chunk is a single segment, so the writer never has to end that extent with a short chunk.
 	maxExtents = 64
-	// maxWriting limits the lifetime of a writer that has sent chunks. Until the record
-	// is written, only their age distinguishes those chunks from garbage: see
-	// MinContentGrace.
+	// maxWriting limits the lifetime of a writer that has sent chunks. Until the record is written, nothing refers
+	// to these chunks, and only their young age protects them from garbage collection. See MinContentGrace.
 	maxWriting = MinContentGrace - timescale.Hour
 )
 
-// CheckWriter returns an error if a writer with the start time begun is so old that its chunks might be garbage
-// collected before a record references them.
+// CheckWriter returns an error if a writer has been running so long that its chunks might be garbage collected
+// before a record references them. The parameter begun is the time at which the writer started.
 func (s *Records) CheckWriter(begun time.Time) error {
 	if s.opt.Now().Sub(begun) > maxWriting {
 		return errTooLong
@@ -181,7 +179,7 @@ func (w *ContentWriter) Write(p []byte) (n int, err error) {
 	return n, nil
 }
 
-// commit adds n bytes that were written into the free space of the last segment.
+// commit adds to the buffer n bytes that the caller has written into the unused part of the last segment.
 func (w *ContentWriter) commit(n int) {
 	w.mu.Lock()
 	w.segs[len(w.segs)-1].commit(n)
@@ -189,8 +187,9 @@ func (w *ContentWriter) commit(n int) {
 	w.mu.Unlock()
 }
 
-// freeSpace returns buffer space for the next bytes. It may block with w.mu held, because the only other user of the
-// lock is the stall timer, which retries later.
+// freeSpace returns the unused buffer space into which the next bytes can be written. It may block while w.mu is
+// locked. That is safe, because the only other user of the lock is the stall timer, which does not wait for the
+// lock but retries later.
 func (w *ContentWriter) freeSpace() ([]byte, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -216,7 +215,7 @@ func (w *ContentWriter) freeSpace() ([]byte, error) {
 		s.commit(copy(s.free(), w.inline))
 		s.hashed, w.inline = s.n, nil // Sum already covers the inline data
 		w.segs = append(w.segs, s)
-		if len(w.segs) > 1 && w.intent == nil { // too large to inline, so there will be a chunk
+		if len(w.segs) > 1 && w.intent == nil { // the content is too large to store inline, so a chunk will be sent
 			w.logIntent(format.NewContentID(), firstIntentChunks)
 		}
 		if len(w.segs) > 1 && !w.timerArmed {
@@ -224,24 +223,25 @@ func (w *ContentWriter) freeSpace() ([]byte, error) {
 			if w.stallTimer == nil {
 				w.stallTimer = time.AfterFunc(writeStall, w.stalled)
 			}
-			// Also resets a new timer, because the method stalled uses the timer without the lock.
+			// Reset the timer even if it was just created. The method stalled reads w.stallTimer without the lock,
+			// so the timer must be armed after that field was set.
 			w.stallTimer.Reset(writeStall)
 		}
 	}
 	return w.segs[len(w.segs)-1].free(), nil
 }
 
-// awaitMemory waits until the previous chunk has released its buffer. It waits only if the node is embedded and the
-// writers together hold memory for at least two chunks. The wait is short, and reusing memory from the CPU cache is
-// cheaper than the page faults of fresh memory.
+// awaitMemory waits until the previous chunk has released its buffer. It waits only if the storage node runs in
+// this process and all writers together use memory for at least two chunks. In that case the wait is short, and
+// reusing a buffer that is in the CPU cache is cheaper than the page faults of newly allocated memory.
 func (w *ContentWriter) awaitMemory() {
 	if s := w.store; s.local.Load() && s.writes.used.Load() >= int64(2*s.maxChunk()) {
 		w.starting.Wait() // cannot block forever: every chunk write has a timeout
 	}
 }
 
-// acquireSegment waits for the memory of one segment. The caller must hold w.mu, as must the callers of send and
-// sendShort.
+// acquireSegment waits for the memory of one segment. The caller must hold w.mu. The methods send and sendShort
+// have the same requirement.
 func (w *ContentWriter) acquireSegment() error {
 	const n = format.BlockSize
 	m := w.store.writes
@@ -250,7 +250,7 @@ func (w *ContentWriter) acquireSegment() error {
 	}
 	ok, err := m.wait(w.ctx, n, shortMemoryWait)
 	if !ok && err == nil && len(w.segs) > 0 {
-		err = w.sendShort() // free our buffer, or all writers could deadlock
+		err = w.sendShort() // free this writer's buffer, or all writers could wait for each other's memory
 	}
 	if !ok && err == nil {
 		ok, err = m.wait(w.ctx, n, memoryTimeout)
@@ -286,7 +286,8 @@ func (w *ContentWriter) send() error {
 	w.hashing.add(w.Sum, segs)
 	hashing := w.hashing
 	defer w.awaitHashing()
-	release := onSecondCall(func() { w.releaseSegments(segs) }) // after hashing and writing
+	// release the segments once both hashing and writing have finished
+	release := onSecondCall(func() { w.releaseSegments(segs) })
 	ts := w.store.clock.Next()
 	w.starting.Add(1)
 	w.pending.Go(func() {
@@ -353,8 +354,8 @@ func (w *ContentWriter) sendShort() error {
 	return nil
 }
 
-// stalled is called by the stall timer. If the client is idle, it sends every segment
-// except the one being filled.
+// stalled is called by the stall timer. If the client is idle, stalled sends every segment except the segment that
+// is being filled.
 func (w *ContentWriter) stalled() {
 	if !w.mu.TryLock() { // the writer is active or waiting for memory
 		w.stallTimer.Reset(writeStall)
@@ -373,14 +374,14 @@ func (w *ContentWriter) stalled() {
 	last := len(w.segs) - 1
 	filling := w.segs[last]
 	w.segs = w.segs[:last:last]
-	if err := w.sendShort(); err != nil { // the next call returns this error
+	if err := w.sendShort(); err != nil { // the writer's next call returns this error
 		w.hashing.wait()
 		w.releaseSegments(w.segs)
 	}
 	w.segs = []*segment{filling}
 }
 
-// end stops the timer.
+// end stops the stall timer.
 func (w *ContentWriter) end() {
 	w.ended = true
 	if w.stallTimer != nil {
@@ -388,9 +389,9 @@ func (w *ContentWriter) end() {
 	}
 }
 
-// Flush makes the content durable, except for a tail of at most format.InlineLimit bytes,
-// which it returns for storing in the record. It releases the buffer, so the writer must
-// not be written to afterwards.
+// Flush makes the content durable, except for a tail of at most format.InlineLimit bytes, which is returned so that
+// the caller can store it in the record. Flush releases the buffer, so the writer must not be written to
+// afterwards.
 func (w *ContentWriter) Flush(ctx context.Context) (c format.Content, inline []byte, err error) {
 	if c, inline, err = w.Start(ctx); err == nil {
 		err = w.Wait()
@@ -402,9 +403,8 @@ func (w *ContentWriter) Flush(ctx context.Context) (c format.Content, inline []b
 	return c, inline, nil
 }
 
-// Start is like Flush, but does not wait for the disk, so that the record can share the
-// same sync. The record may be written immediately, but must not be acknowledged until
-// Wait has returned nil.
+// Start is like Flush, but does not wait for the disk, so that one disk sync can cover both the content and its
+// record. The record may be written immediately, but must not be acknowledged until Wait has returned nil.
 func (w *ContentWriter) Start(ctx context.Context) (c format.Content, inline []byte, err error) {
 	defer w.release()
 	w.mu.Lock()

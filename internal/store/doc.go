@@ -16,8 +16,8 @@
 // Reads query a majority and repair stale replicas (read repair). Names are opaque here:
 // packages images and driverfs give them meaning.
 //
-// The package uses a kv.Store and knows nothing of networks. It never caches a
-// record, and it refreshes a cached list before each use.
+// The package uses a kv.Store and knows nothing of networks. It never caches a record. It does cache lists, but
+// refreshes a cached list before each use.
 //
 // No other lock is taken while Journals.mu, Journal.mu, SharedReads.mu, or Clock.mu is held.
 package store

@@ -6,8 +6,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// entryMap holds the entries of a list, sorted by name. The interface keeps the generic
-// B-tree out of List, because every importing package would otherwise compile it again.
+// entryMap holds the entries of a list, sorted by name. It is an interface so that the type List does not mention
+// the generic B-tree. Otherwise every package that imports this package would compile the B-tree again.
 type entryMap interface {
 	Get(name string) (format.ListEntry, bool)
 	Set(name string, e format.ListEntry) (old format.ListEntry, replaced bool)

@@ -5,13 +5,13 @@ import (
 	"sync/atomic"
 )
 
-// hashBatch is the number of segments that a ContentWriter hashes on one goroutine. It
-// makes the cost of starting the goroutine negligible.
+// hashBatch is the number of segments that a ContentWriter hashes on one goroutine. The batch is large enough to
+// make the cost of starting the goroutine negligible.
 const hashBatch = 8
 
-// hashQueue hashes segments in order, in the background. SHA-256 is the slowest step of a
-// push, so the next data is received and the previous data is synced in the meantime. The
-// zero value is an empty queue. It is not safe for concurrent use.
+// hashQueue hashes segments in order, in the background. SHA-256 is the slowest step of a push, so the writer
+// receives the next data and syncs the previous data while the hash is computed. The zero value is an empty queue.
+// It is not safe for concurrent use.
 type hashQueue struct {
 	last chan struct{} // closed when all batches are hashed; nil before the first batch
 }
@@ -61,9 +61,10 @@ func (q *hashQueue) finish(sum hash.Hash, segs []*segment) {
 	}
 }
 
-// awaitHashing is called after a chunk was sent. It lets the writer fill the next chunk
-// while that chunk is hashed, but not get further ahead. If writers hold more than two
-// chunks, the processors or the storage are busy anyway, so it saves that memory.
+// awaitHashing is called after a chunk was sent. It lets the writer fill the next chunk while the sent chunk is
+// hashed, but blocks the writer from getting further ahead. If all writers together already use memory for more
+// than two chunks, the processors or the storage are busy anyway. In that case awaitHashing waits for the sent
+// chunk too, which saves memory.
 func (w *ContentWriter) awaitHashing() {
 	if s := w.store; s.writes.used.Load() > int64(2*s.maxChunk()) {
 		w.hashing.wait()

@@ -11,7 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
-// blockedHash blocks all writes until proceed is closed.
+// blockedHash is a hash whose Write method blocks until the channel proceed is closed.
 type blockedHash struct {
 	hash.Hash
 	proceed chan struct{}
@@ -22,8 +22,8 @@ func (h blockedHash) Write(p []byte) (int, error) {
 	return h.Hash.Write(p)
 }
 
-// A writer stores chunks while the hash lags behind, but only two of them, and it keeps
-// their memory until they are hashed.
+// While hashing is blocked, a writer continues to store chunks, but stops after two chunks. The writer keeps the
+// memory of these chunks until they are hashed.
 func TestHashingOverlapsWriting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const chunk = 1 << 20
@@ -51,7 +51,7 @@ func TestHashingOverlapsWriting(t *testing.T) {
 	})
 }
 
-// The memory of an abandoned writer is not reused while it is being hashed.
+// The memory of an abandoned writer is not reused while the data in that memory is still being hashed.
 func TestAbandonWaitsForHashing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTestStore(t, kvtest.NewMem(1), Options{ChunkSize: 4 << 20})

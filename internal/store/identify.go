@@ -50,9 +50,9 @@ func Identify(ctx context.Context, s kv.Scanner, group uint32, f kv.RecordInfo) 
 			n.Path = format.LogOwner(b)
 			n.Key = format.DirKey(n.Path)
 			if _, intact := format.Frames(f.Flags, b); n.Path == "" && intact {
-				// An intact log without a path is either the root directory of another
-				// namespace, or a late entry for a directory that was never linked.
-				// Neither needs repair.
+				// This log is intact but contains no path. It is either the root directory of another namespace, or
+				// was created by a late entry for a directory that was never linked. Neither case needs a repair,
+				// so report the log as foreign.
 				return ErrForeign
 			}
 			return nil
@@ -154,7 +154,7 @@ func foreignOrDamaged(ctx context.Context, s kv.Scanner, group uint32, id wire.I
 	})
 }
 
-// maxPath limits the path stored in a chunk, in bytes. A longer one indicates corruption.
+// maxPath limits the path stored in a chunk, in bytes. A longer path indicates corruption.
 const maxPath = 64 << 10
 
 // VerifyBalanced verifies that every group is balanced: each record is on the node that owns its
@@ -202,7 +202,7 @@ func (s *Records) searchGroup(ctx context.Context, p kv.Placer, g uint32) error 
 // CheckHealthy returns nil if every group is known to be balanced. Unlike VerifyBalanced, it never scans.
 func (s *Records) CheckHealthy(ctx context.Context) error { return s.groups.CheckHealthy(ctx) }
 
-// strayReader reads a misplaced record from the node that holds it.
+// strayReader reads a misplaced record from the node that stores it.
 type strayReader struct {
 	kv.Placer
 	stray kv.Stray
@@ -212,8 +212,8 @@ func (r strayReader) ReadID(ctx context.Context, _ uint32, _ wire.ID, offset, si
 	return r.ReadStray(ctx, r.stray, offset, size)
 }
 
-// Ours reports whether a misplaced record belongs to this store. A record that is too corrupted to tell is assumed to
-// belong to it.
+// Ours reports whether a misplaced record belongs to this store. If a record is so corrupted that its owner cannot
+// be determined, Ours returns true.
 func Ours(ctx context.Context, p kv.Placer, s kv.Stray) (bool, error) {
 	if s.Kind() == format.RecordForeign {
 		return false, nil

@@ -19,7 +19,7 @@ import (
 
 var lastID = wire.ID(slices.Repeat([]byte{0xff}, wire.IDSize))
 
-// A record holds its own key, so a record of another namespace can be told from a corrupted one.
+// A record contains its own key, so Identify can distinguish a record of another namespace from a corrupted record.
 func TestIdentifyRecords(t *testing.T) {
 	s := kvtest.NewMem(1)
 	kept, err := store.New(s, store.Options{ChunkSize: 128 << 10})
@@ -60,7 +60,7 @@ func TestIdentifyRecords(t *testing.T) {
 	}
 }
 
-// renamed answers reads of one id with the record of another.
+// renamed is a Scanner that answers reads of one ID with the record that is stored under a different ID.
 type renamed struct {
 	*kvtest.Mem
 	from, to wire.ID

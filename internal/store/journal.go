@@ -11,8 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// State is the result of applying the entries of a log. It must be the same for any order
-// of the entries, and for duplicates, like a CRDT.
+// State is the result of applying the entries of a log. Like a CRDT, the state must not depend on the order of the
+// entries or on duplicate entries.
 type State[S any] interface {
 	// Add applies the entries in a part of a log. It returns the end offset and the frame of the last entry. The
 	// result damaged reports whether there were invalid bytes between entries.
@@ -21,10 +21,11 @@ type State[S any] interface {
 	Has(name string) bool
 	// Newest returns the newest timestamp of all entries.
 	Newest() format.Timestamp
-	// Size returns the number of known names, including removed ones, and the approximate
-	// length of their entries in bytes.
+	// Size returns the number of known names, including removed names, and the approximate length of their entries
+	// in bytes.
 	Size() (names, bytes int)
-	// Lacks returns the encoded entries that the state other has and this state lacks.
+	// Lacks returns the encoded entries that this state is missing, compared with the state in the parameter named
+	// "other".
 	Lacks(other S) []byte
 	// Compacted returns the log without superseded entries. It also omits the tombstones of names for which the
 	// function forget returns true.
@@ -43,14 +44,14 @@ type Journals[S State[S]] struct {
 	bytes int64
 }
 
-// NewJournals returns an empty cache for the logs with these user flags. The function empty returns the state of a
-// log without entries.
+// NewJournals returns an empty cache for the logs with the given user flags. The function in the parameter named
+// "empty" returns the state of a log without entries.
 func NewJournals[S State[S]](s *Records, flags uint64, empty func(key string) S) *Journals[S] {
 	return &Journals[S]{store: s, flags: flags, empty: empty, byKey: make(map[string]*list.Element)}
 }
 
-// Journal is a cached log: the merged state of a prefix of each group's replica. It may
-// be stale until Refresh is called.
+// Journal is a cached log. It contains the merged state of the entries that were read so far from each group's
+// replica. The state may be stale until Refresh is called.
 type Journal[S State[S]] struct {
 	key   string
 	all   *Journals[S]
@@ -59,10 +60,10 @@ type Journal[S State[S]] struct {
 	mu              sync.Mutex
 	state           S
 	copies          []logCopy // one for each group
-	read            time.Time // when the last read began
-	damaged         bool      // an entry may be missing
+	read            time.Time // the time at which the most recent read began
+	damaged         bool      // the log is corrupted, so an entry may be missing
 	torn            bool      // a replica in the last read ended with a partial entry
-	accounted       int64     // memory in bytes; guarded by Journals.mu
+	accounted       int64     // memory that the cache attributes to this log, in bytes; guarded by Journals.mu
 	compacting      bool
 	compactedLength uint64 // total length of all replicas after the last compaction
 }
@@ -70,7 +71,7 @@ type Journal[S State[S]] struct {
 // logCopy is the read position in one group's replica.
 type logCopy struct {
 	quorum.Mark
-	fresh bool // the group answered the last read
+	fresh bool // the group answered the most recent read
 }
 
 // The approximate memory overhead of a cached log, and of each name in it, in bytes.
@@ -98,7 +99,7 @@ func (js *Journals[S]) uncached(key string) *Journal[S] {
 	return &Journal[S]{key: key, all: js, state: js.empty(key), copies: make([]logCopy, len(js.store.groups.IDs))}
 }
 
-// peek returns nil for a log that is not cached.
+// peek returns the cached log for a key, or nil if the log is not cached.
 func (js *Journals[S]) peek(key string) *Journal[S] {
 	js.mu.Lock()
 	defer js.mu.Unlock()
@@ -120,8 +121,8 @@ func (js *Journals[S]) account(j *Journal[S]) {
 	}
 }
 
-// evict sets the memory usage of j to bytes, and evicts the least recently used logs
-// while the cache exceeds its limit. js.mu must be held.
+// evict records the parameter bytes as the memory usage of j, and evicts the least recently used logs while the
+// cache exceeds its limit. js.mu must be held.
 func (js *Journals[S]) evict(j *Journal[S], bytes int64) {
 	js.bytes += bytes - j.accounted
 	j.accounted = bytes
@@ -152,22 +153,24 @@ func (j *Journal[S]) WasRead() bool {
 	return !j.read.IsZero()
 }
 
-// isEverywhere reports whether every group answered the last read and holds a replica of at least the given length.
+// isEverywhere reports whether every group answered the most recent read and has a replica of at least the given
+// length.
 func (j *Journal[S]) isEverywhere(length uint64) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return !slices.ContainsFunc(j.copies, func(c logCopy) bool { return !c.fresh || c.Used < length })
 }
 
-// Refresh reads newly appended entries from a majority of the groups. Concurrent callers
-// share a read, but never one that began before their call.
+// Refresh reads newly appended entries from a majority of the groups. Concurrent callers share one read, but a
+// caller never joins a read that began before its call.
 func (j *Journal[S]) Refresh(ctx context.Context) error {
 	return j.reads.Do(ctx, j.all.store.groups, func(ctx context.Context) error {
 		return j.fetch(ctx, j.all.store.groups.Need)
 	})
 }
 
-// fetch reads the log from the number of groups given by want. Only one goroutine at a time calls it for a given log.
+// fetch reads the log from several groups; the parameter want is the number of groups. Only one goroutine at a time
+// calls fetch for a given log.
 func (j *Journal[S]) fetch(ctx context.Context, want int) error {
 	gs := j.all.store.groups
 	begun := j.all.store.opt.Now().Round(0) // use the wall clock, because the monotonic clock stops during suspend
@@ -188,11 +191,12 @@ func (j *Journal[S]) fetch(ctx context.Context, want int) error {
 	return nil
 }
 
-// maxUnread is how long the cached state of a replicated log may be updated
-// incrementally. After that, the log is read from the beginning. Otherwise a name that
-// came from only one group could stay cached forever: all groups might drop the name and
-// compact its tombstone away, and that group might not answer the next read. Groups keep
-// tombstones for longer than maxUnread.
+// maxUnread is how long a replicated log may go unread and still be updated incrementally. After that time, the log
+// is read from the beginning.
+//
+// Without this limit, a name that was read from only one group could stay in the cache forever: all groups might
+// drop the name and later compact its tombstone away, and the one group might not answer the next read. The limit
+// prevents this because groups keep tombstones for longer than maxUnread.
 const maxUnread = 12 * time.Hour
 
 // marks returns the position in each replica at which to continue reading.
@@ -214,8 +218,8 @@ func isRewritten(known []quorum.Mark, tails []quorum.Answer[quorum.Tail]) bool {
 	return slices.ContainsFunc(tails, func(t quorum.Answer[quorum.Tail]) bool { return t.Value.Rewritten && known[t.Index].Used > 0 })
 }
 
-// apply adds the tails that were read from the known positions. If all replicas were read
-// from the beginning, it replaces the cached state.
+// apply updates the cached state with the new entries in tails, which were read from the positions in the parameter
+// named "known". If all replicas were read from the beginning, apply replaces the cached state.
 func (j *Journal[S]) apply(known []quorum.Mark, tails []quorum.Answer[quorum.Tail], begun time.Time) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

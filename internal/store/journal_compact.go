@@ -45,7 +45,7 @@ func (j *Journal[S]) compactLater() {
 		done(0)
 		return
 	}
-	const delay = time.Second // lets one job cover several changes
+	const delay = time.Second // wait briefly, so that one job covers several changes
 	s.groups.Tasks.Start(delay+s.opt.Timeout, func(ctx context.Context) {
 		length := uint64(0)
 		defer func() { done(length) }()
@@ -63,13 +63,14 @@ func worthCompacting(before, after int) bool {
 	return before >= quorum.CompactMin && after <= before/2
 }
 
-// Compact repairs and compacts the log. It appends to each replica the entries that the replica is missing. A replica
-// that misses none is replaced by its compacted form, if the function worth returns true for its lengths in bytes
-// before and after compaction. Compact returns the resulting total length of all replicas.
+// Compact repairs and compacts the log. It appends to each replica the entries that the replica is missing. If a
+// replica is not missing any entries, Compact calls the function in the parameter named "worth" with the replica's
+// length in bytes before and after compaction. If that function returns true, Compact replaces the replica with its
+// compacted form. Compact returns the resulting total length of all replicas.
 //
-// The replacement is a compare-and-swap, so no concurrent append is lost. The remaining
-// entries keep their order and encoding. A reader that finds its last known entry at the
-// same offset has therefore missed nothing; any other reader starts over.
+// The replacement is a compare-and-swap, so no concurrent append is lost. The remaining entries keep their order
+// and encoding. A reader that finds its last known entry at the same offset has therefore missed nothing; any other
+// reader reads the log again from the beginning.
 func (j *Journal[S]) Compact(ctx context.Context, worth func(before, after int) bool) (length uint64, err error) {
 	gs := j.all.store.groups
 	logs, err := gs.ReadLog(ctx, j.key, len(gs.IDs))
@@ -98,7 +99,7 @@ func (j *Journal[S]) Compact(ctx context.Context, worth func(before, after int) 
 				gs.Repaired(group, quorum.RepairedList)
 			}
 			length += uint64(len(log.Value) + len(lacks))
-			continue // the next run compacts this replica
+			continue // leave this replica for the next run to compact
 		}
 		kept := states[i].Compacted(log.Value, forget)
 		if len(kept) == len(log.Value) || !worth(len(log.Value), len(kept)) {
@@ -115,8 +116,8 @@ func (j *Journal[S]) Compact(ctx context.Context, worth func(before, after int) 
 	return length, nil
 }
 
-// Joined merges replicas of a log into one. It keeps tombstones, because a group that
-// missed a removal could otherwise bring the name back.
+// Joined merges replicas of a log into one log. It keeps tombstones, because a group that missed a removal could
+// otherwise bring the name back.
 func Joined[S State[S]](key string, empty func(key string) S, copies ...[]byte) []byte {
 	all, kept := empty(key), empty(key)
 	log := slices.Concat(copies...)

@@ -128,7 +128,7 @@ func (l *List) Fence() format.Timestamp {
 func (l *List) Damaged() bool { return l != nil && l.damaged }
 
 // Page returns up to n entries whose names sort after the given name, in byte order. It skips entries for which the
-// function keep returns false; keep may be nil. The result more reports whether further entries follow.
+// function keep returns false; keep may be nil. The second result reports whether further entries follow.
 func (l *List) Page(after string, n int, keep func(format.ListEntry) bool) (page []format.ListEntry, more bool) {
 	if l == nil {
 		return nil, false
@@ -228,7 +228,8 @@ func appendTo(j *Journal[*List], entries []format.ListEntry) (*kv.Write, error) 
 	j.View(func(l *List) { named = l.named })
 	var b []byte
 	if !named || len(j.copies) > 1 && !j.isEverywhere(1) {
-		// The log may not exist yet in some group, and every replica must contain its own name.
+		// The log may not exist yet in some group, and every replica must contain the name of the list. So write an
+		// entry with that name first.
 		b = (&format.ListEntry{Type: format.ListName, Timestamp: ts, Name: j.key}).Append(b)
 	}
 	for i := range entries {
@@ -250,8 +251,8 @@ func checkListName(name string) error {
 	return nil
 }
 
-// List reads a list from a majority of the groups, fetching only the entries that are not
-// cached. It advances the clock past all entries.
+// List reads a list from a majority of the groups, fetching only the entries that are not cached. It advances the
+// clock past the timestamps of all entries.
 func (s *Records) List(ctx context.Context, name string) (*List, error) {
 	j := s.lists.Get(name)
 	if err := j.Refresh(ctx); err != nil {
@@ -291,8 +292,8 @@ func (s *Records) snapshot(j *Journal[*List]) *List {
 	return &l
 }
 
-// Known returns the newest cached entry for a name in a list, without I/O. The entry may
-// be stale or evicted, so use it only to avoid needless writes. Unlike List, it takes no
+// Known returns the newest cached entry for a name in a list, without I/O. The entry may be stale, and the list may
+// have been evicted from the cache, so use Known only to avoid needless writes. Unlike List, Known takes no
 // snapshot, so the next refresh does not have to copy the tree.
 func (s *Records) Known(list, name string) (e format.ListEntry, known bool) {
 	if j := s.lists.peek(list); j != nil {

@@ -35,8 +35,8 @@ func (s *Records) ListAll(ctx context.Context, names ...string) ([]*List, error)
 	return lists, nil
 }
 
-// readShortLists returns one group's replicas of lists. A missing replica is empty, and a long or
-// damaged one is nil.
+// readShortLists returns one group's replicas of lists. The result for a missing replica is an empty slice, and the
+// result for a long or damaged replica is nil.
 func (s *Records) readShortLists(ctx context.Context, group uint32, names []string) (logs [][]byte, err error) {
 	parts := make([]kv.Part, len(names))
 	for i, name := range names {

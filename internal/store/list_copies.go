@@ -17,12 +17,11 @@ const ListHead = 4 << 10
 // listWindow is the size of the buffer through which EachEntry streams a list, in bytes.
 const listWindow = 1 << 20
 
-// EachEntry streams every group's replica of a list, and calls f for each entry,
-// including superseded ones. The order is unspecified, and f sees an entry once for each
-// group. Memory use is constant. Every group must answer.
+// EachEntry streams every group's replica of a list, and calls f for each entry, including superseded entries. The
+// order is unspecified, and f sees an entry once for each group. Memory use is constant. Every group must answer.
 //
-// EachEntry returns the number of bytes read, and whether any replica is corrupted. It
-// passes the readable entries of such a replica to f; see Renew.
+// EachEntry returns the number of bytes read, and whether any replica is corrupted. The readable entries of a
+// corrupted replica are still passed to f. Renew repairs such a list.
 func (s *Records) EachEntry(ctx context.Context, name string, f func(format.ListEntry)) (n int, damaged bool, err error) {
 	return s.EachEntryFrom(ctx, nil, name, f)
 }
@@ -53,8 +52,8 @@ func (s *Records) ReadStarts(ctx context.Context, lists ...string) []ListStart {
 	return starts
 }
 
-// EachEntryFrom is like EachEntry, but begins with the data that ReadStarts has
-// prefetched. start may be nil, and can be used only once.
+// EachEntryFrom is like EachEntry, but begins with the data that ReadStarts has prefetched. The parameter start
+// contains that data. It may be nil, and it can be used only once.
 func (s *Records) EachEntryFrom(ctx context.Context, start ListStart, name string, f func(format.ListEntry)) (n int, damaged bool, err error) {
 	for i, g := range s.groups.IDs {
 		first := kv.Part{Err: errNotRead}
@@ -73,8 +72,8 @@ func (s *Records) EachEntryFrom(ctx context.Context, start ListStart, name strin
 
 var errNotRead = errors.New("the list has not been read yet")
 
-// eachEntryOf streams one group's replica of a list. It does no I/O if the prefetched part first holds the entire
-// replica.
+// eachEntryOf streams one group's replica of a list. It does no I/O if the prefetched data, given in the parameter
+// named "first", contains the entire replica.
 func (s *Records) eachEntryOf(ctx context.Context, group uint32, name string, first kv.Part, f func(format.ListEntry)) (n int, damaged bool, err error) {
 	read := s.groups.Store.Read
 	if kv.IsNotFound(first.Err) || first.Err == nil && first.Value.Size == uint64(len(first.Value.Data)) {
@@ -84,7 +83,9 @@ func (s *Records) eachEntryOf(ctx context.Context, group uint32, name string, fi
 	} else {
 		first.Value.Release()
 	}
-	used, last := uint64(0), []byte(nil) // offset and last entry read; reading that entry again detects a rewrite
+	// The variables used and last are the offset reached so far and the entry that ends at this offset. Each read
+	// fetches that entry again, to detect whether the list was rewritten.
+	used, last := uint64(0), []byte(nil)
 	for {
 		from := used - uint64(len(last))
 		v, err := read(ctx, group, name, from, listWindow)
@@ -117,7 +118,7 @@ func (s *Records) eachEntryOf(ctx context.Context, group uint32, name string, fi
 		switch {
 		case took > 0:
 			last = bytes.Clone(newest)
-		case !ended: // the window holds no valid entry
+		case !ended: // the buffer contains no valid entry
 			took, last = len(rest)-format.MaxListFrame, nil
 		}
 		used += uint64(took)
@@ -128,14 +129,13 @@ func (s *Records) eachEntryOf(ctx context.Context, group uint32, name string, fi
 	}
 }
 
-// Renew replaces each corrupted replica of a list with the union of the readable entries
-// of all replicas. A corrupted list stops garbage collection from removing the objects
-// that it may have named. Renew ends that protection, so the caller must first append
-// again every entry that may have been lost.
+// Renew replaces each corrupted replica of a list with the union of the readable entries of all replicas. While a
+// list is corrupted, garbage collection does not remove any object that the list may have named. Renew ends that
+// protection, so before calling Renew, the caller must append every entry that may have been lost.
 func (s *Records) Renew(ctx context.Context, name string) error {
 	gs := s.groups
 	for range maxAttempts {
-		before := s.clock.Next() // later appends are newer, so they make the replacement fail
+		before := s.clock.Next() // a later append has a newer timestamp, which makes the replacement fail
 		var copies [][]byte
 		var damaged []uint32
 		for _, g := range gs.IDs {

@@ -80,7 +80,8 @@ func TestListsOfTwoRegistries(t *testing.T) {
 	}
 }
 
-// The first entry of a list in each group holds its name, whichever write arrives there first.
+// In each group, the first entry of a list contains the list's name, regardless of which write reaches that group
+// first.
 func TestListStoresItsName(t *testing.T) {
 	store := kvtest.NewMem(1, 2, 3)
 	r := newTestStore(t, store, Options{})
@@ -139,7 +140,7 @@ func TestCompactedListIsReloaded(t *testing.T) {
 	require.Len(t, namesIn(t, r, "l"), names/3)
 }
 
-// observed is a store that calls a function before each read from the beginning of a log.
+// observed is a store that calls a hook before each read that starts at the beginning of a log.
 type observed struct {
 	*kvtest.Mem
 	begins func()
@@ -152,7 +153,7 @@ func (s *observed) Read(ctx context.Context, group uint32, key string, offset, s
 	return s.Mem.Read(ctx, group, key, offset, size)
 }
 
-// While one reader reloads a compacted list, others still see its previous state.
+// While one reader reloads a compacted list, other readers still see the previous state of the list.
 func TestCompactedListIsNeverEmpty(t *testing.T) {
 	store := &observed{Mem: kvtest.NewMem(1)}
 	r := newTestStore(t, store, Options{})
@@ -182,7 +183,7 @@ func TestForgottenNameDoesNotStayInMemory(t *testing.T) {
 	x := format.Add("x", writer.Now())
 	late := kv.Write{Data: [][]byte{x.Append(nil)}, Timestamp: x.Timestamp, Flags: format.FlagsList, Append: true}
 	require.NoError(t, store.Write(t.Context(), 3, "l", late))
-	store.SetDown(1, true) // so that the majority includes group 3
+	store.SetDown(1, true) // take group 1 down, so that the majority includes group 3
 	require.Equal(t, []string{"a", "x"}, namesIn(t, writer, "l"))
 	require.Equal(t, []string{"a", "x"}, namesIn(t, reader, "l"))
 	store.SetDown(1, false)
@@ -217,7 +218,8 @@ func (s *damagedGroup) Salvage(ctx context.Context, group uint32, key string, of
 	return s.Mem.Read(ctx, group, key, offset, size)
 }
 
-// Repairing a copy keeps the entries for dropped names, since another group may have missed a drop.
+// Repairing a replica of a list keeps the tombstones of dropped names, because another group may have missed the
+// removal of a name.
 func TestRenewedListKeepsDroppedNames(t *testing.T) {
 	store := &damagedGroup{Mem: kvtest.NewMem(1, 2, 3)}
 	r := newTestStore(t, store, Options{})
@@ -272,7 +274,7 @@ func TestListCacheIsBounded(t *testing.T) {
 	require.False(t, e.Dropped())
 }
 
-// A reader that has cached a list reads only its tail.
+// A reader that has cached a list reads only the entries that were appended since then.
 func TestListIsNotReadTwice(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -293,12 +295,13 @@ func TestListIsNotReadTwice(t *testing.T) {
 	require.Equal(t, calls+1, store.Calls)
 }
 
-// renewing is a store in which a name is added to a list again while the list is being compacted. That write reaches
-// only the first group.
+// renewing is a store that interferes with the compaction of a list. During the compaction, it appends a newer
+// entry for a name that is already in the list. That append reaches only the first group.
 type renewing struct {
 	*kvtest.Mem
 	entry format.ListEntry
-	// toNewest plants a bug: compaction removes entries for which any group has a newer one.
+	// toNewest simulates a bug in which compaction removes an entry as soon as any group has a newer entry for the
+	// same name.
 	toNewest bool
 }
 
@@ -321,8 +324,8 @@ func (s *renewing) Write(ctx context.Context, group uint32, key string, w kv.Wri
 	return s.Mem.Write(ctx, group, key, w)
 }
 
-// Compaction keeps an entry unless the same group has a newer one, because other groups
-// may be lost.
+// Compaction of a group's replica removes an entry only if the same replica has a newer entry for the name. A newer
+// entry in another group is not enough, because that group may lose its data.
 func TestCompactionTrustsNoOtherGroup(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")

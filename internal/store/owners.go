@@ -21,13 +21,15 @@ func (s *Records) ReadOwners(ctx context.Context, id format.ContentID) (o format
 		return o, err
 	}, nil)
 	o.ID = id
-	for _, a := range answers { // take the union of the replicas: an extra owner costs only one more read
+	// Take the union of the owners in all replicas. An owner too many is harmless, because it costs only one more
+	// read.
+	for _, a := range answers {
 		o.Add(a.Value)
 	}
 	return o, err
 }
 
-// Own appends to the content's owner log that the content is about to move from one record to another.
+// Own records in the content's owner log that the content is about to move from one record to another.
 func (s *Records) Own(ctx context.Context, id format.ContentID, ts format.Timestamp, from, to string) error {
 	return s.own(ctx, format.Owners{ID: id, Timestamp: ts, Paths: []string{from, to}})
 }

@@ -7,16 +7,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// A file is quarantined when every group answers and none has an intact copy of some part
-// of it. The file then reads as missing, so that a client that has the content uploads it
-// again. It stays listed and keeps its remaining chunks, and scrub restores it if all of
-// it becomes readable again.
+// A file is quarantined when every group answers and none has an intact copy of some part of it. The file then
+// reads as missing, so that a client that has the content uploads it again. The file stays in listings and keeps
+// its remaining chunks. If all its parts become readable again, scrub lifts the quarantine.
 //
-// The reader that finds the corruption sets the record's state. A record that is itself
+// The reader that finds the corruption sets the record's state to format.StateQuarantined. A record that is itself
 // corrupted in every group needs no such mark.
 
-// quarantine marks a file that has lost a part in every group. It first verifies that the groups are balanced and
-// reads the part again, because a node that holds the part may have been unreachable for a moment.
+// quarantine marks a file as quarantined after a part of its content was lost in every group. It first verifies
+// that the groups are balanced and reads the part again, because a node that stores the part may have been
+// unreachable for a moment.
 func (s *Records) quarantine(rec *format.Record, part span, why error) {
 	ctx, cancel := context.WithTimeout(context.Background(), s.opt.Timeout)
 	defer cancel()

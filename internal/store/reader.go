@@ -14,24 +14,25 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// A Reader uses adaptive read-ahead. It fetches windows of whole blocks, up to
-// windowAhead at a time. The first windows are small, so that short reads are cheap and
-// the first byte arrives early. Windows then grow, up to the amount that the client reads
-// in half a second. A stalled client keeps only its current window.
+// A Reader uses adaptive read-ahead. It fetches the content in ranges of whole blocks, called windows, and
+// prefetches up to windowAhead windows at a time. The first windows are small, so that short reads are cheap and
+// the first byte arrives early. Windows then grow, up to the amount that the client reads in half a second. A
+// stalled client keeps only its current window.
 //
-// Windows count against Options.ReadMemory, except for one small window for each stream.
-// So every stream can make progress, however many other clients are stalled.
+// Windows count against Options.ReadMemory, except for one small window for each stream. Every stream can therefore
+// make progress, no matter how many other clients are stalled.
 const (
 	smallWindow = format.BlockSize
 	window      = 1 << 20
 	windowAhead = 3
-	// A reader gets at most windowAhead+1 windows per round trip to the storage. If even
-	// its fastest fetch took farLatency, its windows therefore grow to farWindow. That is
-	// an entire chunk by default, so no fetch waits for the checksum table of another.
+	// A reader gets at most windowAhead+1 windows per round trip to the storage, so high latency limits its
+	// throughput. If even the reader's fastest fetch took at least farLatency, its windows may grow to farWindow
+	// bytes. By default, farWindow is an entire chunk, so no fetch has to wait for another fetch to deliver the
+	// chunk's checksum table.
 	farWindow  = 4 << 20
 	farLatency = 10 * time.Millisecond
-	// shareParts is the number of windows in a stream's share of the memory. A stalled
-	// stream keeps one window, so it frees most of its share.
+	// shareParts is the number of windows into which a stream's share of the memory is divided. A stalled stream
+	// keeps only one window, and so releases most of its share.
 	shareParts = 8
 	// readStall is how long a client may take to read a window before the read-ahead is
 	// discarded.
@@ -51,7 +52,7 @@ type span struct {
 type fetched struct {
 	at    int64 // offset in the content
 	cost  int64 // bytes charged to the budget
-	free  bool  // uses the small window that is exempt from the budget
+	free  bool  // this read uses the small window that is exempt from the budget
 	done  chan struct{}
 	value kv.Value
 	data  []byte
@@ -77,7 +78,7 @@ type Reader struct {
 	rest    []byte
 	err     error
 	pace    int64         // the client's read rate, in bytes per second
-	latency time.Duration // duration of the fastest fetch; 0 before the first
+	latency time.Duration // duration of the fastest fetch so far; 0 before the first fetch
 
 	mu          sync.Mutex // guards the fields below, which the stall timer also uses
 	next        int64      // offset of the next span to fetch
@@ -87,7 +88,7 @@ type Reader struct {
 	queue       []*fetched
 	first       *fetched // the first fetch from the current chunk; later fetches reuse its checksum table
 	firstAt     span
-	delivered   time.Time   // when the client received cur; zero while it waits for the storage
+	delivered   time.Time   // when the client received the window cur; zero while the client waits for the storage
 	stallTimer  *time.Timer // created at the first read-ahead
 	closed      bool
 	dropped     sync.WaitGroup // discarded fetches that are still running
@@ -107,8 +108,9 @@ func newReader(ctx context.Context, s *Records, rec *format.Record, offset, leng
 	return r
 }
 
-// acquire reserves memory for a window of at most the given size. The result free is true if it used the window that
-// is exempt from the budget. The caller must hold r.mu, here and in the following methods up to and including drop.
+// acquire reserves memory for a window. The parameter named "most" is the maximum size of the window. The result
+// named "free" is true if the window is the small window that is exempt from the budget. The caller must hold r.mu.
+// The same applies to the following methods, up to and including drop.
 func (r *Reader) acquire(most int) (size int, free, ok bool) {
 	share := r.memory.share()
 	size = min(most, max(smallWindow, int(share/shareParts)/format.BlockSize*format.BlockSize))
@@ -213,7 +215,7 @@ func (r *Reader) grow() {
 // fillAhead prefetches about as much as the client reads in one second.
 func (r *Reader) fillAhead() { r.fill(int(min(windowAhead, r.pace/int64(r.window)))) }
 
-// fetch reads and verifies a span. first is the first fetch from the same chunk.
+// fetch reads and verifies a span. The parameter named "first" is the first fetch from the same chunk.
 func (r *Reader) fetch(f *fetched, s span, first *fetched) {
 	defer close(f.done)
 	if f != first {
@@ -238,7 +240,7 @@ func (r *Reader) drop() {
 	}
 	r.next, r.first = r.queue[0].at, nil
 	for _, f := range r.queue {
-		if f.free { // the exempt window must be available for the next read
+		if f.free { // release the exempt window now, because the next read may need it
 			r.exemptInUse, f.free = false, false
 		}
 		r.dropped.Go(func() {
@@ -303,8 +305,7 @@ func (r *Reader) WriteTo(w io.Writer) (n int64, err error) {
 	}
 }
 
-// finishWindow releases the window that the client has read, and updates the estimate of
-// its read rate.
+// finishWindow releases the window that the client has read, and updates the estimate of the client's read rate.
 func (r *Reader) finishWindow() {
 	if r.cur == nil {
 		return

@@ -7,14 +7,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// This file is the fast path for content that the embedded node has in the page cache.
-// The goroutine that sends the response reads it in small pieces, so each piece is
-// verified and sent while it is in the CPU cache. On a cache miss or any error, the
-// reader falls back to normal requests, which read ahead from the disk, query other
+// This file is the fast path for content that the embedded node has in the page cache. The goroutine that sends the
+// response reads the content in small pieces, so each piece is verified and sent while it is in the CPU cache. On a
+// cache miss or any error, the reader falls back to normal requests, which read ahead from the disk, query other
 // groups, and repair corruption.
 
-// localPiece is the size of a piece, in bytes. Slow clients, and clients with little
-// memory, get pieces of smallWindow.
+// localPiece is the number of bytes that the fast path reads at once. Slow clients, and clients with little memory,
+// get pieces of only smallWindow bytes.
 const localPiece = 256 << 10
 
 var localPieces, smallPieces = newPieces(localPiece), newPieces(smallWindow)
@@ -26,7 +25,7 @@ func newPieces(size int) *sync.Pool {
 // localReader is the state of the fast path.
 type localReader struct {
 	disabled bool // the reader has fallen back to normal requests
-	at       span // identifies the open chunk
+	at       span // identifies the chunk that is currently opened for reading
 	chunk    *quorum.LocalChunk
 	piece    fetched // the most recent piece
 }
@@ -77,7 +76,8 @@ func (n *localReader) read(r *Reader, s span, p []byte) (err error) {
 	if n.chunk != nil && n.at.extent == s.extent && n.at.chunk == s.chunk && n.chunk.ReadBlocks(p, s.from) == nil {
 		return nil
 	}
-	// The span is in another chunk, or compaction has moved the open chunk.
+	// Open the span's chunk. Either the span is in a different chunk than the previous span, or compaction has
+	// moved the chunk since it was opened.
 	n.at = s
 	if n.chunk, err = r.store.groups.OpenLocalChunk(r.ctx, s.extent.ID, s.chunk, s.size); err != nil {
 		return err

@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
-// nearby simulates groups on an embedded node.
+// nearby is a store that simulates groups on an embedded node.
 type nearby struct {
 	*kvtest.Mem
 	// spoil, if not nil, corrupts the data that is read, or returns an error.
@@ -62,8 +62,8 @@ func TestLocalContentNeedsNoRequest(t *testing.T) {
 	require.Equal(t, before, store.Calls)
 }
 
-// However local content is corrupted, readers get the correct bytes as long as one group
-// has them, and never wrong bytes.
+// No matter how local content is corrupted, readers never get wrong bytes. They get the correct bytes as long as
+// one group has an intact copy.
 func TestLocalContentIsVerified(t *testing.T) {
 	seeds := 60
 	if testing.Short() {

@@ -18,8 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
-// lender counts the reads of a store, and the buffers that are not released
-// yet.
+// lender is a store that counts its reads, and the bytes of the returned buffers that have not been released yet.
 type lender struct {
 	kv.Store
 	out, reads, total atomic.Int64 // unreleased bytes, number of reads, and total bytes
@@ -66,7 +65,7 @@ func TestReadersShareMemory(t *testing.T) {
 		data := randomBytes(3<<20, 1)
 		rec := write(t, s, "big", data)
 		synctest.Wait()
-		store.out.Store(0) // records are never released
+		store.out.Store(0) // reset the counter, because the buffers of record reads are never released
 
 		release := make(chan struct{})
 		let := sync.OnceFunc(func() { close(release) })
@@ -84,7 +83,8 @@ func TestReadersShareMemory(t *testing.T) {
 			})
 		}
 		synctest.Wait()
-		// Each window may come with the header of its chunk.
+		// The limit allows for chunk headers, because each window may be read together with the header of its
+		// chunk.
 		most := int64(limit + clients*format.BlockSize + clients*4*format.ChunkDataAt(1<<20))
 		require.LessOrEqual(t, store.out.Load(), most)
 
@@ -133,7 +133,7 @@ func TestSlowReader(t *testing.T) {
 	})
 }
 
-// A range request costs one content read, wherever it begins.
+// A range request costs one content read, regardless of the offset at which the range begins.
 func TestRangeIsOneWindow(t *testing.T) {
 	store := &lender{Store: kvtest.NewMem(1)}
 	s := newTestStore(t, store, Options{ChunkSize: 4 << 20})
@@ -150,8 +150,8 @@ func TestRangeIsOneWindow(t *testing.T) {
 	}
 }
 
-// A reader fetches entire chunks from distant storage, and so needs few round trips. It
-// keeps its smaller windows if the storage is near.
+// If the storage has high latency, a reader fetches entire chunks, and so needs few round trips. If the latency is
+// low, the reader keeps its smaller windows.
 func TestReadAheadAdaptsToLatency(t *testing.T) {
 	data := randomBytes(36<<20, 1)
 	roundTrips := func(latency time.Duration) (n int) {

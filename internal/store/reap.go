@@ -13,7 +13,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// reap removes the content and the tombstone of one trash entry, unless they are still needed.
+// reap removes the content and the tombstone of one trash entry, unless the content or the tombstone is still
+// needed.
 func (s *Records) reap(ctx context.Context, e format.TrashEntry, r *Reaped) error {
 	if !e.Content.Empty() {
 		if err := s.reapContent(ctx, e, r); err != nil {
@@ -30,14 +31,13 @@ func (s *Records) reap(ctx context.Context, e format.TrashEntry, r *Reaped) erro
 	return err
 }
 
-// reapContent removes the extents that no record references. If a record changed
-// recently, they are kept for another grace period, because a reader or a Move may still
-// be using them.
+// reapContent removes the extents that no record references. If a related record changed recently, the extents are
+// kept for another grace period, because a reader or a Move may still be using the extents.
 func (s *Records) reapContent(ctx context.Context, e format.TrashEntry, r *Reaped) error {
 	needed, o, err := s.Needed(ctx, e.Content.ID, e.Paths)
 	if kv.IsDamage(err) {
-		// Without the owner log, other references are unknown. Keep the content; fsck
-		// finds it once the log is readable again.
+		// Without the owner log, it is unknown which other records reference the content, so keep the content. If
+		// the content is garbage, fsck finds it once the log is readable again.
 		s.groups.Warn("owners", "the owner log of deleted content cannot be read; the content is kept", "content", e.Content.ID, "error", err)
 		r.Kept++
 		return nil
@@ -80,14 +80,14 @@ func (s *Records) reapContent(ctx context.Context, e format.TrashEntry, r *Reape
 	return nil
 }
 
-// Needed returns the extents of content id that are referenced by the records at paths or by the records in its owner
-// log. The timestamp in the result o is the time of the latest change to the log or to any of these records.
+// Needed returns the extents of a content that records still reference. It checks the records named in the
+// parameter paths, and the records named in the content's owner log. The Timestamp of the returned Owners is the
+// time of the latest change to the log or to any of these records.
 //
-// A Move adds both paths to the owner log, then creates the new record, and then deletes
-// the old one. Reading the records in log order, and the log again at the end, therefore
-// cannot miss a concurrent Move. All groups are queried, because a failed write may have
-// left a version in a single group. A later read could return that version, so its
-// content must stay.
+// A Move adds both paths to the owner log, then creates the new record, and then deletes the old record. Needed
+// reads the records in log order, and reads the log again at the end, so it cannot miss a concurrent Move. All
+// groups are queried, because a failed write may have left a version in a single group. A later read could return
+// that version, so its content must stay.
 func (s *Records) Needed(ctx context.Context, id format.ContentID, paths []string) (needed map[format.ContentID]bool, o format.Owners, err error) {
 	if o, err = s.ReadOwners(ctx, id); err != nil {
 		return nil, o, err
@@ -132,8 +132,8 @@ func (s *Records) Needed(ctx context.Context, id format.ContentID, paths []strin
 	return nil, o, quorum.ErrConcurrent
 }
 
-// removeTombstone removes the tombstone of a deleted path. It first copies the tombstone
-// to every group, because a group that still has the file would otherwise bring it back.
+// removeTombstone removes the tombstone of a deleted path. It first copies the tombstone to every group, because a
+// group that still has the file would otherwise bring the file back.
 func (s *Records) removeTombstone(ctx context.Context, p string) (removed bool, err error) {
 	rec, err := s.groups.ReadRecordEverywhere(ctx, p)
 	if err != nil || rec == nil || rec.Exists() {

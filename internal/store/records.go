@@ -13,7 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Now returns a timestamp that is newer than all that this store has issued or observed.
+// Now returns a timestamp that is newer than every timestamp that this store has issued or observed.
 func (s *Records) Now() format.Timestamp { return s.clock.Next() }
 
 // Read returns the newest version of a record, or nil if the record has never existed.
@@ -43,7 +43,7 @@ func (s *Records) ReadEverywhere(ctx context.Context, name string) (*format.Reco
 	return rec, nil
 }
 
-// Unanimous reports whether every group holds exactly this version of a record.
+// Unanimous reports whether every group stores exactly this version of a record.
 func (s *Records) Unanimous(ctx context.Context, rec *format.Record) (bool, error) {
 	sum := rec.Sum()
 	for _, g := range s.groups.IDs {
@@ -61,12 +61,14 @@ func (s *Records) Unanimous(ctx context.Context, rec *format.Record) (bool, erro
 	return true, nil
 }
 
-// Hours yields each hour in [from, to] for which one of the keys returned by keys(hour) may exist. The parameter want
-// is the number of groups that must answer. Hours checks the keys in batches, because an old store has thousands of
-// hours and nearly all are empty. On an error, it yields the first unchecked hour with the error, and stops.
+// Hours yields the hours in the interval [from, to] that may have data. The function in the parameter keys returns
+// the keys of an hour, and an hour is yielded if any of its keys may exist. The parameter want is the number of
+// groups that must answer. Hours checks the keys in batches, because an old store has thousands of hours and nearly
+// all are empty. On an error, it yields the first unchecked hour with the error, and stops.
 func (s *Records) Hours(ctx context.Context, want int, from, to int64, keys func(hour int64) []string) iter.Seq2[int64, error] {
-	const together = 256 // keys in one batch
-	const few = 64       // below this number of keys, reading them directly is cheaper than checking first
+	const together = 256 // the number of keys in one batch
+	// With fewer keys than this, it is cheaper to read the keys directly than to check first whether they exist.
+	const few = 64
 	return func(yield func(int64, error) bool) {
 		for from <= to {
 			var all []string
@@ -98,44 +100,43 @@ func (s *Records) Hours(ctx context.Context, want int, from, to int64, keys func
 	}
 }
 
-// RemoveList removes a list from every group. The caller must ensure that nothing is
-// appended to it later.
+// RemoveList removes a list from every group. The caller must ensure that nothing is appended to the list later.
 func (s *Records) RemoveList(ctx context.Context, name string) error {
 	return s.groups.RemoveEverywhere(ctx, name)
 }
 
-// Write stores a version of a record. It also succeeds if a newer version exists, because
-// the write then counts as immediately overwritten.
+// Write stores a version of a record. It also succeeds if a newer version exists, because the write is then treated
+// as if it had been immediately overwritten.
 func (s *Records) Write(ctx context.Context, rec *format.Record) error {
 	return s.written(rec, s.groups.WriteRecord(ctx, rec))
 }
 
 // Save stores a small value under a name, overwriting any previous value.
 func (s *Records) Save(ctx context.Context, name string, value []byte) error {
-	if _, err := s.Read(ctx, name); err != nil { // advances the clock past the current version
+	if _, err := s.Read(ctx, name); err != nil { // the read advances the clock past the timestamp of the current version
 		return err
 	}
 	ts := s.Now()
 	return s.Write(ctx, &format.Record{State: format.StateFile, Timestamp: ts, Mtime: ts, Name: name, Inline: value})
 }
 
-// Replace is a compare-and-swap: it writes rec as the version that directly follows base,
-// which is nil if the record did not exist. It ignores the timestamp in rec. It fails
-// with kv.ErrStale if another conditional write has replaced base. With a single
-// group, unconditional writes cause that error too.
+// Replace is a compare-and-swap. It writes rec as the direct successor of the record in the parameter base, which
+// is nil if the record did not exist. It ignores the timestamp in rec. It fails with kv.ErrStale if another
+// conditional write has already replaced that version. With a single group, an unconditional write causes the same
+// error.
 func (s *Records) Replace(ctx context.Context, rec, base *format.Record) error {
 	return s.written(rec, s.groups.Replace(ctx, rec, base))
 }
 
-// Remove replaces base, which is marked for deletion, by the tombstone rec in all groups. It
-// fails with kv.ErrStale if one of them has another version, such as one that Revive
-// has written.
+// Remove completes the deletion of a record. The parameter base is the current version, which is marked for
+// deletion. Remove replaces that version in all groups with the tombstone in the parameter rec. It fails with
+// kv.ErrStale if any group has a different version, for example because of a concurrent Revive.
 func (s *Records) Remove(ctx context.Context, rec, base *format.Record) error {
 	return s.written(rec, s.groups.Remove(ctx, rec, base))
 }
 
-// Revive cancels a deletion: it writes rec, which keeps the content of base, as the next
-// version of base. It fails with kv.ErrStale if a concurrent Remove won.
+// Revive cancels the deletion of a record. It writes rec as the successor of the record in the parameter base; both
+// must have the same content. It fails with kv.ErrStale if a concurrent Remove succeeded first.
 func (s *Records) Revive(ctx context.Context, rec, base *format.Record) error {
 	return s.written(rec, s.groups.Revive(ctx, rec, base))
 }
@@ -152,12 +153,12 @@ func (s *Records) Reset(ctx context.Context, rec *format.Record) error {
 	}, nil))
 }
 
-// FromTheFuture reports whether ts is too far ahead of the local clock for this process
-// to write a newer version.
+// FromTheFuture reports whether ts is so far ahead of the local clock that this process cannot write a newer
+// version.
 func (s *Records) FromTheFuture(ts format.Timestamp) bool { return s.groups.FromTheFuture(ts) }
 
 // Observe advances the clock past ts. It returns a *quorum.ClockError if ts is too far in the future. The parameter
-// what names the source of ts in that error.
+// named "what" identifies the source of ts in that error.
 func (s *Records) Observe(ts format.Timestamp, what string) error { return s.groups.Observe(ts, what) }
 
 func (s *Records) written(rec *format.Record, err error) error {
@@ -167,14 +168,16 @@ func (s *Records) written(rec *format.Record, err error) error {
 	return pathError("write", rec.Name, err)
 }
 
-// Reader reads length bytes of a record's content from offset; a negative length means to the end. If a part of the
-// content is lost in every group, the record is quarantined.
+// Reader returns a Reader for a range of a record's content, given by offset and length in bytes. A negative length
+// selects everything from offset to the end. If a part of the content is lost in every group, the record is
+// quarantined.
 func (s *Records) Reader(ctx context.Context, rec *format.Record, offset, length int64) *Reader {
 	return newReader(ctx, s, rec, offset, length)
 }
 
-// Discard moves content to the trash. After the grace period the content is removed, unless it is referenced by one
-// of the given records or by a record in its owner log.
+// Discard moves content to the trash. After the grace period the content is removed, unless a record still
+// references it. The records that are checked are those named in the parameter owners and in the content's owner
+// log.
 func (s *Records) Discard(ctx context.Context, c format.Content, owners ...string) error {
 	if err := s.AddTrash(ctx, format.TrashEntry{Content: c, Paths: owners}); err != nil {
 		return pathError("discard content of", fmt.Sprint(owners), err)
@@ -182,10 +185,10 @@ func (s *Records) Discard(ctx context.Context, c format.Content, owners ...strin
 	return nil
 }
 
-// Destroy removes content from every group immediately, which makes running reads of it fail. It keeps content that a
-// record still references, and then sets the result left to true.
+// Destroy removes content from every group immediately, so reads of the content that are in progress will fail. If
+// a record still references a part of the content, Destroy keeps that part and returns true.
 func (s *Records) Destroy(ctx context.Context, c format.Content, owners ...string) (left bool, err error) {
-	// The trash entry removes any chunk that a delayed write brings back.
+	// Add a trash entry as well, so that any chunk that a delayed write brings back is removed later.
 	if err := s.AddTrash(ctx, format.TrashEntry{Content: c, Paths: owners, Removed: true}); err != nil {
 		return false, pathError("discard content of", fmt.Sprint(owners), err)
 	}
@@ -202,7 +205,7 @@ func (s *Records) Forget(ctx context.Context, name string) error {
 	return s.AddTrash(ctx, format.TrashEntry{Tombstone: name})
 }
 
-// Background runs f in a goroutine with the timeout d. Close waits for it.
+// Background runs f in a goroutine with the timeout d. Close waits for f to return.
 func (s *Records) Background(d time.Duration, f func(ctx context.Context)) {
 	s.groups.Tasks.Start(d, func(ctx context.Context) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), d) // Close waits for f instead of canceling it
@@ -231,9 +234,9 @@ func (s *Records) Decided(ctx context.Context, name string) ([]byte, error) {
 	return decided, nil
 }
 
-// Decide chooses a value permanently by single-decree Paxos; see quorum.Groups.Decide.
-// name must not be the name of another record. It costs one read and up to two writes on
-// a majority. The first decision for a name needs every group.
+// Decide chooses a value permanently by single-decree Paxos; see quorum.Groups.Decide. The parameter name must not
+// be the name of another record. A call costs one read and up to two writes on a majority. The first decision for a
+// name needs every group.
 func (s *Records) Decide(ctx context.Context, name string, value []byte) ([]byte, error) {
 	decided, err := s.groups.Decide(ctx, name, value)
 	if err != nil {

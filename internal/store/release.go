@@ -9,10 +9,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Release removes the content of a deleted record without waiting for the grace period.
-// The content must already be in the trash. If the owner log names another record,
-// Release leaves the content for the trash to check later. A caller that takes content
-// over must therefore read the old record again after calling Own.
+// Release removes the content of a deleted record without waiting for the grace period. The content must already be
+// in the trash. If the owner log names another record, Release leaves the content for the trash to check later. A
+// caller that takes over the content of another record must therefore call Own, and then read that record again to
+// check that it was not deleted in the meantime.
 func (s *Records) Release(ctx context.Context, c format.Content, name string) error {
 	if c.Empty() {
 		return nil
@@ -40,10 +40,12 @@ func (s *Records) removeContent(ctx context.Context, extents []format.Extent) er
 	return nil
 }
 
-// EmptyTrashNow removes deleted content without waiting for the grace period, which makes running reads of it fail.
-// It skips the content of records whose names begin with the prefix given by except. The trash logs are append-only,
-// so it adds an entry that marks the content as removed. EmptyTrash removes the chunks again later, which is
-// idempotent.
+// EmptyTrashNow removes deleted content without waiting for the grace period, so reads of that content that are in
+// progress will fail. It skips the content of records whose names begin with the prefix in the parameter named
+// "except".
+//
+// Entries cannot be deleted from the append-only trash logs, so EmptyTrashNow adds an entry that marks the content
+// as removed. EmptyTrash later repeats the removal of the chunks, which is harmless.
 func (s *Records) EmptyTrashNow(ctx context.Context, except string) (Reaped, error) {
 	ctx = kv.Reclaim(ctx)
 	var total Reaped

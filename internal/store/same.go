@@ -12,13 +12,13 @@ type Same struct {
 	Lists   map[string]*List
 }
 
-// smallValue limits how much ReadSame reads of each value, in bytes. It fits a record
-// with the maximum inline content, its name, and its attributes.
+// smallValue limits how much ReadSame reads of each value, in bytes. The limit is large enough for a record with
+// the maximum inline content, its name, and its attributes.
 const smallValue = format.InlineLimit + 16<<10
 
-// ReadSame reads small records and lists that are identical in all groups, with one batch
-// for each group. The result omits values that are too long, missing, corrupted, or
-// different in any group, so the caller must read those individually.
+// ReadSame reads small records and lists that are identical in all groups, with one batch for each group. The
+// result omits values that are too long, missing, corrupted, or different in any group, so the caller must read the
+// omitted values individually.
 func (s *Records) ReadSame(ctx context.Context, records, lists []string) (Same, error) {
 	found := Same{make(map[string]*format.Record), make(map[string]*List)}
 	var keys, names []string
@@ -47,7 +47,7 @@ func (s *Records) ReadSame(ctx context.Context, records, lists []string) (Same, 
 	return found, nil
 }
 
-// parseList returns nil if the list is corrupted.
+// parseList decodes the log of a list. It returns nil if the log is corrupted.
 func parseList(name string, b []byte) *List {
 	l := NewList(name)
 	if used, _, damaged := l.Add(b); damaged || used < len(b) {

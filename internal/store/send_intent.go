@@ -6,14 +6,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// A crashed process leaves chunks that no record references. To find them, a writer logs
-// an intent in the trash before it sends the first chunk of an extent. When that entry is
-// due, the extent is removed unless a record references it.
+// A crashed process leaves chunks that no record references. So that such chunks can be found, a writer adds an
+// entry to the trash before it sends the first chunk of an extent. This entry is called an intent. When the entry's
+// grace period has ended, the extent is removed unless a record references the extent.
 
 const (
-	// firstIntentChunks is the number of chunks that the first intent for an extent
-	// covers, and intentGrowth is the factor by which each later intent grows. Covering
-	// too many chunks only costs removals of keys that do not exist.
+	// firstIntentChunks is the number of chunks that the first intent for an extent covers, and intentGrowth is the
+	// factor by which each later intent grows. An intent that covers more chunks than are sent is harmless: the
+	// trash merely tries to remove keys that do not exist.
 	firstIntentChunks = 16
 	intentGrowth      = 4
 )
@@ -36,7 +36,8 @@ func (w *ContentWriter) logIntent(extent format.ContentID, chunks int) {
 		defer close(s.logged)
 		ctx, cancel := context.WithTimeout(context.Background(), w.store.opt.Timeout)
 		defer cancel()
-		// The size is not known yet, so the number of chunks is encoded as if each chunk held one byte.
+		// The extent's size is not known yet, so describe the extent as having one byte per chunk. That gives the
+		// trash entry the right number of chunks.
 		x := format.Extent{ID: extent, Chunk: 1, Size: uint64(chunks)}
 		s.err = w.store.AddTrash(ctx, format.TrashEntry{
 			Timestamp: ts, Sent: ts, Content: format.Content{ID: w.base.ID, Extents: []format.Extent{x}}, Paths: []string{w.name},

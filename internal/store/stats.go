@@ -7,7 +7,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// Stats holds the gauges of Records, and its counters since it was created.
+// Stats contains the current gauges of a Records value, and the counters that have accumulated since that value was
+// created.
 type Stats struct {
 	quorum.Stats
 	Uploads, Downloads MemoryStats

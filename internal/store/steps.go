@@ -15,11 +15,11 @@ type Step struct {
 	Appends []Entries
 }
 
-// WriteSteps performs steps in order: no write of a step takes effect before all writes of the
-// preceding steps have. If it fails, any prefix of the writes may have taken effect.
+// WriteSteps performs steps in order: no write of a step takes effect before all writes of the preceding steps have
+// taken effect. If WriteSteps fails, any prefix of the writes may have taken effect.
 //
-// Each step normally waits for its own round of synced writes. A cluster commits all steps as one
-// Raft entry, which readers cannot tell from steps that follow each other quickly.
+// Each step normally waits for its own round of synced writes. A cluster commits all steps as one Raft entry. To
+// readers, that looks the same as separate steps that follow each other quickly.
 func (s *Records) WriteSteps(ctx context.Context, steps ...Step) error {
 	if _, ordered := s.groups.Store.(kv.OrderedBatcher); ordered && haveDistinctKeys(steps) {
 		return s.writeBatch(ctx, steps...)
@@ -50,7 +50,7 @@ func haveDistinctKeys(steps []Step) bool {
 // writeBatch sends the writes of steps to each group as one batch.
 func (s *Records) writeBatch(ctx context.Context, steps ...Step) error {
 	var writes []quorum.BatchWrite
-	var lists []*Journal[*List] // parallel to writes; nil for a record
+	var lists []*Journal[*List] // lists[i] is the list that writes[i] appends to, or nil if writes[i] is a record
 	for _, step := range steps {
 		for _, rec := range step.Records {
 			writes, lists = append(writes, quorum.BatchWrite{Record: rec}), append(lists, nil)

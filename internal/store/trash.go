@@ -29,12 +29,13 @@ func (s *Records) AddTrash(ctx context.Context, e format.TrashEntry) error {
 	return s.groups.AppendLog(ctx, format.TrashKey(format.TrashHour(e.Timestamp)), format.FlagsTrash, e.Timestamp, e.Encode())
 }
 
-// trashAgain is how many hours before the cursor are scanned again, to allow
-// for clock skew and late requests.
+// trashAgain is the number of hours before the trash cursor that are scanned again. Clock skew and late requests
+// can add entries to an hour that was already emptied.
 const trashAgain = 3
 
-// TrashHours yields the hours that have trash, from shortly before cursor up to and including the hour given by the
-// parameter to. The cursor is the result of TrashCursor, and want is the number of groups that must answer.
+// TrashHours yields the hours that have trash. It starts a few hours before the parameter cursor, which is the
+// result of TrashCursor. The parameter named "to" is the final hour to check. The parameter want is the number of
+// groups that must answer.
 func (s *Records) TrashHours(ctx context.Context, want int, cursor, to int64) iter.Seq2[int64, error] {
 	from := max(cursor-trashAgain, format.FirstHour(s.trashHour()))
 	return s.Hours(ctx, want, from, to, func(hour int64) []string { return []string{format.TrashKey(hour)} })
@@ -51,10 +52,10 @@ func (s *Records) firstWaitingHour() int64 {
 	return format.TrashHour(format.Timestamp(s.opt.Now().UnixNano()) - format.Timestamp(s.opt.TrashGrace))
 }
 
-// InitTrash records that a new store has no trash from the past. Without a cursor,
-// every reader of the trash queries each hour since timescale.Epoch, until
-// EmptyTrash has run once. The caller must know that the store is new, because
-// older trash would never be emptied. An existing cursor is left unchanged.
+// InitTrash writes the initial trash cursor of a new store, to record that there is no trash from the past. Without
+// a cursor, every reader of the trash would query each hour since timescale.Epoch, until EmptyTrash has run once.
+// The caller must be sure that the store is new, because trash from before the cursor would never be emptied. An
+// existing cursor is left unchanged.
 func (s *Records) InitTrash(ctx context.Context) error {
 	cursor, lost, err := s.TrashCursor(ctx)
 	if err != nil || cursor != 0 || lost {
@@ -63,7 +64,7 @@ func (s *Records) InitTrash(ctx context.Context) error {
 	return s.writeTrashCursor(ctx, s.firstWaitingHour(), false)
 }
 
-// Reaped counts what EmptyTrash removed and kept.
+// Reaped contains the amounts that EmptyTrash has removed and kept.
 type Reaped struct {
 	Chunks     int
 	Tombstones int
@@ -107,9 +108,9 @@ func (s *Records) EmptyTrash(ctx context.Context) (Reaped, error) {
 	return total, err
 }
 
-// ReadTrash reads the trash log of an hour, as ReadLog does. From a damaged
-// replica, it returns the part that is readable. Content that only the lost
-// part listed stays as garbage until fsck finds it.
+// ReadTrash reads the trash log of an hour, as ReadLog does. If a replica is damaged, ReadTrash returns its
+// readable part. Content that was named only in the unreadable part is not removed, and remains as garbage until
+// fsck finds it.
 func (s *Records) ReadTrash(ctx context.Context, h int64, want int) ([]quorum.Answer[[]byte], error) {
 	key := format.TrashKey(h)
 	return quorum.AskN(ctx, s.groups, want, func(ctx context.Context, g uint32) ([]byte, error) {
@@ -122,8 +123,8 @@ func (s *Records) ReadTrash(ctx context.Context, h int64, want int) ([]quorum.An
 }
 
 // waitingTrash returns the number and total bytes of the objects in the trash logs, starting at the given hour,
-// according to a majority of the groups. An object that is listed several times counts once, and an object that was
-// removed early does not count.
+// according to a majority of the groups. An object that is listed several times is counted once, and an object that
+// was removed early is not counted.
 func (s *Records) waitingTrash(ctx context.Context, from int64) (n int, bytes int64, err error) {
 	type listed struct {
 		content format.ContentID
@@ -169,7 +170,7 @@ func (s *Records) emptyHour(ctx context.Context, h int64) (Reaped, error) {
 		return Reaped{}, err
 	}
 	var r Reaped
-	// The map is keyed by hash to bound the memory per entry, because there may be many entries.
+	// There may be many entries, so the map stores only a hash of each entry, which limits the memory use.
 	seen := make(map[[sha256.Size]byte]bool)
 	found := false
 	for _, l := range logs {
@@ -188,8 +189,9 @@ func (s *Records) emptyHour(ctx context.Context, h int64) (Reaped, error) {
 }
 
 // TrashCursor returns the first hour whose trash has not been emptied, or 0 if that is unknown. A cursor that is
-// ahead of the clock also counts as unknown: a wrong clock wrote it, and trusting it would skip the content discarded
-// since. The result lost is true in that case, and the cursor must be overwritten regardless of its timestamp.
+// ahead of the clock is also treated as unknown. Such a cursor was written while a clock was wrong, and trusting it
+// would skip the content that was discarded since then. In that case the result named "lost" is true, and the
+// cursor must be overwritten regardless of its timestamp.
 func (s *Records) TrashCursor(ctx context.Context) (cursor int64, lost bool, err error) {
 	type found struct {
 		hour   int64

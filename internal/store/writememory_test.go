@@ -18,7 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
-// pausing returns data in parts, and pauses before some of them.
+// pausing is a reader that returns its data in parts, and pauses before some of the parts.
 type pausing struct {
 	data  []byte
 	part  func() int
@@ -46,8 +46,7 @@ func stored(t *testing.T, r *Records, name string, content format.Content, inlin
 	return all
 }
 
-// Stalled uploads release their buffers so that others can continue, and all uploads are
-// intact in the end.
+// Stalled uploads release their buffers so that other uploads can continue, and all uploads are intact in the end.
 func TestWritersShareMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const clients, limit = 20, 20*format.BlockSize + 4<<20

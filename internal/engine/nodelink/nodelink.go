@@ -10,8 +10,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// Replicate hands a group of a *node.Node to r until the node stops, and returns the node's records of
-// that group. The group must have exactly one backend. Package node sets this variable.
+// Replicate makes the Replicator r handle the changes to one group of a node, until the node stops. The parameter
+// node must be a *node.Node. The result gives access to the node's records of that group. The group must have
+// exactly one backend. Package node sets this variable.
 var Replicate func(node any, group uint32, r Replicator) (Records, error)
 
 // A Replicator replicates a group over several nodes. The node forwards its clients' changes to the
@@ -35,22 +36,24 @@ type Records interface {
 	// Get returns the newest version of a record, which may not be durable yet. It returns the zero
 	// Record if there is none, and reads the data only if withData is set.
 	Get(ctx context.Context, id wire.ID, withData bool) (Record, error)
-	// Put makes a change. If appendData is set and the record exists, c.Data is added to its end. Put returns once
-	// the change is ordered before all later ones. The returned function wait blocks until the change is durable.
+	// Put applies the change c to a record. If appendData is set and the record exists, c.Data is appended to the
+	// record. Put returns as soon as the change has its place in the order of changes. The returned function, wait,
+	// blocks until the change is durable.
 	Put(ctx context.Context, id wire.ID, c engine.Change, appendData bool) (wait func(context.Context) error, err error)
-	// Erase removes a record without leaving a tombstone. It becomes durable with the next synced change.
+	// Erase removes a record without leaving a tombstone. The removal becomes durable with the next synced change.
 	Erase(ctx context.Context, id wire.ID) error
 	// HasRoom reports whether size bytes can be written without using the disk's reserve.
 	HasRoom(size int) bool
 	// Err returns the error that has made the engine read-only, or nil.
 	Err() error
-	// Scan calls f for the records and tombstones from first to last, in order, until f returns false. It may miss
-	// changes that are made during the call. If Err is not nil afterwards, it may have missed earlier changes too.
+	// Scan calls f, in order of ID, for the records and tombstones whose IDs are in the interval [first, last]. It
+	// stops when f returns false. Scan may miss changes that are made during the call. If the method Err returns an
+	// error afterwards, Scan may also have missed earlier changes.
 	Scan(ctx context.Context, first, last wire.ID, f func(id wire.ID, r Record, data func() ([]byte, error)) bool) error
 }
 
-// Record is a version of a record. Its Index is the log index of the last change, or 0 if the record was
-// not written through the log.
+// Record is a version of a record. Its Index is the Raft log index of the most recent change, or 0 if the record
+// was not written through Raft.
 type Record struct {
 	engine.Info
 	Exists bool // false for a tombstone, which has wire.RecordUncommitted in its Flags

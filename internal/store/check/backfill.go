@@ -18,8 +18,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// parallelChunks and parallelRecords limit the concurrent copies. The limit for small records is
-// higher because their cost is mostly latency.
+// parallelChunks and parallelRecords limit the concurrent copies. The limit for records is higher, because records
+// are small and the cost of copying one is mostly latency.
 const (
 	parallelChunks  = 4
 	parallelRecords = 64
@@ -47,7 +47,7 @@ func (c *Checker) Backfill(ctx context.Context) (backfilled []uint32, err error)
 	if err != nil {
 		return nil, err
 	}
-	if !initialized { // the cached state may be stale
+	if !initialized { // the cached sync state may be stale
 		if all, initialized, err = c.groups.RefreshSyncStates(ctx); err != nil {
 			return nil, err
 		}
@@ -72,11 +72,11 @@ func (c *Checker) Backfill(ctx context.Context) (backfilled []uint32, err error)
 // "groups [2] could not be backfilled yet: CAUSE".
 var errIncomplete = errors.New("could not be backfilled yet")
 
-// backfill copies the missing records to the target groups. The map all holds the sync states from before the
-// backfill.
+// backfill copies the missing records to the target groups. The map in the parameter named "all" contains the sync
+// states from before the backfill.
 func (c *Checker) backfill(ctx context.Context, all map[uint32]kv.SyncState, targets []uint32) (backfilled []uint32, err error) {
-	// A write that the lost disk had accepted may still reach another group and be acknowledged.
-	// Wait until all such writes have timed out.
+	// A write that reached the disk before the disk was lost may still be on its way to another group, and may then
+	// be acknowledged. Wait until all such writes have timed out, so that the backfill does not miss them.
 	for _, g := range targets {
 		lostAt, known := c.lostAt[g]
 		if all[g].LostAt != lostAt {
@@ -90,7 +90,8 @@ func (c *Checker) backfill(ctx context.Context, all map[uint32]kv.SyncState, tar
 	if err := sleep.For(ctx, time.Until(c.lossSeenAt.Add(c.store.Options().Timeout))); err != nil {
 		return nil, err
 	}
-	// A missing node may hold the only remaining copy of an acknowledged write.
+	// A missing node may store the only remaining copy of an acknowledged write, so make the scan fail if any node
+	// is missing.
 	ctx = kv.RequireAllNodes(ctx)
 	census, err := c.Count(ctx, nil)
 	if err != nil {
@@ -182,8 +183,8 @@ func (c *Checker) allHaveChunk(s *Copies, groups []uint32) bool {
 	return true
 }
 
-// revote repeats a vote among the in-sync groups, because the lost disk may have been part of the
-// majority that accepted its value.
+// revote repeats the Paxos vote of a ballot among the groups that are in sync. This is necessary because the lost
+// disk may have been part of the majority that accepted the ballot's value.
 func (c *Checker) revote(ctx context.Context, s *Copies) error {
 	n, err := c.name(ctx, s)
 	switch {
@@ -231,11 +232,12 @@ func (c *Checker) backfillLog(ctx context.Context, s *Copies, targets []uint32) 
 	return nil
 }
 
-// initSyncState marks the groups as in sync for the first time. If only some groups started empty, those groups were
-// added to an existing store and are left to be backfilled.
+// initSyncState marks the groups as in sync for the first time. If only some groups started empty, those groups
+// were added to an existing store and are left to be backfilled.
 //
-// initSyncState uses two phases. The first phase marks the groups with a group count of 0, which readers ignore, so
-// that an interruption cannot leave a part of the groups outside the quorum. The second phase sets the count.
+// initSyncState uses two phases. The first phase marks each group with a SyncState.GroupCount of 0. Readers ignore
+// such a mark, so an interruption cannot leave some groups in the quorum and others outside it. The second phase
+// sets the real GroupCount.
 func (c *Checker) initSyncState(ctx context.Context, groups map[uint32]kv.SyncState) error {
 	of, old := len(groups), maps.Clone(groups)
 	maps.DeleteFunc(old, func(_ uint32, m kv.SyncState) bool { return m.LostAt > 0 })

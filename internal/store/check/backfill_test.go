@@ -49,7 +49,7 @@ func (s *server) stop() {
 	s.node = nil
 }
 
-// wipe removes the records of a stopped server, and keeps its ids.
+// wipe removes the records of a stopped server, and keeps the IDs that give the server its place on the ring.
 func (s *server) wipe() {
 	file := filepath.Join(s.dir, fmt.Sprint("group-", s.group), "ids")
 	ids, err := os.ReadFile(file)
@@ -64,8 +64,8 @@ func (s *server) setIDs(ids []byte) {
 	require.NoError(s.t, os.WriteFile(filepath.Join(dir, "ids"), ids, 0o600))
 }
 
-// startServers starts a server for each of the groups 1, 2 and 3, followed by a second server for
-// each of the groups in shared. Two servers of a group own equal shares of the keys.
+// startServers starts one server for each of the groups 1, 2 and 3. It then starts a second server for each group
+// named in the parameter named "shared". The two servers of such a group own equal shares of the keys.
 func startServers(t *testing.T, shared ...uint32) (servers []*server) {
 	for i, g := range append([]uint32{1, 2, 3}, shared...) {
 		s := &server{t: t, dir: filepath.Join(t.TempDir(), "data"), group: g, address: "127.0.0.1:0"}
@@ -137,7 +137,8 @@ func TestNewDiskIsBackfilled(t *testing.T) {
 			}, patience, often)
 		}
 	}
-	// read reads all records through both registries. It counts errors, and rejects older versions.
+	// read reads all records through both registries, and returns the number of reads that failed. It fails the
+	// test if a read returns an outdated version.
 	read := func() (failed int) {
 		for i := range records {
 			for _, s := range registries {
@@ -190,9 +191,9 @@ func TestNewDiskIsBackfilled(t *testing.T) {
 	}
 }
 
-// Group 3 misses some writes, and a server of group 1 loses its records but keeps its ids. Reads
-// fail or return the acknowledged version, and the server is backfilled without a command. The
-// backfill waits while a server of group 2, which has the only copies, is down.
+// Group 3 misses some writes, and a server of group 1 loses its records but keeps its place on the ring. Reads must
+// then fail or return the acknowledged version, and the server is backfilled automatically. Group 2 has the only
+// copies of some records, so the backfill waits while a server of group 2 is down.
 func TestWipedServerIsBackfilled(t *testing.T) {
 	t.Parallel()
 	servers := startServers(t, 1, 2)
@@ -240,7 +241,7 @@ func TestWipedServerIsBackfilled(t *testing.T) {
 	require.Eventually(t, func() bool { return failedReads() == 0 }, patience, often)
 }
 
-// A backfill must not succeed if its source is wiped while it runs.
+// A backfill must not succeed if the group from which it copies is wiped during the backfill.
 func TestSourceIsWipedDuringBackfill(t *testing.T) {
 	groups := kvtest.NewMem(1, 2, 3)
 	for g := range uint32(3) {
@@ -258,7 +259,7 @@ func TestSourceIsWipedDuringBackfill(t *testing.T) {
 	require.ErrorIs(t, err, check.ErrMajorityLost)
 }
 
-// wipedAtScan wipes group 2 before the first scan.
+// wipedAtScan is a store that wipes group 2 just before the first scan.
 type wipedAtScan struct {
 	*kvtest.Mem
 	once sync.Once
@@ -269,8 +270,8 @@ func (s *wipedAtScan) Scan(ctx context.Context, group uint32, first, last wire.I
 	return s.Mem.Scan(ctx, group, first, last, f)
 }
 
-// staleState is the view of a registry that does not know that another registry has marked the
-// groups as in sync.
+// staleState is a store that reports outdated sync states. It simulates a registry that does not know that another
+// registry has marked the groups as in sync.
 type staleState struct{ *kvtest.Mem }
 
 func (staleState) SyncState(context.Context, uint32) (kv.SyncState, error) {
@@ -281,7 +282,8 @@ func (s staleState) RefreshSyncState(ctx context.Context, group uint32) (kv.Sync
 	return s.Mem.SyncState(ctx, group)
 }
 
-// A registry with an outdated view does not mistake a new disk for a group of a new cluster.
+// A registry whose cached sync states are outdated does not mistake a group with a new disk for a group of a new
+// cluster.
 func TestRegistryWithStaleStateBackfills(t *testing.T) {
 	groups := kvtest.NewMem(1, 2, 3)
 	rec := &format.Record{Name: "tag:r:v1", State: format.StateFile, Timestamp: 1}

@@ -10,8 +10,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Overlay checks the data that another package keeps in the store in its own format: records whose
-// names begin with "/", and the logs that list them. Package driverfs implements it.
+// Overlay checks the data that another package keeps in the store in that package's own format. This data consists
+// of the records whose names begin with "/", and the logs that list those records. Package driverfs implements
+// Overlay.
 type Overlay interface {
 	// CheckRecord checks an overlay record, but not its content. The result done is true if the record needs no
 	// further checks.
@@ -19,10 +20,10 @@ type Overlay interface {
 	// Bury writes a tombstone with the timestamp ts over a record whose content was moved to another path. It does
 	// nothing if the record has a newer version.
 	Bury(ctx context.Context, rec *format.Record, ts format.Timestamp) error
-	// Outdated reports whether a log lists a version newer than rec, which is the newest readable
-	// version.
+	// Outdated reports whether a log mentions a version of the record that is newer than rec. The parameter rec is
+	// the newest version that can still be read.
 	Outdated(ctx context.Context, rec *format.Record) (bool, error)
-	// Unique reports whether a name is never reused after it was deleted.
+	// Unique reports whether the given name is of a kind that is never used again after its record was deleted.
 	Unique(name string) bool
 	// SyncLog compares the replicas of the named log, and restores the entries that a group lacks.
 	SyncLog(ctx context.Context, name string) ([]Finding, error)
@@ -36,8 +37,7 @@ func (c *Checker) overlay(name string) Overlay {
 	return c.opt.Overlay
 }
 
-// CheckRecord checks a record of any kind that Slice has found, except chunks
-// and logs.
+// CheckRecord checks one record that Slice has found. It handles every kind of record except chunks and logs.
 func (c *Checker) CheckRecord(ctx context.Context, s *Copies) ([]Finding, error) {
 	switch s.Kind() {
 	case format.RecordFile, format.RecordUnlisted, format.RecordOwner:
@@ -52,7 +52,7 @@ func (c *Checker) CheckRecord(ctx context.Context, s *Copies) ([]Finding, error)
 	}
 	n, err := c.name(ctx, s)
 	switch {
-	// Skip the record; checking its list reports the damage.
+	// Skip a record that is foreign or damaged. Damage is reported when the record's list is checked.
 	case errors.Is(err, store.ErrForeign), errors.Is(err, format.ErrDamaged):
 		return nil, nil
 	case err != nil:
@@ -91,8 +91,8 @@ func (c *Checker) checkNamed(ctx context.Context, name string) (findings []Findi
 	return append(findings, more...), err
 }
 
-// checkOwned finds a record that is missing from its content's owner log, and content that an
-// interrupted move has left at two paths.
+// checkOwned reports two problems: a record that is missing from the owner log of its content, and content that two
+// paths refer to because a move was interrupted.
 func (c *Checker) checkOwned(ctx context.Context, rec *format.Record) (findings []Finding, err error) {
 	o, err := c.store.ReadOwners(ctx, rec.Content.ID)
 	if err != nil && !kv.IsDamage(err) {
@@ -146,7 +146,7 @@ func (c *Checker) writeTombstone(ctx context.Context, rec *format.Record, ts for
 	return err
 }
 
-// origin returns the path that the first chunk of a file was written for.
+// origin returns the path of the record for which the file's first chunk was originally written.
 func (c *Checker) origin(ctx context.Context, rec *format.Record) (string, error) {
 	var last error
 	x := rec.Content.Extents[0]

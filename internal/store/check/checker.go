@@ -19,11 +19,10 @@ import (
 
 // Options configure a Checker.
 type Options struct {
-	// Repair enables repairs. Without it, nothing is written.
+	// Repair enables repairs. If Repair is false, the checker writes nothing.
 	Repair bool
-	// Grace is how long a record must have been unchanged before it counts as abandoned instead of
-	// as work in progress. It should be at least store.MinContentGrace, unless there are no
-	// writers.
+	// Grace is how long a record must have been unchanged before the checker treats it as abandoned rather than as
+	// work in progress. Grace should be at least store.MinContentGrace, unless no process is writing to the store.
 	Grace time.Duration
 	// Throttle is called before n bytes are read, and may block. nil means no limit.
 	Throttle func(ctx context.Context, n int) error
@@ -38,19 +37,19 @@ type Options struct {
 	AcceptLoss bool
 }
 
-// Checker finds and repairs inconsistencies in a store, one record at a time. It may run while
-// registries serve requests: it reads again before each repair, and it writes with the timestamp of
-// the repaired version, so that a concurrent writer wins. It is safe for concurrent use, except for
-// Backfill.
+// Checker finds and repairs inconsistencies in a store, one record at a time. It may run while registries serve
+// requests. To make that safe, it reads the record again before each repair, and writes with the timestamp of the
+// repaired version, so that a concurrent writer wins. All methods except Backfill are safe for concurrent use.
 type Checker struct {
 	store   *store.Records
 	groups  *quorum.Groups
 	scanner kv.Scanner
 	opt     Options
 
-	mu         sync.Mutex
-	trashed    map[format.ContentID]bool // extents that are listed in the trash
-	inFlight   map[format.ContentID]bool // extents of unfinished writes, which the trash checks later
+	mu      sync.Mutex
+	trashed map[format.ContentID]bool // extents that are listed in the trash
+	// extents of unfinished writes; they are checked later, when the trash is emptied
+	inFlight   map[format.ContentID]bool
 	tombstones map[string]bool           // tombstones that are listed in the trash
 	needed     map[format.ContentID]bool // whether each checked extent is still needed
 
@@ -58,7 +57,7 @@ type Checker struct {
 	lossSeenAt time.Time                   // when Backfill last saw a new loss
 }
 
-// maxCached bounds the entries of each map that cachePut fills.
+// maxCached is the maximum number of entries in each map that cachePut fills.
 const maxCached = 100_000
 
 // NewChecker returns a checker for a store whose groups can be scanned.
@@ -108,7 +107,7 @@ func (f Finding) String() string {
 // RemedyRepair is the Remedy of the findings that a checker can repair.
 const RemedyRepair = "run fsck --repair"
 
-// Repair runs the repair of a finding if Options.Repair is set.
+// Repair calls the function repair to fix the finding f, if Options.Repair is set.
 func (c *Checker) Repair(f Finding, repair func() error) Finding {
 	if !c.opt.Repair {
 		return f
@@ -138,7 +137,7 @@ func (c *Checker) Throttle(ctx context.Context, n int) error {
 type Copies struct {
 	ID     wire.ID
 	copies []kv.RecordInfo // indexed like Groups.IDs; zero if the group has no replica
-	loaded []kv.Value      // the data that Load has read, indexed like copies; nil if none
+	loaded []kv.Value      // the replicas that Load has prefetched, indexed like copies; nil if there are none
 }
 
 // Kind returns the kind of record according to its user flags.
@@ -167,15 +166,15 @@ func (s *Copies) newest() (ts format.Timestamp) {
 	return ts
 }
 
-// Census holds the totals of the group that has the most records.
+// Census contains the totals of the group that has the most records.
 type Census struct {
 	Records int
-	Chunks  int // included in Records
+	Chunks  int // the number of chunks, which are also counted in Records
 	Bytes   uint64
 }
 
-// These limits keep a slice of the key space small, because the slice's listing is held in memory, and an interrupted
-// slice is scanned again.
+// These limits keep each slice of the key space small. Small slices matter because the listing of a slice is kept
+// in memory, and because an interrupted scan repeats its current slice.
 const (
 	recordsInSlice = 20_000
 	bytesInSlice   = 4 << 30
@@ -229,7 +228,8 @@ func (c *Checker) eachGroup(ctx context.Context, f func(ctx context.Context, i i
 }
 
 // Slice divides the key space into equal parts, and lists the records of one part in the order of their ids. The
-// parameter of is the number of parts, and slice is the index of the part. Every group must answer.
+// parameter named "of" is the number of parts, and the parameter slice is the index of the part to list. Every
+// group must answer.
 func (c *Checker) Slice(ctx context.Context, slice, of int) ([]*Copies, error) {
 	first, last := sliceRange(slice, of)
 	found := make([][]kv.RecordInfo, len(c.groups.IDs))
@@ -263,7 +263,8 @@ func (c *Checker) Slice(ctx context.Context, slice, of int) ([]*Copies, error) {
 	return list, nil
 }
 
-// sliceRange divides the key space by the first four bytes of the ids.
+// sliceRange divides the key space into n parts by the first four bytes of the IDs. It returns the first and the
+// last ID of the part whose index is slice.
 func sliceRange(slice, n int) (first, last wire.ID) {
 	bound := func(i int) uint64 { return uint64(i) << 32 / uint64(n) }
 	put := func(id *wire.ID, v uint64) {
@@ -275,7 +276,7 @@ func sliceRange(slice, n int) (first, last wire.ID) {
 	return first, last
 }
 
-// name identifies a record from the first replica that is readable.
+// name returns the identity of a record, which it reads from the first readable replica.
 func (c *Checker) name(ctx context.Context, s *Copies) (n store.Name, err error) {
 	err = format.ErrDamaged
 	for i, g := range c.groups.IDs {
@@ -289,7 +290,7 @@ func (c *Checker) name(ctx context.Context, s *Copies) (n store.Name, err error)
 			return n, fmt.Errorf("group %d: %w", g, err)
 		}
 	}
-	if s.Kind() == format.RecordTrash { // there are few enough trash keys to try them all
+	if s.Kind() == format.RecordTrash { // there are few possible trash keys, so find the key by trying each of them
 		now := format.TrashHour(format.Timestamp(c.store.Options().Now().UnixNano()))
 		for h := format.FirstHour(now); h <= now+1; h++ {
 			if key := format.TrashKey(h); c.scanner.ID(key) == s.ID {

@@ -19,8 +19,8 @@ import (
 const remedyFuture = "if this machine's clock is correct, stop all registries and run fsck --rewrite-future"
 
 // CheckFuture finds a record or log whose timestamp is far ahead of this machine's clock. Such a record cannot be
-// changed until that time. Chunks are not reported, because the finding for the record that refers to them covers
-// them.
+// changed until that time. Chunks are not reported separately, because the record that refers to a chunk is
+// reported instead.
 func (c *Checker) CheckFuture(ctx context.Context, s *Copies) ([]Finding, error) {
 	if s.Kind() == format.RecordChunk {
 		return nil, nil
@@ -59,8 +59,8 @@ func (c *Checker) CheckFuture(ctx context.Context, s *Copies) ([]Finding, error)
 	return []Finding{f}, nil
 }
 
-// eachTimestamp calls f for the timestamps of all replicas of a record, both those in the servers'
-// metadata and those in the record's data.
+// eachTimestamp calls f for the timestamps of all replicas of a record, including the timestamps in the servers'
+// metadata and the timestamps in the record's data.
 func (c *Checker) eachTimestamp(ctx context.Context, s *Copies, f func(group uint32, ts format.Timestamp)) error {
 	for i, g := range c.groups.IDs {
 		at := s.copies[i]
@@ -87,25 +87,25 @@ func (c *Checker) eachTimestamp(ctx context.Context, s *Copies, f func(group uin
 	return nil
 }
 
-// Rewriter maps future timestamps to the present. The mapping preserves their order, and makes them
-// newer than all timestamps from correct clocks. No other writer may run at the same time.
+// Rewriter maps future timestamps to the present. The mapping preserves their order, and makes the mapped
+// timestamps newer than all timestamps from correct clocks. No other writer may run at the same time.
 //
-// The mapping is computed once from all timestamps, and stored in a plan record until the rewrite
-// is complete. An interrupted run is continued with the same plan, so that groups and records stay
-// consistent.
+// The mapping is computed once from all timestamps, and stored in a plan record until the rewrite is complete. An
+// interrupted run is continued with the same plan, so that groups and records stay consistent.
 type Rewriter struct {
 	c *Checker
-	// rename returns the new name of a list that is named after a time, and any other name
-	// unchanged.
+	// rename maps the name of a list to its new name. Only names that are derived from a time change; rename
+	// returns all other names unchanged.
 	rename func(list string) string
 
 	mu     sync.Mutex
-	ahead  map[format.Timestamp]bool // versions from the future
+	ahead  map[format.Timestamp]bool // the set of timestamps that are in the future
 	newest format.Timestamp          // the newest timestamp that is not from the future
 	plan   *futurePlan
 }
 
-// futurePlan maps the future timestamp versions[i] to base + i + 1 microseconds.
+// futurePlan is the mapping from future timestamps to corrected timestamps. It maps versions[i] to the time that is
+// i+1 microseconds after the field base.
 type futurePlan struct {
 	base     format.Timestamp
 	versions []format.Timestamp // sorted
@@ -113,13 +113,13 @@ type futurePlan struct {
 
 const (
 	planKey = "clock:plan"
-	// maxPlan bounds the number of versions in a plan, and thereby its memory and the size of its
-	// record.
+	// maxPlan is the maximum number of versions in a plan. It limits the plan's memory use and the size of the
+	// record that stores the plan.
 	maxPlan = 2_000_000
 )
 
-// NewRewriter returns a rewriter. Call Load, then Collect for each record, Seal, Rewrite for each
-// record, and Finish. If Load has found a plan, Collect and Seal do nothing.
+// NewRewriter returns a rewriter. Call its methods in this order: Load, Collect for each record, Seal, Rewrite for
+// each record, and Finish. If Load has found a plan, Collect and Seal do nothing.
 func (c *Checker) NewRewriter(rename func(list string) string) *Rewriter {
 	if rename == nil {
 		rename = func(list string) string { return list }
@@ -135,7 +135,7 @@ func (r *Rewriter) Load(ctx context.Context) error {
 		return err
 	}
 	plan, err := decodePlan(rec.Inline)
-	if err == nil && !r.c.groups.FromTheFuture(plan.base) { // ignore a plan that a wrong clock has made
+	if err == nil && !r.c.groups.FromTheFuture(plan.base) { // ignore a plan that was made while the clock was wrong
 		r.plan = plan
 	}
 	return err
@@ -234,7 +234,8 @@ func (r *Rewriter) rewrite(ctx context.Context, g uint32, n store.Name, at kv.Re
 	store := r.c.groups.Store
 	kind, ts := at.Kind(), r.plan.now(at.Timestamp)
 	if kind == format.RecordCursor {
-		return store.Remove(ctx, g, n.Key) // remove the cursor instead of rewriting it; it is only an optimization
+		// remove the trash cursor instead of rewriting it; the cursor is only an optimization
+		return store.Remove(ctx, g, n.Key)
 	}
 	v, err := store.Read(ctx, g, n.Key, 0, 0)
 	if err != nil {
@@ -267,7 +268,7 @@ func (r *Rewriter) rewrite(ctx context.Context, g uint32, n store.Name, at kv.Re
 	return store.Write(ctx, g, n.Key, kv.Write{Data: [][]byte{value}, Timestamp: ts, Flags: at.Flags, IfSum: &sum})
 }
 
-// moveTrash moves the entries of a trash log to the logs of their corrected hours.
+// moveTrash moves each entry of a trash log to the trash log for the hour of the entry's corrected timestamp.
 func (r *Rewriter) moveTrash(ctx context.Context, g uint32, key string, old []byte, flags uint64) error {
 	store := r.c.groups.Store
 	hours := make(map[int64][]byte)
@@ -298,7 +299,7 @@ func (r *Rewriter) Finish(ctx context.Context) error {
 	return r.c.groups.RemoveEverywhere(ctx, planKey)
 }
 
-// now returns the timestamp that the plan maps ts to.
+// now returns the corrected timestamp that the plan assigns to ts.
 func (p *futurePlan) now(ts format.Timestamp) format.Timestamp {
 	i, ok := slices.BinarySearch(p.versions, ts.Step(0))
 	if !ok {

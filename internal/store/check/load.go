@@ -10,23 +10,24 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Most records are so small that the request costs more than the read, so they are prefetched with
-// one batch for each group.
+// Most records are so small that sending a request costs more than reading the data. Load therefore prefetches
+// several records with one batch for each group.
 
 const (
 	// LoadTogether is the recommended number of records for one call of Load.
 	LoadTogether = 64
-	// maxLoaded bounds the size of a record that Load reads, in bytes.
+	// maxLoaded is the size of the largest record that Load prefetches, in bytes.
 	maxLoaded = 16 << 10
 )
 
-// Loads reports whether the record has one of the given kinds and is small enough for Load.
+// Loads reports whether Load should prefetch the record: the record must have one of the given kinds and be small
+// enough.
 func (s *Copies) Loads(kinds []format.RecordKind) bool {
 	return slices.Contains(kinds, s.Kind()) && s.Size() <= maxLoaded
 }
 
-// Load prefetches all replicas of the records, and keeps them in memory until unload is called. The
-// checks read any replica that could not be prefetched.
+// Load prefetches all replicas of the records, and keeps them in memory until the returned function unload is
+// called. If a replica could not be prefetched, the checks read that replica from its group later.
 func (c *Checker) Load(ctx context.Context, list []*Copies) (unload func()) {
 	for i, g := range c.groups.IDs {
 		var parts []kv.Part

@@ -10,7 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// syncOwners restores the owner log entries that a group lacks.
+// syncOwners appends to each group's replica of an owner log the entries that the replica is missing.
 func (c *Checker) syncOwners(ctx context.Context, id format.ContentID) ([]Finding, error) {
 	logs := make(map[uint32][]byte)
 	know := make(map[uint32]format.Owners)
@@ -46,7 +46,7 @@ func (c *Checker) syncOwners(ctx context.Context, id format.ContentID) ([]Findin
 		w := kv.Write{Data: [][]byte{all.Encode()}, Timestamp: all.Timestamp, Flags: format.FlagsOwner, Append: true}
 		if slices.Contains(damaged, g) {
 			w.Append = false
-			if b := logs[g]; b != nil { // concurrent appends must not be lost
+			if b := logs[g]; b != nil { // make the write conditional, so that concurrent appends are not lost
 				sum := sha512.Sum512(b)
 				w.IfSum = &sum
 			}

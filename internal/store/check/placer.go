@@ -31,8 +31,8 @@ func (c *Checker) ReportOnly() { c.opt.Repair = false }
 // Repairs reports whether the checker repairs what it finds.
 func (c *Checker) Repairs() bool { return c.opt.Repair }
 
-// Slices divides the key space into equal parts, and returns the ID range of one part. The parameter of is the number
-// of parts, and slice is the index of the part.
+// Slices divides the key space into equal parts, and returns the ID range of one part. The parameter named "of" is
+// the number of parts, and the parameter slice is the index of the part to return.
 func Slices(slice, of int) kv.Range {
 	first, last := sliceRange(slice, of)
 	return kv.Range{First: first, Last: last}

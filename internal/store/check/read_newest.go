@@ -11,8 +11,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// ReadNewest takes a list, or a record outside the directory tree, that Slice has found. It returns the name and, for
-// a record, the newest replica. The name is "" for all other kinds, and for a record that is damaged in every group.
+// ReadNewest identifies an item that Slice has found. For a list, it returns the list's name. For a record outside
+// the directory tree, it returns the record's name and newest replica. The returned name is "" for all other kinds
+// of items, and for a record that is damaged in every group.
 func (c *Checker) ReadNewest(ctx context.Context, s *Copies) (name string, rec *format.Record, err error) {
 	kind := s.Kind()
 	size := uint64(kv.MaxRecord)

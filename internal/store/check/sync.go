@@ -15,9 +15,9 @@ import (
 
 const remedyScrub = "scrub without --dry-run restores it"
 
-// Sync reads every replica of a record completely, and restores missing, outdated or damaged
-// replicas from a valid one. Content that no group has cannot be repaired: it is reported, and the
-// file that needs it is quarantined.
+// Sync reads every replica of a record completely, and restores missing, outdated or damaged replicas from a valid
+// replica. Content that no group has cannot be repaired: Sync reports such content, and quarantines the file that
+// needs it.
 //
 // Ballots are skipped, because each group's ballot is its own Paxos acceptor state.
 func (c *Checker) Sync(ctx context.Context, s *Copies) ([]Finding, error) {
@@ -53,8 +53,8 @@ func (c *Checker) Sync(ctx context.Context, s *Copies) ([]Finding, error) {
 	return c.syncSmallRecord(ctx, n.Key, s)
 }
 
-// unreadable reports a record that no replica can identify, and discards it if Options.AcceptLoss
-// is set.
+// unreadable returns the finding for a record whose key cannot be read from any replica. It discards the record if
+// Options.AcceptLoss is set.
 func (c *Checker) unreadable(ctx context.Context, s *Copies) Finding {
 	f := Finding{Problem: "unreadable " + s.Kind().String(), Key: s.ID.String(), Groups: c.holders(s), Detail: "no group has a replica that identifies the record",
 		Remedy: "reconnect the disk that had it, or push the images that fsck reports again and discard the rest with scrub --accept-loss"}
@@ -81,8 +81,9 @@ func (c *Checker) holders(s *Copies) (groups []uint32) {
 	return groups
 }
 
-// Restore returns a finding for the groups that lack a valid replica, and calls the function write for each of them
-// if repairs are enabled. The parameter what becomes the finding's Problem.
+// Restore returns a finding for the groups that lack a valid replica, which are given in the parameter groups. If
+// repairs are enabled, it calls the function write for each of these groups. The parameter named "what" becomes the
+// finding's Problem.
 func (c *Checker) Restore(what, path, key string, groups []uint32, write func(g uint32) error) []Finding {
 	if len(groups) == 0 {
 		return nil
@@ -129,8 +130,7 @@ func (c *Checker) syncChunk(ctx context.Context, s *Copies, n store.Name) ([]Fin
 	if len(missing)+len(damaged) == 0 {
 		return nil, nil
 	}
-	// Content that is about to be removed is not copied, because the copy could outlive the
-	// removal.
+	// Do not copy content that is about to be removed, because the new copy could remain after the removal.
 	if needed, err := c.isNeeded(ctx, n); err != nil || !needed || c.inTrash(n.Extent) {
 		return nil, err
 	}
@@ -146,8 +146,8 @@ func (c *Checker) syncChunk(ctx context.Context, s *Copies, n store.Name) ([]Fin
 	return append(c.Restore("missing chunk", "", n.Key, missing, write), c.Restore("damaged chunk", "", n.Key, damaged, write)...), nil
 }
 
-// lostChunk reports and quarantines the files that need a chunk of which no group has a valid
-// replica.
+// lostChunk handles a chunk of which no group has a valid replica. It reports and quarantines the files that need
+// the chunk.
 func (c *Checker) lostChunk(ctx context.Context, n store.Name) (findings []Finding, err error) {
 	o, err := c.store.ReadOwners(ctx, n.Content)
 	if err != nil {
@@ -219,7 +219,8 @@ func (c *Checker) syncNamed(ctx context.Context, p string) (findings []Finding, 
 		}
 	}
 	if !c.opt.AcceptLoss && len(bad) > 0 && len(groups)-len(bad) < len(groups)-len(groups)/2 {
-		// A damaged replica may have been newer than the remaining one.
+		// A damaged replica may have been newer than the valid replica that remains, so the valid replica cannot
+		// simply be copied.
 		overlay := c.overlay(p)
 		if overlay == nil {
 			return []Finding{{Problem: "damaged record", Path: p, Groups: bad, Detail: "too few groups have a good copy",
@@ -233,7 +234,7 @@ func (c *Checker) syncNamed(ctx context.Context, p string) (findings []Finding, 
 		}
 	}
 	if o := c.overlay(p); !newest.Record.Exists() && len(missing) > 0 && o != nil && o.Unique(p) {
-		missing = nil // the tombstone is being removed
+		missing = nil // the tombstone is being removed, so do not restore it
 	}
 	write := func(g uint32) error {
 		w := kv.Write{Data: [][]byte{newest.Raw}, Timestamp: newest.Record.Timestamp, Flags: format.RecordFlags(p), IfNotNewer: true}
@@ -257,8 +258,9 @@ func (c *Checker) syncNamed(ctx context.Context, p string) (findings []Finding, 
 	return append(findings, more...), err
 }
 
-// syncContent checks that every chunk of a file is in some group, because Slice cannot list a chunk that no group
-// has. It lifts the quarantine of a file whose chunks are all present.
+// syncContent checks that every chunk of a file exists in at least one group. This check is needed because Slice
+// cannot list a chunk that is missing from all groups. If a quarantined file has all its chunks, syncContent lifts
+// the quarantine.
 func (c *Checker) syncContent(ctx context.Context, rec *format.Record) ([]Finding, error) {
 	for i := range rec.Content.Extents {
 		x := &rec.Content.Extents[i]
@@ -317,7 +319,7 @@ func (c *Checker) hasChunk(ctx context.Context, id format.ContentID, n, size int
 	return false, nil
 }
 
-// syncTrash restores the trash entries that a group lacks.
+// syncTrash appends to each group's replica of a trash log the entries that the replica is missing.
 func (c *Checker) syncTrash(ctx context.Context, key string) ([]Finding, error) {
 	entries := make([]map[string]bool, len(c.groups.IDs))
 	all := make(map[string]format.Timestamp)

@@ -48,7 +48,7 @@ func syncAll(t *testing.T, groups *kvtest.Mem) (all []check.Finding) {
 	return all
 }
 
-// Scrub copies unlisted records and lists to a new group, and repairs their damaged replicas.
+// Scrub copies lists, and records outside the directory tree, to a new group, and repairs their damaged replicas.
 func TestScrubOfUnlistedRecords(t *testing.T) {
 	groups := kvtest.NewMem(1, 2, 3)
 	r := newStore(t, groups)
@@ -90,7 +90,7 @@ type oneGroup struct {
 
 func (s oneGroup) Groups() []uint32 { return []uint32{s.group} }
 
-// A ballot holds one group's promises, so no repair may copy it to another group (see
+// A ballot contains the Paxos promises of one group, so a repair must never copy a ballot to another group (see
 // quorum.TestRepairedBallotsDecideAnew).
 func TestScrubLeavesBallotsAlone(t *testing.T) {
 	groups := kvtest.NewMem(1, 2, 3)

@@ -19,8 +19,9 @@ type Log[S store.State[S]] struct {
 	What  string // the kind of log, such as "list"
 	Flags uint64
 	Empty func(key string) S // returns the state of a log without entries
-	// Lossy permits repairing a log of which no group has an intact replica. If it is false, such a log stays
-	// damaged, because nothing may be removed on the evidence of an incomplete list.
+	// Lossy permits repairing a log even if no group has an intact replica, although entries may then be lost. If
+	// Lossy is false, such a log stays marked as damaged, so that nothing is removed merely because an incomplete
+	// list does not name it.
 	Lossy bool
 }
 
@@ -33,8 +34,7 @@ type logCopy[S any] struct {
 	state      S
 }
 
-// readLogs reads a log from every group. It fails if a group cannot be read for any reason but
-// damage.
+// readLogs reads a log from every group. It tolerates damaged replicas, but fails on any other read error.
 func (c *Checker) readLogs(ctx context.Context, key string, take func(group int, raw []byte, unreadable bool)) error {
 	for i, g := range c.groups.IDs {
 		raw, err := c.groups.ReadGroupLog(ctx, g, key)
@@ -49,7 +49,7 @@ func (c *Checker) readLogs(ctx context.Context, key string, take func(group int,
 	return nil
 }
 
-// read returns the copies of all groups, and their merged state.
+// read returns each group's copy of the log, and the state that results from merging the copies.
 func (l *Log[S]) read(ctx context.Context, c *Checker) (copies []logCopy[S], merged S, err error) {
 	merged = l.Empty(l.Key)
 	err = c.readLogs(ctx, l.Key, func(i int, raw []byte, unreadable bool) {
@@ -64,8 +64,8 @@ func (l *Log[S]) read(ctx context.Context, c *Checker) (copies []logCopy[S], mer
 	return copies, merged, err
 }
 
-// RepairLog replaces the damaged replicas of a log by the valid entries of all replicas. The result readable is the
-// number of groups that returned the log or answered that it does not exist.
+// RepairLog replaces the damaged replicas of a log by the valid entries of all replicas. The return value named
+// readable is the number of groups that returned the log or answered that it does not exist.
 func RepairLog[S store.State[S]](ctx context.Context, c *Checker, l Log[S]) (findings []Finding, readable int, err error) {
 	copies, _, err := l.read(ctx, c)
 	if err != nil {
@@ -102,7 +102,7 @@ func (l *Log[S]) repair(ctx context.Context, c *Checker, copies []logCopy[S]) (f
 				return c.groups.Store.Remove(ctx, one.group, l.Key)
 			}
 			w := kv.Write{Data: [][]byte{b}, Timestamp: c.groups.Clock.Next(), Flags: l.Flags}
-			if !one.unreadable { // concurrent appends must not be lost
+			if !one.unreadable { // make the write conditional, so that concurrent appends are not lost
 				sum := sha512.Sum512(one.raw)
 				w.IfSum = &sum
 			}

@@ -41,12 +41,11 @@ func (b *Ballot) Encode() []byte {
 	return endFrame(appendBytes(e, b.Value))
 }
 
-// Sum returns the SHA-512 of the encoded ballot, which servers compare in a
-// conditional write.
+// Sum returns the SHA-512 of the encoded ballot, for use as the condition of a compare-and-swap write.
 func (b *Ballot) Sum() [sha512.Size]byte { return sha512.Sum512(b.Encode()) }
 
-// DecodeBallot decodes a ballot. Unless name is empty, a ballot with a different name is
-// ErrDamaged.
+// DecodeBallot decodes a ballot. If the parameter name is not empty and the ballot has a different name,
+// DecodeBallot returns ErrDamaged.
 func DecodeBallot(name string, b []byte) (*Ballot, error) {
 	d, err := decodeBallot(b)
 	if err == nil && name != "" && d.Name != name {
@@ -77,10 +76,9 @@ func BallotName(b []byte) (string, error) {
 	return d.Name, nil
 }
 
-// CompareVersions orders two versions of a record within one group. It returns a negative
-// number if a is older than b. Ballots are ordered by their promised and then their
-// accepted number. Other records are ordered by timestamp and then by their bytes, as
-// they are between groups.
+// CompareVersions orders two versions of a record within one group. It returns a negative number if a is older than
+// b. Ballots are ordered by their promised number, and then by their accepted number. Other records are ordered by
+// timestamp, and then by their bytes; the same rule orders the replicas of different groups.
 func CompareVersions(flags uint64, aTime Timestamp, a []byte, bTime Timestamp, b []byte) int {
 	if RecordKindOf(flags) == RecordBallot {
 		x, xErr := decodeBallot(a)
@@ -98,16 +96,16 @@ const successionMagic = "ERv"
 type Succession struct {
 	Version Timestamp // timestamp of Record
 	Record  []byte    // the encoded next version
-	// Winners holds the random IDs of recent winning proposers, newest first. A proposer
-	// whose reply was lost finds its ID here, even after later versions were decided.
+	// Winners contains the random IDs of recent winning proposers, newest first. A proposer that has received no
+	// reply looks for its ID here to learn whether it has won. This works even after later versions were decided.
 	Winners []uint64
 }
 
 // maxWinners bounds Succession.Winners.
 const maxWinners = 16
 
-// Succeed returns the encoded Succession that follows s. It has the given version and record, and adds winner to
-// Winners.
+// Succeed returns the encoded Succession that follows s. The new Succession has the given version and record, and
+// its Winners include the ID in the parameter winner.
 func (s *Succession) Succeed(version Timestamp, winner uint64, record []byte) []byte {
 	b := beginFrame(successionMagic)
 	b = binary.AppendUvarint(b, uint64(version))

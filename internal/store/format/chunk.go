@@ -42,8 +42,9 @@ type ChunkTable struct {
 	sums []byte
 }
 
-// ParseChunk parses and verifies the header of chunk n of extent id, whose data length must equal the parameter want.
-// b must hold at least the entire header. The returned table aliases b.
+// ParseChunk parses and verifies the header of chunk number n of the extent with the given id. The data length in
+// the header must equal the parameter want. The slice b must contain at least the entire header. The returned table
+// aliases b.
 func ParseChunk(id ContentID, n, want int, b []byte) (ChunkTable, error) {
 	if len(b) < ChunkDataAt(want) {
 		return ChunkTable{}, fmt.Errorf("%w: chunk truncated to %d bytes", ErrDamaged, len(b))
@@ -60,8 +61,8 @@ func ParseChunk(id ContentID, n, want int, b []byte) (ChunkTable, error) {
 	return ChunkTable{size: want, sums: h[ChunkHeader:]}, nil
 }
 
-// Check verifies the checksums of data, which must consist of whole blocks and start at the block whose number is
-// given by first.
+// Check verifies the checksums of data, which must consist of whole blocks. The parameter first is the number of
+// the block at which data begins.
 func (t ChunkTable) Check(first int, data []byte) error {
 	for i := 0; i*BlockSize < len(data); i++ {
 		block := data[i*BlockSize : min((i+1)*BlockSize, len(data))]
@@ -108,7 +109,8 @@ func (t ChunkTable) Clone() ChunkTable {
 	return t
 }
 
-// CheckChunk verifies every byte of b, a whole chunk with size bytes of data.
+// CheckChunk verifies every byte of an entire stored chunk, which is given in b. The parameter size is the length
+// of the chunk's data.
 func CheckChunk(id ContentID, n, size int, b []byte) error {
 	t, err := ParseChunk(id, n, size, b)
 	if err != nil {

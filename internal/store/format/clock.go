@@ -22,9 +22,9 @@ const MaxAhead = 10 * time.Minute
 // different processes.
 const Tags = 1000
 
-// Stamps is the number of consecutive timestamps reserved for one version of a record.
-// The first is the version's own. The rest are for state changes of that version, and are
-// older than any later version.
+// Stamps is the number of consecutive timestamps reserved for one version of a record. The first is the timestamp
+// of the version itself. The others are used for state changes of that version, and they are all older than any
+// later version.
 const Stamps = 8
 
 // Processes is the number of clocks that can issue distinct timestamps in the same microsecond.
@@ -39,8 +39,9 @@ func (t Timestamp) After() Timestamp { return t - t%Stamps + Stamps - 1 }
 func (t Timestamp) Step(n Timestamp) Timestamp { return t - t%Stamps + n }
 
 // Next returns the timestamp of the version that directly follows t. Restores and conditional writes use this
-// timestamp, so that they lose to every write that they have not seen. No Clock issues the same timestamp, because
-// clocks use only the even slots of a microsecond.
+// timestamp, so that any concurrent write with a timestamp from a Clock wins over them. A Clock never issues the
+// returned timestamp: each microsecond is divided into slots of Stamps timestamps, and clocks use only the even
+// slots.
 func (t Timestamp) Next() Timestamp {
 	next := t.Step(0) + Stamps
 	for slot := next % Tags / Stamps; slot%2 == 0 && slot < 2*Processes; slot = next % Tags / Stamps {
@@ -61,7 +62,7 @@ func (t Timestamp) Spread(limit time.Duration) time.Duration {
 type Clock struct {
 	now  func() time.Time
 	slot func() Timestamp // returns a slot number below Processes
-	gap  func() Timestamp // returns the step past the last timestamp, in microseconds
+	gap  func() Timestamp // returns how far to advance past the previous timestamp, in microseconds
 
 	mu   sync.Mutex
 	last Timestamp
@@ -71,15 +72,16 @@ type Clock struct {
 // in microseconds.
 const maxGap = 16
 
-// NewClock returns a clock that reads the wall clock from the function now. The clock chooses at random its slot
-// within a microsecond, and how far it steps past an observed timestamp. Otherwise two processes that observe the
-// same timestamp would issue the same next one, and readers could alternate between their two writes.
+// NewClock returns a clock that reads the wall clock from the function now. The clock makes two random choices: its
+// slot within a microsecond, and how far it advances past an observed timestamp. Without this randomness, two
+// processes that observe the same timestamp would issue the same next timestamp, and readers could alternate
+// between the two writes.
 func NewClock(now func() time.Time) *Clock {
 	return &Clock{now: now, slot: func() Timestamp { return rand.N[Timestamp](Processes) }, gap: func() Timestamp { return 1 + rand.N[Timestamp](maxGap) }}
 }
 
-// NewClockOf returns a deterministic clock for tests. process must be below Processes.
-// Two clocks with the same number may issue the same timestamp.
+// NewClockOf returns a deterministic clock for tests. The parameter process is the clock's number, and must be
+// below Processes. Two clocks with the same number may issue the same timestamp.
 func NewClockOf(now func() time.Time, process int) *Clock {
 	return &Clock{now: now, slot: func() Timestamp { return Timestamp(process) }, gap: func() Timestamp { return 1 }}
 }

@@ -8,9 +8,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// For any wall clocks and any exchange of timestamps, a clock is monotonic and never
-// behind a timestamp that it has observed. Two processes never issue timestamps of the
-// same version.
+// Whatever the wall clocks show, and however processes exchange timestamps, each Clock is monotonic and never
+// behind a timestamp that it has observed. Two processes never issue timestamps from the range that is reserved for
+// the same version.
 func TestClock(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		walls := make([]time.Time, 3)
@@ -57,8 +57,8 @@ func TestClock(t *testing.T) {
 				for ts := range all {
 					require.GreaterOrEqual(t, ts.After(), ts)
 					for i := range clocks {
-						// No process issues a timestamp within the range that
-						// another process's version reserves.
+						// A process never issues a timestamp within the range that is reserved for another
+						// process's version.
 						require.False(t, ts < last[i] && last[i] <= ts.After())
 					}
 				}
@@ -67,8 +67,8 @@ func TestClock(t *testing.T) {
 	})
 }
 
-// No clock issues the timestamp that Next returns. It is also as close as possible to its
-// predecessor, so that any unseen push is newer.
+// A Clock never issues the timestamp that Timestamp.Next returns. That timestamp is also as close as possible to
+// its predecessor, so that a concurrent push, whose timestamp comes from a Clock, is newer.
 func TestNextVersion(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		micro := rapid.Int64Range(0, 1<<50).Draw(t, "microsecond")

@@ -48,7 +48,8 @@ func openFrame(magic string, b []byte) (*fields, error) {
 	return &fields{b: b[frameHeader:]}, nil
 }
 
-// fields decodes the varints and byte strings of a record body. Its error is sticky.
+// fields decodes the varints and byte strings of a record body. It keeps the first error, so the caller needs to
+// check for errors only once, at the end.
 type fields struct {
 	b   []byte
 	bad bool
@@ -89,8 +90,8 @@ func (f *fields) id() (id ContentID) {
 	return id
 }
 
-// count reads the number of items in a sequence. Each item takes at least one byte, which
-// bounds the result.
+// count reads the number of items in a sequence. Each item takes at least one byte, so a valid count cannot exceed
+// the number of remaining bytes.
 func (f *fields) count() int {
 	n := f.uint()
 	if n > uint64(len(f.b)) {
@@ -112,7 +113,7 @@ func appendLength(record []byte) []byte {
 	return append(binary.LittleEndian.AppendUint32(make([]byte, 0, 4+len(record)), uint32(len(record))), record...)
 }
 
-// cutLength takes the first record off a log.
+// cutLength splits a log into its first length-prefixed record and the remaining bytes.
 func cutLength(log []byte) (record, rest []byte, err error) {
 	if len(log) < 4 {
 		return nil, nil, fmt.Errorf("%w: truncated to %d bytes", ErrDamaged, len(log))

@@ -131,7 +131,7 @@ func requireSameListing(t *rapid.T, want, got *LogState) {
 	}
 }
 
-// Any input either fails to decode, or is the encoding of the decoded value.
+// Any input either fails to decode, or decodes to a value whose encoding equals the input.
 func FuzzDecode(f *testing.F) {
 	r := Record{State: StateOpen, Timestamp: 7, Name: "/a", Inline: []byte("x"), Attrs: map[string][]byte{"k": {1}}, Content: Content{Extents: []Extent{{Chunk: 1, Size: 2}}}}
 	e := TrashEntry{Timestamp: 7, Paths: []string{"/a"}, Tombstone: "/a", Content: r.Content}

@@ -9,8 +9,7 @@ import (
 // driver, which begin with "images/" or "repositories/".
 const (
 	chunkPrefix = "chunk:"
-	// CursorKey is the key of the record that says how far the trash was
-	// emptied.
+	// CursorKey is the key of the trash cursor, the record that stores up to which hour the trash has been emptied.
 	CursorKey = "reaping:"
 	// ProbeKey is read to check whether a group is reachable. It need not exist.
 	ProbeKey = "dir:/"
@@ -39,7 +38,7 @@ func RecordFlags(name string) uint64 {
 // DirKey returns the key of a directory's log.
 func DirKey(path string) string { return "dir:" + path }
 
-// TrashKey returns the key of the trash log of an hour, counted since 1970.
+// TrashKey returns the key of the trash log for the given hour. Hours are counted since 1970.
 func TrashKey(hour int64) string { return "trash:" + strconv.FormatInt(hour, 10) }
 
 // OwnerKey returns the key of the owner log of a content.

@@ -1,7 +1,7 @@
 package format
 
-// The user flags of a record hold its kind, so that an iterator on the server
-// can sort records without reading their data.
+// The Elliptics user flags of a record encode the record's kind, so that an iterator on the server can sort records
+// without reading their data.
 const (
 	flagsMagic    uint64 = 0x454c5247 << 32 // "ELRG"
 	FlagsFile            = flagsMagic | 1
@@ -13,9 +13,10 @@ const (
 	FlagsUnlisted        = flagsMagic | 7
 	FlagsList            = flagsMagic | 8
 	FlagsBallot          = flagsMagic | 9
-	// FlagsRoutes marks the topology log, the record on each node that logs the routes seen there. FlagsMoved marks
-	// the empty tombstone of a record that was moved to another node of its group, or discarded. Both are internal to
-	// the groups backend, so RecordKindOf returns RecordForeign for them.
+	// FlagsRoutes marks the topology log, a record in which each node keeps the routing tables that were seen on
+	// that node. FlagsMoved marks the empty tombstone that remains after a record was discarded or moved to another
+	// node of its group. Both kinds of records are internal to the groups backend, so RecordKindOf returns
+	// RecordForeign for them.
 	FlagsRoutes = flagsMagic | 0x81
 	FlagsMoved  = flagsMagic | 0x82
 )
@@ -51,8 +52,8 @@ func RecordKindOf(flags uint64) RecordKind {
 	return RecordKind(flags & 0xff)
 }
 
-// IsLog reports whether user flags denote a log. Replicas of a log are merged, whereas
-// the newest replica of any other record wins.
+// IsLog reports whether user flags denote a log. Replicas of a log are merged, whereas for any other kind of record
+// the newest replica wins.
 func IsLog(flags uint64) bool {
 	switch RecordKindOf(flags) {
 	case RecordDir, RecordTrash, RecordOwner, RecordList:

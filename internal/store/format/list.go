@@ -22,8 +22,8 @@ type ListType uint8
 
 // The types of entries.
 const (
-	// ListName holds the name of the list itself. It is written before any entry that
-	// might be the first in a replica.
+	// ListName is the type of the entry that stores the name of the list itself. A writer puts such an entry before
+	// its other entries whenever a replica of the list may still be empty, so that every replica contains the name.
 	ListName ListType = 1
 	ListAdd  ListType = 2
 	ListDrop ListType = 3
@@ -54,7 +54,7 @@ func Drop(name string, ts Timestamp) ListEntry {
 // Dropped reports whether e is a tombstone.
 func (e *ListEntry) Dropped() bool { return e.Type == ListDrop }
 
-// Wins reports whether e supersedes the entry old, which has the same name.
+// Wins reports whether e supersedes the entry in the parameter named "old". Both entries must be for the same name.
 func (e *ListEntry) Wins(old *ListEntry) bool {
 	switch {
 	case e.Timestamp != old.Timestamp:
@@ -80,7 +80,7 @@ func (e *ListEntry) Append(dst []byte) []byte {
 	return endEntry(dst, start)
 }
 
-// nextListEntry decodes the frame at the start of b. n is its length, or 0 if there is no
+// nextListEntry decodes the frame at the start of b. The result n is the length of the frame, or 0 if there is no
 // valid frame.
 func nextListEntry(b []byte) (e ListEntry, n int) {
 	body := entryBody(b, listMagic, maxListEntry)
@@ -103,17 +103,16 @@ func nextListEntry(b []byte) (e ListEntry, n int) {
 	return e, entryHeader + len(body)
 }
 
-// EachListEntry calls f with every valid entry in b and its frame. It returns the end
-// offset of the last entry, and whether there were invalid bytes between entries, in
-// which case an entry may be lost.
+// EachListEntry calls f with every valid entry in b and its frame. It returns the end offset of the last entry, and
+// whether there were invalid bytes between entries, which means that an entry may have been lost.
 func EachListEntry(b []byte, f func(e ListEntry, frame []byte)) (used int, damaged bool) {
 	return eachEntry(b, nextListEntry, f)
 }
 
-// ListOwner returns the list's own name from its log b, or "" if no entry holds it.
+// ListOwner returns the name of the list whose log is b, or "" if no entry of the log contains the name.
 func ListOwner(b []byte) (name string) {
 	EachListEntry(b, func(e ListEntry, _ []byte) {
-		if e.Type == ListName && e.Name != "" { // Union appends an entry with an empty name
+		if e.Type == ListName && e.Name != "" { // skip the sentinel entry that Union appends, which has an empty name
 			name = e.Name
 		}
 	})
@@ -144,7 +143,8 @@ func CompactedList(log []byte, forget func(name string, gone Timestamp) bool) (k
 	return kept
 }
 
-// listKey returns the key under which entries supersede each other.
+// listKey returns the key by which compaction groups entries. An entry can supersede only entries with the same
+// key.
 func listKey(e *ListEntry) string {
 	switch e.Type {
 	case ListName:

@@ -24,14 +24,15 @@ type EntryType uint8
 const (
 	EntryLink   EntryType = 1 // the name exists; written before its record
 	EntryUnlink EntryType = 2 // the name was deleted; written after its tombstone
-	// EntryFence begins the deletion of the directory. A concurrent creation that is not newer than the fence must
-	// retry, and a newer creation links the directory in its parent again. The fence itself hides no entries.
+	// EntryFence begins the deletion of the directory. A writer that concurrently creates an entry in the directory
+	// must retry if its entry is not newer than the fence. If its entry is newer, the writer links the directory in
+	// the parent directory again. The fence itself hides no entries.
 	EntryFence EntryType = 3
-	// EntryClear completes the deletion: every file that is not newer than this entry has
-	// a tombstone.
+	// EntryClear completes the deletion of the directory. It states that every file that is not newer than this
+	// entry has a tombstone.
 	EntryClear EntryType = 4
-	// EntryUp says that the directory was linked in its parent at this time.
-	// Its name is the directory's path, which identifies the log.
+	// EntryUp records that the directory was linked in its parent directory at the entry's timestamp. The entry's
+	// name is the directory's path, which identifies the log.
 	EntryUp EntryType = 5
 )
 
@@ -82,7 +83,7 @@ func endEntry(dst []byte, start int) []byte {
 }
 
 // entryBody returns the body of the entry at the start of b, or nil if the entry is invalid or too long. The
-// parameter most is the maximum length in bytes.
+// parameter named "most" gives the maximum length, in bytes.
 func entryBody(b []byte, magic byte, most int) []byte {
 	if len(b) < entryHeader || b[0] != magic {
 		return nil
@@ -98,8 +99,9 @@ func entryBody(b []byte, magic byte, most int) []byte {
 	return body
 }
 
-// eachEntry calls f with every entry that the function next decodes from b, and skips invalid bytes. It returns the
-// end offset of the last entry, and whether it skipped bytes before that offset.
+// eachEntry decodes the entries in b with the function in the parameter named "next", and calls f for each entry.
+// It skips invalid bytes. It returns the end offset of the last entry, and whether it skipped any bytes before that
+// offset.
 func eachEntry[E any](b []byte, next func(b []byte) (e E, n int), f func(e E, frame []byte)) (used int, damaged bool) {
 	for pos := 0; pos < len(b); {
 		e, n := next(b[pos:])
@@ -115,8 +117,8 @@ func eachEntry[E any](b []byte, next func(b []byte) (e E, n int), f func(e E, fr
 	return used, damaged
 }
 
-// nextEntry decodes the frame at the start of b. n is its length, or 0 if there is no
-// valid frame.
+// nextEntry decodes the frame at the start of b. The result n is the length of the frame, or 0 if there is no valid
+// frame.
 func nextEntry(b []byte) (e LogEntry, n int) {
 	body := entryBody(b, entryMagic, maxEntry)
 	if body == nil {
@@ -146,9 +148,9 @@ func nextEntry(b []byte) (e LogEntry, n int) {
 	return e, n
 }
 
-// EachEntry calls f with every valid entry in b and its frame, which aliases b. The result used is the end offset of
-// the last entry, so it excludes a partial entry at the end of b. The result damaged reports whether there were
-// invalid bytes between entries.
+// EachEntry calls f with every valid entry in b and its frame, which aliases b. The first result, used, is the end
+// offset of the last entry, so it excludes a partial entry at the end of b. The second result, damaged, reports
+// whether there were invalid bytes between entries.
 func EachEntry(b []byte, f func(e LogEntry, frame []byte)) (used int, damaged bool) {
 	return eachEntry(b, nextEntry, f)
 }
@@ -173,7 +175,7 @@ type LogState struct {
 	bytes            int       // total length of all names
 }
 
-// Visible reports whether a name with state e is listed.
+// Visible reports whether a name with the state e appears in the directory listing.
 func (s *LogState) Visible(e NameState) bool {
 	return !e.Unlinked && (e.Kind == KindDir || e.Timestamp > s.Clear)
 }
@@ -187,7 +189,7 @@ func (s *LogState) Has(name string) bool {
 // Newest returns the newest timestamp of all entries.
 func (s *LogState) Newest() Timestamp { return s.newest }
 
-// Size returns the number of known names, including removed ones, and their length in bytes.
+// Size returns the number of known names, including removed names, and the total length of these names in bytes.
 func (s *LogState) Size() (names, bytes int) { return len(s.Names), s.bytes }
 
 // Wins reports whether an entry replaces the present state of its name.
@@ -254,7 +256,7 @@ func (s *LogState) Apply(e LogEntry) {
 	}
 }
 
-// Entry returns the log entry that gives name this state.
+// Entry returns the log entry that puts the given name into the state e.
 func (e NameState) Entry(name string) LogEntry {
 	l := LogEntry{Type: EntryLink, Timestamp: e.Timestamp, Kind: e.Kind, Size: e.Size, Name: name}
 	if e.Unlinked {
@@ -271,7 +273,8 @@ func CheckName(name string) error {
 	return nil
 }
 
-// Lacks returns the encoded entries that m has and s lacks. Applying them to s makes s include m.
+// Lacks returns the encoded entries that are in the state m but not in s. After these entries are applied to s, s
+// contains everything that m contains.
 func (s *LogState) Lacks(m *LogState) (b []byte) {
 	if s.Up < m.Up {
 		up := UpEntry(s.Path, m.Up)
@@ -317,7 +320,7 @@ func (s *LogState) Compacted(log []byte, forget func(name string, gone Timestamp
 	return kept
 }
 
-// LogOwner returns the directory's own path from its log b, or "" if no entry holds it.
+// LogOwner returns the path of the directory whose log is b, or "" if no entry of the log contains the path.
 func LogOwner(b []byte) (path string) {
 	EachEntry(b, func(e LogEntry, _ []byte) {
 		if e.Type == EntryUp && e.Name != "" {

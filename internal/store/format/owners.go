@@ -52,8 +52,8 @@ func (o *Owners) Add(more Owners) {
 	}
 }
 
-// DecodeOwners decodes an owner log. Any corrupted entry fails the entire log, because
-// that entry may have named the only remaining owner.
+// DecodeOwners decodes an owner log. It returns an error if any entry is corrupted, because the corrupted entry may
+// have named the only remaining owner.
 func DecodeOwners(b []byte) (o Owners, err error) {
 	for len(b) > 0 {
 		var one Owners
@@ -66,7 +66,7 @@ func DecodeOwners(b []byte) (o Owners, err error) {
 	return o, nil
 }
 
-// cutOwners takes the first entry off an owner log.
+// cutOwners splits an owner log into its first entry, which it decodes, and the remaining bytes.
 func cutOwners(b []byte) (one Owners, rest []byte, err error) {
 	frame, rest, err := cutLength(b)
 	if err != nil {

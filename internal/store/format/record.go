@@ -9,8 +9,9 @@ import (
 )
 
 // InlineLimit is the maximum content stored in the record itself, in bytes. Links, tags, and most manifests and
-// configurations fit, and so cost one read. The limit is part of the format, because readers assume that a file whose
-// directory entry gives at most this size has no chunks.
+// configurations fit within the limit, so reading them takes one request. The limit is part of the format, because
+// readers rely on it: if a directory entry gives a size of at most InlineLimit, they assume that the file has no
+// chunks.
 const InlineLimit = 64 << 10
 
 const fileMagic = "ERf"
@@ -75,8 +76,8 @@ func (r *Record) Encode() []byte {
 	return endFrame(b)
 }
 
-// DecodeRecord decodes a record. Unless name is empty, a record with a different name is
-// ErrDamaged. The result does not alias b.
+// DecodeRecord decodes a record. If the parameter name is not empty and the record has a different name,
+// DecodeRecord returns ErrDamaged. The result does not alias b.
 func DecodeRecord(name string, b []byte) (*Record, error) {
 	f, err := openFrame(fileMagic, b)
 	if err != nil {
@@ -120,8 +121,9 @@ func (r *Record) Exists() bool { return r != nil && r.State != StateTombstone }
 // Unknown reports whether r is the placeholder for a record that is unreadable in every group.
 func (r *Record) Unknown() bool { return r != nil && r.State == StateQuarantined && r.Timestamp == 0 }
 
-// Changed returns the time of the last change. Timestamp alone can be much older, because
-// conditional writes use Timestamp.Next.
+// Changed returns the time of the last change. The field Timestamp alone can be much older than that, because a
+// conditional write derives its timestamp from the previous version (with Timestamp.Next) instead of from the
+// clock.
 func (r *Record) Changed() Timestamp { return max(r.Timestamp, r.Mtime) }
 
 // Kind returns the kind of the record's directory entry.
@@ -139,11 +141,11 @@ func (r *Record) Same(o *Record) bool {
 	return a.Sum() == b.Sum()
 }
 
-// Sum returns the SHA-512 of the encoded record, which servers compare in a
-// conditional write.
+// Sum returns the SHA-512 of the encoded record, for use as the condition of a compare-and-swap write.
 func (r *Record) Sum() [sha512.Size]byte { return sha512.Sum512(r.Encode()) }
 
-// Without returns the content of r, omitting the extents that the content keep also has.
+// Without returns the content of r, minus the extents that also belong to the content in the parameter named
+// "keep".
 func (r *Record) Without(keep *Content) (c Content) {
 	if r == nil {
 		return c
@@ -161,8 +163,8 @@ func (r *Record) Without(keep *Content) (c Content) {
 	return c
 }
 
-// SetAttrs sets attributes, or removes those whose value is nil. It reports
-// whether anything changed.
+// SetAttrs sets attributes, and removes each attribute whose value in attrs is nil. It reports whether anything
+// changed.
 func (r *Record) SetAttrs(attrs map[string][]byte) (changed bool) {
 	for name, value := range attrs {
 		old, ok := r.Attrs[name]

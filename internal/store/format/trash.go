@@ -14,18 +14,18 @@ const trashMagic = "ERt"
 type TrashEntry struct {
 	Timestamp Timestamp
 	Content   Content
-	// Paths names the records that may still reference the content, in addition to those
-	// in its owner log.
+	// Paths names the records that may still reference the content, in addition to the records named in the
+	// content's owner log.
 	Paths []string
 	// Tombstone is the path of a tombstone to remove as well, or "".
 	Tombstone string
-	// Unneeded is set if no record needed the content a grace period ago.
+	// Unneeded is set if a check one grace period ago found that no record needed the content.
 	Unneeded bool
-	// Removed is set for content that was removed immediately. The entry then only cleans
-	// up after delayed writes. Earlier versions read it as Unneeded.
+	// Removed is set for content that was removed immediately. The entry then serves only to remove chunks that
+	// delayed writes store afterwards. Earlier versions of this program read Removed as Unneeded.
 	Removed bool
-	// Sent is nonzero if the entry does not record a deletion, but a writer's intent to send chunks. It is the time
-	// of that intent. Such an entry lets the trash remove the chunks if the writer crashes before it writes the
+	// Sent is the time at which a writer announced that it would send chunks. It is zero in an entry that records a
+	// deletion. An entry with Sent set lets the trash remove the chunks if the writer crashes before it writes the
 	// record.
 	Sent Timestamp
 }
@@ -70,8 +70,8 @@ func decodeTrash(b []byte) (e TrashEntry, err error) {
 	return e, f.err()
 }
 
-// EachTrash calls f for every valid entry of a trash log. Skipping a corrupted entry
-// leaks space, but loses no data.
+// EachTrash calls f for every valid entry of a trash log. It skips corrupted entries, which leaks space, but loses
+// no data.
 func EachTrash(b []byte, f func(TrashEntry)) {
 	for pos := 0; pos+4+frameHeader <= len(b); {
 		n := int(binary.LittleEndian.Uint32(b[pos:]))
@@ -98,8 +98,9 @@ func TrashHour(ts Timestamp) int64 { return int64(ts / hour) }
 // StartOfHour returns the time at which hour number n, counted since 1970, begins.
 func StartOfHour(n int64) time.Time { return Timestamp(n * int64(hour)).Time() }
 
-// FirstHour returns the earliest hour that can have a trash log. That is the hour of timescale.Epoch, or the hour 40
-// days before now if that is earlier, which happens when the clock is not set.
+// FirstHour returns the earliest hour that can have a trash log. Normally that is the hour of timescale.Epoch. If
+// the hour 40 days before the parameter now is earlier, as happens when the clock is not set, FirstHour returns
+// that hour instead.
 func FirstHour(now int64) int64 {
 	return min(TrashHour(Timestamp(timescale.Epoch.UnixNano())), now-40*24)
 }

@@ -2,8 +2,8 @@ package format
 
 import "errors"
 
-// Frames splits a log into its encoded entries, and reports whether the log has no
-// invalid bytes. flags are the log's user flags.
+// Frames splits a log into its encoded entries, and reports whether the log has no invalid bytes. The parameter
+// flags gives the log's user flags.
 func Frames(flags uint64, log []byte) (frames [][]byte, intact bool) {
 	used, damaged := 0, false
 	each := func(frame []byte) { frames = append(frames, frame) }
@@ -12,7 +12,7 @@ func Frames(flags uint64, log []byte) (frames [][]byte, intact bool) {
 		used, damaged = EachEntry(log, func(_ LogEntry, frame []byte) { each(frame) })
 	case RecordList:
 		used, damaged = EachListEntry(log, func(_ ListEntry, frame []byte) { each(frame) })
-	default: // length-prefixed records
+	default: // all other logs consist of length-prefixed records
 		for rest := log; len(rest) > 0; {
 			frame, more, err := cutLength(rest)
 			if err != nil || !ValidFrame(frame) {
@@ -27,14 +27,14 @@ func Frames(flags uint64, log []byte) (frames [][]byte, intact bool) {
 	return frames, used == len(log) && !damaged
 }
 
-// Lacking compares two replicas of a log, have and other. It returns the entries that only other contains, ready to
-// append. If other is corrupted, Lacking returns all of it, including the invalid bytes, so that readers still learn
-// that entries may be lost.
+// Lacking compares two replicas of a log, given in the parameters have and other. It returns the entries that only
+// the second replica contains, encoded for appending to the first. If the second replica is corrupted, Lacking
+// returns that entire replica, including the invalid bytes, so that readers still learn that entries may be lost.
 func Lacking(flags uint64, have, other []byte) (b []byte) {
 	frames, intact := Frames(flags, other)
 	if !intact {
 		if len(have) >= len(other) && string(have[len(have)-len(other):]) == string(other) {
-			return nil // already appended
+			return nil // the corrupted replica was already appended earlier
 		}
 		return other
 	}
@@ -54,10 +54,10 @@ func Lacking(flags uint64, have, other []byte) (b []byte) {
 
 // Union merges several replicas of one log.
 //
-// Readers cache their offset and the last entry before it. An offset in a union must
-// never be mistaken for an offset in a single replica. The union of a directory log or
-// list therefore ends with a sentinel entry that no replica has. Its timestamp is 0, so
-// it has no effect.
+// A reader caches its offset in a log and the entry that precedes the offset, and later continues from there. An
+// offset in a union must never be mistaken for an offset in a single replica. The union of a directory log or list
+// therefore ends with a sentinel entry that no replica contains. The sentinel has the timestamp 0, so it does not
+// change the log's state.
 func Union(flags uint64, copies ...[]byte) []byte {
 	var all []byte
 	for _, c := range copies {

@@ -10,8 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// copyOf returns a log of random entries. They come from a small set, so that different
-// logs overlap.
+// copyOf returns a log of random entries. The entries come from a small set, so that different logs overlap.
 func copyOf(r *rand.Rand, flags uint64) (log []byte) {
 	for range r.IntN(8) {
 		n := r.IntN(12)
@@ -42,8 +41,8 @@ func frames(flags uint64, log []byte) map[string]bool {
 	return set
 }
 
-// After the result of Lacking is appended, a replica holds the entries of both and lacks
-// nothing, however often replicas are merged.
+// After the result of Lacking is appended to a replica, that replica contains the entries of both replicas, and
+// Lacking finds nothing more to append. This remains true no matter how often the replicas are merged.
 func TestLacking(t *testing.T) {
 	for seed := range uint64(2000) {
 		r := rand.New(rand.NewPCG(seed, 1))
@@ -71,8 +70,8 @@ func TestLacking(t *testing.T) {
 	}
 }
 
-// A union has the same state as its replicas together. It ends with an entry that no
-// replica has, so that readers do not confuse their offsets.
+// The union of several replicas describes the same state as applying each replica in turn. The union ends with an
+// entry that no replica has, so that a reader cannot mistake an offset in the union for an offset in a replica.
 func TestUnionEqualsItsReplicas(t *testing.T) {
 	timestamps := func(kind format.RecordKind, log []byte) map[format.Timestamp]bool {
 		set := make(map[format.Timestamp]bool)

@@ -38,9 +38,9 @@ func SendEach(ctx context.Context, store Store, group uint32, parts []Part) {
 			p.Value, p.Err = store.Read(ctx, group, p.Key, p.Offset, p.Size)
 		}
 	}
-	// Before each request, one standby goroutine is ready to take the next part. Requests
-	// that block thus get a goroutine each, and requests that are answered from memory
-	// share a few, whose stacks need to grow only once.
+	// Before a goroutine sends a request, it makes sure that one standby goroutine is ready to take the next part.
+	// Each request that blocks therefore gets its own goroutine. Requests that are answered from memory share a few
+	// goroutines, which saves the cost of growing a new stack for each request.
 	var (
 		others  sync.WaitGroup
 		taken   atomic.Int64

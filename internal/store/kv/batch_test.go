@@ -14,7 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// slowStore answers a read with its key, after as many seconds as its offset says.
+// slowStore is a store whose reads return the requested key as the value. Each read takes as many seconds as its
+// offset parameter specifies.
 type slowStore struct {
 	kv.Store
 	reads atomic.Int64
@@ -26,7 +27,7 @@ func (s *slowStore) Read(_ context.Context, _ uint32, key string, offset, _ uint
 	return kv.NewValue([]byte(key), uint64(len(key)), nil), nil
 }
 
-// Each part is sent once, and none waits for another, however fast and slow requests are mixed.
+// SendEach sends each part exactly once, and no part waits for another part, for any mix of fast and slow requests.
 func TestSendEachIsParallel(t *testing.T) {
 	for seed := range uint64(200) {
 		synctest.Test(t, func(t *testing.T) {

@@ -18,9 +18,10 @@ type LocalWriter interface {
 	// WriteLocal is like Write, but neither sends a request nor copies the data. The data must not change until the
 	// callback done is called, which may be after WriteLocal has returned, because a disk may hang.
 	//
-	// If a record that is written after WriteLocal has returned survives a power failure, this value survives too.
-	// The value is durable when the returned function wait has returned nil, or at once if wait is nil. If the error
-	// is ErrNotLocal, nothing was written and done is not called.
+	// The value reaches the disk no later than any record that is written after WriteLocal has returned: if such a
+	// record survives a power failure, the value survives too. The value is durable once the returned function,
+	// wait, has returned nil. If wait is nil, the value is already durable. If the error is ErrNotLocal, nothing
+	// was written and the callback is not called.
 	WriteLocal(ctx context.Context, group uint32, key string, w Write, done func()) (wait func(context.Context) error, err error)
 }
 

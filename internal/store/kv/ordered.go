@@ -1,11 +1,11 @@
 package kv
 
-// OrderedBatcher is a Batcher with a single group, such as a replicated log, that keeps the order
-// of a batch if the batch only writes, has no key twice, and has no chunks. Readers see the writes
-// in that order, and after a failure or a crash only a prefix of them has taken effect. A write
-// whose condition does not hold is skipped, and does not stop the later ones.
+// OrderedBatcher is a Batcher with a single group, such as a replicated log, that can keep the order of a batch. It
+// keeps the order if the batch contains only writes, no repeated key, and no chunks. Readers then see the writes in
+// that order, and after a failure or a crash only a prefix of the writes has taken effect. A conditional write
+// whose condition fails is skipped, and the later writes are still executed.
 type OrderedBatcher interface {
 	Batcher
-	// OrdersBatches only marks the type.
+	// OrdersBatches is a marker method. It does nothing.
 	OrdersBatches()
 }

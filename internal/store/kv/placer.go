@@ -22,32 +22,31 @@ type Placer interface {
 	// CheckBalanced reads the topology log of a group from every node. It returns nil if the group is
 	// balanced, and otherwise an error that wraps ErrDegraded and names the remedy.
 	CheckBalanced(ctx context.Context, group uint32) error
-	// BeginScan starts a search for misplaced records with Strays. It fails with ErrDegraded if
-	// the search could miss records, because a node is missing or other registries may not know the
+	// BeginScan starts a search for misplaced records, which the caller then performs with Strays. It fails with
+	// ErrDegraded if the search could miss records, because a node is missing or other registries may not know the
 	// latest ring change yet.
 	BeginScan(ctx context.Context, group uint32) (Scan, error)
 	// Strays calls f for every misplaced record of a group whose id is in r, and stops at f's first error. If the
-	// callback seen is not nil, it is called periodically with the number of records scanned on the current node and
-	// that node's total.
+	// callback in the parameter named "seen" is not nil, it is called periodically with the number of records
+	// scanned on the current node and the total number of records on that node.
 	Strays(ctx context.Context, group uint32, r Range, seen func(done, total uint64), f func(Stray) error) error
 	// ReadStray is ReadID for a misplaced record.
 	ReadStray(ctx context.Context, s Stray, offset, size uint64) (Value, error)
-	// Move copies a misplaced record to its owner, verifies the copy, and leaves an empty record
-	// for Sweep to remove. It keeps a newer version on the owner, and returns the number of bytes
-	// copied. It fails with ErrMoving if the record is written concurrently, and can then be
-	// retried.
+	// Move copies a misplaced record to its owner, verifies the copy, and leaves an empty record for Sweep to
+	// remove. If the owner already has a newer version, that version is kept. Move returns the number of bytes
+	// copied. It fails with ErrMoving if the record is written concurrently; the caller can then retry.
 	Move(ctx context.Context, s Stray) (bytes int64, err error)
 	// Sweep removes the empty records that Move left several hours ago, and returns their number.
 	Sweep(ctx context.Context, group uint32) (n int, err error)
 	// Leave takes nodes off the ring, so that all their records become misplaced. It ignores nodes
 	// that are not in the group.
 	Leave(ctx context.Context, group uint32, remotes ...string) error
-	// Holdings lists the groups that prevent stopping a node. In each of them, the node still owns keys or still
-	// stores records, which may belong to any program.
+	// Holdings returns the groups that prevent the given node from being stopped. These are the groups in which the
+	// node still owns keys or still stores records, including records of other programs.
 	Holdings(ctx context.Context, remote string) ([]Holding, error)
-	// FinishLeave completes a departure after all records of this namespace were moved, so that the node does not
-	// count as missing when it stops. If the parameter all is set, the node has no records at all, and the departure
-	// applies to every namespace.
+	// FinishLeave completes the departure of a node after all records of this namespace were moved away. The node
+	// is then not reported as missing when it stops. Setting the parameter named "all" states that the node has no
+	// records of any namespace, so the departure applies to every namespace.
 	FinishLeave(ctx context.Context, group uint32, remote string, all bool) error
 	// MarkLost records that all missing nodes are lost permanently, together with their records. It
 	// returns their addresses.
@@ -68,8 +67,8 @@ type Scan struct {
 type Holding struct {
 	Group   uint32
 	Listed  bool  // the group is one of Store.Groups
-	Owner   bool  // the node owns keys of the group; then its records are not counted
-	Records int64 // counts the records of all programs and namespaces
+	Owner   bool  // the node owns keys of the group; in that case, Records is not filled in
+	Records int64 // the number of records on the node, of all programs and namespaces
 }
 
 // Stray is a misplaced record.

@@ -8,8 +8,8 @@ type reserveKey struct{}
 
 type reclaimKey struct{}
 
-// UseReserve returns a context for the writes of an operation that frees space. A node whose disk
-// is full serves these writes from its reserved space. It must not be used for writes that store
+// UseReserve returns a context for the writes of an operation whose purpose is to release disk space. A node whose
+// disk is full serves these writes from its reserved space. The context must not be used for writes that store
 // content.
 func UseReserve(ctx context.Context) context.Context {
 	if UsesReserve(ctx) {
@@ -22,9 +22,9 @@ func UseReserve(ctx context.Context) context.Context {
 // too.
 func UsesReserve(ctx context.Context) bool { return ctx.Value(reserveKey{}) != nil }
 
-// Reclaim is like UseReserve, for an operation that frees space immediately. It may use the last
-// part of the reserve, which is not available to operations that free space only after a grace
-// period.
+// Reclaim is like UseReserve, but for an operation that releases disk space immediately. Such an operation may use
+// up the entire reserve. Operations that release space only after a grace period must leave a part of the reserve
+// unused.
 func Reclaim(ctx context.Context) context.Context {
 	if Reclaims(ctx) {
 		return ctx

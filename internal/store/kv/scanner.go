@@ -7,14 +7,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Scanner is a Store that can enumerate its records, including those that no list refers to.
+// Scanner is a Store that can enumerate its records, including records that no list refers to.
 type Scanner interface {
 	Store
 	// ID returns the id under which the servers store a key.
 	ID(key string) wire.ID
-	// Scan calls f, in any order, for every record of a group whose id is between first and last,
-	// inclusive. It stops at f's first error. Records that change during the scan may be skipped or
-	// repeated. Records of other namespaces and programs are included.
+	// Scan calls f, in any order, for every record of a group whose ID is in the closed interval [first, last]. It
+	// stops at f's first error. Records that change during the scan may be skipped or repeated. Records of other
+	// namespaces and programs are included.
 	Scan(ctx context.Context, group uint32, first, last wire.ID, f func(RecordInfo) error) error
 	// ReadID is Read for a record whose key is not known.
 	ReadID(ctx context.Context, group uint32, id wire.ID, offset, size uint64) (Value, error)
@@ -25,8 +25,8 @@ type Scanner interface {
 
 type allNodesKey struct{}
 
-// RequireAllNodes returns a context with which Scanner.Scan fails if a node of the group is
-// missing, instead of skipping the node's records.
+// RequireAllNodes returns a context that makes Scanner.Scan fail if a node of the group is missing. By default,
+// Scan skips the records of a missing node.
 func RequireAllNodes(ctx context.Context) context.Context {
 	return context.WithValue(ctx, allNodesKey{}, true)
 }
@@ -39,7 +39,7 @@ type RecordInfo struct {
 	ID        wire.ID
 	Timestamp format.Timestamp
 	Flags     uint64
-	Size      uint64 // bytes
+	Size      uint64 // the size of the record, in bytes
 }
 
 // Kind returns the kind of record according to its user flags.

@@ -18,8 +18,9 @@ type Spaces struct {
 	try    func(ctx context.Context, group uint32, size int64) error
 }
 
-// NewSpaces returns the Spaces for a Store, which must report each write to Wrote. The function try must write and
-// then remove a record of the given size under ProbeKey.
+// NewSpaces returns a Spaces for the given groups of a Store. The Store must report the result of each write to the
+// method Wrote. The function in the parameter named "try" must write a record of the given size under ProbeKey, and
+// then remove the record.
 func NewSpaces(groups []uint32, try func(ctx context.Context, group uint32, size int64) error) *Spaces {
 	s := &Spaces{groups: groups, spaces: make(map[uint32]*space, len(groups)), try: try}
 	for _, g := range groups {
@@ -28,8 +29,8 @@ func NewSpaces(groups []uint32, try func(ctx context.Context, group uint32, size
 	return s
 }
 
-// ProbeKey is the key of the record that tests whether a group takes writes. The record's flags
-// mark it as foreign, so that scans ignore it.
+// ProbeKey is the key of the record that tests whether a group accepts writes. The record's flags mark it as
+// foreign, so that scans ignore it.
 const ProbeKey = "space:tried"
 
 // Wrote records the result of a write.
@@ -63,8 +64,8 @@ func (s *Spaces) LastRefusal() (last time.Time) {
 	return last
 }
 
-// RetryRefused tests whether full or read-only groups take writes again, so that their state
-// recovers without a client's write. It writes and removes a record of the refused size.
+// RetryRefused tests whether the full or read-only groups accept writes again, so that their state is updated even
+// if no client writes. For the test, it writes and removes a record with the size of the write that was refused.
 func (s *Spaces) RetryRefused(ctx context.Context) {
 	var groups sync.WaitGroup
 	for _, g := range s.groups {
@@ -75,9 +76,8 @@ func (s *Spaces) RetryRefused(ctx context.Context) {
 	groups.Wait()
 }
 
-// space tracks whether a group takes writes. A full disk refuses chunks
-// but still accepts small records, so a successful write proves nothing about
-// larger ones.
+// space tracks whether a group accepts writes. A full disk refuses chunks but still accepts small records, so a
+// successful write proves nothing about larger writes.
 type space struct {
 	refused  atomic.Int64 // size of the smallest write that failed for lack of space, in bytes; 0 if there is space
 	readOnly atomic.Bool
@@ -96,7 +96,7 @@ func (r *space) retryDue() bool {
 	return now-max(tried, r.last.Load()) >= int64(retryInterval) && r.tried.CompareAndSwap(tried, now)
 }
 
-// retried records the result of a write of the refused size.
+// retried records the result of a test write that has the size of the previously refused write.
 func (r *space) retried(err error) {
 	switch {
 	case err == nil:

@@ -30,8 +30,9 @@ func (e *NoQuorumError) Error() string {
 	return fmt.Sprintf("no quorum: %d of %d %s %s reachable, %d %s needed", e.Reachable, e.Voters, machines, be(e.Reachable), needed, be(needed))
 }
 
-// StaleReads permits a member of a cluster to answer the reads of one operation from its local state
-// if it has no quorum. It also records whether that has happened. Other backends ignore it.
+// StaleReads permits a member of a cluster to answer the reads of one operation from its local state when the
+// member has no quorum. StaleReads also records whether a read was answered that way. Backends other than the
+// cluster ignore it.
 type StaleReads struct {
 	// Credentials extends the permission to the reads that authenticate a client. Set it before the
 	// first read.
@@ -66,7 +67,8 @@ func ForCredentials(ctx context.Context) context.Context {
 // Use records that a read was answered from local state, and why.
 func (s *StaleReads) Use(cause *NoQuorumError) { s.cause.Store(cause) }
 
-// Used returns why a read was answered from local state, or nil if none was. s may be nil.
+// Used returns the reason why a read was answered from local state, or nil if no read was answered that way. The
+// receiver may be nil.
 func (s *StaleReads) Used() *NoQuorumError {
 	if s == nil {
 		return nil

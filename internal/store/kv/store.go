@@ -15,7 +15,7 @@ type Store interface {
 	Groups() []uint32
 	// Read returns up to size bytes from offset; size 0 means to the end.
 	Read(ctx context.Context, group uint32, key string, offset, size uint64) (Value, error)
-	// Write stores a value; it does not keep w.Data after it returned.
+	// Write stores a value; it does not use w.Data after it has returned.
 	Write(ctx context.Context, group uint32, key string, w Write) error
 	// Remove deletes a key, unconditionally.
 	Remove(ctx context.Context, group uint32, key string) error
@@ -45,25 +45,25 @@ type Write struct {
 	Data      [][]byte // the value is the concatenation of these slices
 	Timestamp format.Timestamp
 	Flags     uint64 // user flags: the kind of the record
-	Append    bool   // append to the existing value; the server then keeps no checksum
-	// IfNotNewer refuses the write with wire.ErrConflict when the group holds
-	// a newer timestamp.
+	Append    bool   // append to the existing value; the server keeps no checksum for an appended value
+	// IfNotNewer makes the write fail with wire.ErrConflict if the group's current value has a newer timestamp.
 	IfNotNewer bool
-	// IfSum refuses the write with wire.ErrConflict unless the SHA-512 of the group's current value equals it.
+	// IfSum, if not nil, makes the write fail with wire.ErrConflict unless the group's current value has this
+	// SHA-512.
 	IfSum *[64]byte
 }
 
-// Tracer is called at the start of each request to a group. It returns the
-// context for the request, and a function to call with its result. kind is the
-// kind of the key: "chunk", "tag", "dir"…
+// Tracer is called at the start of each request to a group. It returns the context for the request, and a function
+// to call with the request's result. The parameter kind is the kind of the key, such as "chunk", "tag", or "dir".
 type Tracer func(ctx context.Context, op string, group uint32, kind string) (context.Context, func(error))
 
 // MaxRecord bounds the size of a record, in bytes.
 const MaxRecord = 16 << 20
 
-// Sequencer is a simulated Store whose runs must be repeatable. Callers that share a read
-// wake together, so without a Sequencer the Go scheduler would decide which one starts the next read.
+// Sequencer is a simulated Store whose runs must be repeatable. Callers that share a read all wake at the same
+// time. Without a Sequencer, the Go scheduler would decide which of these callers starts the next read, and runs
+// would differ.
 type Sequencer interface {
-	// WaitTurn returns when it is the caller's turn to start or join a read.
+	// WaitTurn blocks until it is the caller's turn to start or join a read.
 	WaitTurn(ctx context.Context)
 }

@@ -79,19 +79,21 @@ func (gs *Groups) Decide(ctx context.Context, key string, value []byte) ([]byte,
 	})
 }
 
-// Revote makes the voting groups accept the value that was, or may have been, decided.
+// Revote repeats the vote on a key. If a value was decided, or may have been decided, Revote makes the groups that
+// can vote accept that value.
 func (gs *Groups) Revote(ctx context.Context, key string) error {
 	_, err := gs.change(ctx, key, func(value []byte) []byte { return value })
 	return err
 }
 
-// Replace stores rec as the successor of the version in base, which is nil if the record did not exist. Of several
-// replacements of the same version, one succeeds and the others fail with ErrStale. An unconditional write always
-// wins over them, because its timestamp is newer.
+// Replace is a compare-and-swap on a record. It stores rec as the successor of the record in the parameter base,
+// which is nil if the record did not exist. If several calls try to replace the same version, one succeeds and the
+// others fail with ErrStale. An unconditional write always wins over Replace, because the unconditional write has a
+// newer timestamp.
 //
-// With several groups, a vote decides the next version. Every process that learns the result writes
-// it, because the winner may have crashed. A vote concerns only one version, so losing a ballot
-// does no more harm than losing the record.
+// With several groups, a vote decides the next version. Every process that learns the result writes the decided
+// version, because the winner may have crashed. A vote concerns only one version, so losing a ballot does no more
+// harm than losing the record.
 func (gs *Groups) Replace(ctx context.Context, rec, base *format.Record) error {
 	next, version := *rec, format.Timestamp(0)
 	if base != nil {
@@ -148,7 +150,7 @@ func (gs *Groups) Decided(ctx context.Context, key string) ([]byte, error) {
 	return votes.accepted(), err
 }
 
-// ballots holds the votes of groups, by group.
+// ballots maps the ID of each group to the group's vote.
 type ballots map[uint32]vote
 
 // vote is the ballot of a group. An empty name means that the group has no ballot.
@@ -157,8 +159,8 @@ type vote struct {
 	lost format.Timestamp // the group's SyncState.LostAt when the ballot was read
 }
 
-// readBallots reads the ballots from a majority of the groups, and also waits for every other group that is not
-// lagging, because only groups that have answered can vote.
+// readBallots reads the ballots from at least a majority of the groups. It also waits for every other group that is
+// not lagging, because a group can vote only if its ballot was read.
 func (gs *Groups) readBallots(ctx context.Context, key string) (ballots, error) {
 	answers, err := Ask(ctx, gs, func(ctx context.Context, g uint32) (format.Ballot, error) { return gs.readBallot(ctx, g, key) }, nil)
 	found := make(ballots)
@@ -219,7 +221,7 @@ func (gs *Groups) swapBallots(ctx context.Context, key string, from, to ballots)
 
 var errNoVote = errors.New("the group did not take part in the promise phase")
 
-// nextNumber returns a proposal number above all promised ones.
+// nextNumber returns a proposal number that is higher than every number that the groups have promised.
 func (gs *Groups) nextNumber(key string, votes ballots) (n format.BallotNumber, err error) {
 	var highest format.BallotNumber
 	for _, v := range votes {
@@ -245,8 +247,8 @@ func (b ballots) accepted() (value []byte) {
 	return value
 }
 
-// decided reports whether a quorum, whose size is need, has accepted the value with the highest number. Every
-// majority then knows that value.
+// decided reports whether a quorum of groups has accepted the value with the highest proposal number. In that case,
+// every majority includes a group that knows the value. The parameter need is the size of a quorum.
 func (b ballots) decided(need int) bool {
 	var highest format.BallotNumber
 	n := 0

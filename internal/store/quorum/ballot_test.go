@@ -27,8 +27,8 @@ func proposers(t *testing.T, store kv.Store, n int) (list []*quorum.Groups) {
 	return list
 }
 
-// All callers get the same value, even if requests are lost, delayed or repeated, and any one group
-// is unreachable or has lost its disk.
+// All callers of Decide get the same value, even if requests are lost, delayed or repeated, and even if any one
+// group is unreachable or has lost its disk.
 func TestOneValueIsDecided(t *testing.T) {
 	lost := errors.New("lost")
 	for seed := range uint64(60) {
@@ -77,7 +77,7 @@ func TestOneValueIsDecided(t *testing.T) {
 			v, err := all[1].Decide(t.Context(), "ballot:x", []byte("later"))
 			require.NoError(t, err)
 			require.Equal(t, first, string(v), "seed %d: group %d has lost its disk", seed, g+1)
-			// This gives the group a ballot again.
+			// Decide once more, so that the group that lost its disk has a ballot again.
 			_, err = all[2].Decide(t.Context(), "ballot:x", []byte("later"))
 			require.NoError(t, err)
 		}
@@ -156,8 +156,8 @@ func TestDecisionOfOneGroup(t *testing.T) {
 	}
 }
 
-// A ballot holds one group's promise and accepted value. Copying the newest ballot to other groups,
-// as read repair does with records, could overturn a decision.
+// A ballot contains one group's promise and accepted value. Copying the newest ballot to other groups, as read
+// repair does with records, could overturn a decision.
 func TestRepairedBallotsDecideAnew(t *testing.T) {
 	for _, repaired := range []bool{false, true} {
 		store := kvtest.NewMem(1, 2, 3)
@@ -178,7 +178,7 @@ func TestRepairedBallotsDecideAnew(t *testing.T) {
 		v, err := gs.Decide(t.Context(), "ballot:x", []byte("a"))
 		require.NoError(t, err)
 		require.Equal(t, "a", string(v))
-		// The next proposal reaches group 3 alone.
+		// The next proposal reaches only group 3.
 		store.SetDown(2, true)
 		writes(func(g uint32, _ int) bool { return g != 3 })
 		_, err = gs.Decide(t.Context(), "ballot:x", []byte("b"))

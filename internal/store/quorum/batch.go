@@ -22,9 +22,9 @@ func (gs *Groups) Send(ctx context.Context, group uint32, parts []kv.Part) {
 	kv.SendEach(ctx, gs.Store, group, parts)
 }
 
-// majorityFor returns the groups to read a record from first. This is a majority that rotates every
-// minute, so that readers eventually find and repair stale replicas. If any group is lagging, it is
-// all groups.
+// majorityFor returns the groups to read a record from first. Normally these groups are a majority whose members
+// change every minute, so that readers eventually find and repair stale replicas. If any group is lagging,
+// majorityFor returns all groups.
 func (gs *Groups) majorityFor(name string) []int {
 	if gs.Need == len(gs.IDs) {
 		return gs.all
@@ -93,8 +93,8 @@ type recordsBatch struct {
 	open []int // indexes of the names that are still undecided
 }
 
-// copies holds one group's replicas, by the indexes of their names. Damaged and unreadable replicas
-// are absent.
+// copies maps the index of a record's name to one group's replica of that record. The map omits damaged and
+// unreadable replicas.
 type copies map[int]Copy
 
 func (b *recordsBatch) read(ctx context.Context, group uint32) (copies, error) {
@@ -118,12 +118,12 @@ func (b *recordsBatch) read(ctx context.Context, group uint32) (copies, error) {
 		}
 	}
 	if len(found) > 0 {
-		failed = nil // ignore the error: the absent records are read again individually
+		failed = nil // ignore the error: the records that could not be read are read again one by one
 	}
 	return found, failed
 }
 
-// enough reports whether a majority agrees on every name.
+// enough reports whether a majority agrees on the version of every requested record.
 func (b *recordsBatch) enough(answers []Answer[copies]) bool {
 	var open []int
 	for i := range b.names {
@@ -201,8 +201,8 @@ func (gs *Groups) WriteAll(ctx context.Context, writes ...BatchWrite) []error {
 	return errs
 }
 
-// Exist reports for each key whether any group has a value for it. The parameter want is the minimum number of groups
-// that must answer. It sends each group one batch.
+// Exist reports for each key whether any group has a value for the key. It sends one batch to each group. The
+// parameter want is the minimum number of groups that must answer.
 func (gs *Groups) Exist(ctx context.Context, want int, keys ...string) ([]bool, error) {
 	answers, err := AskN(ctx, gs, want, func(ctx context.Context, group uint32) ([]bool, error) {
 		parts := make([]kv.Part, len(keys))

@@ -8,11 +8,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// chunkRepairs tracks the background repairs of chunks. Repairs beyond maxChunkRepairs are left to
-// the next reader or to scrub.
+// chunkRepairs tracks the background repairs of chunks. If maxChunkRepairs repairs are already running, a further
+// repair is skipped and left to the next reader or to scrub.
 type chunkRepairs struct {
 	mu      sync.Mutex
-	running map[string]bool // by key
+	running map[string]bool // the keys of the chunks that are being repaired
 }
 
 const maxChunkRepairs = 2

@@ -25,7 +25,7 @@ func version(gs *quorum.Groups, text string) *format.Record {
 	return &format.Record{Name: "tag:r:v1", State: format.StateFile, Timestamp: gs.Clock.Next(), Inline: []byte(text)}
 }
 
-// readEachMajority reads a record with each group unreachable in turn.
+// readEachMajority reads a record several times, each time with a different group unreachable.
 func readEachMajority(t *testing.T, mem *kvtest.Mem, gs *quorum.Groups, name string) (found []string) {
 	for away := range uint32(3) {
 		mem.SetDown(away+1, true)
@@ -37,9 +37,8 @@ func readEachMajority(t *testing.T, mem *kvtest.Mem, gs *quorum.Groups, name str
 	return found
 }
 
-// Two groups have acknowledged a push. An earlier push then arrives late, at
-// the third group first. It succeeds without any effect, as if it had been
-// overwritten immediately.
+// Two groups have acknowledged a push. A push with an earlier timestamp then arrives late, and reaches the third
+// group first. The late push succeeds without any effect, as if it had been overwritten immediately.
 func TestLateWriteChangesNothing(t *testing.T) {
 	mem := kvtest.NewMem(1, 2, 3)
 	gs, other := newGroups(t, mem), newGroups(t, mem)
@@ -53,8 +52,8 @@ func TestLateWriteChangesNothing(t *testing.T) {
 	require.Equal(t, []string{"late", "late", "late"}, readEachMajority(t, mem, gs, late.Name))
 }
 
-// Of several registries that replace the same version, exactly one succeeds, with any number
-// of groups, and its version is what everybody reads.
+// If several registries try to replace the same version, exactly one registry succeeds, and every reader then sees
+// the winner's version. This is true for any number of groups.
 func TestReplaceHasOneWinner(t *testing.T) {
 	for groups := 1; groups <= 3; groups++ {
 		for round := range 20 {
@@ -109,7 +108,7 @@ func TestReplaceWithoutAMinority(t *testing.T) {
 	}
 }
 
-// A conditional write never hides a write that it has not seen.
+// A conditional write never overrides a concurrent unconditional write that the conditional writer has not seen.
 func TestReplaceLosesToAnyWrite(t *testing.T) {
 	mem := kvtest.NewMem(1, 2, 3)
 	gs := newGroups(t, mem)
@@ -120,7 +119,8 @@ func TestReplaceLosesToAnyWrite(t *testing.T) {
 	require.Equal(t, []string{"push", "push", "push"}, readEachMajority(t, mem, gs, base.Name))
 }
 
-// The winner of a vote may crash before it writes the record.
+// The winner of a vote may crash before it writes the record. The next caller of Replace then writes the winner's
+// version.
 func TestReplaceCompletesTheWinner(t *testing.T) {
 	mem := kvtest.NewMem(1, 2, 3)
 	gs := newGroups(t, mem)
@@ -140,7 +140,7 @@ func TestReplaceCompletesTheWinner(t *testing.T) {
 	require.Equal(t, []string{"winner", "winner", "winner"}, readEachMajority(t, mem, gs, base.Name))
 }
 
-// A version that is marked for deletion is either removed or revived, never both and never neither.
+// If Remove and Revive race for a version that is marked for deletion, exactly one of them takes effect.
 func TestRemovalOrRevival(t *testing.T) {
 	for round := range 200 {
 		mem := kvtest.NewMem(1, 2, 3)

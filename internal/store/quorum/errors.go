@@ -44,12 +44,12 @@ func (e *Error) Unwrap() []error {
 // was acknowledged.
 var ErrConcurrent = errors.New("the record was changed concurrently")
 
-// ErrGroupUnavailable is returned when an operation needs more groups than have answered, although
-// they may form a majority.
+// ErrGroupUnavailable is returned when fewer groups have answered than an operation needs. Some operations need
+// more than a majority.
 var ErrGroupUnavailable = errors.New("not every group can be read")
 
-// LostEverywhere reports whether every group has answered and none had a valid copy. That proves a
-// loss only if Groups.CheckHealthy returns nil.
+// LostEverywhere reports whether err says that every group has answered and that no group had a valid copy. This
+// proves that the data is lost only if Groups.CheckHealthy also returns nil.
 func LostEverywhere(err error) bool {
 	var q *Error
 	return errors.As(err, &q) && !slices.ContainsFunc(q.Errs, func(err error) bool { return err == nil || !kv.IsLost(err) })

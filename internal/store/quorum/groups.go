@@ -27,8 +27,8 @@ type Options struct {
 	Logger *slog.Logger
 	// Now is the wall clock. The default is time.Now.
 	Now func() time.Time
-	// Clock generates the timestamps. The default is a clock based on Now. Tests set it to be
-	// repeatable.
+	// Clock generates the timestamps. The default is a clock based on Now. Tests set it to get repeatable
+	// timestamps.
 	Clock *format.Clock
 }
 
@@ -60,7 +60,7 @@ type Groups struct {
 	opt          Options
 	tracker      kv.SyncTracker // nil if the store does not track sync states
 	groupCount   atomic.Int32   // the largest SyncState.GroupCount that was seen
-	all          []int          // the indexes of IDs
+	all          []int          // all indexes into IDs, from 0 to len(IDs)-1
 	health       *health
 	chunkRepairs chunkRepairs
 	counts       counts
@@ -93,9 +93,9 @@ func New(store kv.Store, opt Options) (*Groups, error) {
 	return gs, nil
 }
 
-// RemoveEverywhere removes a key from every group, or returns an error that names the group that
-// failed. Servers remove unconditionally, so while other processes write, it is safe only for keys
-// that are never reused.
+// RemoveEverywhere removes a key from every group, or returns an error that names the group that failed. Servers
+// remove unconditionally, so if other processes may be writing, RemoveEverywhere is safe only for keys that are
+// never reused.
 func (gs *Groups) RemoveEverywhere(ctx context.Context, key string) error {
 	for _, g := range gs.IDs {
 		if err := gs.Store.Remove(ctx, g, key); err != nil && !kv.IsNotFound(err) {
@@ -118,7 +118,7 @@ func (gs *Groups) Failed(group uint32, err error) {
 	gs.Warn(fmt.Sprint("group ", group), message, "group", group, "error", err)
 }
 
-// Warn logs a warning, at most once a minute for each topic. The parameter what is the topic.
+// Warn logs a warning, at most once a minute for each topic. The parameter named "what" identifies the topic.
 func (gs *Groups) Warn(what, message string, args ...any) {
 	now := gs.opt.Now()
 	gs.mu.Lock()

@@ -8,27 +8,27 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// StraggleGrace is how long an operation waits for the remaining groups once it has a majority. A
-// write waits so that the next read normally has nothing to repair, and a read waits if the answers
-// differ. A group that exceeds this time counts as lagging, and is not waited for until it answers
-// in time again.
+// StraggleGrace is how long an operation waits for the remaining groups once it has a majority. A write waits so
+// that the next read normally has nothing to repair. A read waits only if the answers so far differ. A group that
+// takes longer is marked as lagging, and operations stop waiting for that group until it answers in time again.
 const StraggleGrace = 100 * time.Millisecond
 
-// maxLaggingWrites bounds the writes in flight to a lagging group, because a frozen group would
-// otherwise keep the data of all uploads in memory. Further writes are sent only while they are
-// needed for a majority. Read repair or scrub restores the writes that the group has missed.
+// maxLaggingWrites is the maximum number of writes in flight to a lagging group. Without a limit, the writes to a
+// frozen group would keep the data of all uploads in memory. A write beyond the limit is sent to the group only if
+// the write still needs the group for a majority. Read repair or scrub later restores the writes that the group has
+// missed.
 const maxLaggingWrites = 16
 
-// recordHedgeDelay is how long a record read waits for the first majority before it also reads from
-// the remaining groups. It exceeds the time that a node needs to sync the version that it returns.
+// recordHedgeDelay is how long a record read waits for the first majority before it also reads from the remaining
+// groups. The delay is longer than the time that a node needs to sync a record to disk before returning the record.
 const recordHedgeDelay = 10 * time.Millisecond
 
-// slowPenalty is how long a group is read last after it was slow.
+// slowPenalty is how long a group stays at the end of the read order after it has answered slowly.
 const slowPenalty = 10 * time.Second
 
-// health tracks the latency of the groups, and is the only place that classifies a group as slow. A
-// group that lags on records or logs is also read last for chunks. A group that is slow only on
-// chunks is still waited for on records, because records are small.
+// health tracks the latency of the groups, and is the only place that classifies a group as slow. A group that lags
+// on records or logs also moves to the end of the read order for chunks. The reverse does not apply: operations on
+// records still wait for a group that is slow only on chunks, because records are small.
 type health struct {
 	readOrder ReadOrder
 	groups    []groupHealth
@@ -43,13 +43,14 @@ type groupHealth struct {
 	// Operations that have a majority do not wait for a lagging group.
 	lagging atomic.Bool
 	since   atomic.Int64 // when the group began to lag, in Unix nanoseconds
-	// slow is the time until which the group is read last for chunks, in Unix nanoseconds.
+	// slow is the time, in Unix nanoseconds, until which the group stays at the end of the read order for chunks.
 	slow atomic.Int64
-	// slowRecords is the time until which the group is read last for records, in Unix nanoseconds.
+	// slowRecords is the time, in Unix nanoseconds, until which the group stays at the end of the read order for
+	// records.
 	slowRecords atomic.Int64
-	writing     *semaphore.Weighted // counts the first maxLaggingWrites writes in flight
-	// cost is the recent read time for each byte of a chunk, in microseconds, or 0 if unknown. It
-	// is measured only for BySpeed.
+	writing     *semaphore.Weighted // has one slot for each write in flight, up to maxLaggingWrites
+	// cost is the group's recent read time per byte of a chunk, in microseconds, or 0 if unknown. It is measured
+	// only if the read order is BySpeed.
 	cost float64
 }
 
@@ -61,9 +62,10 @@ func newHealth(groups int, order ReadOrder) *health {
 	return h
 }
 
-// answeredInTime records that a group has answered while it was waited for.
+// answeredInTime records that a group has answered before the operation stopped waiting for the group.
 func (h *health) answeredInTime(group int) {
-	// Load first, because an unconditional store would invalidate other processors' caches.
+	// Check the flag before clearing it, because an unconditional store would invalidate the caches of other
+	// processors.
 	if h.groups[group].lagging.Load() {
 		h.groups[group].lagging.Store(false)
 	}
@@ -77,7 +79,8 @@ func (h *health) late(group int) {
 	h.slowChunkRead(group)
 }
 
-// slowChunkRead records that a hedged read from another group was faster.
+// slowChunkRead records that a group was slow to return a chunk, so that a hedged read from another group finished
+// first.
 func (h *health) slowChunkRead(group int) {
 	h.groups[group].slow.Store(time.Now().Add(slowPenalty).UnixNano())
 }

@@ -9,18 +9,19 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Chunk reads are hedged requests. A chunk is read from one group; if that group fails, the next
-// one is tried at once. If it is slow, the next group is read as well, and the first answer wins. A
-// frozen group therefore delays only one read, after which it is read last for slowPenalty.
+// Chunk reads are hedged requests. A chunk is read from one group; if that group fails, the next group is tried at
+// once. If the first group is slow, the next group is read as well, and the first answer wins. A frozen group
+// therefore delays only one read, and then stays at the end of the read order for the duration of slowPenalty.
 const (
-	// A hedge is sent when a read takes hedgeFactor times the recent average, within these bounds.
-	// Load slows all reads and so raises the average, which keeps hedges rare.
-	hedgeFirst  = 250 * time.Millisecond // until there is an average
+	// A hedged read is sent when a read has taken hedgeFactor times the recent average duration. This delay is kept
+	// between hedgeMin and hedgeMax. High load slows all reads and so raises the average, which keeps hedged reads
+	// rare.
+	hedgeFirst  = 250 * time.Millisecond // the delay that is used until an average is known
 	hedgeMin    = 50 * time.Millisecond
 	hedgeMax    = time.Second
 	hedgeFactor = 4
-	// maxHedges bounds the hedges in flight, because more requests do not help when all groups are
-	// slow.
+	// maxHedges is the maximum number of hedged reads in flight. There is a limit because more requests do not help
+	// when all groups are slow.
 	maxHedges = 16
 )
 
@@ -31,10 +32,10 @@ type verifiedRange struct {
 	table format.ChunkTable
 }
 
-// ReadBlocks reads and verifies bytes [from, to) of chunk n of an extent. size is the length of the chunk's data. The
-// range must begin at the start of a block, and end at the end of a block or of the chunk. table is the checksum
-// table from an earlier read of the same chunk, or nil. The returned bytes belong to the Value, which the caller must
-// release. If no group can return them, the error is a *Error.
+// ReadBlocks reads and verifies bytes [from, to) of chunk n of an extent. The parameter size is the length of the
+// chunk's data. The range must begin at the start of a block, and end at the end of a block or of the chunk. The
+// parameter table is the checksum table from an earlier read of the same chunk, or nil. The returned bytes belong
+// to the Value, which the caller must release. If no group can return the bytes, the error is a *Error.
 func (gs *Groups) ReadBlocks(ctx context.Context, id format.ContentID, n, size, from, to int, table *format.ChunkTable) (kv.Value, []byte, format.ChunkTable, error) {
 	groups := gs.IDs
 	errs := make([]error, len(groups))
@@ -86,7 +87,7 @@ func (gs *Groups) ReadBlocks(ctx context.Context, id format.ContentID, n, size, 
 	ask()
 	hedge := time.NewTimer(gs.health.hedgeAfter())
 	defer hedge.Stop()
-	hedged := 0 // the number of groups, from the start of order, that were too slow
+	hedged := 0 // how many groups at the front of the read order were too slow
 	var lost []uint32
 	for running > 0 {
 		select {

@@ -9,7 +9,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// writeLocal is LocalWriter.WriteLocal for the only group.
+// writeLocal calls kv.LocalWriter.WriteLocal on a store that has a single group.
 func (gs *Groups) writeLocal(ctx context.Context, key string, w kv.Write, done func()) (wait func(context.Context) error, err error) {
 	store, ok := gs.Store.(kv.LocalWriter)
 	if !ok || len(gs.IDs) > 1 {
@@ -31,7 +31,7 @@ func (gs *Groups) writeLocal(ctx context.Context, key string, w kv.Write, done f
 // LocalChunk is a chunk on this machine.
 type LocalChunk struct {
 	value io.ReaderAt
-	base  int // where the data begins
+	base  int // the offset at which the data begins in the stored chunk
 	table format.ChunkTable
 }
 
@@ -63,7 +63,8 @@ func (gs *Groups) OpenLocalChunk(ctx context.Context, id format.ContentID, n, si
 	return &LocalChunk{value: value, base: len(head), table: table}, err
 }
 
-// ReadBlocks fills p with whole blocks, starting at the offset from in the chunk's data, and verifies them.
+// ReadBlocks fills p with whole blocks of the chunk's data, and verifies the blocks. The parameter named "from" is
+// the offset in the data at which to start.
 func (c *LocalChunk) ReadBlocks(p []byte, from int) error {
 	if _, err := c.value.ReadAt(p, int64(c.base+from)); err != nil {
 		return err

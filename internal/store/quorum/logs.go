@@ -11,22 +11,22 @@ import (
 )
 
 const (
-	logWindow = 1 << 20 // bytes of a log in one read
+	logWindow = 1 << 20 // the maximum number of bytes of a log that one request reads
 	// CompactMin is the length below which a log is never compacted, in bytes.
 	CompactMin = 32 << 10
-	// MaxCompactions bounds the background jobs, running or waiting, that compact logs or reconcile
-	// their replicas. A job that exceeds the limit is dropped, and the next reader starts it again.
+	// MaxCompactions bounds the background jobs, running or waiting, that compact logs or reconcile their replicas.
+	// If the limit is reached, a new job is dropped, and the next reader of the log starts the job again.
 	MaxCompactions = 64
 
-	// A log keeps the entry of a deleted name at least this long. With one group, a short time is enough, because a
-	// late request can at worst bring back a name without a record. With several groups, the time is longer, because
-	// a group that has missed the deletion may come back online.
+	// These constants are the minimum times for which a log keeps the tombstone of a deleted name. With one group,
+	// a short time is enough, because a late request can at worst bring back a name without a record. With several
+	// groups, the time is longer, because a group that has missed the deletion may come back online.
 	retainDeletedOneGroup   = 10 * time.Minute
 	retainDeletedReplicated = 24 * time.Hour
 )
 
-// ForgetBefore returns the time before which the entry of a deleted name may be dropped from a log,
-// provided that every group has the deletion.
+// ForgetBefore returns a cutoff time. The tombstone of a name that was deleted before this time may be dropped from
+// a log, provided that every group has the tombstone.
 func (gs *Groups) ForgetBefore() format.Timestamp {
 	age := retainDeletedOneGroup
 	if len(gs.IDs) > 1 {
@@ -38,7 +38,7 @@ func (gs *Groups) ForgetBefore() format.Timestamp {
 // Mark is a position in one group's replica of a log.
 type Mark struct {
 	Used uint64 // the offset in bytes
-	Last []byte // the frame that ends at the offset, which proves that the log was not rewritten
+	Last []byte // the frame that ends at the offset; finding it there again proves that the log was not rewritten
 }
 
 // ReadGroupLog reads an entire log from one group. A missing log is empty.
@@ -47,9 +47,9 @@ func (gs *Groups) ReadGroupLog(ctx context.Context, group uint32, key string) ([
 	return t.Data, err
 }
 
-// ReadLog reads an entire log from several groups; want is their number, as in AskN. A missing log is empty. The
-// replicas may order the entries differently, contain duplicates, and lack the latest entries; the log is their
-// union.
+// ReadLog reads an entire log from several groups. The parameter want is the number of groups, as in AskN. A
+// missing log is empty. The replicas may order the entries differently, contain duplicates, and lack the latest
+// entries; the log is the union of the replicas.
 func (gs *Groups) ReadLog(ctx context.Context, key string, want int) ([]Answer[[]byte], error) {
 	return AskN(ctx, gs, want, func(ctx context.Context, g uint32) ([]byte, error) {
 		return gs.ReadGroupLog(ctx, g, key)
@@ -76,9 +76,10 @@ type Tail struct {
 	Rewritten bool
 }
 
-// ReadTails reads the new entries of a log from several groups; want is their number, as in AskN. The slice known
-// holds the mark for each group, in the order of Groups.IDs. If too few replicas are intact and all groups are
-// reachable, it salvages the damaged replicas, which is safe because each entry has its own checksum.
+// ReadTails reads the new entries of a log from several groups. The parameter want is the number of groups, as in
+// AskN. The parameter known contains the mark for each group, in the order of Groups.IDs. If too few replicas are
+// intact and all groups are reachable, ReadTails salvages the damaged replicas, which is safe because each entry
+// has its own checksum.
 func (gs *Groups) ReadTails(ctx context.Context, key string, known []Mark, want int) ([]Answer[Tail], error) {
 	ask := func(read readFunc) ([]Answer[Tail], error) {
 		return AskN(ctx, gs, want, func(ctx context.Context, g uint32) (Tail, error) {
@@ -107,7 +108,8 @@ func sameTails(logs []Answer[Tail]) bool {
 	return true
 }
 
-// ReadTail reads a log from a mark to its end in one group. A missing log is empty.
+// ReadTail reads one group's replica of a log, from the position in the parameter named "known" to the end. A
+// missing log is treated as empty.
 func (gs *Groups) ReadTail(ctx context.Context, group uint32, key string, known Mark) (Tail, error) {
 	return readTail(ctx, gs.Store.Read, group, key, known)
 }
@@ -134,7 +136,7 @@ func readTail(ctx context.Context, read readFunc, group uint32, key string, know
 		v.Release()
 		if !bytes.HasPrefix(t.Data, t.From.Last) {
 			if t.From.Used == 0 {
-				return t, nil // impossible: the zero Mark fits every log
+				return t, nil // unreachable, because the zero Mark is valid for every log
 			}
 			t = Tail{Rewritten: true}
 			continue

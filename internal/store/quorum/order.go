@@ -23,10 +23,10 @@ const (
 	// failureFactor multiplies the cost of a group that has failed, so that the group gets about a tenth of the
 	// reads.
 	failureFactor = 10
-	// recovery lowers the cost of a group each time another group is selected, down to the lowest
-	// cost of any group, so that a slow group is eventually tried again.
+	// recovery is the factor by which a group's cost is multiplied each time another group is selected, so that a
+	// slow group is eventually tried again. The cost never falls below the lowest cost of any group.
 	recovery = 0.99
-	// minCost and maxCost keep the numbers in a sane range.
+	// minCost and maxCost are the lower and the upper bound of a group's cost.
 	minCost, maxCost = 1e-6, 1e6
 )
 
@@ -92,8 +92,8 @@ func (h *health) drawBySpeed(order []int) {
 	}
 }
 
-// bestCost returns the lowest known cost, which is also assumed for groups of unknown cost. Called
-// with h.mu held.
+// bestCost returns the lowest known cost of any group. A group whose cost is unknown is assumed to have this cost.
+// The caller must hold h.mu.
 func (h *health) bestCost() float64 {
 	best := math.Inf(1)
 	for i := range h.groups {
@@ -104,7 +104,7 @@ func (h *health) bestCost() float64 {
 	return min(best, maxCost)
 }
 
-// read records how long a group took to read a number of bytes. bytes is 0 if the read failed.
+// read records how long a group took to read a number of bytes. The parameter bytes is 0 if the read failed.
 func (h *health) read(group, bytes int, d time.Duration) {
 	if bytes > 0 {
 		h.took(d)

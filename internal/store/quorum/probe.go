@@ -20,8 +20,8 @@ type Probe struct {
 // Backfilling reports whether the group answers, but is not part of the read quorum yet.
 func (p Probe) Backfilling() bool { return p.Err == nil && p.State.GroupCount > 0 && !p.State.InSync }
 
-// CanRead reports whether the probed groups have a read quorum for every sampled key: a majority
-// answers, and enough of those groups are in sync.
+// CanRead reports whether the probed groups have a read quorum for every key that kv.Outage samples. A read quorum
+// means that a majority of the groups answers, and that enough of the answering groups are in sync.
 func CanRead(probes []Probe) bool {
 	for sample := range kv.OutageSamples {
 		answering, inSync, groupCount := 0, 0, 0
@@ -42,15 +42,15 @@ func CanRead(probes []Probe) bool {
 	return true
 }
 
-// probeGrace is how long Probe waits for the remaining groups after a majority has answered. It is
-// long enough that a slow disk does not count as unreachable.
+// probeGrace is how long Probe waits for the remaining groups after a majority has answered. It is long enough that
+// a slow disk is not reported as unreachable.
 const probeGrace = time.Second
 
 // ErrSlow is the Probe.Err of a group that had not answered when Groups.Probe returned.
 var ErrSlow = errors.New("the group has not answered in time")
 
-// Probe reads a key, which need not exist, from every group. It returns when all groups have
-// answered, probeGrace after a majority has, or when ctx ends.
+// Probe reads a key, which need not exist, from every group. It returns at the earliest of three moments: when all
+// groups have answered, when probeGrace has passed since a majority answered, or when ctx ends.
 func (gs *Groups) Probe(ctx context.Context, key string) []Probe {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

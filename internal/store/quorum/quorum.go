@@ -11,14 +11,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// errPending is the error of a group that had not answered when the outcome was decided. Its
-// request continues.
+// errPending is the error of a group that had not answered when the outcome of the operation was decided. The
+// request to that group is still running.
 var errPending = errors.New("still waiting for an answer")
 
 var errLagging = errors.New("the write was skipped because too many writes to this group are in flight; the replica is repaired later")
 
-// Answer is the result of a read from one group. Read functions return a missing value as a value,
-// not as an error, because it counts toward the quorum.
+// Answer is the result of a read from one group. If the group does not have the key, a read function reports that
+// as a result and not as an error, because such an answer counts toward the quorum.
 type Answer[T any] struct {
 	Index     int // the group's index in Groups.IDs
 	Value     T
@@ -26,26 +26,27 @@ type Answer[T any] struct {
 	err       error
 }
 
-// Ask performs a quorum read. It calls the function read for all groups, and returns as soon as Groups.Need of them
-// have answered and the predicate enough returns true for their answers. If the predicate returns false, or is nil,
-// Ask waits up to StraggleGrace for the remaining groups that are not lagging. Groups that have not answered are
-// absent from the result. The error is a *Error.
+// Ask performs a quorum read. It calls the function in the parameter named "read" for all groups. It returns as
+// soon as Groups.Need groups have answered and the predicate in the parameter named "enough" accepts their answers.
+// If the predicate returns false, or is nil, Ask waits up to StraggleGrace for the remaining groups that are not
+// lagging. Groups that have not answered are absent from the result. The error is a *Error.
 //
-// A majority has every acknowledged write. More answers still help if the answers differ or are all
-// empty, because one group may be stale and another may have lost its replica. Enough of the
-// answering groups must be in sync; see SyncTracker.
+// A majority has every acknowledged write. More answers still help if the answers differ or are all empty, because
+// one group may be stale and another may have lost its replica. Enough of the answering groups must be in sync; see
+// SyncTracker.
 func Ask[T any](ctx context.Context, gs *Groups, read func(ctx context.Context, group uint32) (T, error), enough func([]Answer[T]) bool) ([]Answer[T], error) {
 	return AskN(ctx, gs, gs.Need, read, enough)
 }
 
-// AskN is like Ask, but waits for the number of answers given by want. If groups fail, it returns fewer answers as
-// long as they form a quorum.
+// AskN is like Ask, but the parameter want gives the number of answers to wait for. If groups fail, AskN returns
+// fewer answers, provided that the answers still form a quorum.
 func AskN[T any](ctx context.Context, gs *Groups, want int, read func(ctx context.Context, group uint32) (T, error), enough func([]Answer[T]) bool) ([]Answer[T], error) {
 	return ask(ctx, gs, want, gs.all, read, enough)
 }
 
-// ask is like AskN, but starts with the groups that the parameter first lists. It reads from the remaining groups if
-// one of those groups fails or is slow, or if the predicate enough rejects their answers.
+// ask is like AskN, but initially reads only from the groups in the parameter named "first". It reads from the
+// remaining groups if one of the initial groups fails or is slow, or if the predicate in the parameter named
+// "enough" rejects the answers.
 func ask[T any](ctx context.Context, gs *Groups, want int, first []int, read func(ctx context.Context, group uint32) (T, error), enough func([]Answer[T]) bool) ([]Answer[T], error) {
 	if len(gs.IDs) == 1 {
 		v, err := read(ctx, gs.IDs[0])
@@ -156,10 +157,10 @@ func askOnce[T any](ctx context.Context, gs *Groups, want int, first []int, read
 	return good, errs
 }
 
-// Write performs a quorum write by calling the function write for all groups. It returns nil once Groups.Need groups
-// have succeeded and the rest have had StraggleGrace to finish. It returns a *Error as soon as a quorum is
-// impossible. Canceling ctx ends the wait, but not the writes. If the callback done is not nil, it is called when the
-// last request has ended, which may be after Write has returned.
+// Write performs a quorum write by calling the function write for all groups. Once Groups.Need groups have
+// succeeded, it waits up to StraggleGrace for the remaining groups, and then returns nil. It returns a *Error as
+// soon as a quorum is impossible. Canceling ctx ends the wait, but not the writes. If the callback done is not nil,
+// it is called when the last request has ended, which may be after Write has returned.
 func (gs *Groups) Write(ctx context.Context, write func(ctx context.Context, group uint32) error, done func()) error {
 	return gs.writeParts(ctx, 1, func(ctx context.Context, group uint32, errs []error) { errs[0] = write(ctx, group) }, done)[0]
 }
@@ -170,8 +171,9 @@ type partWrite struct {
 	errs       []error // indexed like Groups.IDs
 }
 
-// writeParts is like Write for a batch of n parts; the function write sets the error of each part. Each part needs
-// its own quorum, which may consist of different groups. writeParts returns when all parts are decided.
+// writeParts is like Write for a batch of n parts. The function in the parameter named "write" sets the error of
+// each part. Each part needs its own quorum, and different parts may reach a quorum with different groups.
+// writeParts blocks until the outcome of every part is known.
 func (gs *Groups) writeParts(ctx context.Context, n int, write func(ctx context.Context, group uint32, errs []error), done func()) []error {
 	if len(gs.IDs) == 1 {
 		errs := make([]error, n)
@@ -196,8 +198,8 @@ func (gs *Groups) writeParts(ctx context.Context, n int, write func(ctx context.
 	gs.Tasks.Begin()
 	go func() {
 		defer gs.Tasks.End()
-		// The end of the caller's context must not cancel the writes that are
-		// still under way.
+		// Detach from the caller's context, because the end of that context must not cancel writes that are still
+		// in progress.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), gs.opt.Timeout)
 		defer cancel()
 		var all sync.WaitGroup
@@ -288,8 +290,8 @@ func (gs *Groups) writeParts(ctx context.Context, n int, write func(ctx context.
 
 func isError(err error) bool { return err != nil }
 
-// queue admits a write to a group. If the group is lagging and has maxLaggingWrites in flight,
-// queue waits for a free slot, and fails if the write's outcome is decided first.
+// queue admits a write to a group. If the group is lagging and already has maxLaggingWrites writes in flight, queue
+// waits for a free slot. It fails if the other groups decide the outcome of the write before a slot is free.
 func (gs *Groups) queue(undecided context.Context, group int) (leave func(), err error) {
 	h := &gs.health.groups[group]
 	switch {
@@ -302,7 +304,7 @@ func (gs *Groups) queue(undecided context.Context, group int) (leave func(), err
 	return func() { h.writing.Release(1) }, nil
 }
 
-// markLate marks a group as lagging if it had not answered when the outcome was decided.
+// markLate marks as lagging each group that had not answered when the outcome of the operation was decided.
 func (gs *Groups) markLate(errs []error) {
 	for i, err := range errs {
 		if errors.Is(err, errPending) {

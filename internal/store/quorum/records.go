@@ -20,8 +20,8 @@ type Copy struct {
 	Raw    []byte         // the encoded record; nil if there is only one group
 }
 
-// Newer reports whether c is newer than another copy. Equal timestamps are ordered by content, so
-// that every reader prefers the same copy.
+// Newer reports whether c is newer than the copy passed as the argument. Copies with equal timestamps are ordered
+// by their content, so that every reader prefers the same copy.
 func (c Copy) Newer(than Copy) bool {
 	switch {
 	case c.Record == nil:
@@ -44,12 +44,13 @@ func sameCopies(copies []Answer[Copy]) bool {
 	return true
 }
 
-// tornReads is how many times a damaged copy is read before it is reported as corrupt. dnet_ioserv overwrites small
-// records in place, so a reader can see a partial write.
+// tornReads is how many times a damaged copy is read before it is reported as corrupt. Reading again can help
+// because dnet_ioserv, the original Elliptics server, overwrites small records in place, so a reader can see a
+// partial write.
 const tornReads = 3
 
-// ReadCopy reads the copy of a record that one group has. It fails with
-// ErrCorrupt if every attempt finds it damaged.
+// ReadCopy reads the copy of a record that one group has. It fails with ErrCorrupt if every attempt finds the copy
+// damaged.
 func (gs *Groups) ReadCopy(ctx context.Context, group uint32, p string) (c Copy, err error) {
 	for attempt := range tornReads {
 		if attempt > 0 {
@@ -65,7 +66,7 @@ func (gs *Groups) ReadCopy(ctx context.Context, group uint32, p string) (c Copy,
 	return Copy{}, kv.ErrCorrupt
 }
 
-// decodeCopy converts the result of reading the key of a record. It releases v.
+// decodeCopy turns the result of reading a record's key (v and err) into a Copy. It releases v.
 func (gs *Groups) decodeCopy(p string, v kv.Value, err error) (c Copy, _ error) {
 	if kv.IsNotFound(err) {
 		return c, nil
@@ -98,16 +99,16 @@ func versionWrite(rec *format.Record, raw []byte) kv.Write {
 	return kv.Write{Data: [][]byte{raw}, Timestamp: rec.Timestamp, Flags: format.RecordFlags(rec.Name), IfNotNewer: true}
 }
 
-// ReadRecord returns the newest version of a record, which may be a tombstone, or nil if the record
-// never existed. It writes that version to a majority if necessary, so that no later read returns
-// an older one. If the record is damaged in too many groups, the result's Unknown method returns
+// ReadRecord returns the newest version of a record, which may be a tombstone, or nil if the record never existed.
+// If necessary, it first writes that version to a majority of the groups, so that no later read returns an older
+// version. If the record is damaged in too many groups, the result is a placeholder whose Unknown method returns
 // true.
 func (gs *Groups) ReadRecord(ctx context.Context, p string) (*format.Record, error) {
 	return gs.readRecordFrom(ctx, p, gs.Need, sameCopies)
 }
 
-// ReadRecordEverywhere is like ReadRecord, but fails unless all groups answer. It therefore also finds a version that
-// only a minority has because its writer failed.
+// ReadRecordEverywhere is like ReadRecord, but fails unless all groups answer. It therefore also finds a version
+// that a failed writer has left in only a minority of the groups.
 func (gs *Groups) ReadRecordEverywhere(ctx context.Context, p string) (*format.Record, error) {
 	return gs.readRecordFrom(ctx, p, len(gs.IDs), nil)
 }
@@ -161,8 +162,8 @@ func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough
 	if len(have) == len(copies) && len(bad) == 0 {
 		return newest.Record, nil
 	}
-	// Read repair also goes to the groups that did not answer, because they may be stale and may be
-	// needed for the majority. A group that has a newer version by now counts as repaired.
+	// Send the read repair also to the groups that did not answer, because they may be stale and may be needed for
+	// the majority. A group that has received a newer version in the meantime is treated as repaired.
 	err = gs.Write(ctx, func(ctx context.Context, g uint32) error {
 		if have[g] {
 			return nil
@@ -182,7 +183,7 @@ func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough
 	return newest.Record, nil
 }
 
-// groupSet collects groups from the goroutines that ask them.
+// groupSet is a set of groups that the goroutines of a quorum read can add to concurrently.
 type groupSet struct {
 	mu     sync.Mutex
 	groups []uint32
@@ -200,10 +201,10 @@ func (s *groupSet) list() []uint32 {
 	return slices.Clone(s.groups)
 }
 
-// WriteRecord stores a version of a record in a majority of the groups. A group that already has a
-// newer version counts as a success, so concurrent writes never make a write fail, and nothing
-// needs to be rolled back. It fails with ErrClock if the newer version comes from a clock that is
-// far ahead.
+// WriteRecord stores a version of a record in a majority of the groups. If a group already has a newer version, the
+// write to that group is treated as successful. Concurrent writes therefore never make a write fail, and nothing
+// needs to be rolled back. WriteRecord fails with ErrClock if the newer version comes from a clock that is far
+// ahead.
 func (gs *Groups) WriteRecord(ctx context.Context, rec *format.Record) error {
 	if len(gs.IDs) > 1 {
 		return gs.WriteAll(ctx, BatchWrite{Record: rec})[0]
@@ -222,8 +223,9 @@ func (gs *Groups) WriteRecord(ctx context.Context, rec *format.Record) error {
 	return nil
 }
 
-// checkReplaced verifies that groups have refused a version because they have a newer one.
-// dnet_ioserv also refuses to replace a damaged copy.
+// checkReplaced is called after groups have refused to store rec. It verifies that the reason is a newer version of
+// the record. The check is needed because the original Elliptics server, dnet_ioserv, also refuses to replace a
+// damaged copy.
 func (gs *Groups) checkReplaced(ctx context.Context, rec *format.Record) error {
 	now, err := gs.ReadRecord(ctx, rec.Name)
 	switch {
@@ -242,9 +244,12 @@ func checkSize(raw []byte) error {
 	return nil
 }
 
-// Remove replaces the version base, which is marked for deletion, by the tombstone rec in all groups, or fails with
-// ErrStale. Remove succeeds only if every group still has base, whereas Revive needs only one such group, so a
-// concurrent Remove and Revive cannot both succeed.
+// Remove completes the deletion of a record. The parameter base is the current version, which is marked for
+// deletion. Remove replaces that version in all groups with the tombstone in the parameter rec, or fails with
+// ErrStale.
+//
+// Remove succeeds only if every group still has the current version, whereas Revive succeeds if one group has it. A
+// concurrent Remove and Revive therefore cannot both succeed.
 func (gs *Groups) Remove(ctx context.Context, rec, base *format.Record) error {
 	n, err := gs.exchange(ctx, rec, base)
 	if err == nil && n < len(gs.IDs) {
@@ -253,8 +258,9 @@ func (gs *Groups) Remove(ctx context.Context, rec, base *format.Record) error {
 	return err
 }
 
-// Revive cancels a deletion. It replaces the version base, which is marked for deletion, by rec, which has the same
-// content. It fails with ErrStale if base was removed or replaced.
+// Revive cancels the deletion of a record. The parameter base is the current version, which is marked for deletion.
+// Revive replaces that version with rec, which has the same content. It fails with ErrStale if the current version
+// was already removed or replaced.
 func (gs *Groups) Revive(ctx context.Context, rec, base *format.Record) error {
 	n, err := gs.exchange(ctx, rec, base)
 	if err == nil && n == 0 {
@@ -263,11 +269,12 @@ func (gs *Groups) Revive(ctx context.Context, rec, base *format.Record) error {
 	if err != nil {
 		return err
 	}
-	return gs.WriteRecord(ctx, rec) // overwrites the remains of a concurrent Remove, which has failed
+	// Write rec to all groups. This overwrites any tombstones that a concurrent Remove wrote before it failed.
+	return gs.WriteRecord(ctx, rec)
 }
 
-// exchange replaces base by rec with compare-and-swap in each group, and returns the number of
-// groups in which that succeeded. It waits for all groups.
+// exchange performs a compare-and-swap in each group, replacing the record in the parameter base with rec. It waits
+// for all groups, and returns the number of groups in which the swap succeeded.
 func (gs *Groups) exchange(ctx context.Context, rec, base *format.Record) (n int, err error) {
 	raw, sum := rec.Encode(), base.Sum()
 	if err := checkSize(raw); err != nil {
@@ -283,14 +290,16 @@ func (gs *Groups) exchange(ctx context.Context, rec, base *format.Record) (n int
 		return err == nil, err
 	}, nil)
 	for _, a := range answers {
-		if a.Value && (a.syncState.InSync || gs.groupCount.Load() == 0) { // a wiped group accepts any compare-and-swap
+		// Count only the groups that are in sync, because a wiped group accepts any compare-and-swap. If no sync
+		// state was recorded yet, count every group.
+		if a.Value && (a.syncState.InSync || gs.groupCount.Load() == 0) {
 			n++
 		}
 	}
 	return n, err
 }
 
-// onlyDamage reports whether a quorum has failed solely because of damaged copies.
+// onlyDamage reports whether an operation has missed its quorum solely because copies were damaged.
 func onlyDamage(err error) bool {
 	var q *Error
 	if !errors.As(err, &q) {
@@ -306,10 +315,10 @@ func onlyDamage(err error) bool {
 	return damage
 }
 
-// readDamaged recovers a record whose quorum read has failed; the parameter failed is the error of that read. If the
-// intact copies intersect every majority, one of them has the acknowledged version, and the damaged copies are
-// repaired from it. Otherwise the record is returned as quarantined, without content. If any group is unreachable,
-// readDamaged returns the original error.
+// readDamaged recovers a record after its quorum read has failed. The parameter named "failed" is the error of that
+// read. If every possible majority includes an intact copy, one of the intact copies must have the acknowledged
+// version, and the damaged copies are repaired from that copy. Otherwise the record is returned as quarantined,
+// without content. If any group is unreachable, readDamaged returns the original error.
 func (gs *Groups) readDamaged(ctx context.Context, p string, failed error) (*format.Record, error) {
 	groups := gs.IDs
 	if !onlyDamage(failed) {
@@ -348,8 +357,8 @@ func (gs *Groups) readDamaged(ctx context.Context, p string, failed error) (*for
 	return newest.Record, nil
 }
 
-// SetState writes a version of a record with another state, unless a newer version exists. It
-// returns the version that it wrote.
+// SetState writes a copy of rec that has the given state, unless a newer version of the record exists. It returns
+// the version that it wrote.
 func (gs *Groups) SetState(ctx context.Context, rec *format.Record, state format.State) (*format.Record, error) {
 	changed := *rec
 	changed.State, changed.Timestamp = state, rec.Timestamp+1

@@ -24,8 +24,8 @@ type sharedRead struct {
 	err   error
 }
 
-// Do calls the function read, or waits for another caller's read that begins after this call. All callers of one
-// SharedReads must pass equivalent functions.
+// Do either calls the function in the parameter named "read", or waits for the result of another caller's read that
+// begins after this call of Do. All callers of one SharedReads must pass equivalent functions.
 func (s *SharedReads) Do(ctx context.Context, gs *Groups, read func(ctx context.Context) error) error {
 	if seq, ok := gs.Store.(kv.Sequencer); ok {
 		seq.WaitTurn(ctx)
@@ -70,7 +70,8 @@ func (s *SharedReads) run(ctx context.Context, gs *Groups, read func(ctx context
 	s.mu.Unlock()
 	close(call.done)
 	if next != nil {
-		// The read serves all waiting callers, so no single caller's context may cancel it.
+		// Run the read detached from the callers' contexts. It serves all waiting callers, so no single caller may
+		// cancel it.
 		gs.Tasks.Begin()
 		go func() {
 			defer gs.Tasks.End()

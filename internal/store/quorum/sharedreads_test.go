@@ -14,8 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// Users who share one read wake together and race to lead the next. In a simulation, the seed
-// must decide that race, or a failure cannot be replayed.
+// Callers that share one read wake at the same time, and race to start the next read. In a simulation, the seed
+// must decide that race, because a failure could not be replayed otherwise.
 func TestSharedReadsAreRepeatableInASimulation(t *testing.T) {
 	const users, logs = 6, 10
 	run := func() (hash uint64) {
@@ -54,7 +54,8 @@ func TestSharedReadsAreRepeatableInASimulation(t *testing.T) {
 	}
 }
 
-// A shared read may be stale only if all of its callers permit that, and then they all learn of it.
+// A shared read may be stale only if all its callers permit stale reads. If the read is stale, every caller is told
+// so.
 func TestSharedReadsAndStaleReads(t *testing.T) {
 	for _, strictCaller := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -70,7 +71,8 @@ func TestSharedReadsAndStaleReads(t *testing.T) {
 				}
 				return nil
 			}
-			callers := []*kv.StaleReads{{}, {}, {}} // The first runs its own read, and the others share the next.
+			// The first caller runs its own read, and the other two callers share the next read.
+			callers := []*kv.StaleReads{{}, {}, {}}
 			if strictCaller {
 				callers = append(callers, nil)
 			}

@@ -10,7 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Stats holds this process's counters since Groups was created.
+// Stats contains the counters of this process, accumulated since the Groups value was created.
 type Stats struct {
 	Need          int    // the quorum size
 	ReadFailures  uint64 // reads for which too few groups answered
@@ -24,10 +24,11 @@ type GroupStats struct {
 	Group uint32
 	// Behind is how long the group has been lagging, or 0 if it is not lagging.
 	Behind time.Duration
-	// Missed counts the acknowledged writes that the group never accepted. Read repair and scrub
-	// restore them.
+	// Missed counts the acknowledged writes that the group never accepted. Read repair and scrub restore these
+	// writes.
 	Missed uint64
-	// QuorumFailures counts the operations that had no quorum while this group failed.
+	// QuorumFailures counts the operations that missed their quorum and in which this group was among the groups
+	// that failed.
 	QuorumFailures uint64
 	// Hedged counts the chunk reads that were hedged because this group was slow.
 	Hedged uint64
@@ -56,7 +57,7 @@ type groupCounts struct {
 	repaired                       [3]atomic.Uint64 // indexed like repairKinds
 }
 
-// Stats takes a snapshot.
+// Stats returns a snapshot of the counters.
 func (gs *Groups) Stats() Stats {
 	s := Stats{
 		Need: gs.Need, ReadFailures: gs.counts.readFailures.Load(), WriteFailures: gs.counts.writeFailures.Load(),
@@ -84,7 +85,8 @@ func (gs *Groups) Stats() Stats {
 	return s
 }
 
-// Repaired counts a repair in a group. kind is RepairedRecord, RepairedContent or RepairedList.
+// Repaired increments a group's repair counter. The parameter kind is RepairedRecord, RepairedContent or
+// RepairedList.
 func (gs *Groups) Repaired(group uint32, kind string) {
 	i, k := slices.Index(gs.IDs, group), slices.Index(repairKinds, kind)
 	if i >= 0 && k >= 0 {
@@ -92,11 +94,11 @@ func (gs *Groups) Repaired(group uint32, kind string) {
 	}
 }
 
-// Quarantined counts a quarantined file or record.
+// Quarantined increments the counter of quarantined files and records.
 func (gs *Groups) Quarantined() { gs.counts.quarantined.Add(1) }
 
-// failedQuorum counts an operation that had no quorum. It ignores canceled operations, failed
-// conditions and damage.
+// failedQuorum increments the failure counters for an operation that missed its quorum. It ignores operations that
+// were canceled, or that failed because of a write condition or damaged data.
 func (gs *Groups) failedQuorum(ctx context.Context, all *atomic.Uint64, errs []error) {
 	unanswered := func(err error) bool {
 		return err != nil && !kv.IsConflict(err) && !kv.IsLost(err) && !errors.Is(err, context.Canceled)
@@ -112,7 +114,8 @@ func (gs *Groups) failedQuorum(ctx context.Context, all *atomic.Uint64, errs []e
 	}
 }
 
-// missed counts, for each group, the acknowledged parts of a write that the group did not accept.
+// missed increments each group's Missed counter for every part of a write that was acknowledged although that group
+// did not accept it.
 func (gs *Groups) missed(outcome [][]error) {
 	for part := range outcome[0] {
 		taken := 0

@@ -8,16 +8,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Quorum replication relies on any two majorities sharing a group that has seen both operations. That no longer holds
-// when the shared group loses its records. Such a group still takes writes, but its answers and votes do not count
-// toward a quorum until package check has backfilled it.
+// Quorum replication relies on the fact that any two majorities share a group, so that this group has seen both
+// operations. The guarantee breaks if the shared group loses its records. A group that has lost records still
+// accepts writes, but its answers and votes do not count toward a quorum until package check has backfilled the
+// group.
 
 // ErrBackfilling is the error of a group whose answers do not count toward a quorum because it is not in sync.
 // It follows the group: "group 2 has a new or wiped disk, and ...".
 var ErrBackfilling = errors.New("has a new or wiped disk, and is not part of the quorum until it is backfilled")
 
-// syncState returns the sync state of group i. A single group always counts as in sync, because
-// there is nothing to backfill it from.
+// syncState returns the sync state of group i. A single group is always treated as in sync, because there is no
+// other group to backfill it from.
 func (gs *Groups) syncState(ctx context.Context, i int) (kv.SyncState, error) {
 	if !gs.tracksSync() {
 		return kv.SyncState{InSync: true}, nil
@@ -35,8 +36,9 @@ func (gs *Groups) refreshSyncState(ctx context.Context, i int) (kv.SyncState, er
 
 func (gs *Groups) tracksSync() bool { return gs.tracker != nil && len(gs.IDs) > 1 }
 
-// readWithSyncState calls the function read, and returns the sync state that applies to the result. It compares the
-// states before and after the read, because the group may be wiped or backfilled in between.
+// readWithSyncState reads from group i by calling the function in the parameter named "read". It also returns the
+// sync state that applies to the result. To find that state, it compares the group's states before and after the
+// read, because the group may be wiped or backfilled in between.
 func readWithSyncState[T any](ctx context.Context, gs *Groups, i int, read func(ctx context.Context, group uint32) (T, error)) (v T, state kv.SyncState, err error) {
 	before, unknown := gs.syncState(ctx, i)
 	if v, err = read(ctx, gs.IDs[i]); err != nil {
@@ -44,7 +46,7 @@ func readWithSyncState[T any](ctx context.Context, gs *Groups, i int, read func(
 	}
 	state, err = gs.syncState(ctx, i)
 	if unknown == nil && before != state && state.InSync {
-		if before.LostAt == state.LostAt && !before.InSync { // the backfill ended during the read
+		if before.LostAt == state.LostAt && !before.InSync { // the backfill ended during the read, so read again
 			return readWithSyncState(ctx, gs, i, read)
 		}
 		state.InSync = before.LostAt == state.LostAt
@@ -52,9 +54,10 @@ func readWithSyncState[T any](ctx context.Context, gs *Groups, i int, read func(
 	return v, state, err
 }
 
-// EnoughInSync reports whether the given groups are guaranteed to include, for every acknowledged write, a group that
-// has it. That is the case if at least half of all groups, rounded up, are among them and in sync. If no sync state
-// was recorded yet, as in a new store or a store written by an early version, every group is trusted.
+// EnoughInSync reports whether the given groups together are guaranteed to have every acknowledged write. That is
+// the case if the given groups include at least half of all groups, rounded up, and each group of that half is in
+// sync. If no sync state was recorded yet, every group is trusted. This applies to a new store, and to a store
+// written by an early version of this program.
 func (gs *Groups) EnoughInSync(groups []kv.SyncState) bool {
 	groupCount, inSync := int(gs.groupCount.Load()), 0
 	for _, state := range groups {
@@ -69,9 +72,9 @@ func (gs *Groups) EnoughInSync(groups []kv.SyncState) bool {
 	return inSync >= neededInSync(groupCount, len(gs.IDs))
 }
 
-// neededInSync returns how many groups of a read quorum must be in sync so that one of them has
-// taken part in every write. groupCount is SyncState.GroupCount, and configured is the current
-// number of groups.
+// neededInSync returns how many groups of a read quorum must be in sync so that every acknowledged write has
+// reached at least one of these groups. The parameter groupCount is SyncState.GroupCount, and the parameter
+// configured is the current number of groups.
 func neededInSync(groupCount, configured int) int {
 	n := min(groupCount, configured)
 	return n - n/2
@@ -102,8 +105,8 @@ func answersInSync[T any](gs *Groups, answers []Answer[T]) bool {
 	return gs.EnoughInSync(syncStates)
 }
 
-// SyncStates returns the cached sync state of each group. initialized is false if, according to the
-// cache, the groups were never marked as in sync. Every group must be connected.
+// SyncStates returns the cached sync state of each group. The result named initialized is false if, according to
+// the cache, the groups were never marked as in sync. Every group must be connected.
 func (gs *Groups) SyncStates(ctx context.Context) (all map[uint32]kv.SyncState, initialized bool, err error) {
 	return gs.syncStates(ctx, gs.syncState)
 }
@@ -152,9 +155,9 @@ func (gs *Groups) checkInSync(ctx context.Context) error {
 	return nil
 }
 
-// CheckHealthy returns nil if all groups are in sync and balanced, so that "not found" is reliable.
-// Otherwise it returns an error that wraps ErrDegraded. It must be called before anything is
-// removed or repaired.
+// CheckHealthy returns nil if all groups are in sync and balanced, which means that a "not found" answer can be
+// trusted. Otherwise it returns an error that wraps ErrDegraded. It must be called before anything is removed or
+// repaired.
 func (gs *Groups) CheckHealthy(ctx context.Context) error {
 	if err := gs.checkInSync(ctx); err != nil {
 		return err

@@ -13,8 +13,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// Two of three groups have acknowledged a push, and one of them gets a new disk. Together with the
-// group that missed the push, it forms a majority that does not have the push.
+// Two of three groups have acknowledged a push, and then one of these two groups gets a new disk. The wiped group
+// and the group that missed the push form a majority that does not have the push. A read must not trust that
+// majority.
 func TestWipedGroupIsNotInQuorum(t *testing.T) {
 	mem := kvtest.NewMem(1, 2, 3)
 	gs := newGroups(t, mem)
@@ -44,13 +45,13 @@ func TestWipedGroupIsNotInQuorum(t *testing.T) {
 		require.NotNil(t, recs[1])
 		require.Nil(t, recs[2])
 	}
-	// The wiped group takes writes, and they count toward the write quorum.
+	// The wiped group accepts writes, and these writes count toward the write quorum.
 	mem.SetDown(3, true)
 	require.NoError(t, gs.WriteRecord(t.Context(), version(gs, "newest")))
 }
 
-// In a batch, each record needs a quorum of its own: the only group that has a record may fail for
-// that record alone, as when one of its nodes is down.
+// In a batch, each record needs a quorum of its own. The reason is that the only group that has a record may fail
+// for just that record, for example when one of the group's nodes is down.
 func TestWipedGroupIsNotInQuorumOfBatch(t *testing.T) {
 	mem := kvtest.NewMem(1, 2, 3)
 	gs := newGroups(t, mem)
@@ -70,8 +71,8 @@ func TestWipedGroupIsNotInQuorumOfBatch(t *testing.T) {
 	require.ErrorIs(t, err, quorum.ErrBackfilling)
 }
 
-// outdated is the view of a registry that does not know yet that another registry has marked groups
-// 2 and 3 as in sync.
+// outdated is a store that reports outdated sync states. It simulates a registry that does not know yet that
+// another registry has marked groups 2 and 3 as in sync.
 type outdated struct {
 	*kvtest.Mem
 	refreshed atomic.Bool
@@ -95,7 +96,7 @@ func TestBackfillByAnotherRegistry(t *testing.T) {
 	rec := version(gs, "new")
 	require.NoError(t, gs.WriteRecord(t.Context(), rec))
 	markAllInSync(t, mem)
-	for range 10 { // which groups are asked first is random
+	for range 10 { // repeat, because the groups that are queried first are chosen at random
 		found, err := newGroups(t, &outdated{Mem: mem}).ReadRecord(t.Context(), rec.Name)
 		require.NoError(t, err)
 		require.Equal(t, "new", string(found.Inline))

@@ -16,9 +16,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Contract tests that a backend behaves as package kv specifies, including the optional interfaces
-// for batches, local access, and salvaging if the backend implements them. The store must be empty,
-// and its first group must be 1.
+// Contract tests that a backend behaves as package kv specifies. It also tests the optional interfaces for batches,
+// local access, and salvaging, if the backend implements them. The store must be empty, and its first group must be
+// 1.
 func Contract(t *testing.T, s kv.Scanner) {
 	require.EqualValues(t, group, s.Groups()[0])
 	for _, test := range []struct {
@@ -43,7 +43,7 @@ func Contract(t *testing.T, s kv.Scanner) {
 
 const group = 1
 
-// contract is one test of Contract. Each test has its own key, so that they can share a store.
+// contract is one test of Contract. Each test has its own key, so that all tests can share a store.
 type contract struct {
 	t   *testing.T
 	ctx context.Context
@@ -89,7 +89,7 @@ func (c contract) ranges() {
 	w := text("abc", 1)
 	w.Data = append(w.Data, []byte("def"))
 	require.NoError(c.t, c.write(w))
-	clear(w.Data[0]) // The store must not have kept the buffer.
+	clear(w.Data[0]) // overwrite the buffer, to detect a store that still refers to it
 
 	for _, r := range []struct {
 		offset, size uint64
@@ -159,7 +159,7 @@ func (c contract) ifSum() {
 	c.requireValue("second")
 }
 
-// chunk covers the separate path that backends have for large immutable values.
+// chunk tests the separate code path that backends have for large immutable values.
 func (c contract) chunk() {
 	c.key = format.ChunkKey(format.ContentID{1}, 0)
 	data := bytes.Repeat([]byte("0123456789"), 30_000)
@@ -178,7 +178,7 @@ func (c contract) chunk() {
 	c.requireValue(string(data))
 
 	if s, ok := c.s.(kv.LocalStore); ok {
-		// The store may decline, and the reader may fail, but it must never return wrong data.
+		// OpenLocal and the reader are both allowed to fail, but the reader must never return wrong data.
 		if r, err := s.OpenLocal(c.ctx, group, c.key, len(data)); err == nil {
 			part := make([]byte, 1000)
 			if _, err := r.ReadAt(part, 70_003); err == nil {
@@ -190,11 +190,13 @@ func (c contract) chunk() {
 	c.requireMissing()
 }
 
-// scanned returns the records from first to last, and requires that none is reported twice.
+// scanned returns the records whose IDs lie between the parameters first and last. It fails the test if the scan
+// reports a record twice.
 func (c contract) scanned(first, last wire.ID) map[wire.ID]kv.RecordInfo {
 	found := make(map[wire.ID]kv.RecordInfo)
 	require.NoError(c.t, c.s.Scan(c.ctx, group, first, last, func(r kv.RecordInfo) error {
-		if _, again := found[r.ID]; again && r.Flags != format.FlagsRoutes { // Each node has its own topology log.
+		// each node has its own topology log, so that ID may repeat
+		if _, again := found[r.ID]; again && r.Flags != format.FlagsRoutes {
 			return fmt.Errorf("%s was reported twice", r.ID.Short())
 		}
 		found[r.ID] = r

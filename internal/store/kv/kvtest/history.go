@@ -49,9 +49,9 @@ func (h *History) Add(path string, a Access) {
 	h.paths[path] = append(h.paths[path], &a)
 }
 
-// Linked reports whether a directory listing, taken between the logical times from and to, may show the path although
-// the file does not exist. That is possible because a name is added to its directory before its record is written,
-// and removed after the record is deleted.
+// Linked reports whether a directory listing, taken in the interval of logical time [from, to], may show the path
+// although the file does not exist. That is possible because a name is added to its directory before its record is
+// written, and removed after the record is deleted.
 func (h *History) Linked(path string, from, to int) bool {
 	return slices.ContainsFunc(h.paths[path], func(a *Access) bool {
 		return a.Write && a.Call <= to && (a.Answer >= from || a.Unknown)
@@ -61,7 +61,7 @@ func (h *History) Linked(path string, from, to int) bool {
 // state is one possible state of a path during the check.
 type state struct {
 	value   Value
-	applied uint64 // bit set of the open accesses that have taken effect
+	applied uint64 // bit set of the pending accesses that have taken effect
 }
 
 // Check describes why the history is not linearizable, or returns "" if it is.
@@ -103,15 +103,15 @@ func describe(list []*Access) string {
 	return b.String()
 }
 
-// checkPath tracks all possible states of one path from event to event. It
-// returns the first access that no state explains, or nil.
+// checkPath tracks all possible states of one path from event to event. It returns the first access that is
+// inconsistent with every possible state, or nil.
 func checkPath(list []*Access) *Access {
 	list = slices.Clone(list)
 	sort.SliceStable(list, func(i, j int) bool { return list[i].Call < list[j].Call })
 	var (
 		states = map[state]bool{{}: true}
-		open   []*Access // at most 64, because each index is a bit in a set
-		once   uint64    // bit set of the open accesses that ended unacknowledged
+		open   []*Access // the pending accesses; at most 64, because each index is a bit in a uint64
+		once   uint64    // bit set of the pending accesses that ended without an acknowledgment
 	)
 	slot := func(a *Access) int {
 		if i := slices.Index(open, nil); i >= 0 {
@@ -122,7 +122,7 @@ func checkPath(list []*Access) *Access {
 		return len(open) - 1
 	}
 	for len(list) > 0 || len(open) > 0 {
-		// Find the next event: a call, or the response to an open access.
+		// Find the next event, which is either a call or the response to a pending access.
 		next := -1
 		for i, a := range open {
 			if a != nil && once&(1<<i) == 0 && (next < 0 || a.Answer < open[next].Answer) {
@@ -160,7 +160,7 @@ func checkPath(list []*Access) *Access {
 	return nil
 }
 
-// spread adds all states that are reachable by applying open accesses.
+// spread adds to the set states every state that can be reached by applying pending accesses (the parameter open).
 func spread(states map[state]bool, open []*Access, once uint64) {
 	queue := make([]state, 0, len(states))
 	for s := range states {
@@ -185,8 +185,8 @@ func spread(states map[state]bool, open []*Access, once uint64) {
 	}
 }
 
-// results returns the possible values after the access finds v, or none if the
-// access cannot have found v.
+// results returns the values that the path can have after the access, if the path had the value v before. It
+// returns no values if the access cannot have seen v.
 func (a *Access) results(v Value) []Value {
 	switch {
 	case !a.Write && slices.Contains(a.Values, v) == a.Not:

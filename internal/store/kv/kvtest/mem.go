@@ -81,9 +81,9 @@ func (s *Mem) MarkInSync(ctx context.Context, group uint32, lost format.Timestam
 	})
 }
 
-// SetFaults installs two hooks, either of which may be nil. The hook fault is called for each request, with op
-// "read", "write", "remove", or "scan", and returns the errors to inject before and after it is executed. The hook
-// delay returns how long a request takes.
+// SetFaults installs two hooks, either of which may be nil. The hook named fault is called for each request, with
+// op set to "read", "write", "remove", or "scan". It returns the errors to inject before and after the request is
+// executed. The hook named delay returns how long a request takes.
 func (s *Mem) SetFaults(fault func(group uint32, op, key string) (before, after error), delay func() time.Duration) {
 	s.Lock()
 	defer s.Unlock()

@@ -29,8 +29,8 @@ type operation struct {
 // lost is the output of an operation whose outcome is unknown.
 const lost = "lost"
 
-// register is the sequential model of a record, where "" means that it is
-// missing. A condition always holds for a missing record.
+// register is the sequential model of a record. The state "" means that the record is missing. A conditional write
+// always succeeds on a missing record.
 var register = porcupine.Model{
 	Partition: func(history []porcupine.Operation) [][]porcupine.Operation {
 		byKey := make(map[string][]porcupine.Operation)
@@ -90,9 +90,9 @@ func execute(ctx context.Context, s kv.Store, op operation) (string, error) {
 // ErrUnavailable is returned by a store that is temporarily unavailable.
 var ErrUnavailable = errors.New("the store is unavailable")
 
-// CheckLinearizable runs clients that concurrently read and write the same records, and requires their history to be
-// linearizable. The parameter each is the number of clients per store. After an error, the function mayFail reports
-// whether that store was allowed to fail. If so, the operation's outcome counts as unknown.
+// CheckLinearizable runs clients that concurrently read and write the same records, and requires their history to
+// be linearizable. The parameter named "each" gives the number of clients per store. After an error, the function
+// mayFail reports whether that store was allowed to fail. If so, the operation's outcome is treated as unknown.
 func CheckLinearizable(t *testing.T, each int, mayFail func(store int) bool, stores ...kv.Store) {
 	t.Helper()
 	var mu sync.Mutex

@@ -31,9 +31,9 @@ type Sim struct {
 	Rand   *rand.Rand
 	Faults Faults
 	Groups []*Group
-	// Priority holds each sender's priority, indexed by the ID given to
-	// WithUser or Client. The highest goes first, and priorities change
-	// occasionally. If it is nil, requests are chosen at random.
+	// Priority contains each sender's priority, indexed by the ID given to WithUser or Client. The request of the
+	// sender with the highest priority is executed first, and priorities change occasionally. If Priority is nil,
+	// requests are chosen at random.
 	Priority []int
 	Steps    int                              // the number of steps so far
 	Trace    func(format string, args ...any) // if not nil, receives a line for each step
@@ -61,9 +61,8 @@ type Faults struct {
 	// Crash and Pass are the probabilities that a registry crashes and that
 	// time advances. Only the test's scheduler uses them.
 	Crash, Pass float64
-	// Bad is the index of the only faulty group, which may also lose keys, be
-	// rolled back, or be corrupted. If it is negative, all groups can be
-	// faulty.
+	// Bad is the index of the only faulty group, which may also lose keys, be rolled back, or be corrupted. If Bad
+	// is negative, all groups can be faulty.
 	Bad int
 }
 
@@ -124,8 +123,7 @@ func (s *Sim) Logf(format string, args ...any) {
 // Chance returns true with probability p.
 func (s *Sim) Chance(p float64) bool { return p > 0 && s.Rand.Float64() < p }
 
-// Signal wakes Wait. Every goroutine that the scheduler starts calls it on
-// exit.
+// Signal makes a blocked call of Wait return. Every goroutine that the scheduler starts calls Signal when it exits.
 func (s *Sim) Signal() {
 	select {
 	case s.wake <- struct{}{}:
@@ -142,7 +140,7 @@ func (s *Sim) RunUntilBlocked() bool {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	// Goroutines that woke together send in any order. Sort their requests, so
+	// Goroutines that woke at the same time send their requests in an unpredictable order. Sort their requests, so
 	// that only the seed determines the schedule.
 	sort.SliceStable(s.arrived, func(i, j int) bool { return s.arrived[i].less(s.arrived[j]) })
 	for _, r := range s.arrived {
@@ -155,8 +153,8 @@ func (s *Sim) RunUntilBlocked() bool {
 	return len(s.pending) > 0
 }
 
-// giveTurn wakes the sender with the lowest id among those in WaitTurn, and reports whether
-// there was one.
+// giveTurn wakes the sender with the lowest ID among the senders that are blocked in WaitTurn. It reports whether
+// any sender was blocked.
 func (s *Sim) giveTurn() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -169,8 +167,8 @@ func (s *Sim) giveTurn() bool {
 	return true
 }
 
-// sortLate sorts the late requests, because those abandoned together arrive in
-// any order. The caller must hold s.mu.
+// sortLate sorts the late requests, because requests that were abandoned at the same time arrive in an
+// unpredictable order. The caller must hold s.mu.
 func (s *Sim) sortLate() {
 	sort.SliceStable(s.late, func(i, j int) bool { return s.late[i].number < s.late[j].number })
 }
@@ -192,8 +190,8 @@ func (r *request) less(o *request) bool {
 // Wait lets time pass until a request arrives, or Signal is called.
 func (s *Sim) Wait() { <-s.wake }
 
-// Step decides the fate of one request. It sends the reply last, because the
-// client resumes immediately.
+// Step takes one pending request and decides whether to execute, lose, delay, or duplicate it. Sending the reply is
+// the final action, because the client resumes as soon as it has the reply.
 func (s *Sim) Step() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -361,9 +359,9 @@ type Client struct {
 	onWrite func(ctx context.Context, key string, w kv.Write)
 }
 
-// Client returns the kv.Store for one registry. id selects its priority, unless
-// WithUser overrides it. onWrite, if not nil, is called for every write before
-// it is sent, never concurrently.
+// Client returns the kv.Store for one registry. The parameter id selects the registry's priority, unless WithUser
+// overrides it. If the callback onWrite is not nil, it is called before each write is sent. Calls of onWrite never
+// overlap.
 func (s *Sim) Client(id int, onWrite func(ctx context.Context, key string, w kv.Write)) *Client {
 	return &Client{sim: s, ID: id, onWrite: onWrite}
 }
