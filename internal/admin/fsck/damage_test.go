@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -26,11 +27,12 @@ import (
 // onDisk runs do on an embedded node of one group.
 func onDisk(t *testing.T, dir string, do func(s *served, groups *groups.KV)) {
 	t.Helper()
-	p, err := config.ParseParameters(map[string]any{"embedded": dir, "chunksize": "64KiB"})
+	p, err := config.ParseParameters(map[string]any{"embedded": dir, "chunksize": "64KiB", "sync": "none"})
 	require.NoError(t, err)
 	s, err := backend.Open(t.Context(), p, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	d := newTarget(t, s)
+	imagestest.CollectedUntil(t, s.Store(), time.Now())
 	do(serve(t, d), groups.New(s.Client, groups.OptionsFor(p.Driver)))
 	require.NoError(t, d.Close())
 	require.NoError(t, s.Close())
@@ -209,7 +211,7 @@ func TestScrubAfterAGroupLostItsFiles(t *testing.T) {
 	var remotes []string
 	nodes, dirs := make([]*node.Node, 3), make([]string, 3)
 	start := func(i int, listen string, acceptLoss bool) {
-		n, err := node.OpenDir(dirs[i], []uint32{uint32(i + 1)}, node.Config{Listen: listen, MinFree: 1 << 20, AcceptLoss: acceptLoss})
+		n, err := node.OpenDir(dirs[i], []uint32{uint32(i + 1)}, node.Config{Listen: listen, Sync: node.SyncNone, MinFree: 1 << 20, AcceptLoss: acceptLoss})
 		require.NoError(t, err)
 		nodes[i] = n
 	}
@@ -220,6 +222,7 @@ func TestScrubAfterAGroupLostItsFiles(t *testing.T) {
 		remotes = append(remotes, nodes[i].Remote())
 	}
 	s := serve(t, openNodes(t, remotes, "1 2 3"))
+	s.noTrash(t)
 	gone, _ := s.push(t, "shop/app", "old", []byte("an old layer"))
 	s.push(t, "shop/app", "1", bytes.Repeat([]byte("layer"), 100_000))
 	require.NoError(t, s.DeleteManifest(t.Context(), "shop/app", gone, ""))

@@ -24,6 +24,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -75,12 +76,13 @@ func newTarget(t *testing.T, s *backend.Storage) target {
 	return target{d, s}
 }
 
-// noTrash records that earlier days have no trash, so that runs do not scan
-// them.
+// noTrash records that earlier days have no garbage and no trash, so that runs
+// do not scan them.
 func (t target) noTrash(tt *testing.T) {
 	tt.Helper()
+	imagestest.CollectedUntil(tt, t.storage.Store(), time.Now())
 	_, err := t.EmptyTrash(tt.Context())
-	if !errors.Is(err, kv.ErrRingPropagating) { // this fails if nodes have just joined, which only makes the runs slower
+	if !errors.Is(err, kv.ErrRingPropagating) { // emptying the trash fails if nodes have just joined
 		require.NoError(tt, err)
 	}
 }
