@@ -122,8 +122,8 @@ func (a *app) pages(path, field string) (pages [][]string) {
 	return pages
 }
 
-// A catalog contains each repository once, with any page size. With other
-// drivers, nested repositories cause panics or endless loops.
+// The catalog contains each repository exactly once, with any page size. With Distribution's other drivers, nested
+// repositories cause panics or endless loops.
 func TestCatalogInPages(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
@@ -147,8 +147,8 @@ func TestCatalogInPages(t *testing.T) {
 	for i, last := range all {
 		path := "/v2/_catalog?n=1000&last=" + url.QueryEscape(last)
 		require.Equal(t, all[i+1:], append([]string{}, slices.Concat(a.pages(path, "repositories")...)...), "after %s", last)
-		// The next page starts there even if the repository was deleted in
-		// between.
+		// The next page starts after the last repository of the previous page, even if that repository was deleted
+		// in between.
 		require.NoError(t, d.Delete(context.Background(), "/docker/registry/v2/repositories/"+last+"/_manifests"))
 		require.Equal(t, all[i+1:], append([]string{}, slices.Concat(a.pages(path, "repositories")...)...), "after %s, which is gone", last)
 		put(t, d, "/docker/registry/v2/repositories/"+last+"/_manifests/tags/1/current/link")
@@ -199,8 +199,8 @@ func TestResumeAfterHangUp(t *testing.T) {
 		require.Equal(t, http.StatusNoContent, resp.StatusCode)
 		return resp.Header.Get("Range") == fmt.Sprintf("0-%d", sent-1)
 	}, 20*time.Second, 5*time.Millisecond, "what the client sent is lost")
-	// Wait for the first PATCH, because Distribution lets both requests write
-	// to one upload, and the last to close it wins.
+	// Wait until the first PATCH has ended. Distribution lets both requests write to the same upload, and the
+	// request that closes the upload last would overwrite the other.
 	require.Eventually(t, func() bool { return first.serving.Load() == 0 }, 20*time.Second, time.Millisecond)
 	resp = second.do("PATCH", resp.Header.Get("Location"), bytes.NewReader(content[sent:]))
 	require.Equal(t, http.StatusAccepted, resp.StatusCode)
@@ -236,8 +236,8 @@ func TestPollsWhileAPatchRuns(t *testing.T) {
 	require.Equal(t, http.StatusCreated, first.finish(resp.Header.Get("Location"), digest.FromBytes(content)))
 }
 
-// No file of an upload remains, however it ends, not even those that the
-// registry writes afterwards.
+// However an upload ends, none of its files remain. This includes the files that the registry writes after the
+// upload has ended.
 func TestUploadsLeaveNoFiles(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)

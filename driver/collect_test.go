@@ -98,8 +98,8 @@ func TestMarkAndSweep(t *testing.T) {
 	require.True(t, exists(reader, config))
 }
 
-// A push renews the files that it finds, so that a garbage collection with a
-// grace period can run concurrently. Other reads do not renew them.
+// A push renews the timestamps of the existing files that it finds, so that a garbage collection with a grace
+// period can run concurrently. Other reads do not change the timestamps.
 func TestPushRenewsFiles(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)

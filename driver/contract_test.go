@@ -57,8 +57,8 @@ func TestBadPaths(t *testing.T) {
 	require.ElementsMatch(t, []string{"/from", "/b", "/...", "/a"}, list)
 }
 
-// Distribution uses type switches on errors, and some of its callers compare
-// values.
+// The driver must return exactly the expected error types and values, because Distribution uses type switches on
+// errors, and some of its callers compare error values.
 func TestMissingPaths(t *testing.T) {
 	t.Parallel()
 	d := open(t, ellipticstest.Start(t), nil)

@@ -30,7 +30,7 @@ func TestCreateWaitsForTheCluster(t *testing.T) {
 	require.Equal(t, []string{"/dir/f"}, names)
 }
 
-// Without a majority, the driver waits for one.
+// If no majority of the groups is reachable, creating the driver waits until a majority is reachable.
 func TestCreateWaitsForAMajority(t *testing.T) {
 	t.Parallel()
 	ctx := context.Background()

@@ -88,8 +88,8 @@ func awaitMajority(ctx context.Context, client *elliptics.Client, s *store.Recor
 	}
 }
 
-// driverKey is the parameter that holds an existing driver. Configuration files
-// and environment variables cannot contain a value of that type.
+// driverKey is the name of the parameter whose value is an existing driver. Configuration files and environment
+// variables cannot contain a value of that type.
 const driverKey = "driver"
 
 // AsParameters returns parameters for which Distribution's factory returns d.
@@ -189,8 +189,8 @@ var _ storagedriver.StorageDriver = (*fileDriver)(nil)
 
 func (d *fileDriver) Name() string { return Name }
 
-// putTimeout bounds a PutContent, which ignores the cancellation of its
-// context.
+// putTimeout limits the duration of PutContent. The limit is needed because PutContent ignores the cancellation of
+// its context.
 const putTimeout = time.Minute
 
 // begin validates the paths of an operation and waits for the limiter. If err
@@ -306,8 +306,8 @@ func (d *fileDriver) Writer(ctx context.Context, p string, appending bool) (stor
 	}
 	w, err := open(ctx, file)
 	if appending && !isUpload && errors.Is(err, driverfs.ErrNotExist) {
-		// Do not recreate a removed upload: without startedat, it would never
-		// be purged.
+		// Do not recreate an upload that was removed. The new upload would have no startedat file, so it would
+		// never be purged.
 		w, err = d.fs.Create(ctx, file)
 	}
 	if err != nil {

@@ -164,8 +164,8 @@ func recordsWaitForTheirTurn(t *testing.T) {
 	waitForTurns(t, "nonblockingiothreadnum", aRecord, aChunk)
 }
 
-// waitForTurns checks that a parameter limits the reads and writes of one kind
-// of key, separately for each group, and no other requests.
+// waitForTurns checks that a configuration parameter limits the concurrent reads and writes of one kind of key. The
+// limit must apply to each group separately, and must not delay other requests.
 func waitForTurns(t *testing.T, key, limited, other string) {
 	c := ellipticstest.Start(t, 1, 2)
 	n, p := client(t, c, map[string]any{key: 3, "waittimeout": "1h", "groups": "1 2"}, nil)
@@ -283,7 +283,7 @@ func clientLog(t *testing.T, c *ellipticstest.Cluster, key string, level any) st
 	return string(b)
 }
 
-// freePort returns the address of an unreachable node.
+// freePort returns a local address on which no node listens.
 func freePort(t *testing.T) string {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -367,8 +367,8 @@ func (r recorded) Write(b []byte) (int, error) {
 	return r.Conn.Write(b)
 }
 
-// noChecksum checks that all reads and writes have NOCSUM with the flag, and
-// that only appends and partial reads of a chunk have it without the flag.
+// noChecksum checks the node flag no_csum. With the flag, all reads and writes have NOCSUM. Without the flag, only
+// appends and partial reads of a chunk have NOCSUM.
 func noChecksum(t *testing.T) {
 	for _, flags := range []string{"", "no_csum"} {
 		c := ellipticstest.Start(t)
@@ -415,8 +415,8 @@ func noRouteList(t *testing.T) {
 	require.Zero(t, c.Requests(0, wire.CmdRouteList))
 }
 
-// shares returns the number of requests to each of two groups for n reads of
-// one chunk. A read takes one or more requests. The second group is slow.
+// shares reads one chunk n times, and returns how many requests each of two groups received. One read takes one or
+// more requests. The second group is slow.
 func shares(t *testing.T, flags string, n int) (fast, slow int) {
 	c := ellipticstest.Start(t, 1, 2)
 	client, p := client(t, c, map[string]any{"nodeflags": flags, "groups": "1 2"}, nil)
@@ -425,7 +425,8 @@ func shares(t *testing.T, flags string, n int) (fast, slow int) {
 	defer d.Close()
 	require.NoError(t, d.PutContent(context.Background(), "/f", random(1, 70_000)))
 	for i, f := range []*int{&fast, &slow} {
-		// The record of the file is read from all groups, a chunk from one.
+		// The file's record is read from all groups, but a chunk is read from only one group. Subtract the n reads
+		// of the record.
 		*f = -n - c.Requests(i, wire.CmdRead)
 	}
 	c.Fail(1, wire.CmdRead, -1, node.Fault{Delay: 3 * time.Millisecond})

@@ -25,9 +25,9 @@ func notFound(path string) error {
 	return storagedriver.PathNotFoundError{Path: path, DriverName: Name}
 }
 
-// quarantinedIsError, in mode Collect, replaces driverfs.ErrQuarantined with an
-// error that is not mapped to "not found". Otherwise garbage collection would
-// treat the damaged file as missing and delete the data that it refers to.
+// quarantinedIsError replaces driverfs.ErrQuarantined with an error that is not mapped to "not found", if the
+// driver is in mode Collect. Otherwise garbage collection would treat the damaged file as missing, and would delete
+// the data that the file refers to.
 func (d *fileDriver) quarantinedIsError(err error) error {
 	if d.mode == Collect && errors.Is(err, driverfs.ErrQuarantined) {
 		return errors.New(err.Error() + "; push it again, or delete it")

@@ -28,8 +28,8 @@ func exampleNode() (n *node.Node, stop func()) {
 	}
 }
 
-// Create a driver that uses an existing client. Registries create it from a
-// configuration, see the other example.
+// Create a driver that uses an existing client. Registries instead create the driver from a configuration, as the
+// other example shows.
 func ExampleNew() {
 	n, stop := exampleNode()
 	defer stop()

@@ -22,8 +22,8 @@ func silence(c *ellipticstest.Cluster) (f *ellipticstest.Failure, stop func()) {
 	return f, f.Stop
 }
 
-// An operation that waits because of maxthreads fails when its context ends.
-// Name, which Distribution calls all the time, never waits.
+// An operation that waits because of maxthreads fails when its context ends. The method Name, which Distribution
+// calls all the time, never waits.
 func TestMaxThreadsWaitHonorsContext(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)

@@ -19,8 +19,8 @@ import (
 )
 
 func TestMain(m *testing.M) {
-	// Most tests mainly wait, so run several in parallel. A -parallel flag on
-	// the command line overrides this.
+	// Most tests spend most of their time waiting, so run several in parallel. A -parallel flag on the command line
+	// overrides this.
 	_ = flag.Set("test.parallel", "8")
 	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/docker/go-events.(*Broadcaster).run")) // leaked by Distribution's app
 }
@@ -67,8 +67,8 @@ func random(seed uint64, n int) []byte {
 	return b
 }
 
-// missing returns the error for a path that does not exist. Distribution
-// compares its type, so it must not be wrapped.
+// missing returns the error for a path that does not exist. Distribution checks the type of the error, so the error
+// must not be wrapped.
 func missing(path string) error {
 	return storagedriver.PathNotFoundError{Path: path, DriverName: driver.Name}
 }

@@ -43,7 +43,7 @@ type Parameters struct {
 	TrashGrace time.Duration
 }
 
-// check rejects values that are invalid in a configuration file.
+// check validates the parameters. It rejects the same values that are invalid in a configuration file.
 func (p Parameters) check() error {
 	for i, g := range p.Groups {
 		if g == 0 || slices.Contains(p.Groups[:i], g) {

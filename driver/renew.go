@@ -21,8 +21,8 @@ import (
 // duration of a request plus the clock skew.
 const RenewAfter = time.Hour
 
-// renewFound renews the timestamp of a file that a push relies on, if
-// necessary. If it fails, the push must fail.
+// renewFound renews the timestamp of a file that a push relies on, if necessary. If the renewal fails, the push
+// must fail.
 func (d *fileDriver) renewFound(ctx context.Context, p string, info driverfs.Info) error {
 	if d.mode != Serve || !collectable(p) || d.now().Sub(info.Written.Time()) < RenewAfter {
 		return nil
@@ -31,8 +31,8 @@ func (d *fileDriver) renewFound(ctx context.Context, p string, info driverfs.Inf
 	case http.MethodGet, http.MethodDelete:
 		return nil
 	case http.MethodHead:
-		// Clients send a HEAD before they push a blob. It must succeed even if the
-		// blob cannot be renewed.
+		// Clients send a HEAD request before they push a blob. That request must succeed even if the blob cannot be
+		// renewed.
 		if ctx.Value("vars.digest") == nil {
 			return nil
 		}

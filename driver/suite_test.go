@@ -77,9 +77,8 @@ func suiteDriver(t *testing.T) *driver.Driver {
 	return openNodes(t, remotes, parameters)
 }
 
-// The suite runs on three groups of three nodes each, one of which fails
-// halfway: the tests run in order of their names, and the first Move is in the
-// middle.
+// The suite runs on three groups of three nodes each, and one node is stopped halfway through. The node stops at
+// the first Move, which is near the middle because the tests run in the order of their names.
 func TestSuiteOnThreeGroupsOfThreeNodes(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 1, 1, 2, 2, 2, 3, 3, 3)

@@ -64,8 +64,8 @@ func TestUploadLooksLikeADirectory(t *testing.T) {
 	require.Equal(t, missing(upload(1, "")), err)
 }
 
-// After an upload, the registry stores the hash state again, in the directory
-// that it has just removed. Without startedat, that directory would never be
+// After an upload has finished, the registry stores the hash state again, in the directory that it has just
+// removed. The driver must not recreate the directory, which would have no startedat file and so would never be
 // purged.
 func TestLateHashStatesAreDropped(t *testing.T) {
 	t.Parallel()
@@ -180,8 +180,8 @@ func TestPutContentIgnoresThatTheClientHungUp(t *testing.T) {
 	require.Equal(t, "now", string(get(t, d, upload(1, "startedat"))))
 }
 
-// A status request opens the upload for appending and closes it, on any
-// registry, while a PATCH writes to it.
+// While a PATCH is writing to an upload, a status request on any registry opens the same upload for appending and
+// closes it again. This must not disturb the PATCH.
 func TestPollsDoNotDisturb(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
@@ -213,7 +213,7 @@ func TestPollsDoNotDisturb(t *testing.T) {
 	require.Equal(t, content, get(t, d, upload(1, "data")))
 }
 
-// The registry stores the state while the writer flushes its data.
+// The registry stores the hash state while the writer is still flushing its data.
 func TestHashStateOfAWriterThatCloses(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)

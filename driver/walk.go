@@ -52,10 +52,9 @@ func (d *fileDriver) Walk(ctx context.Context, from string, f storagedriver.Walk
 	return err
 }
 
-// emptyIfMissing reports whether a missing directory counts as empty. Garbage
-// collection must not fail on the directories that an empty registry, or a
-// repository with indexes only, does not have. Elsewhere the difference
-// matters: a request for the tags of a missing repository must return 404.
+// emptyIfMissing reports whether a walk treats a missing directory as empty. An empty registry, or a repository
+// that has only indexes, lacks some directories, and garbage collection must not fail on them. Other missing
+// directories are errors: for example, a request for the tags of a missing repository must return 404.
 func emptyIfMissing(from string) bool {
 	return path.Base(from) == distpath.Layers || from == distpath.Repositories || from == distpath.Blobs
 }
@@ -89,15 +88,15 @@ func compareNames(repository bool, a, b string) int {
 	return strings.Compare(a, b)
 }
 
-// isRepository reports whether a directory can be a repository. parent is the
-// result of isRepository for its parent directory.
+// isRepository reports whether a directory can be a repository. The parameter parent is the result of isRepository
+// for its parent directory.
 func isRepository(parent bool, name string) bool {
 	return (parent || name == path.Base(distpath.Repositories)) && !strings.HasPrefix(name, "_")
 }
 
-// hinted reports whether to visit a path and whether to descend into it. Both
-// are false for paths before the hint and true after it. The walk descends into
-// the parents of the hint without visiting them.
+// hinted reports whether the walk visits a path, and whether it descends into the path. Both results are false for
+// paths before StartAfterHint, and true for paths after it. The walk descends into the parent directories of the
+// hint without visiting them.
 func (w *walk) hinted(p string) (visit, descend bool) {
 	if w.hint == nil {
 		return true, true
@@ -156,9 +155,8 @@ func (w *walk) dir(p string, entries []driverfs.Entry) (more bool, err error) {
 	return true, w.ctx.Err()
 }
 
-// listAhead prefetches the listings of subdirectories before the walk reaches
-// them. The prefetch depth grows while the walk enters every subdirectory, and
-// drops to zero when it skips one.
+// listAhead prefetches the listings of subdirectories before the walk reaches them. The prefetch depth grows as
+// long as the walk enters every subdirectory, and drops to zero when the walk skips a subdirectory.
 type listAhead struct {
 	*walk
 	dir     string
@@ -173,8 +171,8 @@ type listing struct {
 	err     error
 }
 
-// skip records that the walk does not enter entry i, and stops listing ahead
-// because it may skip the next ones too.
+// skip records that the walk does not enter entry i. It stops the prefetching of listings, because the walk may
+// skip the next entries too.
 func (a *listAhead) skip(i int) {
 	delete(a.pending, i)
 	a.depth = 0

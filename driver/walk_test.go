@@ -88,7 +88,7 @@ func TestWalkAfterHint(t *testing.T) {
 	})
 }
 
-// The same holds for repositories, which have a different order.
+// A hint also works for walks over repositories, whose entries are sorted differently.
 func TestWalkOfRepositoriesAfterHint(t *testing.T) {
 	t.Parallel()
 	d := open(t, ellipticstest.Start(t), nil)
@@ -203,8 +203,8 @@ func TestWalkMissing(t *testing.T) {
 	}
 }
 
-// A walk lists each directory once and sends no requests for single entries.
-// With a hint or an early end it lists only the directories that it needs.
+// A walk reads each directory once, and sends no requests for single entries. If the walk has a hint or ends early,
+// it reads only the directories that it needs.
 func TestWalkRequests(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)

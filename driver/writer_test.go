@@ -134,7 +134,7 @@ func firstError(errs ...error) error {
 	return nil
 }
 
-// Cancelling a writer keeps a file that another writer has written in between.
+// Canceling a writer does not delete a file that another writer has written to the same path in the meantime.
 func TestCancelKeepsNewerFile(t *testing.T) {
 	t.Parallel()
 	d := open(t, ellipticstest.Start(t), nil)
@@ -191,8 +191,8 @@ func TestOffsets(t *testing.T) {
 	}
 }
 
-// The registry treats io.EOF as the end regardless of the size, and a missing
-// path as an empty file. Truncated content must cause neither.
+// A read of truncated content must fail with an error other than io.EOF or "path not found". The registry would
+// take io.EOF for the regular end of the file, and a missing path for an empty file.
 func TestShortContentIsAnError(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
@@ -216,8 +216,8 @@ func TestShortContentIsAnError(t *testing.T) {
 	require.Equal(t, content, get(t, d, "/f"))
 }
 
-// With concurrent writers of one path, the last one wins, and a reader always
-// gets the complete content of one of them.
+// If several writers write to one path concurrently, the last writer wins. A reader always gets the complete
+// content of one of the writers.
 func TestConcurrentPutsAreNeverMixed(t *testing.T) {
 	t.Parallel()
 	for name, size := range map[string]int{"inline": 1000, "chunks": 200_000} {

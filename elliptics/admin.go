@@ -8,7 +8,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// Administration types of package wire.
+// These are aliases of the types in package wire that administrative requests use.
 type (
 	// NodeStatus is the state of a server.
 	NodeStatus = wire.NodeStatus
@@ -26,9 +26,9 @@ func (c *Client) Status(ctx context.Context, remote string) (NodeStatus, error) 
 	return c.SetStatus(ctx, remote, wire.QueryNodeStatus)
 }
 
-// SetStatus changes a server's flags, state and log level, for example to make
-// it read-only or to stop it. Fields that equal those of wire.QueryNodeStatus
-// stay unchanged. It returns the new state.
+// SetStatus changes a server's flags, state and log level, for example to make it read-only or to stop it. A field
+// that has the same value as in wire.QueryNodeStatus is left unchanged on the server. SetStatus returns the new
+// state.
 func (c *Client) SetStatus(ctx context.Context, remote string, status NodeStatus) (NodeStatus, error) {
 	var got NodeStatus
 	body, err := c.queryServer(ctx, "status", remote, wire.Header{Command: wire.CmdStatus, Flags: wire.FlagDirect}, status.Append(nil))

@@ -14,7 +14,7 @@ import (
 func TestAdminErrors(t *testing.T) {
 	one := wire.BackendStatuses{Backends: []wire.BackendStatus{{Backend: 1}}}
 	junk := wire.MonitorReply{JSON: []byte("{no JSON")}
-	var payloads sync.Map // by command
+	var payloads sync.Map // the payloads of the requests, keyed by command
 	f := startFake(t, func(f *fake) {
 		f.handle = func(c *fakeConn, h wire.Header, _ []byte) {
 			payload, _ := payloads.Load(h.Command)

@@ -113,7 +113,7 @@ func TestInvalidReplies(t *testing.T) {
 	}
 }
 
-// Invalid FileInfo in replies to writes and lookups.
+// The client rejects an invalid FileInfo in the reply to a write or a lookup.
 func TestInvalidFileInfo(t *testing.T) {
 	f := startFake(t, func(f *fake) {
 		f.handle = func(fc *fakeConn, h wire.Header, _ []byte) { fc.reply(h, 0, 0, make([]byte, 10)) }
@@ -151,8 +151,7 @@ func TestSlowAndRepeatedAnswers(t *testing.T) {
 	require.Equal(t, "byte by byte", string(found[key].Data))
 }
 
-// If a reply of several packets exceeds MaxReply, the client requests it in
-// parts.
+// If a reply of several packets exceeds MaxReply, the client requests the records in several smaller parts.
 func TestBulkReadInParts(t *testing.T) {
 	t.Parallel()
 	c, _ := cluster(t, 1)
@@ -189,7 +188,7 @@ func TestReleaseIsOptional(t *testing.T) {
 		require.NoError(t, err)
 		kept, err := s.Read(t.Context(), key, 0, 0)
 		require.NoError(t, err)
-		for range 3 { // releasing buffers must not affect one that is kept
+		for range 3 { // releasing these buffers must not change the data that the test still uses
 			r, err := s.Read(t.Context(), key, 0, 0)
 			require.NoError(t, err)
 			require.Equal(t, len(data), len(r.Data))

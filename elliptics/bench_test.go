@@ -60,7 +60,7 @@ func benchRecords(b *testing.B, s *elliptics.Session, size int) []elliptics.Key 
 	return keys
 }
 
-// inFlight runs op with 1 and with 64 parallel requests.
+// inFlight benchmarks the function op twice: with 1 request at a time, and with 64 parallel requests.
 func inFlight(b *testing.B, size int, op func(i int) error) {
 	for _, n := range []int{1, 64} {
 		b.Run(fmt.Sprintf("inflight=%d", n), func(b *testing.B) {

@@ -29,8 +29,8 @@ func bufferClass(n int) (class, size int) {
 	return 4*(k-minPooled) + quarter + 1, 1<<k + (quarter+1)*step
 }
 
-// getBuffer returns a buffer of n bytes, and the pooled buffer to pass to
-// putBuffer, which is nil if the buffer is not from a pool.
+// getBuffer returns a buffer b of n bytes. The caller later passes the result pooled to putBuffer; pooled is nil if
+// b is not from a pool.
 func getBuffer(n int) (b []byte, pooled *[]byte) {
 	if n <= 1<<(minPooled-1) || n > 1<<maxPooled {
 		return make([]byte, n), nil

@@ -14,9 +14,9 @@ import (
 // maxBulk bounds the keys in one BULK_READ, and so the memory of its reply.
 const maxBulk = 1000
 
-// BulkRead reads many small records in full. The result has an entry for each record that was found. The groups are
-// tried in turn for the records still missing. An error means that some group could not be read; the result then
-// holds the records of the other groups.
+// BulkRead reads the entire contents of many small records. The result has an entry for each record that was found.
+// The groups are tried in turn, and each group is asked only for the records that are still missing. An error means
+// that some group could not be read; the result then contains the records from the other groups.
 func (s *Session) BulkRead(ctx context.Context, keys []Key) (map[Key]*Record, error) {
 	found := make(map[Key]*Record, len(keys))
 	missing := slices.Clone(keys)
@@ -40,7 +40,7 @@ func (s *Session) bulkGroup(ctx context.Context, group uint32, keys []Key, found
 	parts := make(map[owner][]Key)
 	for _, k := range keys {
 		r, err := s.owner(group, k)
-		if err != nil { // no key of the group has an owner
+		if err != nil { // no backend of this group owns any key
 			return &Error{Op: "bulk read", Group: group, Key: k, Err: err}
 		}
 		parts[r.owner] = append(parts[r.owner], k)

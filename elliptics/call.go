@@ -65,8 +65,7 @@ func (p *call) result() (*call, error) {
 // last returns the final packet of the reply.
 func (p *call) last() *packet { return &p.packets[len(p.packets)-1] }
 
-// status returns the error that the final packet reports, if any, and then frees
-// the call.
+// status returns the error that the final packet of the reply reports, or nil. It also frees the call.
 func (p *call) status() error {
 	if s := p.last().header.Status; s != wire.OK {
 		release(p.packets)
@@ -84,8 +83,8 @@ func (p *call) single() packet {
 	return first
 }
 
-// free returns a call to the pool once all its packets have been consumed or
-// copied. It does not return their buffers.
+// free returns a call to the pool once all its packets have been consumed or copied. It does not release the
+// buffers of the packets.
 func (p *call) free() {
 	clear(p.packets)
 	p.packets, p.data, p.bytes = p.one[:0], nil, 0

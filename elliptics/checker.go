@@ -5,7 +5,7 @@ import "context"
 // Checker determines how many groups of a request must succeed.
 type Checker int
 
-// The checkers of Elliptics' sessions.
+// These are the checkers that a session can use. They correspond to the checkers of the original Elliptics client.
 const (
 	One    Checker = iota // at least one
 	Quorum                // more than half
@@ -34,9 +34,8 @@ type GroupResult struct {
 	Err   error
 }
 
-// inAllGroups runs a request in all groups in parallel and waits for all of
-// them; the session's timeout bounds each. It starts no goroutine for a single
-// group.
+// inAllGroups runs a request in all groups in parallel and waits for all of them; the session's timeout bounds each
+// request. It starts no goroutine for a single group.
 func (s *Session) inAllGroups(ctx context.Context, op string, key Key, request func(group uint32) (FileInfo, error)) ([]GroupResult, error) {
 	if len(s.groups) == 0 {
 		return nil, s.noGroups(op, key)

@@ -28,7 +28,7 @@ func (s *Session) WriteChunked(ctx context.Context, key Key, r io.Reader, size u
 	if len(s.groups) == 0 {
 		return nil, s.noGroups("write", key)
 	}
-	w := Write{Timestamp: s.timestamp} // the same in all chunks
+	w := Write{Timestamp: s.timestamp} // every chunk is written with this timestamp
 	if w.Timestamp.IsZero() {
 		w.Timestamp = now()
 	}

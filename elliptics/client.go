@@ -145,7 +145,7 @@ func (c *Client) Close() error {
 	return nil
 }
 
-// spawn runs f in the background, unless the client is closed.
+// spawn runs f in a background goroutine. If the client is closed, f is not run.
 func (c *Client) spawn(f func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -154,15 +154,12 @@ func (c *Client) spawn(f func()) {
 	}
 }
 
-// Wait returns when at least one node is connected and has announced its
-// backends. Given groups, it also waits until each of them has a backend, or
-// until every known node has been tried; an unreachable group is not an error.
-// If ctx ends before a node is connected, the error holds the cause for each
-// remote.
+// Wait returns when at least one node is connected and has announced its backends. If groups are passed, Wait also
+// waits until each of these groups has a backend, or until every known node has been tried; an unreachable group is
+// not an error. If ctx ends before a node is connected, the error holds the cause for each remote.
 //
-// When Wait returns, the client may still be connecting to other nodes. A write
-// can then fail in groups that were not named, or reach the wrong node of a
-// group that has several. Call Settle instead before the first write.
+// When Wait returns, the client may still be connecting to other nodes. A write can then fail in groups that were
+// not named, or reach the wrong node of a group that has several. Call Settle instead before the first write.
 func (c *Client) Wait(ctx context.Context, groups ...uint32) error {
 	for {
 		c.mu.Lock()
@@ -194,8 +191,8 @@ func (c *Client) Settle(ctx context.Context) error { return c.Wait(ctx, noGroup)
 // noGroup is a group number that no node can have.
 const noGroup = 0
 
-// reached reports whether a node is connected, and whether Wait is done. Called
-// with c.mu held.
+// reached reports the progress of Wait. The result up is true if at least one node is connected, and done is true
+// if Wait can return. The caller must hold c.mu.
 func (c *Client) reached(groups []uint32) (up, done bool) {
 	untried := !c.listed && !c.cfg.KnownOnly
 	for _, r := range c.remotes {
@@ -207,7 +204,7 @@ func (c *Client) reached(groups []uint32) (up, done bool) {
 	return up, up && (!missing || !untried)
 }
 
-// unreachable returns an error with the cause for each remote.
+// unreachable returns an error that says, for each remote, why the client is not connected to that remote.
 func (c *Client) unreachable() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

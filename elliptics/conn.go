@@ -39,7 +39,7 @@ type conn struct {
 	wrote   *sync.Cond // signaled when a batch has been sent
 	err     error      // why the connection closed; nil while it is open
 	waiting int64      // cost of the requests whose callers wait for a reply
-	silent  bool       // a call was abandoned, and no reply has arrived since
+	silent  bool       // a caller stopped waiting for its reply, and no reply has arrived since
 
 	out batchWriter
 }
@@ -329,7 +329,7 @@ func (c *conn) read() error {
 			p.finish(fmt.Errorf("%w: the packets of the reply together exceed the limit of %d bytes", ErrTooLarge, limit))
 			continue
 		}
-		// Nothing else touches packets before done is closed.
+		// Appending needs no lock, because no other goroutine uses p.packets until the channel p.done is closed.
 		p.packets = append(p.packets, pk)
 		if h.Flags&wire.FlagMore == 0 {
 			p.finish(nil)
@@ -337,8 +337,8 @@ func (c *conn) read() error {
 	}
 }
 
-// push handles a packet that is not a reply. It processes UPDATE_IDS and skips
-// all others.
+// push handles a packet that the server sent on its own initiative, not as a reply. It processes UPDATE_IDS and
+// skips all other commands.
 func (c *conn) push(h *wire.Header) error {
 	if h.Command != wire.CmdUpdateIDs || h.Size > 16<<20 {
 		_, err := io.CopyN(io.Discard, c.br, int64(h.Size))

@@ -40,8 +40,7 @@ func TestReconnect(t *testing.T) {
 	require.NoError(t, n.Remotes()[0].Err)
 }
 
-// The pauses between attempts grow up to CheckTimeout, and are reset after a
-// successful connection.
+// The pauses between connection attempts grow up to CheckTimeout, and are reset after a successful connection.
 func TestBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex
@@ -166,7 +165,7 @@ func TestClose(t *testing.T) {
 		_, err := s.Read(t.Context(), id(1), 0, 0)
 		errs <- err
 	}()
-	time.Sleep(10 * time.Millisecond) // the request is probably in flight, but must end in any case
+	time.Sleep(10 * time.Millisecond) // let the request start; it must end even if it has not started yet
 	require.NoError(t, n.Close())
 	err := <-errs
 	require.True(t, errors.Is(err, elliptics.ErrClosed), "%v", err)
@@ -318,7 +317,7 @@ func TestAnswerBeforeTheRequestIsRead(t *testing.T) {
 	})
 	n := connect(t, []string{f.remote()}, oneConnection, func(c *elliptics.Config) {
 		c.KnownOnly = true
-		c.CheckTimeout = time.Minute // the server would take a ping for the request
+		c.CheckTimeout = time.Minute // avoid pings, which the server would mistake for the request
 	})
 	data := make([]byte, 8<<20)
 	_, err = n.NewSession(1).WriteData(t.Context(), id(1), data)
@@ -327,7 +326,7 @@ func TestAnswerBeforeTheRequestIsRead(t *testing.T) {
 	require.NoError(t, n.Close())
 }
 
-// A request beyond MaxQueued waits, up to its time-out.
+// A request that would exceed MaxQueued waits until there is room, or until its timeout expires.
 func TestMaxQueued(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var mu sync.Mutex

@@ -8,8 +8,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// Errors of servers, and errors of the client that use the same codes. Compare
-// with errors.Is: methods return wrapped errors.
+// These errors are status codes that servers send. The client uses some of the same codes for its own errors.
+// Methods return wrapped errors, so compare them with errors.Is.
 const (
 	ErrPermission      = wire.ErrPermission      // plain write to a committed record
 	ErrNotFound        = wire.ErrNotFound        // the group has no such record
@@ -63,11 +63,10 @@ func (e *Error) Error() string {
 // Unwrap returns e.Err.
 func (e *Error) Unwrap() error { return e.Err }
 
-// Retry reports whether the same request may be sent again, see wire.Retry. It
-// returns RetryNever for errors that are not from this package. For several
-// groups, the result is RetryNever unless a retry can succeed in enough of them
-// for the checker, and RetryIdempotent if any group could execute the request
-// twice.
+// Retry reports whether the same request may be sent again, see wire.Retry. It returns RetryNever for errors that
+// are not from this package. For a request to several groups, the result is RetryNever unless a retry can succeed
+// in enough groups to satisfy the checker. Otherwise the result is RetryIdempotent if any group could execute the
+// request twice.
 func Retry(err error) wire.Retry {
 	var all *GroupsError
 	if errors.As(err, &all) {

@@ -34,7 +34,7 @@ func exampleServer() (remote string, stop func()) {
 	}
 }
 
-// exampleClient returns a client that is connected to an exampleServer.
+// exampleClient returns a client that is connected to a node started by exampleServer.
 func exampleClient() (n *elliptics.Client, stop func()) {
 	remote, stopServer := exampleServer()
 	n, err := elliptics.New(elliptics.Config{Remotes: []string{remote}, Logger: slog.New(slog.DiscardHandler)})
@@ -148,7 +148,7 @@ func ExampleSession_Write_conditional() {
 	// second: true
 }
 
-// Increment a counter that others increment concurrently.
+// Increment a counter that other clients may be incrementing at the same time.
 func ExampleSession_Update() {
 	n, stop := exampleClient()
 	defer stop()
@@ -157,7 +157,7 @@ func ExampleSession_Update() {
 
 	for range 3 {
 		_, err := s.Update(ctx, s.Key("counter"), 0, func(old []byte) ([]byte, error) {
-			count, _ := strconv.Atoi(string(old)) // nil at first
+			count, _ := strconv.Atoi(string(old)) // old is nil if the record does not exist yet
 			return []byte(strconv.Itoa(count + 1)), nil
 		})
 		if err != nil {
@@ -273,7 +273,8 @@ func ExampleSession_FindAllIndexes() {
 	for name, tags := range map[string][]string{"apple": {"red", "round"}, "cherry": {"red", "round"}, "chili": {"red"}} {
 		var indexes []elliptics.Index
 		for _, tag := range tags {
-			// Names are not stored, so put them into the data.
+			// The servers store only the hashes of names, so put the name into the index data to get it back from a
+			// search.
 			indexes = append(indexes, elliptics.Index{Tag: s.Key(tag), Data: []byte(name)})
 		}
 		if _, err := s.UpdateIndexes(ctx, s.Key(name), indexes); err != nil {

@@ -44,7 +44,7 @@ func connect(t testing.TB, remotes []string, edit ...func(*elliptics.Config)) *e
 	return n
 }
 
-// open is connect without waiting.
+// open is like connect, but does not wait until the client is connected.
 func open(t testing.TB, remotes []string, edit ...func(*elliptics.Config)) *elliptics.Client {
 	t.Helper()
 	cfg := elliptics.Config{
@@ -60,8 +60,7 @@ func open(t testing.TB, remotes []string, edit ...func(*elliptics.Config)) *elli
 	return n
 }
 
-// cluster starts a node for each group, and a client that is configured with
-// all of them.
+// cluster starts a node for each group, and opens a client that is configured with all of these nodes.
 func cluster(t testing.TB, groups ...uint32) (*ellipticstest.Cluster, *elliptics.Client) {
 	t.Helper()
 	c := ellipticstest.Start(t, groups...)
@@ -93,7 +92,7 @@ type fake struct {
 	// handle is called by the reader of each connection for every request after
 	// the handshake.
 	handle func(c *fakeConn, h wire.Header, payload []byte)
-	// shake, if set, replaces the handshake.
+	// shake, if set, is called instead of the default handshake.
 	shake func(c *fakeConn, h wire.Header)
 
 	mu       sync.Mutex
@@ -108,8 +107,8 @@ type fakeConn struct {
 	f *fake
 }
 
-// startFake runs a server with backend 1 in group 1. edit may change it before
-// a client connects.
+// startFake runs a server with backend 1 in group 1. The function edit may change the server before a client
+// connects.
 func startFake(t testing.TB, edit func(*fake)) *fake {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -119,8 +118,8 @@ func startFake(t testing.TB, edit func(*fake)) *fake {
 	return f
 }
 
-// pipeFake returns a server that clients reach through pipes, see dialed, for
-// tests with the fake clock of testing/synctest.
+// pipeFake returns a fake server that clients reach through in-memory pipes (see the method dialed). It is for
+// tests that use the fake clock of testing/synctest.
 func pipeFake(t testing.TB, edit func(*fake)) *fake { return newFake(t, nil, edit) }
 
 func newFake(t testing.TB, ln net.Listener, edit func(*fake)) *fake {
@@ -270,7 +269,7 @@ func readAnswer(h wire.Header, flags wire.Flags, data string) []byte {
 	return answer(h, flags, 0, attr.Append(nil), []byte(data))
 }
 
-// push changes a backend and announces it on every connection.
+// push changes the IDs of a backend, and sends an UPDATE_IDS notification on every connection.
 func (f *fake) push(b wire.BackendIDs) {
 	u := wire.UpdateIDs{Backends: []wire.BackendIDs{b}}
 	body := u.Append(nil)

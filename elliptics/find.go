@@ -18,20 +18,18 @@ type FoundObject struct {
 	Indexes []Index // the requested tags that the object has
 }
 
-// FindAllIndexes finds the objects that have all of the tags, in no particular
-// order. A tag is spread over shards. Each shard is read from the first group
-// that has it, even if another group has more entries. A returned object may no
-// longer exist.
+// FindAllIndexes finds the objects that have all of the tags, in no particular order. A tag is spread over shards.
+// Each shard is read from the first group that has it, even if another group has more entries. A returned object
+// may no longer exist.
 //
-// A shard that no group has is empty if at least one group answered. If no
-// group answered for a shard, FindAllIndexes returns an error along with the
-// objects of the other shards. The result of a shard must fit into
-// Config.MaxReply.
+// If no group has a shard, but at least one group answered the request for it, the shard is treated as empty. If no
+// group answered for a shard, FindAllIndexes returns an error along with the objects of the other shards. The
+// result of a shard must fit into Config.MaxReply.
 func (s *Session) FindAllIndexes(ctx context.Context, tags []Key) ([]FoundObject, error) {
 	return s.find(ctx, "find all indexes", wire.IndexIntersect, tags)
 }
 
-// FindAnyIndexes is FindAllIndexes for objects that have any of the tags.
+// FindAnyIndexes is like FindAllIndexes, but finds the objects that have at least one of the tags.
 func (s *Session) FindAnyIndexes(ctx context.Context, tags []Key) ([]FoundObject, error) {
 	return s.find(ctx, "find any indexes", wire.IndexUnite, tags)
 }
@@ -79,7 +77,7 @@ func (s *Session) find(ctx context.Context, op string, flags wire.IndexFlags, ta
 		op, f.tags[0].Short(), int(f.count)-len(f.answered), f.count, errors.Join(f.errs...))
 }
 
-// group searches the open shards in one group, with one request per backend.
+// group asks one group for the shards that have no result yet. It sends one request to each backend.
 func (f *search) group(ctx context.Context, group uint32) error {
 	count, err := f.s.shards(f.op, f.tags[0], group)
 	if err != nil {
@@ -126,7 +124,7 @@ func (f *search) group(ctx context.Context, group uint32) error {
 	return all.Wait()
 }
 
-// part searches some shards in one backend.
+// part asks one backend for the given shards.
 func (f *search) part(ctx context.Context, group uint32, shards []uint32) error {
 	var req wire.IndexFind
 	shardOf := make(map[wire.ID]uint32, len(shards)) // maps the id in a reply to its shard number

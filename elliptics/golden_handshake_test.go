@@ -16,9 +16,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// numbers masks the parts of a handshake that differ from the capture: the last
-// two numbers of the version, which are not compared, and the number of index
-// shards, for which this client sends 0.
+// numbers masks the parts of a handshake that differ from the captured handshake. These are the last two numbers of
+// the version, which servers do not compare, and the number of index shards, which this client sends as 0.
 func numbers(h *wire.Header, _ []byte) {
 	if h.Command == wire.CmdReverseLookup {
 		clear(h.ID[8:16])
@@ -69,7 +68,7 @@ func dialReplay(t *testing.T, packets []vectors.Packet, hangUp func(wire.Version
 	}
 }
 
-// announced returns the handshake of a captured server.
+// announced returns the handshake reply that a server sent in the captured traffic.
 func announced(t *testing.T, packets []vectors.Packet, node string) (h wire.Handshake, routes wire.Routes) {
 	for _, p := range packets {
 		if p.Node == node && p.Direction == vectors.Reply && p.Header.Command == wire.CmdReverseLookup {
@@ -85,7 +84,7 @@ func TestGoldenHandshakes(t *testing.T) {
 	for name, c := range map[string]struct {
 		also   []string // related captures
 		remote string
-		nodes  map[string]string // addresses in the capture, by the client's address of the node
+		nodes  map[string]string // maps the address that the client dials to the address in the capture
 	}{
 		"connect": {nil, "127.0.0.1:1025:2", map[string]string{
 			"127.0.0.1:1025:2": "127.0.0.1:1025", "127.0.0.1:1026:2": "127.0.0.1:1026", "127.0.0.1:1027:2": "127.0.0.1:1027"}},

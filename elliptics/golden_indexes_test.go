@@ -11,7 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 )
 
-// docker returns a session with the options of the captured ones.
+// docker returns a session with the same options as the sessions whose traffic was captured from real servers.
 func docker(n *elliptics.Client, groups ...uint32) *elliptics.Session {
 	if len(groups) == 0 {
 		groups = []uint32{1}

@@ -14,8 +14,8 @@ import (
 
 const captures = "wire/testdata/vectors"
 
-// replay is a set of servers that check requests against captured ones and
-// reply with the captured packets.
+// replay is a set of fake servers that replay captured traffic. They compare each request with the captured
+// request, and answer with the captured reply.
 type replay struct {
 	t    *testing.T
 	name string
@@ -118,9 +118,9 @@ func (r *replay) answer(node string, c *fakeConn, h wire.Header, payload []byte)
 	c.Close()
 }
 
-// masked returns a packet without the fields that may differ from the capture:
-// the transaction number, and the backend number, which only some clients set
-// and which servers ignore without DIRECT_BACKEND.
+// masked returns a packet without the two fields that may differ from the capture: the transaction number and the
+// backend number. Only some clients set the backend number, and servers ignore it unless the flag DIRECT_BACKEND is
+// set.
 func (r *replay) masked(h wire.Header, payload []byte) []byte {
 	h.Trans = 0
 	if h.Flags&wire.FlagDirectBackend == 0 {

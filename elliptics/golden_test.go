@@ -35,7 +35,7 @@ var notSent = map[string]string{
 	"v30-indexes-update":                  "nothing is sent to servers without indexes",
 }
 
-// elsewhere lists captures with separate tests.
+// elsewhere lists the captures that TestGolden skips because other tests cover them.
 var elsewhere = map[string]string{
 	"connect": "TestGoldenHandshakes", "address-ipv6": "TestGoldenHandshakes", "address-two": "TestGoldenHandshakes",
 	"handshake-versions": "TestGoldenHandshakes", "v30-handshake": "TestGoldenHandshakes",
@@ -44,8 +44,8 @@ var elsewhere = map[string]string{
 	"iterate":           "TestGoldenIterators", "v30-iterate": "TestGoldenIterators",
 }
 
-// TestGolden repeats the operations of each capture. The requests must equal
-// the captured ones, and the captured replies must return the right values.
+// TestGolden makes the client repeat the operations of each capture. The client must send the same requests as in
+// the capture, and must decode the captured replies to the right values.
 func TestGolden(t *testing.T) {
 	t.Parallel()
 	names := vectors.Names(t, captures)
@@ -176,7 +176,7 @@ func repeat(t *testing.T, n *elliptics.Client, p *vectors.Packet, answers []vect
 	}
 }
 
-// timestamps masks the timestamp of a write, which is the time of the test.
+// timestamps masks the timestamp of a write. The client sends the current time, which differs from the capture.
 func timestamps(h *wire.Header, payload []byte) {
 	if h.Command == wire.CmdWrite && len(payload) >= wire.IOAttrSize {
 		clear(payload[144:160])
@@ -256,8 +256,7 @@ var specialCases = map[string]struct {
 		require.Len(t, found, 3)
 		require.Equal(t, "ts", string(found[s.Key("vec-ts")].Data))
 	}},
-	// The captured client did not sort the keys, and set an additional id that
-	// is not used.
+	// The client in the capture did not sort the keys, and it set an additional ID that is not used.
 	"v30-bulk-read": {sortKeys, func(t *testing.T, n *elliptics.Client, packets []vectors.Packet) {
 		var keys []elliptics.Key
 		for _, p := range packets[1:3] {
@@ -324,8 +323,8 @@ var specialCases = map[string]struct {
 		require.EqualValues(t, 2, r.Group)
 		require.Equal(t, "newer in 2", string(r.Data))
 	}},
-	// This client writes back only if no newer record exists (CAS_TIMESTAMP in
-	// flags), and omits the fields that belong to replies (parent, total_size,
+	// The read repair of this client differs from the capture in two ways. It sets the flag CAS_TIMESTAMP, so that
+	// it never replaces a newer record. It also omits the fields that belong to replies (parent, total_size,
 	// record_flags).
 	"g3-read-fallback-and-repair": {func(h *wire.Header, payload []byte) {
 		if h.Command == wire.CmdWrite {
@@ -376,7 +375,7 @@ func TestGoldenIterators(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var times func(*wire.Header, []byte)
-			if name == "v30-iterate" { // that client sent no time range
+			if name == "v30-iterate" { // the client in this capture sent no time range
 				times = func(_ *wire.Header, payload []byte) { clear(payload[20:52]) }
 			}
 			packets := vectors.Load(t, captures, name)

@@ -17,7 +17,7 @@ func TestCheckers(t *testing.T) {
 	servers, n := cluster(t, 1, 2, 3)
 	for _, c := range []struct {
 		checker elliptics.Checker
-		fail    []wire.Status // by group; 0: success
+		fail    []wire.Status // the status that each group replies with; 0 means success
 		ok      bool
 	}{
 		{elliptics.One, []wire.Status{wire.ErrNoSpace, wire.ErrNoSpace, 0}, true},

@@ -31,8 +31,8 @@ func TestHandshake226(t *testing.T) {
 	require.NoError(t, r.Err)
 }
 
-// A 3.0 server hangs up on version 2.26. The client then remembers to try 3.0
-// first.
+// A 3.0 server closes the connection if the client offers protocol version 2.26. The client then remembers to offer
+// version 3.0 first.
 func TestHandshakeFallsBackAndRemembers(t *testing.T) {
 	t.Parallel()
 	f := startFake(t, func(f *fake) { f.version = wire.Version300 })
@@ -42,7 +42,7 @@ func TestHandshakeFallsBackAndRemembers(t *testing.T) {
 	f.hangUp()
 	require.Eventually(t, func() bool { return len(f.versions()) == 3 }, waitTimeout, instant)
 	require.Equal(t, wire.Version300, f.versions()[2])
-	// A 2.26 server may replace it.
+	// The client still connects if the 3.0 server is later replaced by a 2.26 server.
 	f.mu.Lock()
 	f.version = wire.Version226
 	f.mu.Unlock()
@@ -109,7 +109,8 @@ func TestHandshakeRefused(t *testing.T) {
 	}
 }
 
-// The client allocates memory as data arrives, not for an announced size.
+// The client allocates memory only as data arrives. A size that the server merely announces allocates nothing
+// large.
 func TestHandshakeAnnouncesMuch(t *testing.T) {
 	f := startFake(t, func(f *fake) {
 		f.shake = func(c *fakeConn, h wire.Header) {

@@ -14,17 +14,16 @@ import (
 // including 3.0. It wraps ErrNotSupported.
 var ErrNoIndexes = fmt.Errorf("%w: these servers have no secondary indexes", wire.ErrNotSupported)
 
-// Index is a tag of an object, with the data stored for this pair. The names of
-// the object and the tag are not stored: put them into Data if you need them.
+// Index is a tag of an object, together with the data that is stored for that object and tag. The names of the
+// object and the tag are not stored: put them into Data if you need them.
 type Index struct {
 	Tag  Key // Session.Key of the tag's name
 	Data []byte
 }
 
-// UpdateIndexes adds tags to an object, or changes their data. It succeeds in a
-// group when the table of the object and the tables of all tags are written.
-// They are written in parallel and independently, so some may be written even
-// if others fail. The operation is idempotent. The object need not exist.
+// UpdateIndexes adds tags to an object, or changes their data. It succeeds in a group when the table of the object
+// and the tables of all tags are written. The tables are written in parallel and independently, so some may be
+// written even if others fail. The operation is idempotent. The object need not exist.
 func (s *Session) UpdateIndexes(ctx context.Context, key Key, indexes []Index) ([]GroupResult, error) {
 	return s.changeIndexes(ctx, "update indexes", key, indexes, wire.IndexAdd, wire.EntryInsert)
 }
@@ -79,8 +78,8 @@ func (s *Session) changeIndexes(ctx context.Context, op string, key Key, indexes
 	})
 }
 
-// indexRequest changes one table. Errors are reported in the acknowledgement or
-// in an entry of the reply.
+// indexRequest sends a request that changes one index table. The server reports an error either in the
+// acknowledgement or in an entry of the reply.
 func (s *Session) indexRequest(ctx context.Context, op string, key Key, group uint32, cmd wire.Command, table wire.ID, req wire.IndexRequest) error {
 	answer, err := s.request(ctx, op, group, wire.Header{ID: table, Command: cmd}, nil, [][]byte{req.Append(nil)})
 	if err != nil {

@@ -10,8 +10,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// indexServer answers INDEXES_FIND with the objects in tables, by shard (nil:
-// no table), and other commands with status.
+// indexServer starts a fake server. It answers INDEXES_FIND with the objects in the parameter tables, which is
+// keyed by shard; a nil value means that the shard has no table. It answers other commands with the given status.
 func indexServer(t *testing.T, group uint32, shards int32, tables [][]wire.FoundObject, status wire.Status) *fake {
 	return startFake(t, func(f *fake) {
 		f.shards = shards
@@ -64,8 +64,8 @@ func objects(keys ...byte) []wire.FoundObject {
 	return list
 }
 
-// Shards that are missing in one group are read from the next. It is an error
-// if no group can be asked for a shard, but not if no group has it.
+// A shard that is missing in one group is read from the next group. The search fails if no group answers for a
+// shard. It does not fail if the groups answer that they do not have the shard.
 func TestFindOverGroups(t *testing.T) {
 	for name, c := range map[string]struct {
 		servers []*fake
@@ -179,7 +179,7 @@ func TestNoIndexes(t *testing.T) {
 	require.Zero(t, asked.Load())
 }
 
-// If a tag cannot be written, the group fails, and the error names the object.
+// If the table of a tag cannot be written, the update fails in that group, and the error names the object.
 func TestUpdateIndexesFailsInPart(t *testing.T) {
 	for name, refuse := range map[string]func(c *fakeConn, h wire.Header){
 		"acknowledge": func(c *fakeConn, h wire.Header) { c.reply(h, 0, wire.ErrNoSpace) },

@@ -46,10 +46,10 @@ type peer struct {
 	*elliptics.Session
 	node     *elliptics.Client
 	groups   []uint32
-	embedded bool // this repository's own node
+	embedded bool // the servers are embedded nodes, not dnet_ioserv
 
 	mu   *sync.Mutex
-	keys map[elliptics.Key]bool // removed at the end
+	keys map[elliptics.Key]bool // the keys to remove at the end of the test
 }
 
 // testServers returns the remotes and groups for the tests, or nil for embedded
@@ -111,7 +111,7 @@ func mapKeys(m map[elliptics.Key]bool) func(func(elliptics.Key) bool) {
 	}
 }
 
-// sub returns the peer with a separate namespace.
+// sub returns a copy of the peer that uses a separate namespace.
 func (p *peer) sub(t *testing.T, name string) *peer {
 	c := *p
 	c.Session = p.WithNamespace(fmt.Sprintf("interop-%s-%d-%s", name, os.Getpid(), rand.Text()))
@@ -153,7 +153,7 @@ func (p *peer) holds(t *testing.T, key elliptics.Key, data string) {
 	}
 }
 
-// lacks fails the test unless no group has the record.
+// lacks fails the test if any group has the record.
 func (p *peer) lacks(t *testing.T, key elliptics.Key) {
 	t.Helper()
 	_, err := p.Read(t.Context(), key, 0, 0)
@@ -284,8 +284,8 @@ func interopPrepared(t *testing.T, p *peer) {
 	_, err = p.Commit(t.Context(), key, []byte("cccc"), 8, 12)
 	require.NoError(t, err)
 	p.holds(t, key, "aaaabbbbcccc")
-	// A prepare hides the existing record, a commit may be shorter than the
-	// reservation, and a removal deletes a prepared record.
+	// This checks three rules. A prepare hides the existing record. A commit may be shorter than the reserved size.
+	// A removal also deletes a record that is only prepared.
 	_, err = p.Prepare(t.Context(), key, []byte("dddd"), 0, 100)
 	require.NoError(t, err)
 	p.lacks(t, key)

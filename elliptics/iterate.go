@@ -55,8 +55,8 @@ func (b BackendRef) String() string {
 	return fmt.Sprintf("backend %d of group %d at %s", b.Backend, b.Group, b.Remote)
 }
 
-// Backends lists the backends of a group on the nodes that are connected now.
-// Those of other nodes are unknown.
+// Backends lists the backends of a group on the nodes that are connected now. The client does not know the backends
+// of nodes that it is not connected to.
 func (c *Client) Backends(group uint32) []BackendRef {
 	c.mu.Lock()
 	defer c.mu.Unlock()

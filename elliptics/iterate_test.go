@@ -14,7 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// found returns a packet of an iterator.
+// found returns the packet in which an iterator sends one record.
 func found(h wire.Header, key wire.ID, data string) []byte {
 	r := wire.IteratorReply{Key: key, Size: uint64(len(data))}
 	return answer(h, wire.FlagMore, 0, r.Append(nil), []byte(data))
@@ -106,7 +106,7 @@ func TestIterateGroup(t *testing.T) {
 		wire.BackendIDs{Backend: 9, Group: 2, IDs: ring}))
 	b := startFake(t, backends(
 		wire.BackendIDs{Backend: 3, Group: 1, IDs: []wire.ID{id(3)}}, wire.BackendIDs{Backend: 4, Group: 1, IDs: []wire.ID{id(4)}},
-		wire.BackendIDs{Backend: 5, Group: 1})) // without ids, but with records
+		wire.BackendIDs{Backend: 5, Group: 1})) // this backend stores records, but has no ring IDs
 	n := connect(t, []string{a.remote(), b.remote()})
 	require.Eventually(t, func() bool { return connected(n) == 2 }, waitTimeout, instant)
 	entries, errs := walk(t.Context(), n, elliptics.Iteration{Data: true})
@@ -135,7 +135,7 @@ func TestInvalidIteratorReplies(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		answer func(h wire.Header) []byte
-		keys   int // records before and after the error
+		keys   int // expected total number of records, including any after the error
 		want   string
 		is     error
 	}{
@@ -218,7 +218,7 @@ func TestSlowIteration(t *testing.T) {
 		if got++; got == 3 {
 			break
 		}
-		last := int64(-1) // the server must block
+		last := int64(-1) // wait until the server blocks and stops sending
 		require.Eventually(t, func() bool {
 			now := sent.Load()
 			stuck := now == last
@@ -249,11 +249,11 @@ func TestIterationEndsWithItsContext(t *testing.T) {
 	}
 	require.ErrorIs(t, last, why)
 	require.Error(t, <-gone)
-	// Before the iteration starts.
+	// The context is canceled before the iteration starts.
 	_, errs := walk(ctx, n, elliptics.Iteration{})
 	require.Len(t, errs, 1)
 	require.ErrorIs(t, errs[0], why)
-	// While it waits for a record, and when the client is closed.
+	// If the client is closed while the iteration waits for a record, the iteration ends with ErrClosed.
 	for err := range closedWhileWaiting(t) {
 		require.ErrorIs(t, err, elliptics.ErrClosed)
 	}

@@ -37,8 +37,8 @@ func (s *Session) ReadLatest(ctx context.Context, key Key, offset, size uint64) 
 	return r, nil
 }
 
-// readFirst reads from the first group that succeeds. It also returns the
-// results of the groups that failed before.
+// readFirst reads from the first group that succeeds. It also returns the results of the groups that were tried
+// earlier and failed.
 func (s *Session) readFirst(ctx context.Context, key Key, offset, size uint64) (*Record, []GroupResult, error) {
 	var failed []GroupResult
 	r, err := inFirstGroup(ctx, s, "read", key, func(g uint32) (*Record, error) {

@@ -42,7 +42,7 @@ func TestLatest(t *testing.T) {
 	r, err := s.ReadLatest(t.Context(), key, 0, 3)
 	require.NoError(t, err)
 	require.Equal(t, "new", string(r.Data))
-	// If the newest record cannot be read, the next newest is.
+	// If the newest version of the record cannot be read, ReadLatest reads the next newest version.
 	servers.Fail(2, wire.CmdRead, 1, node.Fault{Status: wire.ErrChecksum})
 	r, err = s.ReadLatest(t.Context(), key, 0, 0)
 	require.NoError(t, err)
@@ -105,8 +105,7 @@ func TestWriteBack(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, elliptics.Time{Sec: 100}, r.Timestamp)
 	require.EqualValues(t, 100, r.UserFlags)
-	// A damaged record is replaced, a newer one is not, and failures are
-	// ignored.
+	// Read repair replaces a damaged record, but not a newer record. A failed repair does not fail the read.
 	at(t, s, key, 200, "newer", 1)
 	servers.Fail(0, wire.CmdRead, 1, node.Fault{Status: wire.ErrChecksum})
 	r, err = back.Read(t.Context(), key, 0, 0)

@@ -33,8 +33,8 @@ type requestLog struct {
 	began time.Time // zero if the request was never sent
 }
 
-// logRequest logs the result of a request. It neither allocates nor reads the
-// clock unless the message is wanted.
+// logRequest logs the result of a request. It neither allocates nor reads the clock unless the logger is enabled
+// for the level of the message.
 func (c *Client) logRequest(ctx context.Context, r requestLog, err error) {
 	level, message := LevelRequests, "elliptics request"
 	if isFailure(ctx, err) {

@@ -23,8 +23,8 @@ func (s *Session) LookupAll(ctx context.Context, key Key) ([]GroupResult, error)
 	return s.inAllGroups(ctx, "lookup", key, func(g uint32) (FileInfo, error) { return s.lookupGroup(ctx, g, key, 0) })
 }
 
-// LookupChecksum is LookupAll with the SHA-512 of each group's record, which
-// the servers compute by reading all of it.
+// LookupChecksum is like LookupAll, but also returns the SHA-512 of the record in each group. The servers compute
+// the checksum by reading the entire record.
 func (s *Session) LookupChecksum(ctx context.Context, key Key) ([]GroupResult, error) {
 	return s.inAllGroups(ctx, "lookup", key, func(g uint32) (FileInfo, error) {
 		return s.lookupGroup(ctx, g, key, wire.FlagChecksum)
@@ -60,10 +60,9 @@ func newestFirst(results []GroupResult) []GroupResult {
 	return found
 }
 
-// LookupQuorum looks up a record in all groups in parallel. As soon as more
-// than half of the groups report the same timestamp, it returns those groups.
-// Otherwise it returns the groups with the newest timestamp, however few; the
-// caller decides whether they suffice. It fails if no group has the record.
+// LookupQuorum looks up a record in all groups in parallel. As soon as more than half of the groups report the same
+// timestamp, it returns those groups. Otherwise it returns the groups with the newest timestamp, even if they are a
+// minority; the caller decides whether these groups suffice. It fails if no group has the record.
 func (s *Session) LookupQuorum(ctx context.Context, key Key) ([]GroupResult, error) {
 	if len(s.groups) == 0 {
 		return nil, s.noGroups("lookup", key)

@@ -67,7 +67,7 @@ func (p *packet) read(group uint32, key Key, size uint64) (*Record, error) {
 	return p.record(group, key)
 }
 
-// replyError returns err with the context of the reply.
+// replyError wraps err with details of the request that the reply belongs to.
 func (p *packet) replyError(op string, group uint32, key Key, err error) error {
 	return &Error{Op: op, Group: group, Remote: p.remote.name.String(), Key: key, Err: err}
 }

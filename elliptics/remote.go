@@ -42,8 +42,7 @@ type remote struct {
 // wire.Version226.
 var versions = []wire.Version{wire.Version226, wire.Version300}
 
-// conn returns the connection for a key. A key keeps its connection as long as
-// that connection is open.
+// conn returns the connection to use for a key. The same key uses the same connection until that connection closes.
 func (r *remote) conn(id *wire.ID) *conn {
 	first := int(id[0]) % len(r.conns)
 	for i := range r.conns {
@@ -115,7 +114,7 @@ func (r *remote) connected(slot int, c *conn, h hello) {
 	}
 	r.reported, r.lastErr = false, nil
 	r.client.update()
-	r.conns[slot].Store(c) // Publish after the routes, because the node may have a new disk with different IDs.
+	r.conns[slot].Store(c) // after the routes are updated, because a new disk in the node may have other IDs
 }
 
 func (r *remote) disconnected(slot int, err error) {
@@ -281,7 +280,7 @@ func (r *remote) watch() {
 	}
 }
 
-// markListed records that reading a route list was tried.
+// markListed records that the client has tried to read a route list, whether or not it succeeded.
 func (c *Client) markListed() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -316,8 +315,8 @@ func (c *Client) resolving() bool {
 	})
 }
 
-// discover reads the route list of a node, connects to new nodes and removes
-// unreachable ones that are no longer listed.
+// discover reads the route list of a node, connects to new nodes and forgets unreachable nodes that are no longer
+// in the list.
 func (r *remote) discover() error {
 	var zero wire.ID
 	c := r.conn(&zero)

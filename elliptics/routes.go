@@ -39,8 +39,8 @@ func (o owner) name() string {
 	return o.remote.name.String()
 }
 
-// newRouteTable builds a table from the backends of the remotes. If several in
-// a group announce the same id, the first one owns it.
+// newRouteTable builds a table from the backends of the remotes. If several backends in a group announce the same
+// id, the first of them owns the id.
 func newRouteTable(remotes []*remote) *routeTable {
 	t := &routeTable{remotes: len(remotes), groups: make(map[uint32][]route), shards: make(map[uint32][]int32)}
 	for _, r := range remotes {
@@ -67,8 +67,8 @@ func newRouteTable(remotes []*remote) *routeTable {
 	return t
 }
 
-// owner returns the entry with the greatest id not above the given id or, since ids form a ring, the last entry if
-// there is none.
+// owner returns the ring entry with the greatest id that is not above the given id. If there is no such entry, the
+// ring wraps around, and owner returns the last entry.
 func (t *routeTable) owner(group uint32, id wire.ID) (route, bool) {
 	list := t.groups[group]
 	if len(list) == 0 {
@@ -94,8 +94,7 @@ func (t *routeTable) noRoute() error {
 	return fmt.Errorf("%w: the connected nodes have groups %v", wire.ErrNoRoute, groups)
 }
 
-// Routes is an immutable snapshot of the key ownership in a group, as known to
-// the client.
+// Routes is an immutable snapshot of which backend owns which keys in a group, as far as the client knows.
 type Routes struct {
 	group uint32
 	table *routeTable

@@ -61,7 +61,7 @@ func TestDiscovery(t *testing.T) {
 	require.False(t, list[1].Configured)
 	know(a, b, c)
 	require.Eventually(t, func() bool { return reads(n, 3, id(1)) == "c" }, waitTimeout, instant)
-	// An unreachable node is removed once no other node lists it.
+	// The client forgets an unreachable node once that node is missing from the route lists of all other nodes.
 	c.stop()
 	require.Eventually(t, func() bool { return connected(n) == 2 }, waitTimeout, instant)
 	require.Len(t, n.Remotes(), 3)
@@ -91,8 +91,8 @@ func TestKnownOnly(t *testing.T) {
 	require.Zero(t, b.dials.Load())
 }
 
-// If a node is configured by name, the client does not connect to it again by
-// the address that the others list.
+// If a node is configured by name, the client does not connect to it again under the IP address in the route lists
+// of other nodes.
 func TestConfiguredByName(t *testing.T) {
 	t.Parallel()
 	a := startFake(t, nil)

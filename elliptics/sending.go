@@ -13,7 +13,7 @@ const (
 	copyLimit = 4 << 10
 	// writeBatch bounds the bytes of one batch.
 	writeBatch = 4 << 20
-	// socketBuffer is a lower bound for what a socket buffers, in bytes.
+	// socketBuffer is the number of bytes that any socket can be assumed to buffer.
 	socketBuffer = 32 << 10
 )
 
@@ -129,7 +129,8 @@ func (c *conn) writeCalls(calls []*call) error {
 	}
 	c.out.scratch, c.out.batch = scratch, batch
 	defer clear(batch) // drops the references to payloads
-	// Move the deadline only when necessary, because moving it for each write would cost as much as a small write.
+	// Extend the write deadline only when it gets close. Setting the deadline for each write would cost as much as
+	// a small write itself.
 	timeout := c.remote.client.cfg.WaitTimeout + 10*time.Second
 	if now := time.Now(); c.out.deadline.Sub(now) < timeout {
 		c.out.deadline = now.Add(timeout + timeout/4)

@@ -9,7 +9,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// Types of package wire used by Session.
+// These are aliases of the types in package wire that Session uses.
 type (
 	// Key is the id of an object, see Session.Key.
 	Key = wire.ID
@@ -63,7 +63,7 @@ func (s *Session) WithNamespace(namespace string) *Session {
 	return s.with(func(c *Session) { c.namespace = namespace })
 }
 
-// WithChecker sets how many groups must succeed in an operation on several.
+// WithChecker sets how many groups must succeed in an operation on several groups.
 func (s *Session) WithChecker(checker Checker) *Session {
 	return s.with(func(c *Session) { c.checker = checker })
 }
@@ -103,11 +103,10 @@ func (s *Session) WithTrace() *Session {
 	return s.with(func(c *Session) { c.flags |= wire.FlagTrace })
 }
 
-// WithWriteBack enables read repair: a Read or ReadLatest of a whole record
-// also writes it, with its timestamp and user flags, to the groups where it
-// turned out to be missing or damaged and, for ReadLatest, outdated. The read
-// waits for these writes. Beware: read repair restores records that were
-// removed while a group was unreachable, because Elliptics keeps no tombstones.
+// WithWriteBack enables read repair: a Read or ReadLatest of a whole record also writes it, with its timestamp and
+// user flags, to the groups where it turned out to be missing or damaged. ReadLatest also writes it to the groups
+// where it is outdated. The read waits for these writes. Beware: read repair restores records that were removed
+// while a group was unreachable, because Elliptics keeps no tombstones.
 func (s *Session) WithWriteBack(on bool) *Session {
 	return s.with(func(c *Session) { c.writeBack = on })
 }
@@ -162,7 +161,7 @@ func (s *Session) connection(group uint32, key Key) (route, *conn, error) {
 	return o, c, nil
 }
 
-// address completes the header of a request to the owner of its key.
+// address fills in the fields of a request header that direct the request to the backend that owns its key.
 func (s *Session) address(h *wire.Header, group uint32, o route) {
 	if s.backend != nil {
 		h.Flags |= wire.FlagDirect | wire.FlagDirectBackend

@@ -26,7 +26,7 @@ import (
 
 var soakFor = flag.Duration("soak", time.Second, "how long TestSoak goes on")
 
-// Limits of a soak test: live memory of the client and three nodes, and
+// These are the limits of a soak test: the live memory of the client and three nodes together, and the number of
 // goroutines.
 const (
 	soakHeap       = 256 << 20
@@ -128,8 +128,8 @@ func watchMemory(ctx context.Context, t *testing.T) {
 	t.Logf("at most %d MiB were in use", most>>20)
 }
 
-// soaker works on its own keys and its own counter. For each key it tracks
-// the last acknowledged version and the last written one.
+// soaker is one worker of the soak test, with its own keys and its own counter. For each key it tracks the last
+// acknowledged version and the last written version.
 type soaker struct {
 	t         *testing.T
 	namespace string
@@ -157,15 +157,14 @@ func (w *soaker) session(n *elliptics.Client) *elliptics.Session {
 	return n.NewSession(1, 2, 3).WithNamespace(w.namespace)
 }
 
-// contents returns the only valid contents of a version.
+// contents returns the data that the test writes for the given version of a key.
 func contents(key elliptics.Key, version uint64) []byte {
 	b := binary.LittleEndian.AppendUint64(nil, version)
 	b = append(b, key[:]...)
 	return bytes.Repeat(b, 1+int(version*version%2000))
 }
 
-// step performs a random operation. Its error is one that the injected faults
-// can cause.
+// step performs a random operation. It returns only errors that the injected faults can cause.
 func (w *soaker) step(ctx context.Context) error {
 	i := rand.N(len(w.keys))
 	key := w.keys[i]

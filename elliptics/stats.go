@@ -21,7 +21,8 @@ type RequestStats struct {
 	Buckets []uint64
 }
 
-// latencyBuckets range from a read in memory to the default timeout.
+// latencyBuckets are the upper bounds of the latency histogram. They range from the duration of a read from memory
+// to the default timeout.
 var latencyBuckets = [...]time.Duration{
 	100 * time.Microsecond, 250 * time.Microsecond, 500 * time.Microsecond,
 	time.Millisecond, 2500 * time.Microsecond, 5 * time.Millisecond, 10 * time.Millisecond, 25 * time.Millisecond, 50 * time.Millisecond,

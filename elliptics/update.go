@@ -52,8 +52,8 @@ func (s *Session) Update(ctx context.Context, key Key, attempts int, change func
 	}
 }
 
-// updateOnce makes one attempt in the groups that are in conflict. It returns
-// true if no conflict is left.
+// updateOnce makes one attempt to update the record in the groups where the update has not succeeded yet because of
+// a conflict. It returns true if no conflict is left.
 func (s *Session) updateOnce(ctx context.Context, key Key, change func([]byte) ([]byte, error), results []GroupResult) (done bool, err error) {
 	var open []uint32
 	at := make(map[uint32]*GroupResult)

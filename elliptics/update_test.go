@@ -18,7 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// count increments a number.
+// count is an update function that increments the number stored in a record.
 func count(old []byte) ([]byte, error) {
 	n, _ := strconv.Atoi(string(old))
 	return []byte(strconv.Itoa(n + 1)), nil
@@ -46,8 +46,7 @@ func TestConcurrentUpdates(t *testing.T) {
 	require.Equal(t, strconv.Itoa(writers*each), string(r.Data))
 }
 
-// Groups with different contents all receive the result computed from the
-// newest.
+// If the groups have different contents, the update is computed from the newest contents and written to all groups.
 func TestUpdateConverges(t *testing.T) {
 	servers, n := cluster(t, 1, 2, 3)
 	s := n.NewSession(1, 2, 3).WithChecker(elliptics.All)

@@ -12,7 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// Waiting for groups includes nodes that are slow to reply and nodes from a
+// When Wait is given groups, it also waits for nodes that are slow to reply and for nodes discovered through a
 // route list.
 func TestWaitForGroups(t *testing.T) {
 	t.Parallel()
@@ -38,8 +38,8 @@ func TestWaitForGroups(t *testing.T) {
 	}
 }
 
-// A group with two nodes has a backend as soon as one is connected. Settle also
-// waits for the second, without which keys would be routed to the wrong node.
+// A group with two nodes has a backend as soon as one is connected. Settle also waits for the second node, because
+// without it keys would be routed to the wrong node.
 func TestSettleWaitsForEveryNodeOfAGroup(t *testing.T) {
 	t.Parallel()
 	second := startFake(t, nil)

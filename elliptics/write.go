@@ -133,8 +133,8 @@ func (s *Session) Append(ctx context.Context, key Key, data []byte) ([]GroupResu
 }
 
 // Prepare starts a record that is written in several parts. It reserves the number of bytes given by the parameter
-// reserve, writes data at offset, and leaves the record invisible until Commit. An existing record becomes invisible
-// too.
+// reserve, writes the first data at offset, and leaves the record invisible until Commit. An existing record
+// becomes invisible too.
 func (s *Session) Prepare(ctx context.Context, key Key, data []byte, offset, reserve uint64) ([]GroupResult, error) {
 	return s.Write(ctx, key, Write{Data: [][]byte{data}, Offset: offset, Num: reserve, Flags: wire.IOPrepare | wire.IOPlainWrite})
 }
@@ -150,9 +150,8 @@ func (s *Session) Commit(ctx context.Context, key Key, data []byte, offset, size
 	return s.Write(ctx, key, Write{Data: [][]byte{data}, Offset: offset, Num: size, Flags: wire.IOCommit | wire.IOPlainWrite})
 }
 
-// Remove deletes a record from all groups. A group that does not have it counts
-// as failed, with ErrNotFound. Elliptics keeps no tombstones: an unreachable
-// group keeps the record.
+// Remove deletes a record from all groups. In a group that does not have the record, the removal fails with
+// ErrNotFound. Elliptics keeps no tombstones: an unreachable group keeps the record.
 func (s *Session) Remove(ctx context.Context, key Key) ([]GroupResult, error) {
 	return s.inAllGroups(ctx, "remove", key, func(g uint32) (FileInfo, error) {
 		attr := wire.IOAttr{Parent: key, ID: key, Flags: s.ioFlags}

@@ -65,8 +65,7 @@ func Start(t testing.TB, groups ...uint32) *Cluster {
 	return StartNodes(t, perNode...)
 }
 
-// StartNodes is Start with several groups per node: it runs one node for each
-// list.
+// StartNodes is like Start, but a node can have several groups. It runs one node for each list of groups.
 func StartNodes(t testing.TB, groups ...[]uint32) *Cluster {
 	t.Helper()
 	c := &Cluster{t: t}
@@ -94,9 +93,8 @@ func StartNodes(t testing.TB, groups ...[]uint32) *Cluster {
 	return c
 }
 
-// assignIDs gives node i the same share of the keys as the other nodes of each
-// of its groups. With the random ids that nodes choose by default, one node
-// could own almost no keys.
+// assignIDs sets the ring IDs of node i so that, in each of its groups, all nodes own an equal share of the keys.
+// With the random IDs that nodes choose by default, one node could own almost no keys.
 func (c *Cluster) assignIDs(i int) {
 	c.t.Helper()
 	for _, group := range c.members[i].groups {

@@ -109,7 +109,7 @@ func TestWhichRequestsFail(t *testing.T) {
 	all.Stop()
 	_, err = s.WriteData(ctx, a, []byte("data"))
 	require.NoError(t, err)
-	// The oldest fault applies until its requests are used up.
+	// The oldest fault applies first, until it has failed the number of requests that it was injected for.
 	c.Fail(0, wire.CmdWrite, 1, node.Fault{Status: wire.ErrNoSpace})
 	c.Fail(0, ellipticstest.AnyCommand, -1, node.Fault{Status: wire.ErrReadOnly})
 	_, err = s.WriteData(ctx, a, []byte("data"))

@@ -33,7 +33,7 @@ func (f *Failure) Stop() {
 	f.left = 0
 }
 
-// injector holds the faults of one node and counts its requests.
+// injector stores the injected faults of one node, and counts the requests that the node receives.
 type injector struct {
 	mu       sync.Mutex
 	failures []*Failure

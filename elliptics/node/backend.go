@@ -89,7 +89,7 @@ func (b *backend) openStore() error {
 		Logger:       b.node.log.With("backend", b.id, "group", b.group),
 	}
 	if b.node.cfg.readOnly {
-		opt.ReadOnly, opt.MinFree = true, 1 // a MinFree of one byte disables the disk reserve
+		opt.ReadOnly, opt.MinFree = true, 1 // MinFree: 1 byte disables the disk reserve
 	}
 	if report := b.node.cfg.Progress; report != nil {
 		opt.Progress = func(done, total int64) { report(b.group, done, total) }
@@ -107,8 +107,7 @@ func (b *backend) openStore() error {
 	return nil
 }
 
-// close rejects further requests, waits for those that use the store, and closes
-// it.
+// close rejects further requests, waits for the requests that are using the store, and then closes the store.
 func (b *backend) close() error {
 	b.mu.Lock()
 	store := b.store
@@ -150,7 +149,7 @@ func (b *backend) acquire() *engine.DB {
 	return b.store
 }
 
-// hold adds a reference for a caller that has already acquired the store.
+// hold increments the reference count of the store. The caller must have acquired the store already.
 func (b *backend) hold() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -165,8 +164,7 @@ func (b *backend) release() {
 	}
 }
 
-// announced returns the ids that are announced to clients; none for a disabled
-// backend.
+// announced returns the ring IDs that are announced to clients. It returns no IDs for a disabled backend.
 func (b *backend) announced() []wire.ID {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -50,7 +50,7 @@ func backendControl(r *request) wire.Status {
 // requests. It is longer than the timeout of any client.
 const maxDelay = time.Minute
 
-// change executes a command; b.control must be locked.
+// change executes a BACKEND_CONTROL command. The caller must hold b.control.
 func (b *backend) change(ask *wire.BackendControl) wire.Status {
 	switch ask.Command {
 	case wire.BackendEnable:
@@ -112,8 +112,8 @@ func (b *backend) disable() wire.Status {
 // rebuild of the index.
 const minReopenInterval = time.Hour
 
-// reopenDamaged reopens a backend with a damaged index, which rebuilds the index.
-// Until then, some records cannot be found.
+// reopenDamaged closes and reopens a backend whose index is damaged, because opening rebuilds the index. Until the
+// index is rebuilt, some records cannot be found.
 func (b *backend) reopenDamaged() {
 	b.control.Lock()
 	defer b.control.Unlock()
@@ -156,7 +156,7 @@ func (b *backend) setIDs(ids []wire.ID) wire.Status {
 	return wire.OK
 }
 
-// startCompaction immediately frees the space of removed and replaced records.
+// startCompaction starts a compaction right away, which frees the space of removed and replaced records.
 func (b *backend) startCompaction() wire.Status {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -11,7 +11,7 @@ func backendStatus(r *request) wire.Status {
 		all.Backends = append(all.Backends, b.status())
 		highest = max(highest, b.id)
 	}
-	// dnet_ioserv sizes its reply for every backend number up to the highest.
+	// Pad the reply as dnet_ioserv does, whose reply has room for every backend number up to the highest one.
 	all.Room = int(highest) + 1 - len(all.Backends)
 	r.send(packet{hdr: r.answer(), body: &all})
 	return wire.OK

@@ -131,7 +131,7 @@ func BenchmarkRawTCP(b *testing.B) {
 	}
 }
 
-// flood sends b.N requests, at most flight of them unanswered.
+// flood sends b.N requests. The parameter flight limits how many of them are unanswered at a time.
 func flood(b *testing.B, nc net.Conn, packets [][][]byte, flight int) {
 	slots := make(chan struct{}, flight)
 	var wg sync.WaitGroup

@@ -31,8 +31,8 @@ func testLog(t testing.TB) *slog.Logger {
 	return slog.New(slog.NewTextHandler(t.Output(), nil))
 }
 
-// startNode opens a node with backend 1 in group 1, changed by edit, and
-// closes it at the end of the test.
+// startNode opens a node with backend 1 in group 1, and closes the node at the end of the test. The functions in
+// edit can change the configuration first.
 func startNode(t testing.TB, edit ...func(*Config)) *Node {
 	t.Helper()
 	cfg := Config{
@@ -199,7 +199,7 @@ func (c *client) tryReceive() (r reply, err error) {
 	return r, err
 }
 
-// call sends one request and returns its only packet.
+// call sends one request and returns the reply, which must be a single packet.
 func (c *client) call(h wire.Header, payload ...[]byte) reply {
 	c.t.Helper()
 	trans := c.send(h, payload...)
@@ -211,7 +211,7 @@ func (c *client) call(h wire.Header, payload ...[]byte) reply {
 
 func key(name string) wire.ID { return wire.HashID("", name) }
 
-// write sends a WRITE in group 1; num, timestamp and so on come from io.
+// write sends a WRITE to group 1. The parameter io supplies the other attributes, such as Num and the timestamp.
 func (c *client) write(name string, io wire.IOAttr, data string) reply {
 	c.t.Helper()
 	return c.call(c.writeRequest(name, &io, data))

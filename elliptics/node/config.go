@@ -206,11 +206,11 @@ func (c Config) withDefaults() (Config, error) {
 	return c, nil
 }
 
-// minMaxRequest is the lowest allowed MaxRequest. It fits an iterator with thousands of
+// minMaxRequest is the lowest allowed MaxRequest. It is large enough for an iterator request with thousands of
 // ranges, or a bulk read of thousands of keys.
 const minMaxRequest = 1 << 20
 
-// ErrRemoteAddress says that an address needs Config.AllowRemote.
+// ErrRemoteAddress means that other machines can reach the listen address, but Config.AllowRemote is not set.
 var ErrRemoteAddress = errors.New("other machines can reach it, and the protocol does not authenticate clients")
 
 // resolve parses and validates Listen.

@@ -20,8 +20,8 @@ const (
 	// receiveTimeout is how long a client may take to send each receiveStep bytes of a payload.
 	receiveTimeout = 60 * time.Second
 	receiveStep    = 64 << 10
-	// After an oversized request, input is drained for a limited time and size before the
-	// connection is closed. Closing it with unread bytes would discard the reply.
+	// After an oversized request, the node reads and discards input before it closes the connection, because
+	// closing with unread input would discard the reply. These constants limit how long and how much it reads.
 	drainTimeout = time.Second
 	maxDrain     = 1 << 20
 )
@@ -46,13 +46,13 @@ type conn struct {
 	// keepsUp is set once the client has proved to be fast enough; see isFast.
 	keepsUp  atomic.Bool
 	incoming pace
-	// longRead is held while a long record is read for this connection, so that a client cannot occupy all buffers of
-	// the lane (see type lane).
+	// longRead is a lock that is held while a long record is read for this connection. It keeps one client from
+	// occupying all the shared read buffers (see type lane).
 	longRead chan struct{}
 
-	// notify is set once the node's IDs were sent to the client, which must then be told
-	// of every change. notifying keeps the notifications in order: it is held from
-	// reading the IDs until they are queued.
+	// notify is set once the node has sent its ring IDs to the client. From then on, the client must be notified of
+	// every change. The mutex notifying keeps the notifications in order: it is held from reading the IDs until
+	// they are queued.
 	notify    atomic.Bool
 	notifying sync.Mutex
 
@@ -179,7 +179,8 @@ func (c *conn) read() error {
 	}
 }
 
-// drain lets the last response reach a client that is still sending.
+// drain reads and discards input for a limited time, so that a client that is still sending receives the final
+// response before the connection closes.
 func (c *conn) drain() {
 	c.out.idle()
 	if c.setReadDeadline(time.Now().Add(drainTimeout)) != nil {
@@ -207,7 +208,7 @@ func (c *conn) isStopping() bool {
 	return c.stopping
 }
 
-// setReadDeadline fails if the reader must stop or release its memory.
+// setReadDeadline sets the read deadline of the connection. It fails if the reader must stop or release its memory.
 func (c *conn) setReadDeadline(t time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

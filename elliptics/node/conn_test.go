@@ -57,8 +57,8 @@ func TestAcknowledges(t *testing.T) {
 	require.EqualValues(t, 7, r.TraceID)
 	require.EqualValues(t, 1, r.Backend)
 
-	// Neither a successful DEL without NEED_ACK nor an unknown command without a backend
-	// gets a reply, so the next reply is the lookup's.
+	// The node sends no reply to a successful DEL without NEED_ACK, nor to an unknown command without a backend.
+	// The next reply must therefore be the reply to the lookup.
 	require.Equal(t, wire.OK, c.write("k", wire.IOAttr{}, "x").Status)
 	c.send(wire.Header{ID: key("k"), Group: 1, Command: wire.CmdDel}, io.Append(nil))
 	c.send(wire.Header{ID: key("k"), Group: 9, Command: 200})
@@ -247,8 +247,8 @@ func TestManyInFlight(t *testing.T) {
 // flight, and compares the bytes.
 func TestLargeAndSmall(t *testing.T) {
 	both(t, func(t *testing.T, transport func(*Config)) {
-		// Provide enough memory for all requests, because on a slow machine
-		// some would lose their buffers.
+		// Provide enough memory for all requests. Otherwise, on a slow machine, the node would reclaim the buffers
+		// of some requests.
 		n := startNode(t, transport, func(cfg *Config) { cfg.MaxPeerMemory = 512 << 20 })
 		sizes := []int{1, inlinePayload, inlinePayload + 1, readBuffer, 1 << 20, 4<<20 + 17, maxBuffered + 1}
 		if n.listener == nil && n.socket == nil { // this size limit is the same for all transports

@@ -25,8 +25,7 @@ func twoBackends(t *testing.T) func(*Config) {
 	}
 }
 
-// control sends BACKEND_CONTROL and returns its status and the state that came
-// with it.
+// control sends BACKEND_CONTROL, and returns the status of the reply and the backend state in the reply.
 func (c *client) control(ask wire.BackendControl) (wire.Status, *wire.BackendStatus) {
 	c.t.Helper()
 	trans := c.send(wire.Header{ID: ask.ControlID(), Command: wire.CmdBackendControl, Flags: wire.FlagNeedAck | wire.FlagDirect}, ask.Append(nil))
@@ -61,7 +60,7 @@ func (c *client) greet() {
 	require.NotEmpty(c.t, c.call(wire.Header{ID: wire.Handshake{Version: wire.Version226}.ID(), Command: wire.CmdReverseLookup}).payload)
 }
 
-// pushed receives an UPDATE_IDS push.
+// pushed receives an UPDATE_IDS notification from the node.
 func (c *client) pushed() wire.BackendIDs {
 	c.t.Helper()
 	r := c.receive()
@@ -246,7 +245,7 @@ func TestMonitor(t *testing.T) {
 		require.NoError(t, json.Unmarshal(told.JSON, &doc))
 		return doc
 	}
-	// A command is counted shortly after its reply.
+	// The node updates the counter of a command shortly after it has replied, so poll the statistics.
 	require.Eventually(t, func() bool {
 		doc := monitor(wire.MonitorAll)
 		return doc.Backends["1"].Backend.Summary.Records == 1 &&

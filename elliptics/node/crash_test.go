@@ -38,7 +38,8 @@ func (s state) String() string {
 	return fmt.Sprintf("exists %v, committed %v, %d bytes, %d reserved", s.exists, s.committed, len(s.data), s.reserved)
 }
 
-// lay returns data overwritten with more at offset, which must not leave a gap.
+// lay returns the bytes in the parameter data, overwritten at offset with the bytes in the parameter more. The
+// offset must not be past the end of data.
 func lay(data []byte, offset int, more []byte) []byte {
 	out := append(append([]byte{}, data[:min(offset, len(data))]...), more...)
 	if len(out) < len(data) {

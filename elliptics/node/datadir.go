@@ -32,8 +32,8 @@ const (
 	groupDir   = "group-"
 )
 
-// announcement is the content of node.json. It is only valid while the lock is
-// held: a killed process leaves it behind.
+// announcement is the content of node.json. The file is valid only while the data directory is locked, because a
+// killed process leaves the file behind.
 type announcement struct {
 	// Remote is unix:PATH, or empty if the node has no socket. A relative path is
 	// relative to the data directory, which other processes may see under another name.
@@ -77,7 +77,8 @@ type dataDir struct {
 	links string
 }
 
-// lockTimeout is how long OpenDir waits for the lock, which the function Running holds briefly.
+// lockTimeout is how long OpenDir waits for the lock of the data directory. OpenDir must wait because the function
+// Running takes the same lock briefly.
 const lockTimeout = 300 * time.Millisecond
 
 // OpenDir opens a node on the data directory dir, with one backend for each of groups,
@@ -182,9 +183,8 @@ func openDir(dir string, groups []uint32, cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// lockDir locks both the data directory and a file in it. The lock on the directory still
-// holds if someone removes the file. The file is for file systems that cannot lock
-// directories.
+// lockDir locks both the data directory and a file in it. The lock on the directory stays in effect if someone
+// removes the file. The lock on the file is needed on file systems that cannot lock directories.
 func lockDir(path string) (*dataDir, error) {
 	if err := engine.MakeDir(path); err != nil {
 		return nil, fmt.Errorf("node: data directory: %w", err)
@@ -200,8 +200,8 @@ func lockDir(path string) (*dataDir, error) {
 			locks.close()
 			return nil, fmt.Errorf("node: cannot lock data directory %s: %w", path, err)
 		case ok:
-			// Remove the announcement of a killed process. There is none until
-			// this node listens.
+			// Remove the node.json that a killed process may have left. This node writes a new one once it is
+			// listening.
 			if err := os.Remove(filepath.Join(path, nodeFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 				locks.close()
 				return nil, fmt.Errorf("node: data directory: %w", err)
@@ -215,7 +215,7 @@ func lockDir(path string) (*dataDir, error) {
 	}
 }
 
-// dirLocks holds the open directory and its open lock file.
+// dirLocks contains the two file handles that are locked: the data directory and its lock file.
 type dirLocks []*os.File
 
 // openLocks opens the directory and its lock file. The parameter how holds the flags for opening the lock file.
@@ -286,7 +286,7 @@ func (d *dataDir) socket(log *slog.Logger) string {
 	return ""
 }
 
-// checkSocket creates and removes a socket.
+// checkSocket tests whether a socket can be created at path, by creating one and removing it again.
 func checkSocket(path string) error {
 	l, err := unixsock.Listen(path)
 	if err != nil {

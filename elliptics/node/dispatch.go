@@ -11,8 +11,8 @@ import (
 
 // command describes how one command is executed.
 type command struct {
-	// run executes the request and returns its status. It sends the response,
-	// except for acknowledgements.
+	// run executes the request and returns its status. It sends any reply that has a payload, but leaves a plain
+	// acknowledgement to its caller.
 	run func(*request) wire.Status
 	// backend is set if the command works on the records of a backend.
 	backend bool
@@ -20,7 +20,7 @@ type command struct {
 	acks    acks
 }
 
-// acks specifies when a command that sends no reply is acknowledged.
+// acks specifies in which cases the node acknowledges a command that has no other reply.
 type acks uint8
 
 const (
@@ -29,7 +29,7 @@ const (
 	acksAlways
 )
 
-// commands are the supported commands. Others get status -95.
+// commands are the supported commands. Any other command fails with status -95 (ENOTSUP).
 var commands = map[wire.Command]*command{
 	wire.CmdLookup:   {run: lookup, backend: true, lock: lockShared, acks: acksAlways},
 	wire.CmdRead:     {run: read, backend: true, lock: lockShared, acks: acksAlways},
@@ -120,8 +120,8 @@ func (n *Node) start(do func()) {
 // maxIdle limits the idle goroutines.
 const maxIdle = 64
 
-// work calls the function do and then waits for more functions. Reusing the goroutine avoids growing a new stack for
-// each request.
+// work calls the function do and then waits for further functions to run. Reusing the goroutine avoids growing a
+// new stack for each request.
 func (n *Node) work(do func()) {
 	for {
 		do()

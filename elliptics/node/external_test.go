@@ -16,7 +16,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// announce sends the beginning of a WRITE whose data has size bytes.
+// announce sends only the beginning of a WRITE. The request declares size bytes of data, but the parameter sent
+// limits how many are sent.
 func (c *client) announce(name string, size, sent int) {
 	c.t.Helper()
 	io := wire.IOAttr{ID: key(name), Size: uint64(size)}
@@ -25,8 +26,8 @@ func (c *client) announce(name string, size, sent int) {
 	require.NoError(c.t, err)
 }
 
-// A client that stalls in a payload while others need its memory loses its buffer and its
-// request, but not its connection.
+// If a client stalls in the middle of a payload while other clients need memory, the node reclaims its buffer and
+// fails its request. The connection stays open.
 func TestSlowSenderYields(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, listening, func(cfg *Config) { cfg.MaxPeerMemory = minPeerMemory })
@@ -153,8 +154,8 @@ func TestEndlessRecord(t *testing.T) {
 	})
 }
 
-// Exactly one of several concurrent compare-and-swap writes succeeds, for records of all
-// sizes, and also without the key's lock.
+// Exactly one of several concurrent compare-and-swap writes succeeds. This is true for records of all sizes, and
+// also for requests that skip the key's lock.
 func TestCompareAndSwapRaces(t *testing.T) {
 	t.Parallel()
 	for _, size := range []int{100, maxCompared + 1, 300 << 10} {

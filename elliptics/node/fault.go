@@ -28,8 +28,8 @@ func (f *Fault) affectsAnswer() bool {
 	return f.DropAnswer || f.ResetAnswer || f.Twice || f.Slow > 0
 }
 
-// injectFault applies the fault of r, if there is one. It returns true when r is
-// finished.
+// injectFault applies the injected fault for r, if there is one. It returns true if the fault has finished the
+// request, which must then not be executed.
 func (r *request) injectFault(ask func(wire.Header) Fault) bool {
 	r.fault = ask(r.hdr)
 	switch f := &r.fault; {
@@ -121,7 +121,7 @@ func (s *slowBytes) free() {}
 
 var errReset = errors.New("connection reset by an injected fault")
 
-// reset breaks the connection without an orderly end.
+// reset closes the connection abruptly, without an orderly shutdown.
 func (c *conn) reset() {
 	if tcp, ok := c.nc.(*net.TCPConn); ok {
 		_ = tcp.SetLinger(0)

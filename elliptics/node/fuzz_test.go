@@ -101,7 +101,7 @@ func FuzzConnection(f *testing.F) {
 			return len(n.conns) == 0
 		}, 20*time.Second, 100*time.Microsecond)
 		requireBuffersReleased(t, n)
-		// Reset the node for the next input.
+		// Reset the node's state before the next fuzz input.
 		n.readOnly.Store(false)
 		b := n.backend(1)
 		b.readOnly.Store(false)

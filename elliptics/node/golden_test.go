@@ -122,8 +122,7 @@ func TestCaptureDocument(t *testing.T) {
 	}
 }
 
-// before sets up the states that some captures require and no earlier capture
-// creates.
+// before contains setup functions for the captures that require a state which no earlier capture creates.
 var before = map[string]func(*testing.T, *cluster){
 	"raw-backend-disable": func(t *testing.T, c *cluster) {
 		c.subscriber = dial(t, c.nodes["127.0.0.1:1025"])
@@ -149,7 +148,7 @@ type cluster struct {
 	t          *testing.T // the test of the whole scene
 	nodes      map[string]*Node
 	conns      map[string]*client
-	subscriber *client // has completed a handshake with node 1025, and receives its pushes
+	subscriber *client // has completed a handshake with node 1025, so it receives that node's notifications
 }
 
 // fullDisk is a file system without free space.

@@ -49,8 +49,8 @@ func readGroups(dir string) (h groupList, err error) {
 	return h, nil
 }
 
-// check returns an error if a requested group would start empty although it existed
-// before, or although the directory holds only other groups.
+// check returns an error if a requested group would start empty by mistake. That is the case if the group existed
+// before and its directory is missing, or if the data directory contains only other groups.
 func (h groupList) check(dir string, asked []uint32, acceptLoss bool, log *slog.Logger) error {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
@@ -106,7 +106,7 @@ func moveAside(path string, log *slog.Logger) error {
 	return os.Rename(path, kept)
 }
 
-// write saves the list once a node has opened all requested groups.
+// write saves the list of groups. It is called after the node has opened all requested groups.
 func (h groupList) write(dir string, asked []uint32) error {
 	all := slices.Concat(h.existing, asked)
 	slices.Sort(all)

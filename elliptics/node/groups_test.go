@@ -8,7 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A data directory that holds or once held data never starts empty without AcceptLoss.
+// If a data directory contains data, or once did, the node refuses to start empty on it unless AcceptLoss is set.
 func TestGroupsOfADataDirectory(t *testing.T) {
 	t.Parallel()
 	start := func(dir string, acceptLoss bool, groups ...uint32) error {

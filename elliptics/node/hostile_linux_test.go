@@ -155,8 +155,8 @@ func hostiles() []hostile {
 	}
 }
 
-// besiege keeps count hostile connections open until the end of the test, and reconnects
-// those that the node closes.
+// besiege keeps hostile connections open until the end of the test, and reopens each connection that the node
+// closes. The parameter count is the number of connections.
 func besiege(t testing.TB, n *Node, count int, run func(net.Conn) error) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var wg sync.WaitGroup
@@ -215,7 +215,7 @@ func (c neighbour) step(ctx context.Context, name string, data []byte) error {
 	return nil
 }
 
-// startBesieged opens a node with the records that hostiles ask for.
+// startBesieged opens a node that stores the records which the hostile clients request.
 func startBesieged(t testing.TB) *Node {
 	n := startNode(t, listening, func(cfg *Config) {
 		cfg.MaxRequest, cfg.MaxPeerMemory = hostileRequest, 4*hostileRequest

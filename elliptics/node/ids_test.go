@@ -36,7 +36,7 @@ func TestIDsAreKept(t *testing.T) {
 		}
 	}
 
-	// Remove the copy, which backends of dnet_ioserv do not have.
+	// Remove the checksummed copy of the IDs file. A backend created by dnet_ioserv has no such copy.
 	require.NoError(t, os.Remove(filepath.Join(dir, idsCopy)))
 	require.NoError(t, os.WriteFile(filepath.Join(dir, idsFile), []byte("damaged"), 0o600))
 	_, err := loadIDs(dir, testLog(t))

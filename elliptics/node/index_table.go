@@ -44,8 +44,8 @@ const (
 	editNone
 )
 
-// changeTable performs a read-modify-write of the table at key. The table empty is used if the record is missing. The
-// parameter more is the number of bytes that the change may add.
+// changeTable performs a read-modify-write of the table at key. If the record is missing, it starts from the table
+// in the parameter empty. The parameter more is the number of bytes that the change may add.
 func (n *Node) changeTable(store *engine.DB, key wire.ID, empty wire.IndexTable, more int, change func(*wire.IndexTable) edit) (*engine.Commit, error) {
 	var buf *buffer
 	defer func() { buf.free() }() // the store uses buf until Update returns
@@ -54,7 +54,7 @@ func (n *Node) changeTable(store *engine.DB, key wire.ID, empty wire.IndexTable,
 		if isTable(snap) {
 			size = int64(snap.Info().Size)
 		}
-		// Room for the old table and the new one.
+		// The buffer must have room for both the old table and the new table.
 		need := size + int64(more) + tableRoom
 		if size > n.tables.limit || need+size > n.tables.limit {
 			return nil, fmt.Errorf("%w: the index table has %d bytes, which exceeds the memory limit for index tables", wire.ErrNoMemory, size)
@@ -88,8 +88,9 @@ func (n *Node) changeTable(store *engine.DB, key wire.ID, empty wire.IndexTable,
 	})
 }
 
-// maxTables limits the total size of the tables that one search reads, in bytes, because
-// the reply can be twice as long. It also limits the size of a single table.
+// maxTables returns the limit, in bytes, for the total size of the tables that one search reads. The limit is a
+// fraction of the memory budget, because the reply can be twice as long as the tables. The same limit applies to a
+// single table.
 func (n *Node) maxTables() int64 { return n.tables.limit / 4 }
 
 // The maximum encoding overhead of a table and of an entry, in bytes.

@@ -81,8 +81,9 @@ func (r *request) findBlock(b *wire.IndexRequest) (p packet, s wire.Status) {
 	if len(shards) == 0 {
 		return p, wire.ErrNotFound
 	}
-	// The reply goes at the front of the buffer, followed by the tables. A table entry
-	// takes at least 69 bytes, and at most 74 more in the reply.
+	// The reply goes at the front of the buffer, followed by the tables. Reserve a little more than twice the size
+	// of the tables for the reply: an entry takes at least 69 bytes in a table, and at most 74 additional bytes in
+	// the reply.
 	room := 2*size + size/8 + tableRoom
 	buf, err := r.allocate(room + size)
 	if err != nil {

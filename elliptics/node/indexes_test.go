@@ -52,7 +52,7 @@ func (c *client) updateIndexes(object string, flags wire.IndexFlags, tags []wire
 	return told.Entries, all[1].Status
 }
 
-// internal sends INDEXES_INTERNAL for one object and tag.
+// internal sends an INDEXES_INTERNAL request for one object and one tag.
 func (c *client) internal(object, tag string, e wire.IndexEntry) ([]wire.IndexResult, wire.Status) {
 	c.t.Helper()
 	number := key(object).ObjectTable().ShardOf(shards)
@@ -138,7 +138,7 @@ func TestSetIndexes(t *testing.T) {
 	_, status = c.find(wire.IndexIntersect, names, "red", "never used")
 	require.Equal(t, wire.ErrNotFound, status)
 
-	// Repeating the request changes nothing, but different data does.
+	// Repeating the request changes no shard. A request with different data changes the shard.
 	changed, _ = c.updateIndexes("a", 0, tagged("blue", "2", "red", "1"))
 	require.Empty(t, changed)
 	changed, _ = c.updateIndexes("a", 0, tagged("blue", "new", "blue", "newest"))
@@ -209,7 +209,7 @@ func TestUpdateAndRemoveIndexes(t *testing.T) {
 	}
 }
 
-// A single request that removes a tag covers all of its shards on the node.
+// One request is enough to remove all shards of a tag that are stored on the node.
 func TestDropAllShards(t *testing.T) {
 	c := dial(t, startNode(t, twoShards))
 	var ask wire.IndexRequest
@@ -294,7 +294,7 @@ func TestConcurrentIndexChanges(t *testing.T) {
 	require.Len(t, table.Entries, objects)
 }
 
-// If a group has two backends, setting indexes changes shards on both.
+// If a group has two backends, setting the indexes of an object changes the shards on both backends.
 func TestIndexesOfTwoBackends(t *testing.T) {
 	dir := t.TempDir()
 	n := startNode(t, func(cfg *Config) {

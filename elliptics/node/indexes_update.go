@@ -108,7 +108,7 @@ func sortedTags(entries []wire.IndexEntry) (given []wire.TableEntry, more int) {
 	return slices.CompactFunc(given, func(a, b wire.TableEntry) bool { return a.ID == b.ID }), more
 }
 
-// without returns the entries of the table old whose tags are not in the table given.
+// without returns the entries of the first table (old) whose tags do not appear in the second table (given).
 func without(old, given []wire.TableEntry) []wire.TableEntry {
 	rest := make([]wire.TableEntry, 0, len(old))
 	for _, e := range old {
@@ -119,7 +119,8 @@ func without(old, given []wire.TableEntry) []wire.TableEntry {
 	return rest
 }
 
-// union returns the sorted entries of both tables. For a tag that is in both, the entry from the table given wins.
+// union returns the sorted entries of both tables. If a tag is in both tables, the entry from the second table
+// (given) is used.
 func union(old, given []wire.TableEntry) []wire.TableEntry {
 	all := append(without(old, given), given...)
 	slices.SortFunc(all, func(a, b wire.TableEntry) int { return a.ID.Compare(b.ID) })

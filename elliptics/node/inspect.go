@@ -9,9 +9,9 @@ import (
 	"slices"
 )
 
-// Groups returns the groups that a data directory has or had, in ascending order:
-// none if it does not exist or was never used. For the directory of a single
-// group, it returns an error. It changes nothing.
+// Groups returns, in ascending order, the groups that a data directory has or once had. It returns no groups if the
+// directory does not exist or was never used. It returns an error if dir is the directory of a single group instead
+// of a data directory. Groups changes no files.
 func Groups(dir string) ([]uint32, error) {
 	held, err := readGroups(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -32,7 +32,8 @@ func Groups(dir string) ([]uint32, error) {
 // on dir. It creates and locks nothing. If dir is the directory of a single group, it
 // returns a different error.
 func InUse(dir string) error {
-	// This comes first, because a running node has also locked the directories of its groups.
+	// Check for the directory of a single group before testing the lock, because a running node also locks the
+	// directories of its groups.
 	if _, err := Groups(dir); err != nil {
 		return err
 	}

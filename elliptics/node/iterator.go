@@ -63,8 +63,8 @@ func iterate(r *request) wire.Status {
 	return wire.OK
 }
 
-// keyRanges returns the key ranges of a request, sorted and merged. It returns false if a
-// key range or the time range is reversed.
+// keyRanges returns the key ranges of a request, sorted and merged. It returns false if a key range or the time
+// range ends before it begins.
 func keyRanges(ask *wire.IteratorRequest) ([]wire.IDRange, bool) {
 	if ask.Flags&wire.IteratorTimeRange != 0 && ask.Begin.Compare(ask.End) > 0 {
 		return nil, false
@@ -130,8 +130,8 @@ func (w *walk) iterateRange(rg wire.IDRange) error {
 	return err
 }
 
-// gather adds an entry without data to the batch, which saves a system call. It returns
-// false if the connection is broken.
+// gather adds an entry that has no data to the batch. Batching saves a system call per entry. gather returns false
+// if the connection is broken.
 func (w *walk) gather(a *wire.IteratorReply) bool {
 	h, start := w.answer(), len(w.batch)
 	w.batch = a.Append(append(w.batch, noHeader[:]...))
@@ -220,7 +220,7 @@ func (w *walk) record(key engine.Key, snap *engine.Snapshot) error {
 	return nil
 }
 
-// reply reports the progress of the iterator.
+// reply returns an iterator reply with the given status and the current progress counters.
 func (w *walk) reply(status int32) wire.IteratorReply {
 	iterated := w.iterated.Load()
 	return wire.IteratorReply{Number: w.it.number, Status: status, Iterated: iterated, Total: max(w.total.Load(), iterated)}
@@ -261,8 +261,9 @@ func (r *request) recordData(key engine.Key, snap *engine.Snapshot, offset uint6
 	return packet{stream: s, streamed: info.Size - offset}, info, nil
 }
 
-// keepAlive sends a packet whenever the iterator was silent for a while: it may be skipping records, or waiting for a
-// disk or its turn. It sends nothing after the returned function end has been called.
+// keepAlive starts sending a keep-alive packet whenever the iterator has sent nothing for a while. That happens
+// when the iterator skips records, or waits for the disk or for a CPU slot. No packet is sent after the returned
+// function end has been called.
 func (w *walk) keepAlive() (end func()) {
 	if w.fault.affectsAnswer() {
 		return func() {}

@@ -68,7 +68,7 @@ func (c *client) nextPacket() (f found, r reply) {
 	return f, r
 }
 
-// An iterator with nothing to send sends keep-alive packets, and none after its last packet.
+// An iterator that has no record to send sends keep-alive packets. No keep-alive packet follows its final packet.
 func TestIteratorKeepsAlive(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, listening)
@@ -234,8 +234,8 @@ func TestPauseAndContinue(t *testing.T) {
 		require.Zero(t, first.Number)
 		require.Equal(t, wire.OK, act(t, n, 0, wire.IteratorPause))
 		require.Equal(t, wire.OK, act(t, n, 0, wire.IteratorPause), "again")
-		// Records in flight still arrive, and then nothing until the iterator
-		// is resumed.
+		// After the pause, the records that were already in flight still arrive. Then nothing arrives until the
+		// iterator is resumed.
 		arrived := make(chan reply)
 		ended := make(chan reply, 1)
 		go func() {
@@ -437,7 +437,7 @@ func TestManyBatches(t *testing.T) {
 	}
 }
 
-// One external client cannot use up all iterators.
+// A single external client cannot start so many iterators that none are left for other clients.
 func TestTooManyIterators(t *testing.T) {
 	n := startNode(t, listening)
 	manyRecords(t, dial(t, n))

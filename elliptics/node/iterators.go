@@ -7,8 +7,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// maxIterators limits the iterators of a backend, and maxExternalIterators those of one
-// external connection.
+// maxIterators limits the number of iterators of a backend. maxExternalIterators limits the number of iterators of
+// one external connection.
 const (
 	maxIterators         = 2048
 	maxExternalIterators = 8
@@ -20,7 +20,7 @@ type iterators struct {
 
 	mu     sync.Mutex
 	byID   map[uint64]*iterator
-	closed bool // set until the backend is opened again
+	closed bool // true from close until the backend is opened again
 }
 
 // iterator is a running ITERATOR or READ_RANGE request. Other requests can pause,
@@ -36,8 +36,8 @@ type iterator struct {
 	resume chan struct{} // closed to resume the iterator; nil while it is not paused
 }
 
-// begin starts an iterator with the lowest free number. It returns nil if there are too many, or the backend is
-// closing.
+// begin starts an iterator with the lowest free number. It returns nil if too many iterators are running, or if the
+// backend is closing.
 func (s *iterators) begin(c *conn) *iterator {
 	s.mu.Lock()
 	defer s.mu.Unlock()

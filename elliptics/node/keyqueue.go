@@ -28,7 +28,7 @@ type keyState struct {
 	first, last *request // waiting requests, linked by request.next
 }
 
-// lockMode is how a request holds its key.
+// lockMode says how a request locks its key.
 type lockMode uint8
 
 const (
@@ -46,7 +46,8 @@ func newKeyQueue(start func(*request)) *keyQueue {
 }
 
 func (q *keyQueue) shard(key *wire.ID) *keyShard {
-	// Include the last bytes: the IDs of index shards differ only in the first four.
+	// Hash both the first and the last bytes of the key. The shards of one index differ only in the first four
+	// bytes of their IDs, and the shards of different indexes may differ only in the second half.
 	h := binary.LittleEndian.Uint64(key[:]) ^ binary.LittleEndian.Uint64(key[56:])
 	h ^= h >> 32
 	return &q.shards[(h^h>>7)%uint64(len(q.shards))]

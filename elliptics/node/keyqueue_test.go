@@ -99,9 +99,8 @@ func TestKeyQueue(t *testing.T) {
 	})
 }
 
-// TestRequestsForOneKeyAreInOrder pipelines appends and reads of one key over
-// two connections, one after the other. Every read must see exactly the appends
-// sent before it.
+// TestRequestsForOneKeyAreInOrder pipelines appends and reads of one key, first over one connection and then over a
+// second connection. Every read must see exactly the appends sent before it.
 func TestRequestsForOneKeyAreInOrder(t *testing.T) {
 	n := startNode(t)
 	c := dial(t, n)

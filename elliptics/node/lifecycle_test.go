@@ -54,8 +54,7 @@ func TestListen(t *testing.T) {
 		require.Equal(t, n.Addr().String()+":2", n.Remote())
 		dial(t, n).lookup("k", 0)
 	}
-	// A node that listens on all addresses announces to each client the one
-	// that it dialled.
+	// A node that listens on all addresses announces to each client the address that this client has dialed.
 	n := startNode(t, func(c *Config) { c.Listen, c.AllowRemote = "0.0.0.0:0", true })
 	require.True(t, strings.HasPrefix(n.Remote(), "127.0.0.1:"), n.Remote())
 	for _, host := range []string{"127.0.0.1", "127.0.0.3"} {
@@ -87,8 +86,8 @@ func TestDial(t *testing.T) {
 	require.ErrorIs(t, err, net.ErrClosed)
 }
 
-// During a shutdown, the node answers the running request and the one queued
-// after it, drops a partially received request, and then closes the connection.
+// During a shutdown, the node answers the running request and the request queued after it. It drops a partially
+// received request, and then closes the connection.
 func TestShutdown(t *testing.T) {
 	both(t, func(t *testing.T, transport func(*Config)) {
 		executing := make(chan struct{})
@@ -238,7 +237,7 @@ func TestDataDirectory(t *testing.T) {
 	require.NoError(t, err)
 	require.False(t, running)
 
-	// With a TCP address, tools on this machine still use the socket.
+	// Even if the node also listens on TCP, tools on this machine use the Unix socket.
 	cfg.Listen = "127.0.0.1:0"
 	n, err = OpenDir(dir, []uint32{1}, cfg)
 	require.NoError(t, err)
@@ -261,7 +260,8 @@ func TestDataDirectory(t *testing.T) {
 	require.False(t, running, "the lock is given back when opening fails")
 }
 
-// Most systems limit the path of a socket to about a hundred bytes.
+// The socket works in a directory with a long path, although most systems limit the path of a socket to about a
+// hundred bytes.
 func TestDeepDataDirectory(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), strings.Repeat("d", 200), strings.Repeat("e", 200))
 	n, err := OpenDir(dir, []uint32{1}, Config{Logger: testLog(t)})
@@ -275,7 +275,7 @@ func TestDeepDataDirectory(t *testing.T) {
 	require.Equal(t, wire.ErrNotFound, status)
 }
 
-// If the data directory cannot hold a socket, the node creates it elsewhere.
+// If a socket cannot be created in the data directory, the node creates the socket elsewhere.
 func TestSocketElsewhere(t *testing.T) {
 	dir := t.TempDir()
 	require.NoError(t, os.WriteFile(filepath.Join(dir, socketFile), []byte("not a socket"), 0o600))

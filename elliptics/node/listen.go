@@ -14,8 +14,8 @@ import (
 
 var loopback = netip.AddrFrom4([4]byte{127, 0, 0, 1})
 
-// listen opens the configured listeners, and determines the address that clients
-// are told. If it fails, the caller must call closeListeners.
+// listen opens the configured listeners, and determines the address that the node advertises to clients. If it
+// fails, the caller must call closeListeners.
 func (n *Node) listen() error {
 	n.addr = wire.AddrFrom(netip.AddrPortFrom(loopback, defaultPort))
 	if n.cfg.Socket != "" {
@@ -101,8 +101,7 @@ func (n *Node) accept(l net.Listener) {
 		}
 		addr := n.addr
 		if addr.IsZero() {
-			// The node listens on all addresses: it announces the one that this
-			// client dialled.
+			// The node listens on all addresses, so it advertises the address that this client has dialed.
 			ap := netip.AddrPortFrom(loopback, n.Addr().Port())
 			if local, ok := nc.LocalAddr().(*net.TCPAddr); ok {
 				ap = local.AddrPort()

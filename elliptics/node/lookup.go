@@ -34,7 +34,7 @@ func lookup(r *request) wire.Status {
 	return wire.OK
 }
 
-// describe fills in the reply to LOOKUP and WRITE.
+// describe builds the FileInfo that is the reply to a LOOKUP or a WRITE.
 func (r *request) describe(info engine.Info, position func() (file string, offset uint64)) {
 	file, offset := position()
 	if file != "" {

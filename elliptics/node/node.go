@@ -35,7 +35,7 @@ type Node struct {
 	readOnly atomic.Bool // set for the whole node by the STATUS command
 
 	internal, external *budgets // memory for payloads
-	tables             *memory  // memory for changes of index tables; separate because they block other changes
+	tables             *memory  // memory for changes of index tables, which block other changes
 	internalLane       lane     // buffers for long in-process reads
 	externalLane       lane     // buffers for long reads of external clients
 	disk               chan struct{}
@@ -56,7 +56,7 @@ type Node struct {
 	ctx      context.Context
 	cancel   context.CancelFunc
 	stopping chan struct{}
-	// opening is the context of backends that are being opened.
+	// opening is the context that is used while a backend is being opened.
 	opening       context.Context
 	cancelOpening context.CancelFunc
 
@@ -70,10 +70,10 @@ type Node struct {
 }
 
 const (
-	// maxConnections limits the external connections. At the limit, a new connection
-	// replaces one that has never sent a packet, or is closed if there is none.
+	// maxConnections limits the external connections. At the limit, a new connection replaces a connection that has
+	// never sent a packet. If there is no such connection, the new connection is closed.
 	maxConnections = 4096
-	// maxDiskReads bounds the reads that occupy an operating system thread.
+	// maxDiskReads limits the number of concurrent disk reads, each of which occupies an operating system thread.
 	maxDiskReads = 64
 	// defaultPort is the port that a node without any listener announces.
 	defaultPort = 1025

@@ -31,7 +31,7 @@ func tryLock(f *os.File, exclusive bool) (bool, error) {
 	}
 }
 
-// syncDir makes the names in a directory durable.
+// syncDir syncs a directory, which makes the creation, renaming, and removal of its files durable.
 func syncDir(path string) error {
 	dir, err := os.Open(path)
 	if err != nil {
@@ -70,9 +70,8 @@ func withOwner(dir string, user int, err error) error {
 	}
 }
 
-// keepOwner transfers the files that root has created in dir to the owner of dir, who
-// could not open them otherwise. It ignores errors, because the next start reports an
-// inaccessible file.
+// keepOwner transfers the files that root has created in dir to the owner of dir, who could not open them
+// otherwise. It ignores errors, because the node reports any inaccessible file when it next starts.
 func keepOwner(dir string) {
 	if os.Geteuid() != 0 {
 		return

@@ -30,8 +30,8 @@ func unlock(f *os.File) {
 	_ = windows.UnlockFileEx(windows.Handle(f.Fd()), 0, 1, 0, &windows.Overlapped{Offset: lockOffset})
 }
 
-// syncDir does nothing: Windows cannot flush a directory, and NTFS keeps the
-// order of its names in a journal.
+// syncDir does nothing, because Windows cannot sync a directory. NTFS journals the changes of directory entries in
+// order.
 func syncDir(string) error { return nil }
 
 // withOwner returns err unchanged, because Windows has no numeric user IDs.

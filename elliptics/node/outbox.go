@@ -23,7 +23,8 @@ type outbox struct {
 	step   int    // maximum bytes in one write
 	broken func() // called once, when the connection breaks
 
-	// For external clients, pace tracks how fast they read, and the field taken counts the bytes that they have read.
+	// These fields are for external clients. The field pace tracks how fast the client reads, and the field taken
+	// is the number of bytes that it has read.
 	external bool
 	pace     pace
 	taken    atomic.Int64
@@ -44,16 +45,16 @@ type outbox struct {
 	deadline time.Time
 }
 
-// batch is a sequence of packets: one buffer of small data, with large payloads inserted
-// by reference.
+// batch is a sequence of packets to send. Small data is copied into one buffer, and large payloads are inserted by
+// reference.
 type batch struct {
 	inline   []byte
 	parts    []part
 	finished int // number of requests whose last packet is in this batch
 }
 
-// part is a large payload, either a buffer or a stream, that is inserted into the batch's inline data. The field at
-// is the offset.
+// part is a large payload in a batch, either a buffer or a stream. The field at is the offset in the batch's inline
+// data where the payload is inserted.
 type part struct {
 	at     int
 	buf    *buffer
@@ -98,8 +99,8 @@ func newOutbox(nc net.Conn, outside bool, broken func()) *outbox {
 	return o
 }
 
-// admit waits until one more request may be in flight and counts it; it returns
-// false when the connection is broken.
+// admit waits until the connection may have one more request in flight, and then increments the number of such
+// requests. It returns false if the connection is broken.
 func (o *outbox) admit() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -113,9 +114,8 @@ func (o *outbox) admit() bool {
 	return true
 }
 
-// allocate waits for a buffer for a reply payload. The caller must queue or free it. It
-// fails if the connection is broken. A client that has not proved to be fast gets only
-// freshAhead bytes instead of maxAhead.
+// allocate waits for a buffer for a reply payload. The caller must queue or free the buffer. allocate fails if the
+// connection is broken. A client that has not proved to be fast gets only freshAhead bytes instead of maxAhead.
 func (o *outbox) allocate(ctx context.Context, m *memory, n int64, holder *conn) (*buffer, error) {
 	part := min(n, maxAhead)
 	if holder != nil && !holder.isFast() {
@@ -227,9 +227,9 @@ func (o *outbox) queue(p packet) (send bool) {
 	return send
 }
 
-// putAnswers queues the encoded last packets of n requests, and sends them if there is no
-// other sender. It hands packets that others queue meanwhile to a new goroutine, so that
-// the caller does not block on them.
+// putAnswers queues the already encoded final packets of n requests, and sends them unless another goroutine is
+// sending. If other goroutines queue packets meanwhile, a new goroutine sends those packets, so that the caller
+// does not block on them.
 func (o *outbox) putAnswers(row []byte, n int) {
 	o.mu.Lock()
 	if o.err != nil {
@@ -418,7 +418,8 @@ func (o *outbox) writeVec(vec [][]byte) error {
 	if len(vec) == 0 {
 		return nil
 	}
-	// Move the deadline only when necessary, because moving it for each write would cost more than a small write.
+	// Extend the write deadline only when it gets close. Setting the deadline for each write would cost more than a
+	// small write itself.
 	if now := time.Now(); o.deadline.Sub(now) < sendTimeout {
 		o.deadline = now.Add(sendTimeout + sendTimeout/4)
 		if err := o.nc.SetWriteDeadline(o.deadline); err != nil {

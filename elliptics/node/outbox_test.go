@@ -37,7 +37,7 @@ func TestOutboxSendsEverything(t *testing.T) {
 		for range 2 * answers {
 			require.True(t, o.admit())
 		}
-		all.Go(func() { // the reader
+		all.Go(func() { // this goroutine acts as the connection's reader
 			for range answers {
 				o.putAnswers(make([]byte, wire.HeaderSize), 1)
 			}

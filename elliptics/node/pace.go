@@ -6,9 +6,9 @@ import (
 )
 
 const (
-	// paceRate is the minimum transfer rate of an external client while others wait for
-	// memory, in bytes per second. paceGrace is how long it may pause. When nobody waits,
-	// only the much longer timeouts apply.
+	// paceRate is the minimum transfer rate of an external client while others wait for memory, in bytes per
+	// second. paceGrace is how long such a client may pause. While no request waits for memory, only the much
+	// longer timeouts apply.
 	paceRate  = 256 << 10
 	paceGrace = 250 * time.Millisecond
 )
@@ -28,10 +28,10 @@ func clock() int64 { return int64(time.Since(processStart)) + 1 }
 // reset restores the full budget.
 func (p *pace) reset() { p.budget = paceGrace }
 
-// resume starts waiting for the client.
+// resume starts the clock, because the node begins to wait for the client.
 func (p *pace) resume() { p.due.Store(clock() + int64(p.budget)) }
 
-// pause stops waiting, and credits the client for the n bytes that it has transferred.
+// pause stops the clock, and adds waiting time to the budget for the n bytes that the client has transferred.
 func (p *pace) pause(n int) {
 	p.budget = max(time.Duration(p.due.Load()-clock()), -paceGrace)
 	p.budget = min(p.budget+time.Duration(n)*time.Second/paceRate, paceGrace)

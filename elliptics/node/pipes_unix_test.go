@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A named pipe in place of a file, or of the directory itself, is reported or replaced.
-// It blocks neither OpenDir nor Running.
+// If a named pipe is in the place of a file or of the data directory itself, the node reports an error or replaces
+// the pipe. Neither OpenDir nor Running blocks on the pipe.
 func TestNamedPipesInADataDirectory(t *testing.T) {
 	t.Parallel()
 	cfg := Config{MinFree: 1 << 20, Logger: testLog(t)}

@@ -8,12 +8,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// maxBuffered is the size up to which a record is read into memory before it is
-// sent. A larger one is verified first and read again while it is sent.
+// maxBuffered is the size up to which a record is read into memory before it is sent. A larger record is read
+// twice: once to verify it, and again while it is sent.
 const maxBuffered = 16 << 20
 
-// maxBuffered returns the limit for this connection, which is much lower until the client
-// has proved to be fast.
+// maxBuffered returns the size of the largest record that is buffered for this connection. The limit is much lower
+// until the client has proved to be fast.
 func (c *conn) maxBuffered() uint64 {
 	if c.isFast() {
 		return maxBuffered
@@ -118,7 +118,7 @@ func describeRead(io *wire.IOAttr, info engine.Info) wire.Status {
 	return wire.OK
 }
 
-// streamRecord prepares an answer that is too large for memory.
+// streamRecord prepares the reply for a record that is too large to buffer in memory.
 func (r *request) streamRecord(io *wire.IOAttr, snap *engine.Snapshot, offset uint64) (packet, wire.Status) {
 	var h hash.Hash
 	if io.Flags&wire.IOChecksum != 0 {

@@ -86,7 +86,7 @@ func TestReadRange(t *testing.T) {
 	})
 }
 
-// A batch may end with the last record of the range.
+// The result is also correct if a batch ends exactly at the last record of the range.
 func TestReadRangeOfOneBatch(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, func(cfg *Config) { cfg.Sync = SyncNone })

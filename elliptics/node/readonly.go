@@ -11,9 +11,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// openReadOnly opens a data directory on a read-only file system, such as a failing disk
-// or a snapshot. It creates a temporary directory with symbolic links to the files. The
-// writes that opening requires, such as updating the index, go there.
+// openReadOnly opens a data directory on a read-only file system, such as a failing disk or a snapshot. It creates
+// a temporary directory with symbolic links to the files. The writes that opening requires, such as updating the
+// index, go to the temporary directory.
 func openReadOnly(path string) (*dataDir, error) {
 	locks, err := openLocks(path, os.O_RDONLY)
 	if err != nil {
@@ -33,8 +33,8 @@ func openReadOnly(path string) (*dataDir, error) {
 	return d, nil
 }
 
-// linkFiles recreates the directory tree at the path from under the path to, with symbolic links in place of files.
-// It skips locks, sockets, and reserve files, which are recreated anyway.
+// linkFiles recreates a directory tree, with symbolic links in place of files. The parameters from and to are the
+// source and destination paths. It skips locks, sockets, and reserve files, which are recreated anyway.
 func linkFiles(from, to string) error {
 	return filepath.WalkDir(from, func(path string, e fs.DirEntry, err error) error {
 		if err != nil {

@@ -120,8 +120,8 @@ func (c *conn) receiveSteps(r *request, size int64) error {
 	}
 }
 
-// endReceive clears the read deadline. If the client was asked to release its buffer
-// after the payload was complete, it keeps the buffer.
+// endReceive clears the read deadline. If the reader was asked to release its buffer when the payload was already
+// complete, the request keeps the buffer.
 func (c *conn) endReceive(extended bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -133,7 +133,7 @@ func (c *conn) endReceive(extended bool) {
 
 // fill reads len(p) bytes, and extends the deadline while they keep arriving.
 func (c *conn) fill(p []byte) (int, error) {
-	n, fresh := 0, 0 // bytes since the deadline was moved
+	n, fresh := 0, 0 // fresh: bytes read since the deadline was last extended
 	for n < len(p) {
 		if fresh >= receiveStep {
 			if err := c.extend(); err != nil {
@@ -172,7 +172,7 @@ func (c *conn) discard(size uint64) error {
 	return c.setReadDeadline(time.Time{})
 }
 
-// extend moves the deadline for the next receiveStep bytes.
+// extend extends the read deadline, to give the client time for the next receiveStep bytes.
 func (c *conn) extend() error {
 	return c.setReadDeadline(time.Now().Add(c.node.cfg.receiveTimeout))
 }
@@ -196,7 +196,8 @@ func (c *conn) isFast() bool {
 	return !c.external || c.keepsUp.Load() || c.out.taken.Load() >= keepUpBytes
 }
 
-// keepUpBytes is larger than the kernel's socket buffers for one connection.
+// keepUpBytes is the number of bytes that a client must read to prove that it is fast. It is larger than the
+// kernel's socket buffers for one connection.
 const keepUpBytes = 16 << 20
 
 var errSlow = errors.New("the client is too slow and holds memory that others need")

@@ -16,8 +16,8 @@ type Record struct {
 	snap    *engine.Snapshot
 }
 
-// OpenRecord looks up a record, and returns early if ctx ends. If it or a later ReadAt
-// fails, fall back to [Node.Read], which either succeeds or reports the actual cause.
+// OpenRecord looks up a record, and returns early if ctx ends. If OpenRecord or a later ReadAt fails, fall back to
+// [Node.Read], which either succeeds or reports the actual cause.
 func (n *Node) OpenRecord(ctx context.Context, group uint32, key wire.ID) (*Record, error) {
 	r, err := n.begin(wire.Header{Command: wire.CmdLookup, Group: group, ID: key})
 	if err != nil {

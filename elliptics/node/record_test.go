@@ -13,7 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// An open Record delays nothing, and never returns the bytes of another version.
+// An open Record does not block other operations, and never returns the bytes of another version of the record.
 func TestRecordHoldsNothing(t *testing.T) {
 	n := startNode(t, func(cfg *Config) {
 		cfg.engineOptions = func(_ Backend, opt *engine.Options) { opt.SegmentSize = 1 << 20 }
@@ -72,7 +72,7 @@ func TestRecordHoldsNothing(t *testing.T) {
 	require.Error(t, read())
 }
 
-// OpenRecord fails for the cases that need a request.
+// OpenRecord fails in the cases where the caller must send a request through a client instead.
 func TestRecordsThatNeedRequests(t *testing.T) {
 	n := startNode(t, twoBackends(t))
 	c := dial(t, n)

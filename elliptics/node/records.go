@@ -103,12 +103,11 @@ func (r *request) readAll(snap *engine.Snapshot) (*buffer, error) {
 	return buf, nil
 }
 
-// Write is the in-process equivalent of WRITE, and does not copy data. io.Flags selects
-// the kind of write, and io.Size is ignored. wire.FlagUseReserve and wire.FlagReclaim in
-// flags let the write use reserved disk space.
+// Write is the in-process equivalent of WRITE, and does not copy data. io.Flags selects the kind of write, and
+// io.Size is ignored. wire.FlagUseReserve and wire.FlagReclaim in flags let the write use reserved disk space.
 //
-// Write returns once the write is ordered in the log: after a power failure, no later write to the group survives
-// without it. The write is durable when the returned function wait has returned nil.
+// Write returns once the write is ordered in the log: after a power failure, if this write is lost, all later
+// writes to the group are lost too. The write is durable when the returned function wait has returned nil.
 //
 // The caller must not modify data until the callback done is called. That may be after Write has returned, because
 // the disk may still be writing it. done is always called, unless the error is ErrNeedsRequest.
@@ -270,7 +269,8 @@ func (n *Node) awaitCommit(ctx context.Context, commit *engine.Commit) error {
 	return commitStatus(n.statusOf(&request{hdr: wire.Header{Command: wire.CmdWrite}}, err))
 }
 
-// hasOneLog reports whether a group has only one backend, so that its changes have one order.
+// hasOneLog reports whether a group has only one backend, in which case all its changes are ordered in a single
+// log.
 func (n *Node) hasOneLog(group uint32) bool {
 	logs := 0
 	for _, b := range n.backends {

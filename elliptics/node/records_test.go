@@ -80,7 +80,7 @@ func TestFailedWrites(t *testing.T) {
 	require.ErrorIs(t, write(n, 1, wire.IOAttr{}, "x"), ErrNeedsRequest, "faults are for requests")
 }
 
-// hangingFS is a disk whose writes block while stuck is locked.
+// hangingFS is a disk whose writes block while the mutex in the field stuck is locked.
 type hangingFS struct {
 	vfs.FS
 	stuck sync.RWMutex
@@ -102,8 +102,8 @@ func (f hangingFile) WriteAt(p []byte, at int64) (int, error) {
 	return f.File.WriteAt(p, at)
 }
 
-// A caller does not wait for a hanging disk, but the write's buffer stays in
-// use.
+// The caller of a write does not wait for a disk that hangs. The write's buffer stays in use until the disk has
+// finished.
 func TestWriteRecordOnHangingDisk(t *testing.T) {
 	fs := &hangingFS{FS: vfs.NewMem()}
 	n := startNode(t, func(cfg *Config) {
@@ -125,7 +125,8 @@ func TestWriteRecordOnHangingDisk(t *testing.T) {
 	<-released
 }
 
-// A power loss drops only a suffix of the ordered writes, and never an acknowledged one.
+// A power loss may drop the most recent writes, but never an earlier write without all later writes, and never an
+// acknowledged write.
 func TestPowerFailureKeepsOrder(t *testing.T) {
 	for seed := range uint64(12) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {

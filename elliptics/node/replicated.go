@@ -131,7 +131,7 @@ func (r *records) use(f func(*engine.DB) error) error {
 	return withStatus(f(store))
 }
 
-// withStatus adds a status to the errors of the engine that a Replicator handles.
+// withStatus wraps an engine error with a wire status, if it is an error that a Replicator must handle.
 func withStatus(err error) error {
 	switch {
 	case errors.Is(err, engine.ErrCorrupt):
@@ -181,10 +181,10 @@ func (r *request) replicated() (s wire.Status, done bool) {
 	return s, s != wire.OK
 }
 
-// readReplicated is like readStored, for a replicated group. It always verifies
-// checksums, and restores a corrupted record from another member. It restores a missing
-// record only for a NOCSUM read, which is how chunks are read. After the read barrier
-// only chunks can be missing, and tools probe thousands of absent records.
+// readReplicated is like readStored, for a replicated group. It always verifies checksums, and restores a corrupted
+// record from another member. It restores a missing record only for a NOCSUM read, which is how chunks are read.
+// Restoring other missing records would be wasted work: after the read barrier only chunks can be missing on this
+// member, and tools probe thousands of records that do not exist.
 func (r *request) readReplicated(by nodelink.Replicator, io *wire.IOAttr) (packet, wire.Status) {
 	asked := *io
 	io.Flags &^= wire.IONoChecksum
@@ -214,5 +214,5 @@ func (r *request) replicatedIO() wire.Status {
 	return wire.OK
 }
 
-// emptyWrite are the flags with which a record without data can be written.
+// emptyWrite is the combination of flags that allows writing a record without data.
 const emptyWrite = wire.IOPrepare | wire.IOCommit | wire.IOPlainWrite

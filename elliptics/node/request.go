@@ -104,8 +104,8 @@ func (r *request) release() {
 	}
 }
 
-// answer returns the header for a reply. It is a copy of the request's header, with REPLY instead of NEED_ACK. It
-// clears MORE, because the reply would otherwise never end.
+// answer returns the header for a reply. The header is a copy of the request's header, with the flag REPLY instead
+// of NEED_ACK. The flag MORE is cleared, because the client would otherwise wait for further packets forever.
 func (r *request) answer() *wire.Header {
 	r.reply = r.hdr
 	r.reply.Flags = r.hdr.Flags&^(wire.FlagNeedAck|wire.FlagMore) | wire.FlagReply

@@ -49,7 +49,7 @@ func reverseLookup(r *request) wire.Status {
 	return wire.OK
 }
 
-// nodeAnswer returns the header of the answers about the node itself.
+// nodeAnswer returns the header for a reply that describes the node itself rather than a record.
 func (r *request) nodeAnswer() *wire.Header {
 	a := r.answer()
 	a.Flags = a.Flags &^ wire.FlagDirect
@@ -83,8 +83,8 @@ func (n *Node) pushIDs(b *backend) {
 	}
 }
 
-// maxNotificationBacklog is the most bytes that may be queued for a client when a
-// notification is added.
+// maxNotificationBacklog limits the bytes that may already be queued for a client when the node adds a
+// notification.
 const maxNotificationBacklog = 4 << 20
 
 var errNotReading = errors.New("the client does not read its notifications")

@@ -24,8 +24,8 @@ func routeList(r *request) wire.Status {
 	return wire.OK
 }
 
-// isOwn reports whether a is an address of this node. Filtering those out lets all nodes
-// use the same list of peers.
+// isOwn reports whether a is an address of this node. Each node filters out its own addresses, so that all nodes
+// can use the same list of peers.
 func (n *Node) isOwn(a wire.Addr) bool {
 	if a == n.addr {
 		return true

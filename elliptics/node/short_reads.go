@@ -17,7 +17,7 @@ const (
 	gatheredBytes = 64 << 10
 )
 
-// gathered holds answers that are not in the outbox yet.
+// gathered is a batch of replies that have not been passed to the outbox yet.
 type gathered struct {
 	encoded []byte
 	n       int
@@ -52,7 +52,7 @@ func (c *conn) answerAtOnce(r *request) bool {
 	return true
 }
 
-// gather adds an answer with the data of a record. It closes snap.
+// gather adds a reply with the data of a record to the batch. It closes snap.
 func (c *conn) gather(r *request, snap *engine.Snapshot) bool {
 	defer snap.Close()
 	offset := r.io.Offset

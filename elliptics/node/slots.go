@@ -2,10 +2,9 @@ package node
 
 import "time"
 
-// External clients could saturate all CPUs with requests that read many records, and
-// starve everything else. Such requests therefore need one of a limited number of CPU
-// slots. They release it after each record, and while they wait for memory or for their
-// client.
+// External clients could saturate all CPUs with requests that read many records, and starve everything else. Such
+// requests therefore need one of a limited number of CPU slots. A request releases its slot after each record, and
+// while it waits for memory or for its client.
 
 // newCPUSlots returns a semaphore with one slot for every two CPUs.
 func newCPUSlots(processors int) chan struct{} { return make(chan struct{}, max(1, processors/2)) }
@@ -56,9 +55,9 @@ const (
 	maxRest = int64(100 * time.Millisecond)
 )
 
-// yieldToOwn gives priority to in-process requests. If there were any recently, it sleeps in proportion to the
-// parameter worked, which is the request's working time in nanoseconds. The caller keeps its slot, so the pause
-// throttles all external clients.
+// yieldToOwn gives priority to in-process requests. If there was an in-process request recently, yieldToOwn sleeps
+// in proportion to the parameter worked, which is the request's working time in nanoseconds. The caller keeps its
+// slot, so the pause throttles all external clients.
 func (n *Node) yieldToOwn(worked int64) {
 	if clock()-n.ownRequest.Load() > int64(ownPriorityTime) {
 		return

@@ -2,7 +2,7 @@ package node
 
 import "github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 
-// nodeFlags are the configured flags of a server that takes part in a cluster,
+// nodeFlags is the value that STATUS reports as the node's flags. It marks a server that takes part in a cluster,
 // which is what clients expect.
 const nodeFlags = 1
 

@@ -22,7 +22,8 @@ func write(r *request) wire.Status {
 	io := &r.io
 	data := r.payload()
 	if io.Size > uint64(len(data)) || io.ID != r.hdr.ID {
-		// With different IDs, dnet_ioserv would lock and compare one record but change the other.
+		// Reject a request whose header and I/O attribute have different IDs. dnet_ioserv would lock and compare
+		// one record, but change the other record.
 		return wire.ErrInvalid
 	}
 	data = data[:io.Size]
@@ -96,8 +97,8 @@ func (r *request) change(data [][]byte) (w writePlan, commit *engine.Commit, err
 	return w, commit, err
 }
 
-// checkConditions checks the compare-and-swap and timestamp conditions of a write. They
-// always hold for a missing or uncommitted record.
+// checkConditions checks the compare-and-swap and timestamp conditions of a write. The conditions are always met
+// for a missing or uncommitted record.
 func (n *Node) checkConditions(io *wire.IOAttr, old *engine.Snapshot, known *checksummed) error {
 	if io.Flags&(wire.IOCompareAndSwap|wire.IOCASTimestamp) == 0 || old == nil {
 		return nil
@@ -132,9 +133,9 @@ func (n *Node) checkConditions(io *wire.IOAttr, old *engine.Snapshot, known *che
 	return nil
 }
 
-// maxCompared is the largest record that a compare-and-swap hashes while holding the
-// striped key lock, which blocks other keys too. A larger record is hashed outside the
-// lock, and again if it has changed since.
+// maxCompared is the largest record that a compare-and-swap hashes while holding the striped key lock, which blocks
+// other keys too. A larger record is hashed outside the lock, and is hashed again if it has changed in the
+// meantime.
 const maxCompared = 64 << 10
 
 var errChanged = errors.New("the record has changed since it was read")
@@ -169,9 +170,9 @@ func (n *Node) tooLong(old *engine.Info, c *engine.Change) bool {
 	return is > was && is > uint64(n.cfg.MaxRecord)
 }
 
-// writtenChecksum returns the SHA-512 of the record after the write, if the header
-// requests it. It is zero for an uncommitted record. dnet_ioserv instead hashes the
-// written range, or more, depending on the kind of write.
+// writtenChecksum returns the SHA-512 of the entire record after the write, if the header requests a checksum. The
+// checksum is zero for an uncommitted record. dnet_ioserv differs: it hashes the written range, or more, depending
+// on the kind of write.
 func (r *request) writtenChecksum(w *writePlan, data []byte) (sum [64]byte, s wire.Status) {
 	n := r.conn.node
 	switch {
@@ -263,8 +264,8 @@ func planWrite(old *engine.Info, io *wire.IOAttr) (w writePlan, s wire.Status) {
 		case committed:
 			return w, wire.ErrPermission
 		case commit && io.Num > old.Reserved:
-			// Refuse the commit. dnet_ioserv accepts a little more than was reserved, but cannot read the record
-			// afterwards.
+			// Refuse a commit beyond the reserved size. dnet_ioserv accepts a little more than was reserved, but
+			// cannot read the record afterwards.
 			return w, wire.ErrRange
 		case commit:
 			c.Size, c.Reserved = io.Num, old.Reserved

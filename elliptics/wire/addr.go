@@ -11,8 +11,8 @@ import (
 // AddrSize is the length of an address in bytes.
 const AddrSize = 32
 
-// Address families, with the numbers of Linux. FamilyUnix appears in Remote
-// only: an Addr is sent to other machines, which cannot reach a unix socket.
+// These are the address families, numbered as on Linux. FamilyUnix appears only in a Remote, never in an Addr,
+// because an Addr is sent to other machines, which cannot reach a unix socket.
 const (
 	FamilyUnix = 1
 	FamilyIPv4 = 2
@@ -44,7 +44,7 @@ func AddrFrom(ap netip.AddrPort) Addr {
 	return a
 }
 
-// IsZero reports whether a is all zero, which is an error wherever it appears.
+// IsZero reports whether a is all zero, which is never a valid address.
 func (a Addr) IsZero() bool { return a == Addr{} }
 
 // AddrPort returns the address in Go's form; ok is false when the family is
@@ -89,8 +89,7 @@ func ParseRemote(s string) (Remote, error) {
 		return Remote{}, fmt.Errorf("remote %q: %s; expected host:port:family with family 2 (IPv4) or 10 (IPv6), as in 127.0.0.1:1025:2, or unix:PATH", s, why)
 	}
 	if path, ok := strings.CutPrefix(s, unixPrefix); ok {
-		// A name that starts with @ is an abstract socket, which has no
-		// permissions.
+		// Reject a name that starts with @. It denotes an abstract socket, which file permissions cannot protect.
 		if path == "" || path[0] == '@' || strings.IndexByte(path, 0) >= 0 {
 			return fail("no path")
 		}

@@ -13,14 +13,14 @@ type Auth struct {
 
 const authSize = 64
 
-// Append writes the 64 bytes of a to dst.
+// Append appends the 64-byte encoding of the receiver to dst.
 func (a *Auth) Append(dst []byte) []byte {
 	dst = append(dst, a.Cookie[:]...)
 	dst = le.AppendUint64(dst, a.Flags)
 	return append(dst, make([]byte, 24)...)
 }
 
-// Decode reads a from the whole of src.
+// Decode decodes src into the receiver. The encoding must fill all of src.
 func (a *Auth) Decode(src []byte) error {
 	if len(src) != authSize {
 		return malformed("cookie has %d bytes, %d expected", len(src), authSize)

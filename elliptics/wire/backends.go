@@ -5,7 +5,7 @@ import "strconv"
 // BackendState is the state of a backend.
 type BackendState int32
 
-// States.
+// These are the states of a backend.
 const (
 	BackendUninitialised BackendState = -1
 	BackendDisabled      BackendState = 0
@@ -120,7 +120,7 @@ func (s *BackendStatuses) Decode(src []byte) error {
 // BackendCommand is the action of a BACKEND_CONTROL request.
 type BackendCommand uint32
 
-// Backend commands.
+// These are the commands of a BACKEND_CONTROL request.
 const (
 	BackendEnable      BackendCommand = 0
 	BackendDisable     BackendCommand = 1

@@ -35,8 +35,8 @@ func fuzz[T any, P interface {
 			return
 		}
 		b := P(&v).Append(nil)
-		// The smallest element with an announced count has 16 bytes, and
-		// msgpack entries with 2 fields may be re-encoded with 4.
+		// The size limit allows for some growth: the smallest element with an announced count has 16 bytes, and a
+		// msgpack entry with 2 fields may be re-encoded with 4 fields.
 		if _, compressed := any(&v).(*wire.MonitorReply); !compressed {
 			require.LessOrEqual(t, len(b), 2*len(src)+16)
 		}

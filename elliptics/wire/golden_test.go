@@ -131,7 +131,8 @@ func TestCaptures(t *testing.T) {
 				require.NotNil(t, c, "packet %d: nothing decodes %s", i, p.Op)
 				require.NoError(t, c.Decode(p.Payload()), "packet %d", i)
 				if _, ok := c.(*wire.MonitorReply); ok {
-					// Compressors differ in their output for the same text.
+					// Compare the decompressed text, because different compressors produce different bytes for the
+					// same text.
 					again := wire.MonitorReply{}
 					require.NoError(t, again.Decode(c.Append(nil)))
 					require.Equal(t, c, &again)

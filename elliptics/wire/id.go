@@ -12,9 +12,8 @@ const IDSize = 64
 // ID names an object. The same id is used in every group.
 type ID [IDSize]byte
 
-// HashID derives the id of a key: SHA-512 of the key or, within a namespace, of
-// the namespace, one zero byte and the key. An empty namespace means no
-// namespace.
+// HashID derives the id of a key. Without a namespace, the id is the SHA-512 of the key. With a namespace, it is
+// the SHA-512 of the namespace, one zero byte, and the key. An empty namespace means no namespace.
 func HashID(namespace, key string) ID {
 	buf := make([]byte, 0, 128)
 	if namespace != "" {

@@ -4,14 +4,14 @@ package wire
 // INDEXES_INTERNAL.
 type IndexFlags uint32
 
-// Flags of INDEXES_UPDATE. Without a flag, the given tags replace all others.
+// Flags of INDEXES_UPDATE. Without a flag, the given tags replace all existing tags of the object.
 const (
 	IndexAdd    IndexFlags = 4  // add the given tags
 	IndexRemove IndexFlags = 16 // remove the given tags
 )
 
-// Flags of INDEXES_FIND. A request has exactly one of the first two;
-// IndexFind.Append sets the last one.
+// These are the flags of INDEXES_FIND. A request has either IndexIntersect or IndexUnite. IndexFind.Append sets
+// indexMore.
 const (
 	IndexIntersect IndexFlags = 1 // objects that have all tags
 	IndexUnite     IndexFlags = 2 // objects that have any of the tags

@@ -8,7 +8,7 @@ const IOAttrSize = 208
 // IOFlags are the flags of a storage request inside its IOAttr.
 type IOFlags uint32
 
-// Io flags.
+// These are the flags of IOAttr.
 const (
 	IOAppend              IOFlags = 1 << 1  // WRITE: append at the end of the record
 	IOPrepare             IOFlags = 1 << 4  // WRITE: reserve Num bytes

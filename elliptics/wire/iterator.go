@@ -3,7 +3,8 @@ package wire
 // IteratorAction is the action of an ITERATOR request.
 type IteratorAction uint32
 
-// These are the iterator actions. All but the first refer to a running iterator by number.
+// These are the iterator actions. Every action except the one that starts an iterator refers to a running iterator
+// by its number.
 const (
 	IteratorStart    IteratorAction = 1
 	IteratorPause    IteratorAction = 2

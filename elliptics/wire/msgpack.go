@@ -6,10 +6,9 @@ import (
 	"math"
 )
 
-// The index tables use the msgpack format of 2012: its only string type is raw
-// (now str), without the form with 8-bit lengths. Servers cannot read the types
-// that were added later and that current libraries write, hence this
-// implementation.
+// The index tables use the msgpack format of 2012. Its only string type is raw (now called str), which has no form
+// with an 8-bit length. Current msgpack libraries write newer types that Elliptics servers cannot read, so this
+// package has its own implementation.
 
 const (
 	packFixArray = 0x90
@@ -114,7 +113,7 @@ func (u *unpacker) first() byte {
 	return 0
 }
 
-// array returns the length of an array, which must be in the range [least, most].
+// array returns the length of an array, which must be between the two given bounds, inclusive.
 func (u *unpacker) array(least, most int) int {
 	var n uint64
 	switch c := u.first(); {

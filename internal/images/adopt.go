@@ -13,16 +13,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// This file adopts content that another storage layout keeps in the same
-// groups. The content gets the records of this package, and its chunks stay in
-// place. The old record must exist until the adoption has returned. Every
-// function is idempotent, so calling it again completes an interrupted
-// adoption.
+// This file adopts content that another storage layout has stored in the same groups. Adoption writes this
+// package's records for the content, and leaves the chunks in place. The record of the old layout must exist until
+// the adoption has returned. Every function is idempotent, so calling it again completes an interrupted adoption.
 
 // ErrChanged means that a record was changed or removed while it was adopted.
 var ErrChanged = errors.New("changed during the conversion")
 
-// AdoptBlob adds a blob with the content of another record to a repository.
+// AdoptBlob adds a blob to a repository. The blob takes over the content of a record from the old layout.
 func (s *Store) AdoptBlob(ctx context.Context, repository string, d digest.Digest, old *format.Record) error {
 	if err := errors.Join(CheckRepository(repository), CheckDigest(d)); err != nil {
 		return err
@@ -62,8 +60,8 @@ func (s *Store) AdoptBlob(ctx context.Context, repository string, d digest.Diges
 	)
 }
 
-// takeOver registers the record called name as a future owner of the content of the record old. It
-// then verifies that the old record still refers to that content.
+// takeOver registers the record with the given name as a future owner of the content that the old record refers to.
+// It then verifies that the old record still refers to that content.
 func (s *Store) takeOver(ctx context.Context, old *format.Record, name string) error {
 	if old.Content.Empty() {
 		return nil
@@ -78,8 +76,8 @@ func (s *Store) takeOver(ctx context.Context, old *format.Record, name string) e
 	return err
 }
 
-// HasContent reports whether a blob or, if d is empty, an upload has exactly this
-// content.
+// HasContent reports whether the blob with digest d has exactly the given content. If d is empty, it checks the
+// given upload instead.
 func (s *Store) HasContent(ctx context.Context, d digest.Digest, upload string, c format.Content) (bool, error) {
 	key := db.BlobKey(d)
 	if d == "" {
@@ -89,9 +87,9 @@ func (s *Store) HasContent(ctx context.Context, d digest.Digest, upload string, 
 	return rec != nil && rec.Content.Equal(&c), err
 }
 
-// AdoptManifest adds a manifest with the content of another record to a
-// repository. Its references may be missing. pushed is the time of the original
-// push; a manifest that was deleted here after that time stays deleted.
+// AdoptManifest adds a manifest to a repository. The manifest takes over the content of a record from the old
+// layout, and its references may be missing. The parameter pushed is the time of the original push. If the manifest
+// was deleted from this registry after that time, it stays deleted.
 func (s *Store) AdoptManifest(ctx context.Context, repository string, d digest.Digest, old *format.Record, pushed format.Timestamp) error {
 	if err := errors.Join(CheckRepository(repository), CheckDigest(d)); err != nil {
 		return err

@@ -13,12 +13,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// announceBatch is the number of references whose back-references are added at a time. It limits the
-// waste that a refused manifest leaves, which is one short back-reference list for each missing
-// reference. Docker images have at most 127 layers.
+// announceBatch is the number of references whose back-references are added at a time. A refused manifest leaves
+// one short, useless back-reference list for each missing reference, and the batch size limits how many such lists
+// it leaves. One batch is enough for a Docker image, which has at most 127 layers.
 const announceBatch = 128
 
-// maxAbsent limits db.Manifest.Absent, which is stored in the manifest's record.
+// maxAbsent limits the length of the list db.Manifest.Absent, because that list is stored in the manifest's record.
 const maxAbsent = 256
 
 // announceAll adds back-references to all references of the manifest, and then
@@ -69,10 +69,9 @@ func (p *put) announce(ctx context.Context, ts format.Timestamp, references []db
 	return s.records.AppendAll(ctx, lists...)
 }
 
-// refuse returns an error if the request is already bound to fail. It runs
-// before announce, because a back-reference blocks the deletion of its target
-// for a while. It reads only the references that this process has not seen in
-// the repository, or all references if a quota applies.
+// refuse returns an error if the request is already certain to fail. It runs before announce, because a
+// back-reference blocks the deletion of its target for a while. It reads only the references that this process has
+// not seen in the repository, or all references if a quota applies.
 func (p *put) refuse(ctx context.Context) error {
 	rules := p.store.db.Rules()
 	rest, quota := p.doc.References, len(rules.Scopes(p.repository)) > 0
@@ -178,8 +177,9 @@ func (p *put) check(ctx context.Context, references []db.Reference, keep bool) (
 	return old, tags, nil
 }
 
-// checkOwner refuses a push to a followed repository. rec is the record of its owner, which
-// is read in a batch with the references, so that the check costs no round trip.
+// checkOwner refuses a push to a repository that is replicated from another registry (a followed repository). rec
+// is the repository's owner record. That record is read in the same batch as the references, so that the check
+// costs no round trip.
 func (p *put) checkOwner(rec *format.Record) error {
 	o, err := parseOwner(rec)
 	if err != nil || p.restore != nil {

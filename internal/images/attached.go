@@ -93,8 +93,8 @@ func (s *Store) UntagAttached(ctx context.Context, repository string, d digest.D
 }
 
 func (s *Store) untagAttached(ctx context.Context, repository, tag string, d digest.Digest, rec *format.Record, by string) error {
-	// Read the tag before the manifest. If the tag was set after the image was
-	// pushed again, the second read then sees the new version of the image.
+	// Read the tag before the manifest. If the image was pushed again and the tag was set afterwards, the read of
+	// the manifest then sees the new version of the image.
 	t, err := s.db.ReadTag(ctx, repository, tag)
 	if err != nil || t.Digest == "" {
 		return err

@@ -15,8 +15,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Blob is a blob as it was when it was looked up. Its content stays readable for a grace period after
-// the blob is removed.
+// Blob is a snapshot of a blob at the time of its lookup. Its content stays readable for a grace period after the
+// blob is removed.
 type Blob struct {
 	Digest digest.Digest
 	Size   int64     // bytes
@@ -95,10 +95,10 @@ func (s *Store) found(ctx context.Context, repository string, d digest.Digest, l
 	return b, nil
 }
 
-// used reports whether a link or blob record can be served. A condemned record stays for at least one
-// grace period, so it is served unconditionally for half of that time, and afterwards only while
-// something refers to it. used does not clear the mark; only a push that has already added its
-// back-reference may do that.
+// used reports whether a link or blob record can be served. A record that is condemned (marked for deletion) stays
+// for at least one grace period. During the first half of that period the record is always served; afterwards it is
+// served only while something refers to it. This method does not clear the deletion mark. Only a push that has
+// already added its back-reference may clear the mark.
 func (s *Store) used(rec *format.Record, find func() (db.Uses, error)) (bool, error) {
 	if !db.Revivable(rec) || rec.Mtime.Time().Add(s.opt.Grace/2).After(s.opt.Now()) {
 		return db.Visible(rec) || db.Revivable(rec), nil
@@ -107,9 +107,9 @@ func (s *Store) used(rec *format.Record, find func() (db.Uses, error)) (bool, er
 	return u.Current != "", err
 }
 
-// commitBlob is the second round of a blob push, after DB.Announce has added the back-reference. It
-// writes the link, and writes the blob's record unless that already exists. The result kept is true if
-// the blob's record refers to the given content and inline data.
+// commitBlob is the second round of a blob push, after DB.Announce has added the back-reference. It writes the
+// link, and writes the blob's record unless the record already exists. The result kept is true if the blob's record
+// refers to the given content and inline data.
 func (s *Store) commitBlob(ctx context.Context, repository string, d digest.Digest, content format.Content, inline []byte, by string) (b *Blob, kept bool, err error) {
 	claim, err := s.db.Claim(ctx, repository, db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d, Size: int64(content.Size()) + int64(len(inline))})
 	if err != nil {
@@ -139,8 +139,8 @@ func (s *Store) PutBlob(ctx context.Context, repository string, r io.Reader, d d
 	return s.receive(ctx, repository, d, by, r, s.records.NewWriter(ctx, db.BlobKey(d)), nil)
 }
 
-// receive stores the remaining data of a blob and commits the blob. upload is
-// the record of the upload that it completes, or nil.
+// receive stores the remaining data of a blob and commits the blob. The parameter upload is the record of the
+// upload that the blob completes, or nil.
 func (s *Store) receive(ctx context.Context, repository string, d digest.Digest, by string, r io.Reader, w *store.ContentWriter, upload *format.Record) (_ *Blob, err error) {
 	kept := false
 	defer func() {
@@ -229,7 +229,8 @@ func (s *Store) deleteBlob(ctx context.Context, repository string, d digest.Dige
 		}
 	}
 	if err := unused(); err != nil {
-		// A push has just added a back-reference; leaving the link condemned is harmless (see found).
+		// A push has just added a back-reference, so the deletion fails. The link stays marked for deletion, which
+		// is harmless (see the method found).
 		return err
 	}
 	if rec, err = s.db.SetState(ctx, rec, format.StateTombstone, db.StepRemoved); err != nil {
@@ -241,9 +242,9 @@ func (s *Store) deleteBlob(ctx context.Context, repository string, d digest.Dige
 	return s.db.RemoveFromLedgers(ctx, db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d}, rec.Timestamp)
 }
 
-// Mount adds a blob of another repository to a repository without copying it. If the source repository
-// from is empty, any repository may be the source, so the caller must be allowed to pull from all of
-// them. It fails with ErrBlobUnknown if the blob must be uploaded.
+// Mount adds a blob of another repository to a repository without copying it. The parameter from names the source
+// repository. If it is empty, any repository may be the source, so the caller must be allowed to pull from all
+// repositories. It fails with ErrBlobUnknown if the blob must be uploaded.
 func (s *Store) Mount(ctx context.Context, repository, from string, d digest.Digest, by string) (*Blob, error) {
 	return s.mount(ctx, repository, from, d, by, func(ctx context.Context) (string, error) {
 		if s.links.get(db.LinkKey(from, d)) { // only a hint, because mount reads the link again
@@ -253,8 +254,8 @@ func (s *Store) Mount(ctx context.Context, repository, from string, d digest.Dig
 	})
 }
 
-// MountAny is like Mount, but takes the blob from any repository that the function from accepts. If
-// that function is nil, all repositories are allowed.
+// MountAny is like Mount, but chooses the source repository itself. The parameter from is a function that reports
+// whether a repository may be the source. If that function is nil, all repositories are allowed.
 func (s *Store) MountAny(ctx context.Context, repository string, from func(repository string) bool, d digest.Digest, by string) (*Blob, error) {
 	if from == nil {
 		return s.Mount(ctx, repository, "", d, by)
@@ -337,7 +338,7 @@ func (s *Store) mountable(ctx context.Context, from string, d digest.Digest) (st
 	return from, err
 }
 
-// Holder returns a repository that has a complete blob, or "".
+// Holder returns the name of a repository that contains the complete blob, or "" if there is no such repository.
 func (s *Store) Holder(ctx context.Context, d digest.Digest) (repository string, err error) {
 	if repository, err = s.mountable(ctx, "", d); err != nil || repository == "" {
 		return "", err

@@ -35,7 +35,7 @@ type Block struct {
 const (
 	// MaxReason bounds Block.Reason in bytes.
 	MaxReason = 200
-	// maxBlocks limits the number of blocks, because servers hold them in memory.
+	// maxBlocks limits the number of blocks, (denylist entries), because servers keep all of them in memory.
 	maxBlocks = 10_000
 	// maxBlockedParts bounds Block.Parts.
 	maxBlockedParts = 1000
@@ -78,9 +78,9 @@ type blockEntry struct {
 	By     string        `json:"b,omitempty"`
 }
 
-// Block stores a block for all registries on this storage, replacing any block
-// of the same image. A registry enforces it after its next call of Blocks. If
-// the image is an index that is stored here, its children are added to Parts.
+// Block adds an entry to the denylist of all registries that use this storage, and replaces any entry for the same
+// image. A registry enforces the entry after its next call of Blocks. If the image is an index that is stored in
+// this registry, the index's children are added to Parts.
 func (s *Store) Block(ctx context.Context, b Block) error {
 	if len(b.Reason) > MaxReason || !utf8.ValidString(b.Reason) {
 		return fmt.Errorf("the reason has %d bytes, and the limit is %d", len(b.Reason), MaxReason)
@@ -124,7 +124,8 @@ func (s *Store) addParts(ctx context.Context, b *Block) error {
 		m, err := s.Manifest(ctx, repository, next)
 		switch {
 		case errors.Is(err, ErrManifestUnknown), errors.Is(err, ErrDigestInvalid):
-			// The digest is invalid if the block does not have one.
+			// If the block has no digest, the error only says that the digest is invalid, and there is nothing to
+			// add.
 		case err != nil:
 			return err
 		default:

@@ -11,15 +11,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Overview summarizes a repository from its lists, without reading a manifest.
+// Overview is a summary of a repository. It is computed from the repository's lists of tags and manifests, without
+// reading any manifest.
 type Overview struct {
 	Tags, Manifests int
-	Newest          string    // the last tag that was set; "" if there is none
+	Newest          string    // the tag that was set most recently; "" if there is none
 	Pushed          time.Time // when a tag was last set or a manifest pushed
 	Pulled          time.Time // the time of the last pull, which may be recorded up to a day too early; zero if unknown
 }
 
-// Overview returns the overview of a repository. It fails with ErrNameUnknown.
+// Overview returns the overview of a repository. It fails with ErrNameUnknown if the repository does not exist.
 func (s *Store) Overview(ctx context.Context, repository string) (o Overview, err error) {
 	manifests, tags, err := s.db.Lists(ctx, repository)
 	if err != nil {
@@ -84,8 +85,9 @@ type Sharing struct {
 	Repositories []string // other repositories that have the blob and are visible to the caller
 }
 
-// Sharing reports how a blob is shared. The parameter most limits both the manifests counted and the
-// repositories listed. Repositories for which maySee returns false do not affect the result.
+// Sharing reports how a blob is shared. The parameter named most is an upper limit, both for the number of
+// manifests counted and for the number of repositories listed. Repositories for which maySee returns false do not
+// affect the result.
 func (s *Store) Sharing(ctx context.Context, repository string, d digest.Digest, most int, maySee func(repository string) bool) (sharing Sharing, err error) {
 	backrefs, err := s.records.List(ctx, db.BackrefList(repository, d))
 	if err != nil {

@@ -21,8 +21,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// roundTime is the duration of a synced write in a meter. The fake clock does
-// not advance otherwise, so concurrent writes count as one round.
+// roundTime is how long a synced write takes in a meter. Nothing else advances the fake clock, so the elapsed time
+// gives the number of sequential rounds of writes.
 const roundTime = time.Second
 
 // meter wraps a single group and measures the cost of a request.
@@ -49,12 +49,12 @@ func (m *meter) Write(ctx context.Context, group uint32, key string, w kv.Write)
 	return m.MemStore.Write(ctx, group, key, w)
 }
 
-// cost counts reads, sequential rounds of synced writes, and synced records
-// excluding chunks.
+// cost is the cost of a request: the number of reads, the number of sequential rounds of synced writes, and the
+// number of synced records (excluding chunks).
 type cost struct{ reads, rounds, records int }
 
-// of measures the cost of f, including the background work that f starts but
-// does not wait for.
+// of measures the cost of calling the function f, including the background work that f starts but does not wait
+// for.
 func (m *meter) of(f func()) cost {
 	m.settle()
 	m.Mu.Lock()
@@ -75,8 +75,8 @@ func (m *meter) settle() {
 	synctest.Wait()
 }
 
-// Upper bounds for the cost of each request when only lists are cached. Lower a
-// number here when a request gets cheaper.
+// This test sets an upper bound for the cost of each request, when nothing but lists is cached. If a request gets
+// cheaper, lower its bound here.
 func TestCosts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := &meter{MemStore: imagestest.NewMemStore(1)}
@@ -93,7 +93,7 @@ func TestCosts(t *testing.T) {
 		must := func(err error) { t.Helper(); require.NoError(t, err) }
 		blob := imagestest.Random(200_000, 1)
 		d := digest.FromBytes(blob)
-		// Content too large for a record is listed in the trash before it is
+		// Content that is too large to be stored inline in a record is added to the trash list before it is
 		// written.
 		atMost("PUT blob, whole", cost{3, 2, 5}, func() { imagestest.PutBlob(t, s, "r", blob) })
 		atMost("HEAD blob", cost{2, 0, 0}, func() { _, err := s.Blob(ctx, "r", d); must(err) })
@@ -229,7 +229,7 @@ func TestCostsOfPushes(t *testing.T) {
 	})
 }
 
-// distant makes each read take one round trip.
+// distant is a store in which each read takes the time of one network round trip.
 type distant struct{ *imagestest.MemStore }
 
 func (d distant) Read(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {

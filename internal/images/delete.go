@@ -16,19 +16,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// DeleteManifest deletes a manifest and every tag that points to it. It fails
-// with *InUseError while an index refers to the manifest or is about to, and
-// with ErrManifestUnknown if the manifest does not exist. by is the user's
-// name, or "" if unknown.
+// DeleteManifest deletes a manifest and every tag that points to it. It fails with *InUseError while an index
+// refers to the manifest or is about to, and with ErrManifestUnknown if the manifest does not exist. The parameter
+// by is the user's name, or "" if unknown.
 //
-// An interrupted deletion has no effect unless it has already deleted a tag, in
-// which case garbage collection completes it.
+// An interrupted deletion has no effect unless it has already deleted a tag, in which case garbage collection
+// completes it.
 func (s *Store) DeleteManifest(ctx context.Context, repository string, d digest.Digest, by string) error {
 	return s.deleteManifestWith(ctx, repository, d, by, func(tag string) error { return s.db.CheckDeletable(repository, tag) })
 }
 
-// deleteManifestWith is DeleteManifest with a custom check. The function kept is called for each tag
-// that points to the manifest, and returns an error to prevent the deletion.
+// deleteManifestWith is like DeleteManifest, but with a custom check. The callback in the parameter kept is called
+// for each tag that points to the manifest, and returns an error to prevent the deletion.
 func (s *Store) deleteManifestWith(ctx context.Context, repository string, d digest.Digest, by string, kept func(tag string) error) error {
 	if err := CheckDigest(d); err != nil {
 		return err
@@ -47,8 +46,8 @@ func (s *Store) deleteManifestWith(ctx context.Context, repository string, d dig
 		if !db.Visible(rec) && !db.Unreadable(rec) {
 			return fmt.Errorf("%s: %w in %s", d, ErrManifestUnknown, repository)
 		}
-		// If the manifest's timestamp is in the future, its tags could be neither
-		// deleted nor restored.
+		// Advance the clock past the manifest's timestamp, or fail. If that timestamp were in the future, the
+		// manifest's tags could be neither deleted nor restored.
 		if err := s.records.Observe(rec.Timestamp, rec.Name); err != nil {
 			return err
 		}
@@ -65,8 +64,8 @@ func (s *Store) DeleteVersion(ctx context.Context, repository string, d digest.D
 	return s.DeleteUnless(ctx, repository, d, rec, by, func(tag string) error { return s.db.CheckDeletable(repository, tag) })
 }
 
-// DeleteUntagged is DeleteVersion for an untagged manifest. It fails with
-// *InUseError if a tag points to it by now.
+// DeleteUntagged is like DeleteVersion, for an untagged manifest. It fails with *InUseError if a tag has been
+// pointed at the manifest in the meantime.
 func (s *Store) DeleteUntagged(ctx context.Context, repository string, d digest.Digest, rec *format.Record, by string) error {
 	return s.DeleteUnless(ctx, repository, d, rec, by, func(tag string) error {
 		if s.GoesWithImage(repository, tag, d) {
@@ -76,15 +75,14 @@ func (s *Store) DeleteUntagged(ctx context.Context, repository string, d digest.
 	})
 }
 
-// DeleteUnless deletes one version of a manifest with its tags, unless the function kept returns an
-// error for a tag that points to it. It fails with db.ErrConflict if the manifest was pushed again,
+// DeleteUnless deletes one version of a manifest with its tags, unless the callback in the parameter kept returns
+// an error for a tag that points to the manifest. It fails with db.ErrConflict if the manifest was pushed again,
 // because the tags may belong to that push.
 //
-// DeleteUnless marks the manifest before it reads the back-references, and a
-// push sets its tag before it last reads the manifest, so one of the two sees
-// the other. A tag's tombstone has a timestamp just above the tag's, so that
-// every other push wins. If the deletion is refused, the mark stays and has no
-// effect. It is not cleared, because a concurrent deletion may rely on it.
+// DeleteUnless marks the manifest before it reads the back-references, and a push sets its tag before it last reads
+// the manifest, so one of the two sees the other. A tag's tombstone has a timestamp just above the tag's, so that
+// every other push wins. If the deletion is refused, the mark stays and has no effect. The mark is not cleared,
+// because a concurrent deletion may rely on it.
 func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Digest, rec *format.Record, by string, kept func(tag string) error) error {
 	backrefs := func() (tags []string, err error) {
 		u, tags, err := s.db.Backrefs(ctx, repository, d)
@@ -139,7 +137,7 @@ func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Di
 			return db.ErrConflict
 		}
 	}
-	var steps []store.Step // those of the last batch of tags are written together with the manifest
+	var steps []store.Step // the steps for the final batch of tags, which are written with the manifest
 	for batch := range slices.Chunk(tags, announceBatch) {
 		if err := s.records.WriteSteps(ctx, steps...); err != nil {
 			return err
@@ -172,9 +170,9 @@ func (s *Store) ReadTags(ctx context.Context, repository string, names []string)
 	return tags, err
 }
 
-// Interrupted reports whether the deletion of a manifest was interrupted after
-// it had deleted a tag, and which user started it. If not, the deletion had no
-// effect or was refused. rec is the manifest's record, in StateDeleting.
+// Interrupted reports whether the deletion of a manifest was interrupted after it had already deleted a tag. It
+// also returns the user who started the deletion. A false result means that the deletion had no effect or was
+// refused. rec is the manifest's record, in StateDeleting.
 func (s *Store) Interrupted(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (by string, is bool, err error) {
 	names, err := s.db.TagsEverSet(ctx, repository, d)
 	if err != nil {
@@ -242,8 +240,9 @@ func (s *Store) unlist(ctx context.Context, repository string, d digest.Digest, 
 	return s.db.RemoveIfEmpty(ctx, repository)
 }
 
-// unlistEntries returns the entries that unlist appends. The removals have the timestamp of the
-// deletion, just above that of the version, so every entry of a later push is newer.
+// unlistEntries returns the list entries that unlist appends. The entries that remove the manifest have the
+// timestamp of the deletion, which is just above the timestamp of the deleted version. Every entry of a later push
+// is therefore newer.
 func (s *Store) unlistEntries(ctx context.Context, repository string, d digest.Digest, rec *format.Record) ([]store.Entries, error) {
 	var a db.ManifestAttr
 	if err := json.Unmarshal(rec.Attrs[db.AttrManifest], &a); err != nil {

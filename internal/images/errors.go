@@ -9,10 +9,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
-// Errors caused by the client or by missing content. They are wrapped with the
-// name or digest concerned. Any other error comes from the storage: it wraps
-// *quorum.Error (unavailable, full, read-only) or store.ErrBusy (no memory
-// for another upload), or it is a bug.
+// These errors are caused by the client or by missing content. They are wrapped with the name or digest concerned.
+// Any other error is a bug or comes from the storage. A storage error wraps *quorum.Error (unavailable, full,
+// read-only) or store.ErrBusy (no memory for another upload).
 var (
 	ErrNameInvalid     = errors.New("invalid repository name")
 	ErrTagInvalid      = errors.New("invalid tag")
@@ -32,8 +31,8 @@ var (
 	ErrNotDeleted = errors.New("nothing to restore")
 	// ErrTooLarge means that a manifest is larger than Options.MaxManifest.
 	ErrTooLarge = errors.New("manifest is too large")
-	// ErrPrecondition means that IfMatch or IfNoneMatch of PutManifest does not
-	// hold for the tag.
+	// ErrPrecondition means that the tag does not meet the condition in PutManifest.IfMatch or
+	// PutManifest.IfNoneMatch.
 	ErrPrecondition = errors.New("the precondition of the request failed")
 )
 
@@ -47,9 +46,8 @@ func (e *OffsetError) Error() string {
 	return fmt.Sprintf("part begins at byte %d, but the upload has %d bytes", e.Got, e.Want)
 }
 
-// MissingError means that a manifest refers to blobs or children that the
-// repository does not have. The specification wants a MANIFEST_BLOB_UNKNOWN for
-// each digest.
+// MissingError means that a manifest refers to blobs or children that the repository does not have. The OCI
+// specification requires one MANIFEST_BLOB_UNKNOWN error for each missing digest.
 type MissingError struct{ Digests []digest.Digest }
 
 func (e *MissingError) Error() string {

@@ -12,8 +12,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// collect simulates several days of garbage collection only. It then checks
-// that all garbage is gone and all live data remains.
+// collect simulates several days in which nothing but garbage collection runs. It then checks that all garbage is
+// gone and all live data remains.
 func (m *model) collect() {
 	for range 10 { // a manifest, a link, and a blob take two grace periods each, and the trash a few hours
 		time.Sleep(m.grace + 2*time.Hour)

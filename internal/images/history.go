@@ -34,8 +34,8 @@ type TagVersion struct {
 	Until time.Time
 }
 
-// History lists the recent states of a tag, up to about 50, newest first. It fails with ErrTagUnknown
-// for a tag that never existed.
+// History returns the recent states of a tag, up to about 50, newest first. It fails with ErrTagUnknown for a tag
+// that never existed.
 func (s *Store) History(ctx context.Context, repository, tag string) ([]TagVersion, error) {
 	if err := CheckRepository(repository); err != nil {
 		return nil, err

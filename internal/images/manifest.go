@@ -11,8 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Manifest looks up a manifest by digest. It fails with ErrManifestUnknown. It
-// costs one read, and another for a manifest over 64 KiB.
+// Manifest looks up a manifest by digest, and fails with ErrManifestUnknown if there is none. It costs one read,
+// plus a second read if the manifest is larger than 64 KiB.
 func (s *Store) Manifest(ctx context.Context, repository string, d digest.Digest) (*db.Manifest, error) {
 	if err := CheckDigest(d); err != nil {
 		return nil, err
@@ -64,8 +64,8 @@ func (s *Store) Tagged(ctx context.Context, repository, tag string) (*db.Manifes
 		if t.Digest == "" {
 			return nil, fmt.Errorf("%s:%s: %w", repository, tag, ErrManifestUnknown)
 		}
-		// Trust the speculative read only if it found the manifest. A missing
-		// manifest may have been pushed between the two reads.
+		// Use the speculative read of the manifest only if it found the manifest. If it found nothing, the manifest
+		// may have been pushed between the read of the manifest and the read of the tag.
 		if t.Digest == guess && db.Visible(records[1]) {
 			return s.manifest(ctx, repository, guess, records[1])
 		}
@@ -77,9 +77,9 @@ func (s *Store) Tagged(ctx context.Context, repository, tag string) (*db.Manifes
 		if !db.Restorable(rec) {
 			return s.manifest(ctx, repository, t.Digest, rec)
 		}
-		// The manifest was deleted, either with the tag or just before the tag was set. If a second
-		// read finds the tag unchanged, the second case applies, and the push is about to restore the
-		// manifest, or has crashed.
+		// The manifest was deleted, either together with the tag or just before the tag was set. If a second read
+		// finds the tag unchanged, the manifest was deleted before the tag was set. The push that set the tag is
+		// then about to restore the manifest, or has crashed.
 		if t.Record.Timestamp == last {
 			if rec, err = s.bringBack(ctx, repository, t.Digest, rec); err != nil {
 				return nil, err

@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 )
 
-// memory is a direct-mapped cache: a key evicts the key that hashes to the same
-// slot. The zero value is empty.
+// memory is a direct-mapped cache: storing a key evicts any other key that hashes to the same slot. The zero value
+// is an empty cache.
 type memory[V any] [4096]atomic.Pointer[remembered[V]]
 
 type remembered[V any] struct {

@@ -50,7 +50,7 @@ func doAudit(ctx context.Context, m *model, s *images.Store, _ *store.Records, _
 	return found, err
 }
 
-// enterAudit checks that an audit finds no problems in a run without faults.
+// enterAudit checks that an audit finds no problems if the run injects no faults.
 func enterAudit(m *model, c *call) {
 	found, _ := c.result.([]check.Finding)
 	if len(found) > 0 && (m.sound || c.must) {

@@ -32,8 +32,8 @@ func (m *model) write(c *call, path string, v kvtest.Value) {
 	m.access(c, path, kvtest.Access{Write: true, Values: []kvtest.Value{v}, Unknown: c.unknown()})
 }
 
-// found and lacked record a request's reads in the history. A miss is checked
-// only if nothing excuses it, which is known only at the end of the run.
+// The methods found and lacked record the reads of a request in the history. A read that found nothing is checked
+// only if no other event explains the miss, and that is known only at the end of the run.
 func (m *model) found(c *call, path string, v kvtest.Value) {
 	m.access(c, path, kvtest.Access{Values: []kvtest.Value{v}})
 }
@@ -47,8 +47,8 @@ func (m *model) lacked(c *call, path string, excused func() bool) {
 	})
 }
 
-// during reports whether a matching request overlapped c, or started earlier
-// and may still take effect.
+// during reports whether a request that satisfies the function match overlapped the call c, or started earlier and
+// may still take effect.
 func (m *model) during(c *call, match func(*call) bool) bool {
 	return slices.ContainsFunc(m.calls, func(o *call) bool {
 		return o != c && o.begin < c.end && (o.unknown() || o.end > c.begin) && match(o)
@@ -81,9 +81,9 @@ func (m *model) collected(c *call, repo string, d digest.Digest) bool {
 	})
 }
 
-// brought returns when a push stored its content. Repeating an upload's final
-// PUT succeeds while the blob exists, but stores nothing and does not restart
-// the grace period, so the first PUT's time is used.
+// brought returns the time at which a push stored its content. If the final PUT of an upload was repeated, the time
+// of the first PUT is used. The repeated PUT succeeds while the blob exists, but it stores nothing and does not
+// restart the grace period.
 func (m *model) brought(o *call) time.Time {
 	for _, first := range m.calls {
 		if o.kind == finishUpload && first.kind == finishUpload && first.session == o.session && first.begin < o.begin && (first.err == nil || first.unknown()) {
@@ -128,8 +128,8 @@ func enterMount(m *model, c *call) {
 			continue
 		}
 		m.lacked(c, blobPath(repo, c.layer), func() bool {
-			// The registry picks a source repository, where the blob may then
-			// be deleted. The client falls back to an upload.
+			// The registry picks a source repository for the mount, and the blob may then be deleted from that
+			// repository. In that case the mount fails, and the client falls back to an upload.
 			chosen := c.from == "" && m.during(c, func(o *call) bool { return o.kind == deleteBlob && o.layer == c.layer })
 			return chosen || m.hides(c, deleteBlob, repo, c.layer.digest)
 		})
@@ -208,7 +208,7 @@ func enterPutManifest(m *model, c *call) {
 			m.fail("%s is refused: %v", c.request, c.err)
 		}
 		m.judged = append(m.judged, func() string {
-			// The push may have succeeded, been deleted, and been retried.
+			// The push may have succeeded at first, and been retried after another request deleted the manifest.
 			deleted := m.during(c, func(o *call) bool {
 				return o.kind == deleteManifest && o.repo == c.repo && o.artifact == c.artifact
 			})
@@ -320,8 +320,8 @@ func enterDeleteTag(m *model, c *call) {
 	}
 }
 
-// listed records a list's observation of a variable. A name is listed before
-// its record is written, and unlisted after the record is deleted.
+// listed records in the history whether a listing contained the name of a variable. A name is added to its list
+// before its record is written, and is removed from the list after the record is deleted.
 func (m *model) listed(c *call, path string, is bool, hidden func() bool) {
 	if !is {
 		m.lacked(c, path, hidden)
@@ -380,8 +380,8 @@ func enterListCatalog(m *model, c *call) {
 					if o.repo != repo || o.artifact != a || o.kind != putManifest && o.kind != deleteManifest || o.begin > c.end || turnedBack(o.err) && o.end < c.begin {
 						continue
 					}
-					// A deletion may report an unknown manifest because garbage
-					// collection or another deletion completed its work.
+					// A deletion may fail with ErrManifestUnknown although it had an effect, because garbage
+					// collection or another deletion completed its work first.
 					gone := o.kind == deleteManifest && errors.Is(o.err, images.ErrManifestUnknown)
 					if o.err != nil && !o.unknown() && !turnedBack(o.err) && !gone {
 						continue
@@ -407,14 +407,13 @@ func enterListCatalog(m *model, c *call) {
 	}
 }
 
-// judgeUpload checks that an upload holds all acknowledged bytes.
+// judgeUpload checks that an upload contains all acknowledged bytes.
 func (m *model) judgeUpload(c *call, size int64, ended bool) {
 	switch {
 	case ended && !c.session.finishing && !c.session.cancelled:
 		m.fail("%s: the upload has ended by itself", c.request)
 	case !ended && size < c.floor && (c.session.finishing || c.session.cancelled) && m.begunBefore(c, func(o *call) bool { return o.kind == review }):
-		// A finished upload is eventually forgotten, so only unfinished ones
-		// are checked.
+		// The registry eventually forgets a finished upload, so only unfinished uploads are checked.
 	case !ended && size < c.floor:
 		m.fail("%s: %d bytes, %d were acknowledged", c.request, size, c.floor)
 	}

@@ -6,8 +6,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
-// finish ends all faults, and checks the whole state once for each group that
-// may be unreachable.
+// finish stops injecting faults. It then checks the entire state, once for each group that may be unreachable.
 func (m *model) finish() {
 	s := m.sim
 	m.settle()
@@ -63,7 +62,7 @@ func (m *model) finish() {
 	}
 }
 
-// only runs a single request to completion, with no others running.
+// only runs one request to completion, while no other request is running.
 func (m *model) only(q request) {
 	u := m.users[0]
 	m.start(u, &call{request: q, registry: m.registries[0]})

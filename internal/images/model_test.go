@@ -85,8 +85,8 @@ type outcome struct {
 	err    error
 }
 
-// unknown reports whether the outcome is unknown: the request may have taken
-// effect, may do so later, or may never.
+// unknown reports whether the outcome is unknown: the request may have taken effect already, may take effect later,
+// or may never take effect.
 func (c *call) unknown() bool { return c.end == 0 || c.err != nil && !refused(c.err) }
 
 // newModel builds the simulation for a seed.
@@ -259,8 +259,7 @@ func (m *model) stock() {
 	m.sim.Faults = faults
 }
 
-// starts reports whether an idle client begins a request while others are still
-// waiting for replies.
+// starts decides whether an idle client begins a new request while other clients are still waiting for replies.
 func (m *model) starts(idle []*user) bool {
 	s := m.sim
 	if s.Priority == nil {
@@ -351,8 +350,8 @@ func (m *model) crash(i int) {
 	m.open(i)
 }
 
-// passHours advances time while all clients are idle: past the grace period of
-// the trash, and sometimes past that of garbage collection.
+// passHours advances time while all clients are idle. It advances past the grace period of the trash, and sometimes
+// also past the grace period of garbage collection.
 func (m *model) passHours() {
 	s := m.sim
 	m.passed++
@@ -426,8 +425,8 @@ func TestModel(t *testing.T) {
 	})
 }
 
-// playSeeds runs a range of seeds, or a tenth of them with -short. flags is the
-// prefix of the test's flag names.
+// playSeeds runs a range of seeds, or a tenth of them with -short. The parameter flags is the prefix of the test's
+// flag names.
 func playSeeds(t *testing.T, flags string, first, runs uint64, tracing bool, play func(t *testing.T, seed uint64, trace func(string, ...any)) (wrong string, m *model)) {
 	steps := 0
 	if testing.Short() {
@@ -447,7 +446,7 @@ func playSeeds(t *testing.T, flags string, first, runs uint64, tracing bool, pla
 	t.Logf("%d runs, %d steps", runs, steps)
 }
 
-// A failing seed is useful only if it is reproducible.
+// The same seed must produce the same run, because a failing seed is useful only if it is reproducible.
 func TestModelIsDeterministic(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -472,11 +471,11 @@ func TestModelIsDeterministic(t *testing.T) {
 	}
 }
 
-// timestamps matches the timestamps in a trace, which are ignored because
-// goroutines woken by the same step take them in any order.
+// timestamps matches the timestamps in a trace. The comparison of traces ignores them, because goroutines that are
+// woken by the same step take their timestamps in any order.
 var timestamps = regexp.MustCompile(` @\d+`)
 
-// part returns a few steps from i on.
+// part returns a few of the steps, starting at index i.
 func part(steps []string, i int) string {
 	return strings.Join(steps[min(i, len(steps)):min(i+5, len(steps))], "\n")
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// These mutants plant bugs that rely on what other groups hold, or will hold.
+// These mutants plant bugs in which the registry makes assumptions about what other groups store, or will store
+// later.
 type (
 	announcedIsIn struct{ *mutant }
 	notSentYet    struct{ *mutant }
@@ -34,7 +35,7 @@ func (m announcedIsIn) Write(ctx context.Context, g uint32, key string, w kv.Wri
 	return m.Store.Write(ctx, g, key, w)
 }
 
-// Write leaves content that is still being sent out of the trash list.
+// Write plants a bug: content that is still being uploaded is not added to the trash list.
 func (m notSentYet) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	sent := false
 	if strings.HasPrefix(key, "trash:") {

@@ -86,8 +86,8 @@ func (m *mutant) copies(key string) map[uint32][]byte {
 	return found
 }
 
-// written decodes the record in a write. It returns nil unless the write is of
-// a record whose name has the prefix.
+// written decodes the record in a write. It returns nil if the write is not for a record whose name starts with the
+// given prefix.
 func written(prefix, key string, w kv.Write) *format.Record {
 	if !strings.HasPrefix(key, prefix) || w.Append {
 		return nil
@@ -99,7 +99,7 @@ func written(prefix, key string, w kv.Write) *format.Record {
 	return rec
 }
 
-// instead returns w with its record replaced by rec.
+// instead returns a copy of the write w that stores rec instead of the original record.
 func instead(rec *format.Record, w kv.Write) kv.Write {
 	w.Data, w.Timestamp = [][]byte{rec.Encode()}, rec.Timestamp
 	return w
@@ -172,7 +172,7 @@ func (m tagFirst) Write(ctx context.Context, g uint32, key string, w kv.Write) e
 	return err
 }
 
-// Write makes a push miss that its manifest was deleted while it set the tags.
+// Write plants a bug: a push does not notice that its manifest was deleted while the push was setting the tags.
 func (m lastLookMissing) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	m.mu.Lock()
 	if rec := written("tag:", key, w); db.Visible(rec) {
@@ -200,7 +200,7 @@ func (m lastLookMissing) Read(ctx context.Context, g uint32, key string, offset,
 	return v, nil
 }
 
-// Write makes a manifest's deletion give its tags' tombstones new timestamps.
+// Write plants a bug: when a manifest is deleted, the tombstones of its tags get new timestamps.
 func (m newTombstones) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if rec := written("tag:", key, w); rec != nil && rec.State == format.StateTombstone && rec.Timestamp%format.Stamps == db.StepDeleted {
 		rec.Timestamp = rec.Mtime
@@ -209,7 +209,7 @@ func (m newTombstones) Write(ctx context.Context, g uint32, key string, w kv.Wri
 	return m.Store.Write(ctx, g, key, w)
 }
 
-// Write deletes a manifest before its tags.
+// Write plants a bug: a manifest is deleted before its tags.
 func (m deletedFirst) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if rec := written("manifest:", key, w); rec != nil && rec.State == format.StateDeleting {
 		rec.State, rec.Timestamp = format.StateDeleted, rec.Timestamp.Step(db.StepDeleted)
@@ -218,7 +218,7 @@ func (m deletedFirst) Write(ctx context.Context, g uint32, key string, w kv.Writ
 	return m.Store.Write(ctx, g, key, w)
 }
 
-// Write skips rewriting a tag that already has the right value.
+// Write plants a bug: a tag that already has the right value is not written again.
 func (m noRepetition) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if rec := written("tag:", key, w); db.Visible(rec) {
 		if base := m.stored(ctx, g, key); db.Visible(base) && bytes.Equal(base.Inline, rec.Inline) {
@@ -265,8 +265,8 @@ func (m noOwners) Read(ctx context.Context, g uint32, key string, offset, size u
 	return m.Store.Read(ctx, g, key, offset, size)
 }
 
-// Write drops some replies to upload parts. Referenced content then ends up in
-// the trash, where only its owners list protects it.
+// Write drops some replies to upload parts. Referenced content then ends up in the trash, where only the list of
+// its owners protects it from removal.
 func (m noOwners) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	err := m.Store.Write(ctx, g, key, w)
 	if rec := written("upload:", key, w); err == nil && m.faulty && rec != nil && rec.State == format.StateOpen && w.Timestamp/format.Stamps%2 == 0 {

@@ -7,8 +7,8 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// Limits in bytes. According to the OCI distribution specification, many clients
-// limit hostname and repository together to 255.
+// These are length limits, in bytes. According to the OCI distribution specification, many clients limit the host
+// name and the repository name together to 255 bytes.
 const (
 	maxRepository = 255
 	maxTag        = 128

@@ -319,7 +319,7 @@ func doPutManifest(ctx context.Context, _ *model, s *images.Store, _ *store.Reco
 // pulled is the result of a pull.
 type pulled struct {
 	artifact *artifact // nil if the manifest was not found
-	lacks    string    // a reference that was missing, although the manifest existed before and after
+	lacks    string    // a reference that was missing, although the manifest existed throughout
 	wrong    string
 }
 

@@ -10,8 +10,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// ErrOrigin means that a mirror was given storage that holds pushed images, or
-// images of another upstream registry. The mirror would delete them.
+// ErrOrigin means that a mirror was configured with storage that contains pushed images, or images of another
+// upstream registry. Such storage is refused, because the mirror would delete these images.
 var ErrOrigin = errors.New("a mirror needs its own data directory or namespace")
 
 // CheckOrigin returns ErrOrigin unless the stored images come from

@@ -12,9 +12,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Orphans returns the manifests of a repository that belong only to deleted images: the
-// children of a deleted index, and the attachments of a deleted image. They exist until the
-// image can no longer be restored, but sizes count them as deleted.
+// Orphans returns the manifests of a repository that belong only to deleted images: the children of a deleted
+// index, and the attachments of a deleted image. These manifests exist until the image can no longer be restored,
+// but size measurements treat them as deleted.
 func (s *Store) Orphans(ctx context.Context, repository string) (map[digest.Digest]bool, error) {
 	manifests, tags, err := s.db.Lists(ctx, repository)
 	if err != nil {
@@ -23,9 +23,9 @@ func (s *Store) Orphans(ctx context.Context, repository string) (map[digest.Dige
 	return s.findOrphans(ctx, repository, manifests, tags, math.MaxInt)
 }
 
-// findOrphans searches breadth first, starting from deleted manifests, whose number is limited by the
-// parameter most. A manifest with several parents is examined again whenever a parent turns out to be
-// an orphan.
+// findOrphans finds orphans with a breadth-first search that starts from the deleted manifests. The parameter named
+// most limits the number of these starting points. A manifest with several parents is examined again whenever a
+// parent turns out to be an orphan.
 func (s *Store) findOrphans(ctx context.Context, repository string, manifests, tags *store.List, most int) (map[digest.Digest]bool, error) {
 	queue, erased, err := s.recentlyDeleted(ctx, repository, manifests, most)
 	if err != nil {
@@ -58,10 +58,9 @@ func (s *Store) findOrphans(ctx context.Context, repository string, manifests, t
 	return orphans, nil
 }
 
-// recentlyDeleted lists the deleted manifests whose orphans may still exist. Garbage collection
-// deletes the last orphan up to two grace periods after it has erased the manifest's content. The
-// result recent holds all of these manifests, and the result erased holds the ones whose content was
-// erased.
+// recentlyDeleted lists the deleted manifests whose orphans may still exist. Garbage collection deletes the last
+// orphan up to two grace periods after it has erased the manifest's content. The first result contains all of these
+// manifests, and the second result contains only the manifests whose content was erased.
 func (s *Store) recentlyDeleted(ctx context.Context, repository string, manifests *store.List, most int) (recent, erased []digest.Digest, err error) {
 	var dropped []digest.Digest
 	for e := range manifests.ByAge() {
@@ -93,9 +92,8 @@ func (s *Store) recentlyDeleted(ctx context.Context, repository string, manifest
 	return recent, erased, nil
 }
 
-// childrenOfErased finds the children of manifests whose content is erased, by reading the
-// back-references of the repository's manifests. The parameter most limits how many manifests it
-// examines.
+// childrenOfErased finds the children of manifests whose content is erased, by reading the back-references of the
+// repository's manifests. The parameter named most limits how many manifests it examines.
 func (s *Store) childrenOfErased(ctx context.Context, repository string, manifests *store.List, erased []digest.Digest, most int) (map[digest.Digest][]digest.Digest, error) {
 	if len(erased) == 0 {
 		return nil, nil
@@ -170,8 +168,8 @@ func (s *Store) dependents(ctx context.Context, repository string, d digest.Dige
 	return list, nil
 }
 
-// neededBeyond reports whether a tag or an index keeps a manifest, not counting orphans and
-// their attached tags.
+// neededBeyond reports whether a tag or an index still needs a manifest. It ignores indexes that are orphans
+// themselves, and tags that are attached to orphans.
 func (s *Store) neededBeyond(ctx context.Context, repository string, d digest.Digest, orphans map[digest.Digest]bool) (bool, error) {
 	if u, err := s.db.ManifestUsesExcept(ctx, repository, d, orphans); err != nil || u.Current != "" {
 		return true, err

@@ -12,8 +12,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Owner names the only writer of a repository that follows another registry. An ordinary
-// repository has the zero Owner, or a promoted one.
+// Owner describes the source of a followed repository, that is, a repository that is replicated from another
+// registry. Only the follower of that source may write to the repository. An ordinary repository has the zero
+// Owner, or an Owner with Promoted set.
 type Owner struct {
 	Source     string `json:"source"`     // the name of the source in the configuration
 	URL        string `json:"url"`        // the address of the source, for messages
@@ -36,13 +37,14 @@ func (o *Owner) Followed() bool { return o.Source != "" && !o.Promoted }
 // FollowedBy reports whether the repository follows the named source.
 func (o *Owner) FollowedBy(source string) bool { return o.Followed() && o.Source == source }
 
-// followActorPrefix cannot begin the name of a real user, which has no parentheses.
+// followActorPrefix begins the user name of a follower. It cannot collide with the names of real users, which have
+// no parentheses.
 const followActorPrefix = "(follow "
 
-// FollowActor returns the user under whose name a source is followed.
+// FollowActor returns the user name under which the follower of a source makes its changes.
 func FollowActor(source string) string { return followActorPrefix + source + ")" }
 
-// check returns a *PolicyError unless the user by may change the repository.
+// check returns a *PolicyError unless the user in the parameter by may change the repository.
 func (o *Owner) check(repository, by string) error {
 	switch {
 	case o.Followed() && by != FollowActor(o.Source):
@@ -65,7 +67,7 @@ func parseOwner(rec *format.Record) (Owner, error) {
 	return o, nil
 }
 
-// vias returns Owner.Via for those of the repositories that are followed.
+// vias returns Owner.Via for each of the given repositories that follows another registry.
 func (s *Store) vias(ctx context.Context, repositories []string) (map[string][]string, error) {
 	followed, err := s.records.List(ctx, db.FollowedList)
 	if err != nil {
@@ -91,8 +93,8 @@ func (s *Store) Owner(ctx context.Context, repository string) (Owner, error) {
 	return parseOwner(rec)
 }
 
-// SetOwner stores a modified result of Owner. It fails with kv.ErrStale if the owner
-// has changed since it was read.
+// SetOwner stores an Owner that the caller has read with the method Owner and then modified. It fails with
+// kv.ErrStale if the stored owner has changed since it was read.
 func (s *Store) SetOwner(ctx context.Context, repository string, o Owner) error {
 	ctx, cancel := s.db.DetachFreeing(ctx) // a failover must work on a full disk
 	defer cancel()
@@ -103,8 +105,8 @@ func (s *Store) SetOwner(ctx context.Context, repository string, o Owner) error 
 	return s.records.Replace(ctx, &format.Record{State: format.StateFile, Mtime: s.records.Now(), Name: db.OwnerKey(repository), Inline: value}, o.record)
 }
 
-// CheckWriter returns a *PolicyError if a repository follows another registry, unless by
-// is its follower. Retention, purges, and undeletes are exempt, and do not call it.
+// CheckWriter returns a *PolicyError if a repository follows another registry, unless the user in the parameter by
+// is that repository's follower. Retention, purges, and undeletes are exempt, and do not call CheckWriter.
 func (s *Store) CheckWriter(ctx context.Context, repository, by string) error {
 	o, err := s.Owner(ctx, repository)
 	if err != nil {
@@ -113,8 +115,8 @@ func (s *Store) CheckWriter(ctx context.Context, repository, by string) error {
 	return o.check(repository, by)
 }
 
-// Recheck adds a repository to db.FollowedList, or renews its entry, which makes the follower
-// compare it in the next pass. It returns the timestamp of the entry.
+// Recheck adds a repository to db.FollowedList, or renews its entry, so that the follower compares the repository
+// with its source in the next pass. It returns the timestamp of the entry.
 func (s *Store) Recheck(ctx context.Context, repository string) (format.Timestamp, error) {
 	ctx, cancel := s.db.DetachFreeing(ctx)
 	defer cancel()

@@ -36,8 +36,8 @@ func init() {
 	auditQuota.enter = func(*model, *call) {}
 }
 
-// rule adds policies to a run: an immutable tag, and quotas too small for
-// everything that is pushed.
+// rule adds two kinds of policies to a run: an immutable tag, and quotas that are too small for all the content
+// that the clients push.
 func (m *model) rule(seed uint64) {
 	r := rand.New(rand.NewPCG(seed, 4))
 	m.rules = &policy.Rules{}
@@ -158,7 +158,7 @@ func TestModelRules(t *testing.T) {
 
 type noClaims struct{ *mutant }
 
-// Write hides quota claims from other clients.
+// Write plants a bug: other clients do not see a client's quota claims.
 func (m noClaims) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if w.Append && strings.HasPrefix(key, "ledger:") {
 		return nil

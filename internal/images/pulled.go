@@ -13,7 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// maxPulled limits the manifests whose pulls are held in memory.
+// maxPulled limits the number of manifests whose pulls are buffered in memory.
 const maxPulled = 50_000
 
 // pulls buffers the manifests whose last pull has not been stored yet.
@@ -24,9 +24,8 @@ type pulls struct {
 	storing bool
 }
 
-// Pulled records that a manifest was pulled, for retention rules. It does no I/O:
-// gc.Collector stores pulls periodically and at shutdown. A read-only
-// registry records none.
+// Pulled records that a manifest was pulled, for retention rules. It does no I/O: gc.Collector stores pulls
+// periodically and at shutdown. A read-only registry records no pulls.
 func (s *Store) Pulled(repository string, d digest.Digest) {
 	if s.opt.ReadOnly {
 		return
@@ -55,7 +54,7 @@ func (s *Store) Pulled(repository string, d digest.Digest) {
 	}
 }
 
-// StorePulls stores the recorded pulls, once a day for each manifest.
+// StorePulls writes the recorded pulls to the storage. It writes the pull time of each manifest at most once a day.
 func (s *Store) StorePulls(ctx context.Context) error {
 	ctx = kv.UseReserve(ctx) // retention rules also run on a full disk
 	p := &s.pulls

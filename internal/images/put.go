@@ -57,8 +57,8 @@ type put struct {
 	doc        *db.Document
 	key        string
 	client     context.Context //nolint:containedctx // the request's context, which ends when the client disconnects
-	// missing is set if the manifest does not exist although this process has
-	// seen it. Its back-references must then be added again.
+	// missing is true if this process has seen the manifest before, but the manifest no longer exists. The
+	// manifest's back-references must then be added again.
 	missing   bool
 	content   format.Content // the chunks of a manifest that is too large to store inline
 	inline    []byte
@@ -184,14 +184,14 @@ func (p *put) attempt(ctx context.Context, ts format.Timestamp) (*format.Record,
 		return nil, err
 	}
 	p.countTags(tags, changes)
-	// While this process was suspended, the client may have timed out and pushed
-	// something newer through another registry. After this check, the writes
-	// cannot replace such a push, because their timestamps are older.
+	// Stop if the client has disconnected. While this process was suspended, the client may have timed out and
+	// pushed something newer through another registry. If that happens after this check, the writes below cannot
+	// replace the newer push, because their timestamps are older.
 	if p.client.Err() != nil {
 		return nil, context.Cause(p.client)
 	}
 	p.written = true
-	// Tags that depend on a vote or a condition need requests of their own.
+	// A tag that depends on a Paxos vote or on a condition is written with a separate storage request.
 	plain, voted := changes, []tagChange(nil)
 	if p.conditional() || slices.ContainsFunc(changes, func(c tagChange) bool { return p.awaitsDecision(c.tag) }) {
 		plain, voted = nil, changes
@@ -245,7 +245,7 @@ func (p *put) checkTags(records []*format.Record) ([]*db.Tag, error) {
 	return tags, nil
 }
 
-// nextVersion returns the record to write for the manifest, or old if no write
+// nextVersion returns the record to write for the manifest, or the existing record (the parameter old) if no write
 // is needed.
 func (p *put) nextVersion(ctx context.Context, ts format.Timestamp, old *format.Record) (*format.Record, error) {
 	exists := old != nil && old.State == format.StateFile
@@ -266,8 +266,8 @@ func (p *put) nextVersion(ctx context.Context, ts format.Timestamp, old *format.
 		rec.Mtime = old.Mtime // all requests that restore this version write identical records
 	}
 	if exists && !refresh {
-		// Keep Mtime. This write only advances the timestamp to match the back-references, so that a
-		// deletion supersedes them.
+		// Keep Mtime, because the manifest itself does not change. This write only advances the record's timestamp
+		// to match the back-references, so that a later deletion supersedes these back-references.
 		rec.Mtime = old.Mtime
 	}
 	if exists {
@@ -283,7 +283,8 @@ func (p *put) nextVersion(ctx context.Context, ts format.Timestamp, old *format.
 	return rec, err
 }
 
-// fill stores the manifest's content in rec, and discards the replaced content of the record old.
+// fill stores the manifest's content in rec, and discards the content of the record that rec replaces (the
+// parameter old).
 func (p *put) fill(ctx context.Context, rec, old *format.Record) error {
 	if p.inline == nil && p.content.Empty() {
 		if len(p.Content) <= format.InlineLimit {
@@ -313,10 +314,9 @@ type tagChange struct {
 	rec *format.Record
 }
 
-// changeTags returns the tag records to write. A tag that already points to the
-// manifest only gets a new timestamp. This overrides any newer version that a
-// failed request, such as a partial deletion, has left in a minority of the
-// groups.
+// changeTags returns the tag records to write. A tag that already points to the manifest only gets a new timestamp.
+// The new timestamp overrides any newer version that a failed request, such as a partial deletion, may have left in
+// a minority of the groups.
 func (p *put) changeTags(ts format.Timestamp, tags []*db.Tag, exists bool) ([]tagChange, error) {
 	var changes []tagChange
 	for _, t := range tags {
@@ -349,8 +349,8 @@ func (p *put) changeTags(ts format.Timestamp, tags []*db.Tag, exists bool) ([]ta
 	return changes, nil
 }
 
-// entry returns the entry of the tag in the list of tags. It has the timestamp of the
-// tag, so that only the deletion of that version removes it.
+// entry returns the tag's entry for the tag list. The entry has the same timestamp as the tag's record, so that
+// only the deletion of that version of the tag removes the entry.
 func (p *put) entry(c tagChange) format.ListEntry {
 	e := format.Add(c.tag.Name, c.rec.Timestamp)
 	if p.conditional() {
@@ -369,9 +369,9 @@ func (p *put) entry(c tagChange) format.ListEntry {
 	return e
 }
 
-// write writes the manifest, unless it exists, and its list entries. It then
-// writes the tag records of plain, which is changes or empty, and makes sure
-// that the repository is in the catalog.
+// write writes the manifest's record, unless the record already exists, and the manifest's list entries. It then
+// writes the tag records in the parameter plain, which is either empty or the same as the parameter changes. It
+// also makes sure that the repository is in the catalog.
 func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag, changes, plain []tagChange) error {
 	s := p.store
 	name, artifact := db.PackDigest(p.Digest), []byte(p.doc.ArtifactType)
@@ -380,9 +380,9 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 	add := func(list string, entries ...format.ListEntry) {
 		lists = append(lists, store.Entries{List: list, Entries: entries})
 	}
-	// An entry has the timestamp of its version, so that only the deletion of
-	// that version removes it. Even an existing version may lack its entries,
-	// because its writer may have crashed.
+	// A list entry has the timestamp of the version that it names, so that only the deletion of that version
+	// removes the entry. Add the entries even for an existing version, because its writer may have crashed before
+	// adding them.
 	if !catalogued && !p.isListed(db.ManifestsList(p.repository), name, rec.Timestamp) {
 		e := format.Add(name, rec.Timestamp)
 		e.Size, e.Value = uint64(len(p.Content)), artifact
@@ -434,8 +434,8 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 	if err := s.db.AddToCatalog(ctx, p.repository); err != nil || !named {
 		return err
 	}
-	// While this version exists, its list entry keeps the repository in the
-	// catalog.
+	// Remember that the repository is in the catalog. It stays in the catalog for as long as this version of the
+	// manifest exists, because of the version's list entry.
 	s.catalogued.set(p.key, rec.Timestamp)
 	return nil
 }
@@ -460,16 +460,15 @@ func (p *put) writeTags(ctx context.Context, changes []tagChange) error {
 	return nil
 }
 
-// markSet keeps later attempts from setting tags again.
+// markSet records that the tags were set, so that later attempts of this request do not set them again.
 func (p *put) markSet(changes []tagChange) {
 	for _, c := range changes {
 		p.set[c.tag.Name] = true
 	}
 }
 
-// keep makes sure that the manifest still exists after its tags were set. It
-// restores the manifest if a concurrent deletion missed the tags, and one of
-// them still has the version that this request wrote.
+// keep makes sure that the manifest still exists after its tags were set. It restores the manifest if a concurrent
+// deletion missed the tags, and one of the tags still has the version that this request wrote.
 func (p *put) keep(ctx context.Context, rec *format.Record, changes []tagChange) (*format.Record, error) {
 	if len(changes) == 0 {
 		return rec, nil
@@ -516,8 +515,8 @@ func (p *put) withoutTags() *put {
 	}
 }
 
-// isListed reports whether a list is known to have an entry for name whose
-// timestamp is at least since.
+// isListed reports whether a list is known to have an entry for name that is not older than the timestamp in the
+// parameter since.
 func (p *put) isListed(list, name string, since format.Timestamp) bool {
 	e, ok := p.store.records.Known(list, name)
 	return ok && !e.Dropped() && e.Timestamp >= since

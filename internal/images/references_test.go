@@ -14,8 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
-// A manifest's references are those that a strict JSON parser sees. Otherwise a
-// manifest could hide a layer, which would be collected while the image exists.
+// The registry finds the references of a manifest with a strict JSON parser. Otherwise a manifest could hide a
+// layer from the registry, and garbage collection would remove the layer while the image exists.
 func TestNamesInAManifest(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
 	config, layer := imagestest.PutBlob(t, s, "r", []byte("{}")), imagestest.PutBlob(t, s, "r", []byte("layer"))

@@ -32,9 +32,9 @@ type RemovedImage struct {
 	Until time.Time
 }
 
-// RemoveImage removes a tag with its image, or a manifest with its tags. It fails
-// with ErrTagUnknown, ErrManifestUnknown, ErrPrecondition, *InUseError for a
-// manifest that an index refers to, and *PolicyError for an immutable tag.
+// RemoveImage removes a tag with its image, or a manifest with its tags. It can fail with ErrTagUnknown,
+// ErrManifestUnknown, or ErrPrecondition. It fails with *InUseError if an index refers to the manifest, and with
+// *PolicyError if a tag is immutable.
 func (s *Store) RemoveImage(ctx context.Context, request RemoveImage) (done RemovedImage, err error) {
 	if err := CheckRepository(request.Repository); err != nil {
 		return done, err

@@ -67,15 +67,13 @@ func (s *Store) writeRemoval(ctx context.Context, repository string, r *db.Remov
 	})
 }
 
-// RemoveRepository deletes all manifests and tags that existed when it began.
-// Garbage collection removes the unreferenced blobs later, and Undelete can
-// restore the repository. The next removal completes an interrupted one, and
-// both are restored together.
+// RemoveRepository deletes all manifests and tags that existed when it began. Garbage collection removes the
+// unreferenced blobs later, and Undelete can restore the repository. If a removal is interrupted, the next removal
+// completes it, and an undelete restores what both have deleted.
 //
-// It fails with ErrNameUnknown if there is nothing to remove, and with
-// *PolicyError, before it deletes anything, if a tag is immutable. It fails
-// with *InUseError if a concurrent push needs one of the manifests; the caller
-// can then retry.
+// It fails with ErrNameUnknown if there is nothing to remove, and with *PolicyError, before it deletes anything, if
+// a tag is immutable. It fails with *InUseError if a concurrent push needs one of the manifests; the caller can
+// then retry.
 func (s *Store) RemoveRepository(ctx context.Context, request RemoveRepository) (removed RemovedRepository, err error) {
 	if err := CheckRepository(request.Repository); err != nil {
 		return removed, err
@@ -106,8 +104,8 @@ func (s *Store) RemoveRepository(ctx context.Context, request RemoveRepository) 
 		if last == nil || last.Ended != nil || s.opt.Now().Sub(last.Started) > s.opt.Grace {
 			r.removal = &db.Removal{Started: r.startedAt.Time(), By: r.By}
 		}
-		// This review deletes the removal's record later, so it must be scheduled
-		// first.
+		// Schedule the review before writing the removal's record, because only this review deletes the record
+		// later.
 		nctx, cancel := s.db.Detach(ctx)
 		defer cancel()
 		if err := s.db.ScheduleReviews(nctx, r.startedAt, db.Review{Kind: db.ReviewRemoval, Repository: r.Repository, Name: r.removal.ID()}); err != nil {
@@ -309,8 +307,8 @@ func (r *remover) tagsOf(ctx context.Context, d digest.Digest) (tags []RemovedIt
 	return tags, nil
 }
 
-// unlistMissing removes a list entry that has no manifest. An interrupted
-// deletion or push leaves such entries.
+// unlistMissing removes a list entry whose manifest does not exist. An interrupted deletion or push leaves such
+// entries.
 func (r *remover) unlistMissing(ctx context.Context, e format.ListEntry, rec *format.Record) error {
 	if r.DryRun || !db.Superseded(rec, e.Timestamp) && r.db.MayArrive(e.Timestamp) {
 		return nil

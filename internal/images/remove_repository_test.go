@@ -85,7 +85,7 @@ func TestRemoveRepository(t *testing.T) {
 	}
 }
 
-// If a repository cannot be removed entirely, none of it is removed.
+// If a repository cannot be removed entirely, nothing in it is removed.
 func TestRemovalOfARepositoryWithAnImmutableTag(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	for i := range uint64(5) {
@@ -110,7 +110,7 @@ func TestRemovalOfARepositoryWithAnImmutableTag(t *testing.T) {
 	require.ErrorIs(t, err, images.ErrNameUnknown)
 }
 
-// A second removal completes an interrupted one, and an undelete restores both.
+// A second removal completes an interrupted removal, and an undelete restores what both have deleted.
 func TestRemovalOfARepositoryIsFinished(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")

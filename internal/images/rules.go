@@ -41,9 +41,9 @@ func (p *put) checkImmutable(ctx context.Context, tags []*db.Tag) error {
 	return nil
 }
 
-// appendOnly reports whether a tag that points to the manifest d holds the attachments of
-// another manifest. The name alone does not tell, because some tools also publish images
-// under sha256-HEX, and an added layer or platform would change what runs.
+// appendOnly reports whether a tag that points to the manifest d is used for the attachments of another manifest,
+// and so may be appended to. The tag's name is not enough to decide this, because some tools also publish images
+// under sha256-HEX. Adding a layer or a platform to such an image would change the code that runs.
 func appendOnly(tag string, d digest.Digest, doc *db.Document) bool {
 	subject := AttachedTo(tag)
 	if subject == "" || subject == d {
@@ -55,9 +55,9 @@ func appendOnly(tag string, d digest.Digest, doc *db.Document) bool {
 	return doc.IsIndex() && !slices.ContainsFunc(doc.Manifests, func(x v1.Descriptor) bool { return x.Platform != nil })
 }
 
-// extends reports whether a tag is append-only, and the pushed manifest has all of its
-// layers and children. Whole descriptors are compared: cosign stores signatures in their
-// annotations, and verifiers skip entries of another media type or artifact type.
+// extends reports whether a tag is append-only and the pushed manifest contains all layers and children of the
+// tag's current manifest. It compares entire descriptors, not only digests, because cosign stores signatures in
+// their annotations, and verifiers skip entries of another media type or artifact type.
 func (p *put) extends(ctx context.Context, t *db.Tag) (bool, error) {
 	m, err := p.store.Manifest(ctx, p.repository, t.Digest)
 	if errors.Is(err, ErrManifestUnknown) {
@@ -122,7 +122,7 @@ func (p *put) decideImmutable(ctx context.Context, changes []tagChange) error {
 	return nil
 }
 
-// applyDecision sets a tag to the decided manifest, if that exists.
+// applyDecision points a tag at the manifest that won the Paxos vote, if that manifest exists.
 func (p *put) applyDecision(ctx context.Context, tag string, d digest.Digest) error {
 	s := p.store
 	t, err := s.db.ReadTag(ctx, p.repository, tag)
@@ -199,8 +199,8 @@ func (p *put) countTags(tags []*db.Tag, changes []tagChange) {
 	}
 }
 
-// record stores an item's timestamp and reports whether the item was already
-// known. q.mu must be held.
+// record stores an item's timestamp and reports whether a timestamp had already been recorded for the item. q.mu
+// must be held.
 func (q *putQuota) record(t *db.QuotaItem, since format.Timestamp) (known bool) {
 	if q.timestamps == nil {
 		q.timestamps = make(map[string]format.Timestamp)

@@ -49,8 +49,8 @@ func TestImmutableTagStays(t *testing.T) {
 		require.NoError(t, err)
 		require.NoError(t, s.DeleteTag(t.Context(), "r", "v1-dev", ""))
 
-		// With the rule lifted, the tag can be deleted. Under the rule, it can
-		// only be recreated with its original image.
+		// While the rule is disabled, the tag can be deleted. Once the rule applies again, the tag can only be
+		// recreated with its original image.
 		s.DB().SetRules(nil)
 		require.NoError(t, s.DeleteManifest(t.Context(), "r", first.Digest, ""))
 		s.DB().SetRules(imagestest.Releases)
@@ -122,7 +122,7 @@ func TestRaceForAnImmutableTag(t *testing.T) {
 		}
 		running.Wait()
 		groups.SetFaults(nil, nil)
-		// The next push completes a proposal that failed midway.
+		// If a Paxos proposal failed midway, the next push completes it.
 		_, err := stores[1].PutManifest(t.Context(), "r", images.PutManifest{Content: content[0], Tags: []string{"v1"}})
 		if err != nil {
 			require.ErrorIs(t, err, db.ErrDenied)
@@ -188,8 +188,8 @@ func TestLosersOfAnImmutableTag(t *testing.T) {
 	require.Len(t, slices.Collect(a.Existing("blob:")), 3)
 }
 
-// If a manifest is deleted while an immutable tag is being set to it, one of
-// the two requests fails.
+// If one request deletes a manifest while another request points an immutable tag at that manifest, one of the two
+// requests fails.
 func TestImmutableTagAgainstDeletion(t *testing.T) {
 	groups := imagestest.NewMemStore(1, 2, 3)
 	a, b := imagestest.NewStore(t, groups, db.Options{Rules: imagestest.Releases}), imagestest.NewStore(t, groups, db.Options{Rules: imagestest.Releases})

@@ -13,32 +13,29 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Snapshot is a consistent point-in-time view of the registry. Clients can push
-// and delete while it is read, because tags have a history and deleted content
-// is kept for a grace period.
+// Snapshot is a consistent point-in-time view of the registry. Clients can push and delete while it is read,
+// because tags have a history and deleted content is kept for a grace period.
 //
-// It contains every change that was acknowledged before it was taken. It
-// contains a concurrent change of a tag either completely or not at all. If the
-// clocks of several registries differ, it may contain one change but miss
-// another that a different registry acknowledged earlier by less than the clock
-// skew.
+// It contains every change that was acknowledged before it was taken. It contains a concurrent change of a tag
+// either completely or not at all. If the clocks of several registries differ, the snapshot may contain one change
+// but miss an earlier change that a different registry acknowledged. This happens only if the time between the two
+// changes is less than the clock skew.
 type Snapshot struct {
 	*Store
 	at   format.Timestamp
 	busy map[BusyTagError]TagSnapshot
 }
 
-// BusyTagError means that a tag has changed so often since the snapshot that
-// its history no longer reaches back to it. Pass the error to Store.Snapshot to
-// take a new snapshot.
+// BusyTagError means that a tag has changed so often since the snapshot that its history no longer reaches back to
+// the time of the snapshot. Pass the error to Store.Snapshot to take a new snapshot.
 type BusyTagError struct{ Repository, Tag string }
 
 func (e BusyTagError) Error() string {
 	return fmt.Sprintf("tag %s:%s changes too frequently", e.Repository, e.Tag)
 }
 
-// Snapshot returns a snapshot of the present state. The tags in the parameter busy are read
-// immediately, before their histories can move past the snapshot.
+// Snapshot returns a snapshot of the present state. The tags in the parameter busy are read immediately, before
+// further changes can push the needed state out of their histories.
 func (s *Store) Snapshot(ctx context.Context, busy ...BusyTagError) (*Snapshot, error) {
 	// Reading the lists advances this process's clock past the timestamps that
 	// any registry has written.
@@ -74,8 +71,8 @@ const snapshotReads = 32
 // Time returns when the snapshot was taken.
 func (s *Snapshot) Time() time.Time { return s.at.Time() }
 
-// Repositories lists the repositories that may have had content, including those
-// removed since.
+// Repositories returns the repositories that may have had content at the time of the snapshot, including
+// repositories that have been removed since.
 func (s *Snapshot) Repositories(ctx context.Context) (names []string, err error) {
 	list, err := s.records.List(ctx, db.CatalogList)
 	if err != nil {
@@ -115,7 +112,7 @@ type RepositorySnapshot struct {
 	manifests map[digest.Digest]*format.Record // cached records, without their content
 }
 
-// Repository returns a repository, which may not exist.
+// Repository returns the snapshot of one repository. The repository need not exist.
 func (s *Snapshot) Repository(name string) *RepositorySnapshot {
 	return &RepositorySnapshot{Snapshot: s, name: name, manifests: make(map[digest.Digest]*format.Record)}
 }
@@ -150,8 +147,8 @@ func (r *RepositorySnapshot) Tags(ctx context.Context, f func(TagSnapshot) error
 	return g.Wait()
 }
 
-// Tag returns a tag, which may not have existed. It fails with BusyTagError if
-// the tag's history is too short.
+// Tag returns the state of a tag at the time of the snapshot. The tag need not have existed. Tag fails with
+// BusyTagError if the tag's history does not reach back to the snapshot.
 func (r *RepositorySnapshot) Tag(ctx context.Context, name string) (TagSnapshot, error) {
 	if t, ok := r.busy[BusyTagError{r.name, name}]; ok {
 		return t, nil
@@ -171,8 +168,8 @@ func (r *RepositorySnapshot) Tag(ctx context.Context, name string) (TagSnapshot,
 			return t, BusyTagError{r.name, name}
 		}
 	}
-	// Deleting a manifest deletes its tags one by one. To make that atomic, use
-	// the time at which the manifest was deleted.
+	// Deleting a manifest deletes its tags one by one. So that the snapshot sees these deletions as atomic, use the
+	// time at which the manifest was deleted instead of the time of the tag's deletion.
 	if len(states) > 1 && states[0].Digest == "" && states[0].With != "" {
 		went, err := r.deletedSince(ctx, states[0])
 		if err != nil {
@@ -214,9 +211,8 @@ func (r *RepositorySnapshot) manifest(ctx context.Context, d digest.Digest, newe
 	return rec, nil
 }
 
-// deletedSince takes a tag state that was caused by the deletion of a manifest, and reports whether
-// that deletion finished after the snapshot. It ignores the deletion of a later version of the
-// manifest.
+// deletedSince reports whether the deletion of a manifest finished after the snapshot was taken. The parameter
+// deleted is the tag state that this deletion wrote. A deletion of a later version of the manifest is ignored.
 func (r *RepositorySnapshot) deletedSince(ctx context.Context, deleted db.TagChange) (bool, error) {
 	rec, err := r.manifest(ctx, deleted.With, time.Time{})
 	if err != nil || rec == nil || rec.State != format.StateDeleting && rec.State != format.StateDeleted {
@@ -247,8 +243,8 @@ func (r *RepositorySnapshot) existed(rec *format.Record) bool {
 	return true
 }
 
-// Manifests calls f for each manifest that existed, tagged or not, one at a time.
-// It misses unreferenced manifests that were deleted and pushed again since.
+// Manifests calls f, one call at a time, for each manifest that existed at the time of the snapshot, whether tagged
+// or not. It misses an unreferenced manifest that has since been deleted and pushed again.
 func (r *RepositorySnapshot) Manifests(ctx context.Context, f func(digest.Digest) error) error {
 	list, err := r.records.List(ctx, db.ManifestsList(r.name))
 	if err != nil {
@@ -275,8 +271,8 @@ func (r *RepositorySnapshot) Manifests(ctx context.Context, f func(digest.Digest
 	return g.Wait()
 }
 
-// Content returns a manifest with its content, even if it was deleted since. It
-// fails with ErrManifestUnknown.
+// Content returns a manifest with its content, even if the manifest was deleted after the snapshot. It fails with
+// ErrManifestUnknown if the manifest is not available.
 func (r *RepositorySnapshot) Content(ctx context.Context, d digest.Digest) (*Manifest, error) {
 	if err := CheckDigest(d); err != nil {
 		return nil, err

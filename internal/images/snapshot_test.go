@@ -10,7 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
-// A tag deleted with its image stays deleted in a snapshot, whatever happens to
+// If a tag was deleted with its image before a snapshot, the snapshot shows the tag as deleted, whatever happens to
 // the image while the snapshot is read.
 func TestSnapshotOfTagDeletedBefore(t *testing.T) {
 	for name, later := range map[string]func(*images.Store){

@@ -60,8 +60,8 @@ func New(records *store.Records, opt Options) (*Store, error) {
 // DB returns the underlying database, for packages gc and integrity.
 func (s *Store) DB() *db.DB { return s.db }
 
-// SetRules replaces the policies for subsequent operations. Registries on the same storage should have
-// the same rules: each registry enforces only its own.
+// SetRules replaces the policies for subsequent operations. Registries on the same storage should have the same
+// rules: each registry enforces only its own rules.
 func (s *Store) SetRules(rules *policy.Rules) { s.db.SetRules(rules) }
 
 // Immutable reports whether a rule makes a tag immutable.

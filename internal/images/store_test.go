@@ -97,7 +97,7 @@ func TestUploadInParts(t *testing.T) {
 		var offset *images.OffsetError
 		require.ErrorAs(t, err, &offset)
 		require.EqualValues(t, 300_000, offset.Want)
-		// The received part of a truncated body is stored.
+		// If the body of a request is cut off, the part that was received is stored.
 		cut := errors.New("the client is gone")
 		u, err = s.Append(t.Context(), "r", id, -1, "", io.MultiReader(bytes.NewReader(content[300_000:450_000]), iotest.ErrReader(cut)))
 		require.ErrorIs(t, err, cut)
@@ -139,7 +139,7 @@ func TestOtherAlgorithms(t *testing.T) {
 	require.ErrorAs(t, s.DeleteBlob(t.Context(), "r", d), &inUse)
 }
 
-// Any number of clients can put the same content by its digest at once.
+// Any number of clients can concurrently push the same content by its digest.
 func TestConcurrentIdenticalPushes(t *testing.T) {
 	imagestest.EachCluster(t, func(t *testing.T, groups *imagestest.MemStore) {
 		registries := []*images.Store{imagestest.NewStore(t, groups, db.Options{}), imagestest.NewStore(t, groups, db.Options{})}
@@ -178,8 +178,8 @@ func TestRaceForATag(t *testing.T) {
 		wg.Wait()
 		tag, err := registries[0].Tag(t.Context(), "r", "latest")
 		require.NoError(t, err)
-		// Concurrent pushes through several registries may miss each other in
-		// the history, but no value appears twice.
+		// If pushes through several registries are concurrent, the tag's history may lack some of them, but no
+		// value appears twice.
 		seen := []digest.Digest{tag.Digest}
 		for _, c := range tag.History {
 			seen = append(seen, c.Digest)

@@ -15,8 +15,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// FollowerHeader marks the requests of a registry that follows this one. Such requests do
-// not count as pulls, and are never answered from stale data.
+// FollowerHeader is the HTTP header that marks the requests of a follower, that is, another registry that
+// replicates from this registry. Such requests do not count as pulls, and are never answered from stale data.
 const FollowerHeader = "Elliptics-Follower"
 
 // Summary is a page of the repositories that a registry offers to a follower.
@@ -35,7 +35,7 @@ type RepositorySummary struct {
 	Via         []string `json:"via,omitempty"` // see Owner.Via
 }
 
-// Inventory is the state of a repository, as far as a follower compares it.
+// Inventory is the part of a repository's state that a follower compares with its own copy.
 type Inventory struct {
 	Tags []TagState `json:"tags"`
 	// Subjects maps each referrer to the manifest that it is attached to.
@@ -50,8 +50,8 @@ type TagState struct {
 	Changed time.Time `json:"changed,omitzero"`
 }
 
-// ID returns a public identifier that all registries on the same storage share. It is ""
-// for a read-only registry whose storage has none yet.
+// ID returns a public identifier that all registries on the same storage share. It is "" for a read-only registry
+// whose storage has no ID yet.
 func (s *Store) ID(ctx context.Context) (string, error) {
 	if s.opt.ReadOnly {
 		if rec, err := s.records.Read(ctx, db.SharedSecretKey); err != nil || !db.Visible(rec) {
@@ -63,8 +63,8 @@ func (s *Store) ID(ctx context.Context) (string, error) {
 	return hex.EncodeToString(sum[:16]), err
 }
 
-// Summarize returns the summary of repositories for the registry with the ID follower. It
-// omits the repositories that were copied from that registry.
+// Summarize returns a summary of the given repositories for a follower. The parameter follower is the ID of the
+// following registry. Repositories that were copied from that registry are omitted.
 func (s *Store) Summarize(ctx context.Context, repositories []string, follower string) (Summary, error) {
 	id, err := s.ID(ctx)
 	if err != nil {
@@ -115,7 +115,8 @@ func (r *RepositorySummary) describe(now time.Time, manifests, tags *store.List)
 	r.Age = int64(max(0, now.Sub(newest.Time())/time.Second))
 }
 
-// Inventory returns the tags and referrers of a repository. It fails with ErrNameUnknown.
+// Inventory returns the tags and referrers of a repository. It fails with ErrNameUnknown if the repository does not
+// exist.
 func (s *Store) Inventory(ctx context.Context, repository string) (Inventory, error) {
 	entries, err := s.TagList(ctx, repository)
 	if err != nil {
@@ -167,7 +168,7 @@ func (s *Store) TagState(ctx context.Context, repository, tag string) (TagState,
 	if err != nil {
 		return TagState{}, err
 	}
-	// The list entry knows when a copied or undeleted tag was first pushed.
+	// Read the tag's list entry, which stores the time at which a copied or undeleted tag was first pushed.
 	tags, err := s.records.List(ctx, db.TagsList(repository))
 	if e, ok := tags.Get(tag); ok && !e.Dropped() && t.Digest != "" {
 		return TagState{tag, t.Digest, db.TagSet(e)}, nil

@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Tag returns a tag. It fails with ErrTagUnknown.
+// Tag looks up a tag. It fails with ErrTagUnknown if the tag does not exist.
 func (s *Store) Tag(ctx context.Context, repository, tag string) (db.Tag, error) {
 	if err := CheckTag(tag); err != nil {
 		return db.Tag{}, err
@@ -132,9 +132,9 @@ func (s *Store) untagSteps(repository string, removals ...tagChange) []store.Ste
 // replaceTag writes a conditional change of a tag whose list entry has already been added. It fails with
 // kv.ErrStale if the tag has changed since it was read.
 //
-// If a deletion won the race, its timestamp may be older than that entry, which would leave a deleted tag in
-// the list. So replaceTag advances the tombstone to the entry's timestamp and drops the entry. Advancing it is
-// conditional, because a concurrent undelete would use the same timestamp.
+// If a deletion won the race, its timestamp may be older than that entry, which would leave a deleted tag in the
+// list. So replaceTag advances the tombstone to the entry's timestamp and drops the entry. The write that advances
+// the tombstone is conditional, because a concurrent undelete would use the same timestamp.
 func (s *Store) replaceTag(ctx context.Context, repository string, c tagChange) error {
 	if err := s.records.Replace(ctx, c.rec, c.tag.Record); !errors.Is(err, kv.ErrStale) {
 		return err

@@ -14,7 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// deleteAnyTag deletes a tag under the condition that it exists.
+// deleteAnyTag is a conditional deletion whose only condition is that the tag exists.
 var deleteAnyTag = &kind{name: "delete any tag"}
 
 func init() {
@@ -54,7 +54,7 @@ func playTag(t *testing.T, seed uint64, plant func(*mutant) kv.Store) (wrong str
 	})
 }
 
-// deletesTwice makes a deletion that has succeeded start again, which finds no tag.
+// deletesTwice plants a bug: a deletion that has succeeded starts again, and then finds no tag.
 type deletesTwice struct{ *mutant }
 
 func (m deletesTwice) Write(ctx context.Context, g uint32, key string, w kv.Write) error {

@@ -21,8 +21,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
-// Conditional changes of a tag race with the deletion and the undelete of its image, each on
-// its own registry. Once all have answered, the tag is listed exactly if it exists.
+// Conditional changes of a tag race with the deletion and the undelete of the tag's image. Each request runs on a
+// separate registry. After all requests have finished, the tag must be in the tag list if and only if the tag
+// exists.
 func TestTagIsListedAfterARace(t *testing.T) {
 	seeds := uint64(600)
 	if testing.Short() {

@@ -18,8 +18,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// A tag records the user who changed it, and the manifest that it was deleted
-// with.
+// A tag records the user who changed it. A tag that was deleted together with a manifest also records that
+// manifest.
 func TestTagRemembersWhoAndWhy(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1, 2, 3), db.Options{})
 	put := func(seed uint64, by string) digest.Digest {
@@ -83,8 +83,8 @@ func TestPushOverDeletedManifestLeavesNoContent(t *testing.T) {
 	require.Zero(t, a.Keys("chunk:"))
 }
 
-// Registries from before the current replication protocol can undo pushes. A
-// tag that such a registry has set since this one started reveals that it still
+// Registries of releases that predate the current replication protocol can undo pushes. If such a registry has set
+// a tag since the current registry started, the current registry can tell from the tag that the old registry still
 // accepts writes.
 func TestRegistryOfEarlierVersion(t *testing.T) {
 	groups, now := imagestest.NewMemStore(1, 2, 3), time.Now()

@@ -73,16 +73,13 @@ func (p *put) tagger() string {
 	return p.By
 }
 
-// Undelete restores content that was deleted or overwritten within the grace
-// period. It restores manifests byte for byte, with their children and the
-// attachments that were deleted with them. It works as a push of the retained
-// content, so it is idempotent and safe during concurrent pushes, pulls, and
-// deletions. It fails with ErrTooLate or ErrNotDeleted, or with
-// ErrManifestUnknown or ErrTagUnknown if the target never existed.
+// Undelete restores content that was deleted or overwritten within the grace period. It restores manifests byte for
+// byte, with their children and the attachments that were deleted with them. It works as a push of the retained
+// content, so it is idempotent and safe during concurrent pushes, pulls, and deletions. It fails with ErrTooLate or
+// ErrNotDeleted, or with ErrManifestUnknown or ErrTagUnknown if the target never existed.
 //
-// An image is restored completely or not at all; a repository is restored as
-// far as possible. The requested manifest or tag is written last, so that a
-// repeated undelete completes an interrupted one.
+// An image is restored completely or not at all; a repository is restored as far as possible. The requested
+// manifest or tag is written last, so that repeating an interrupted undelete completes it.
 func (s *Store) Undelete(ctx context.Context, request Undelete) (Undeleted, error) {
 	if err := CheckRepository(request.Repository); err != nil {
 		return Undeleted{}, err
@@ -98,7 +95,8 @@ func (s *Store) Undelete(ctx context.Context, request Undelete) (Undeleted, erro
 	}
 	done, err := s.undelete(ctx, request)
 	if len(done.Tags) > 0 && !request.DryRun {
-		// The follower notices a restored tag anyway, but would report it only hours later.
+		// If the repository follows another registry, ask the follower to check it soon. The follower would notice
+		// the restored tag anyway, but would report it only hours later.
 		if o, err := s.Owner(ctx, request.Repository); err == nil && o.Followed() {
 			_, _ = s.Recheck(ctx, request.Repository)
 		}
@@ -148,7 +146,7 @@ func (u *undeletion) checkBlocked(tag string, d digest.Digest, mirrored bool) er
 	return refusal
 }
 
-// restoreTag sets a tag to its earlier state.
+// restoreTag points a tag at the manifest that it pointed to earlier.
 func (u *undeletion) restoreTag(ctx context.Context) error {
 	t, err := u.db.ReadTag(ctx, u.request.Repository, u.request.Tag)
 	if err != nil {
@@ -212,7 +210,7 @@ func (u *undeletion) restoreManifest(ctx context.Context, d digest.Digest, set .
 	return fmt.Errorf("%s@%s: %w: it refers to %s, which was removed", u.request.Repository, d, ErrTooLate, missing.Digests[0])
 }
 
-// restoreOnce is restoreManifest, but fails with *MissingError if a reference was deleted
+// restoreOnce makes one attempt of restoreManifest. It fails with *MissingError if a reference was deleted
 // meanwhile.
 func (u *undeletion) restoreOnce(ctx context.Context, d digest.Digest, set []*db.Tag) error {
 	rec, err := u.records.Read(ctx, db.ManifestKey(u.request.Repository, d))
@@ -272,7 +270,7 @@ func (u *undeletion) restoreOnce(ctx context.Context, d digest.Digest, set []*db
 	return nil
 }
 
-// push stores the retained manifest again, and sets tags that have not changed.
+// push stores the retained manifest again, and sets each of the given tags that has not changed since it was read.
 func (u *undeletion) push(ctx context.Context, p *put, set []*db.Tag) error {
 	p.restore.wanted = func(now *db.Tag) bool {
 		return slices.ContainsFunc(set, func(t *db.Tag) bool {
@@ -353,10 +351,9 @@ func (u *undeletion) restoreReference(ctx context.Context, name string, r db.Ref
 	return claim.Confirm(ctx, func(*db.QuotaItem) format.Timestamp { return linked.Timestamp })
 }
 
-// wasInRepository reports whether a repository had a blob when a manifest that
-// refers to the blob was deleted. link is the blob's former link. The check
-// keeps an undelete from exposing a blob that belongs only to other
-// repositories.
+// wasInRepository reports whether a repository had a blob when a manifest that refers to the blob was deleted. The
+// parameter link is the record of the blob's former link to the repository. The check keeps an undelete from
+// exposing a blob that belongs only to other repositories.
 func wasInRepository(r db.Reference, link *format.Record, deleted format.Timestamp) bool {
 	if link == nil || link.State != format.StateTombstone {
 		return false
@@ -364,13 +361,13 @@ func wasInRepository(r db.Reference, link *format.Record, deleted format.Timesta
 	if _, purged := link.Attrs[db.AttrPurged]; purged {
 		return false
 	}
-	// The repository keeps a required blob as long as the manifest, but may have
-	// lost an optional one earlier.
+	// A repository keeps a required blob for as long as it keeps the manifest. An optional blob may have been
+	// removed before the manifest was deleted, so compare the times.
 	return !r.Optional || link.Mtime >= deleted
 }
 
-// restoreAttached restores the referrers of a deleted manifest, and the manifests
-// of its attached tags, if they were deleted with it or later.
+// restoreAttached restores the referrers of a deleted manifest, and the manifests of its attached tags, if they
+// were deleted together with that manifest or later.
 func (u *undeletion) restoreAttached(ctx context.Context, d digest.Digest, subject *format.Record) error {
 	referrers, err := u.records.List(ctx, db.ReferrersList(u.request.Repository, d))
 	if err != nil {
@@ -406,8 +403,7 @@ func (u *undeletion) restoreAttached(ctx context.Context, d digest.Digest, subje
 	return nil
 }
 
-// tagsDeletedWith returns the tags that were deleted with a manifest and not set
-// since.
+// tagsDeletedWith returns the tags that were deleted with a manifest and have not been set again since.
 func (u *undeletion) tagsDeletedWith(ctx context.Context, d digest.Digest, rec *format.Record) (tags []*db.Tag, err error) {
 	names, err := u.db.TagsEverSet(ctx, u.request.Repository, d)
 	if err != nil {
@@ -425,8 +421,8 @@ func (u *undeletion) tagsDeletedWith(ctx context.Context, d digest.Digest, rec *
 	return tags, nil
 }
 
-// DeletedTags lists the tags that were deleted with a manifest, including
-// attached ones, and not set since.
+// DeletedTags returns the tags that were deleted with a manifest and have not been set again since. It includes
+// attached tags.
 func (s *Store) DeletedTags(ctx context.Context, repository string, d digest.Digest) (names []string, err error) {
 	rec, err := s.records.Read(ctx, db.ManifestKey(repository, d))
 	if err != nil || !db.Restorable(rec) {

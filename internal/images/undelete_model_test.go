@@ -18,8 +18,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
-// These are operator requests. TestModel does not use them; they have their own
-// runs.
+// These kinds of requests are made by operators. TestModel does not use them; they are covered by separate
+// simulation runs.
 var (
 	undeleteManifest = &kind{name: "undelete"}
 	undeleteTag      = &kind{name: "undelete tag"}
@@ -57,8 +57,8 @@ func init() {
 	reviewNow.enter = enterReviewNow
 }
 
-// operate inserts operator requests into the clients' scripts, each after a
-// request for the same object.
+// operate inserts operator requests into the clients' scripts, each after a client request that concerns the same
+// object.
 func (m *model) operate(seed uint64) {
 	r := rand.New(rand.NewPCG(seed, 2))
 	purges := m.faulty() && r.IntN(3) == 0 // a purge breaks concurrent reads
@@ -94,8 +94,8 @@ func (m *model) operate(seed uint64) {
 	}
 }
 
-// asIf records one effect of an operator request as an ordinary client request,
-// which is the form that the checks recognize.
+// asIf records one effect of an operator request in the history, as if an ordinary client request had caused it.
+// The checks recognize only such client requests.
 func (m *model) asIf(c *call, q request, maybe bool) {
 	o := *c
 	o.request = q

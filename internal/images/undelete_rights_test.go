@@ -43,7 +43,7 @@ func TestUndeleteOpensNoLayerOfAnotherRepository(t *testing.T) {
 	}
 }
 
-// purgeDelay exceeds the time for which a push in progress blocks a purge.
+// purgeDelay is longer than the time for which a recent push blocks a purge.
 const purgeDelay = 2 * time.Hour
 
 // A purge cannot be undone, even if another repository has the blob.
@@ -64,9 +64,8 @@ func TestUndeleteBringsBackNothingPurged(t *testing.T) {
 	require.ErrorIs(t, err, images.ErrBlobUnknown)
 }
 
-// TestUndeleteRestoresExactlyTheOldBlobs plays random requests. An undelete must give a
-// repository exactly those blobs of the manifest that it had when the manifest
-// was deleted, except for purged ones.
+// TestUndeleteRestoresExactlyTheOldBlobs plays random requests. An undelete must restore exactly the blobs of the
+// manifest that the repository had when the manifest was deleted, except for blobs that were purged.
 func TestUndeleteRestoresExactlyTheOldBlobs(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")

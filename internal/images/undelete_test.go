@@ -188,7 +188,7 @@ func TestHistory(t *testing.T) {
 	require.Zero(t, list[1].Until, "it is gone")
 }
 
-// A tag that another user has set meanwhile is left alone.
+// If another user has set the tag in the meantime, the undelete leaves the tag unchanged.
 func TestUndeleteLeavesTagsOfOthers(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
 	m := imagestest.PutImage(t, s, "r", 1, "v1", "v2")
@@ -202,9 +202,8 @@ func TestUndeleteLeavesTagsOfOthers(t *testing.T) {
 	require.Equal(t, now.Digest, got.Digest)
 }
 
-// A separately deleted blob can be restored while its content exists. A push
-// that is refused after a deletion does not change what that deletion can
-// restore.
+// A blob that was deleted separately from its manifest can be restored as long as its content exists. If a push is
+// refused after a deletion, the push does not change what an undelete restores.
 func TestUndeleteAfterARefusedPush(t *testing.T) {
 	for _, groups := range [][]uint32{{1}, {1, 2, 3}} {
 		a := imagestest.NewRegistry(t, imagestest.NewMemStore(groups...))
@@ -229,7 +228,7 @@ func TestUndeleteAfterARefusedPush(t *testing.T) {
 	}
 }
 
-// Only the last deletion is undone, not those before it.
+// An undelete reverts only the most recent deletion, not earlier deletions.
 func TestUndeleteLeavesEarlierDeletions(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	m := imagestest.PutImage(t, a.Store, "r", 1, "prod")
@@ -322,7 +321,8 @@ func TestAttachedTagsFollowTheirImage(t *testing.T) {
 	imagestest.RequireComplete(t, a.Store, "r", others)
 }
 
-// An index with a permanently deleted child is not restored partially.
+// If a child of an index was permanently deleted, the undelete of the index fails instead of restoring a part of
+// it.
 func TestUndeleteIsAllOrNothing(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
 	one, two := imagestest.PutImage(t, s, "r", 1), imagestest.PutImage(t, s, "r", 2)
@@ -346,8 +346,8 @@ func TestUndeleteIsAllOrNothing(t *testing.T) {
 	imagestest.RequireComplete(t, s, "r", one)
 }
 
-// A layer or child may be deleted just as its image or index is being restored.
-// That deletion can be undone too, so the undelete must not fail as too late.
+// A layer or child may be deleted just as its image or index is being restored. That deletion can be undone too, so
+// the undelete must not fail with ErrTooLate.
 func TestUndeleteWhileAReferenceIsDeleted(t *testing.T) {
 	for _, name := range []string{"a child", "a layer"} {
 		t.Run(name, func(t *testing.T) {

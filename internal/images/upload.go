@@ -35,8 +35,8 @@ const (
 	uploadCompleted                  = uploadEnd + format.Stamps
 )
 
-// uploadVersion returns the timestamp of the upload record that replaces base.
-// That is normally ts, which encodes the upload's length or its end.
+// uploadVersion returns the timestamp of the upload record that replaces the record in the parameter base. That is
+// normally ts, which encodes the upload's length or its end.
 func uploadVersion(base *format.Record, ts format.Timestamp) format.Timestamp {
 	if base != nil && base.Timestamp > uploadCompleted { // base was written by an earlier release
 		return base.Timestamp.Next()
@@ -44,13 +44,12 @@ func uploadVersion(base *format.Record, ts format.Timestamp) format.Timestamp {
 	return ts
 }
 
-// minIdle is the idle time after which a collector may remove an upload. It is
-// gc.minUploadIdle minus a margin for a clock that is ten minutes ahead.
+// minIdle is the idle time after which a collector may remove an upload. It equals gc.minUploadIdle minus a safety
+// margin, in case the collector's clock is ten minutes ahead.
 const minIdle = timescale.Hour / 15
 
-// uploadRenewalInterval is how often the record of an upload is renewed while it
-// receives data: a third of the idle time after which the upload may be removed
-// from a full disk.
+// uploadRenewalInterval is how often the record of an upload is renewed while the upload receives data. It is a
+// third of the idle time after which an upload may be removed from a full disk.
 const uploadRenewalInterval = timescale.Hour / 12
 
 // renewingReader reads the body of a request. While it receives data, however
@@ -101,8 +100,8 @@ func (s *Store) renewUpload(ctx context.Context, rec *format.Record) (*format.Re
 	return now, nil
 }
 
-// checkNotEnded returns ErrUploadUnknown if an idle upload was ended after its record was read. It
-// must be called after the upload's content was claimed for a blob.
+// checkNotEnded returns ErrUploadUnknown if garbage collection ended an idle upload after the caller read the
+// upload's record. Call it only after the upload's content has been claimed for a blob.
 func (s *Store) checkNotEnded(ctx context.Context, upload *format.Record) error {
 	if upload == nil || upload.Content.Empty() || upload.Mtime.Time().Add(minIdle).After(s.opt.Now()) {
 		return nil
@@ -173,8 +172,8 @@ func uploadOf(id string, rec *format.Record) Upload {
 	return u
 }
 
-// readUpload returns the record of an upload: nil if it has received nothing, and
-// a tombstone only if it was completed.
+// readUpload returns the record of an upload. The result is nil if the upload has received no data. The result is a
+// tombstone only if the upload was completed.
 func (s *Store) readUpload(ctx context.Context, repository, id string) (*format.Record, error) {
 	unknown := fmt.Errorf("upload %s: %w", id, ErrUploadUnknown)
 	if len(id) > 128 {
@@ -196,13 +195,12 @@ func (s *Store) readUpload(ctx context.Context, repository, id string) (*format.
 	return rec, nil
 }
 
-// Append adds a part at offset; a negative offset means the end of the upload. It
-// returns the new state, which is durable. If r fails, the bytes before the error
-// are stored, and the error is returned. It fails with *OffsetError for another
-// offset, including when a concurrent request has added data, and with
-// ErrUploadUnknown.
+// Append adds a part at offset; a negative offset means the end of the upload. It returns the new state, which is
+// durable. If r fails, the bytes before the error are stored, and the error is returned. It fails with *OffsetError
+// if offset is not the current size of the upload, for example because a concurrent request has added data. It can
+// also fail with ErrUploadUnknown.
 //
-// algorithm is the digest algorithm that the client declared in advance. If it is "", SHA-256 is
+// The parameter algorithm is the digest algorithm that the client declared in advance. If it is "", SHA-256 is
 // assumed until Finish specifies another.
 func (s *Store) Append(ctx context.Context, repository, id string, offset int64, algorithm digest.Algorithm, r io.Reader) (Upload, error) {
 	if err := CheckRepository(repository); err != nil {
@@ -242,7 +240,7 @@ const (
 	pieceDuration = 5 * time.Second
 )
 
-// pieceReader returns io.EOF at the end of a piece.
+// pieceReader reads one piece of a request body, and returns io.EOF at the end of that piece.
 type pieceReader struct {
 	r        io.Reader
 	left     int64
@@ -259,8 +257,8 @@ func (p *pieceReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// appendPiece appends the data of r to base and returns the new record, or base
-// if nothing was stored.
+// appendPiece appends the data from r to the upload whose record is in the parameter base. It returns the new
+// record, or the unchanged base record if nothing was stored.
 func (s *Store) appendPiece(ctx context.Context, repository, id string, base *format.Record, algorithm digest.Algorithm, r io.Reader) (*format.Record, error) {
 	w := s.writer(ctx, db.UploadKey(id), base)
 	stored := false
@@ -310,7 +308,7 @@ func (s *Store) appendPiece(ctx context.Context, repository, id string, base *fo
 		started = base.Attrs[db.AttrStarted]
 	}
 	next.Attrs[db.AttrStarted] = started
-	// Another request may have appended to the upload while this piece arrived.
+	// Read the upload again, because another request may have appended to it while this piece was arriving.
 	if now, err := s.openUpload(wctx, repository, id, uploadOf(id, base).Size); err != nil {
 		return now, err
 	}
@@ -352,7 +350,7 @@ func (s *Store) resume(ctx context.Context, rec *format.Record) (*format.Record,
 	return renewed, err
 }
 
-// writer returns a writer that continues the content of base, or begins new
+// writer returns a writer that appends to the content of the record in the parameter base, or that begins new
 // content.
 func (s *Store) writer(ctx context.Context, key string, base *format.Record) *store.ContentWriter {
 	if base == nil {
@@ -361,7 +359,7 @@ func (s *Store) writer(ctx context.Context, key string, base *format.Record) *st
 	return s.records.ResumeWriter(ctx, base)
 }
 
-// hasher returns a hash that already covers the content of the record base. It returns nil if the
+// hasher returns a hash that already covers the content of the record in the parameter base. It returns nil if the
 // content must be read again to compute the hash.
 func (s *Store) hasher(algorithm digest.Algorithm, base *format.Record) (hash.Hash, error) {
 	h := algorithm.Hash()
@@ -449,8 +447,8 @@ func (s *Store) Finish(ctx context.Context, repository, id string, offset int64,
 	}
 	b, err := s.receive(ctx, repository, d, by, r, w, old)
 	if errors.Is(err, db.ErrDenied) && old != nil {
-		// Cancel the upload. Clients start a new upload for each attempt, and abandoned uploads do not
-		// count towards any quota.
+		// Cancel the refused upload, so that it does not keep using space. Clients start a new upload for each
+		// attempt, and abandoned uploads do not count towards any quota.
 		if err := s.CancelUpload(ctx, repository, id); err != nil {
 			s.opt.Logger.Warn("cannot discard an upload that a quota refused; it stays until it expires", "upload", id, "error", err)
 		}
@@ -501,9 +499,8 @@ func (s *Store) CancelUpload(ctx context.Context, repository, id string) error {
 	})
 }
 
-// SharedSecret returns 32 bytes that all registries on the same storage share.
-// They are created on first use. Package api signs the locations of uploads with
-// them unless the configuration has a secret.
+// SharedSecret returns 32 bytes that all registries on the same storage share. The secret is created on first use.
+// Package api uses it to sign upload URLs, unless the configuration provides a secret.
 func (s *Store) SharedSecret(ctx context.Context) (secret []byte, err error) {
 	ctx, cancel := s.db.Detach(ctx)
 	defer cancel()

@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
-// slowReader returns a few bytes per read, and calls pause with their number.
+// slowReader returns a few bytes per read, and passes the number of bytes to the function pause.
 type slowReader struct {
 	rest  []byte
 	pause func(n int)

@@ -24,14 +24,14 @@ func TestUploadEndsWhileItIsRemoved(t *testing.T) {
 	rec, err := a.ReadUpload(t.Context(), "r", id)
 	require.NoError(t, err)
 
-	// The completion has added a back-reference, so the content is kept.
+	// The request that completes the upload has added a back-reference, so the content is kept.
 	chunks := a.Keys("chunk:")
 	require.NoError(t, a.DB().Announce(t.Context(), a.DB().Records().Now(), "r", d, rec.Content.ID, rec.Name))
 	removed, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{Now: true})
 	require.NoError(t, err)
 	require.Equal(t, 1, removed.Uploads)
 	require.Equal(t, chunks, a.Keys("chunk:"))
-	// The completion must still detect that the upload was removed.
+	// The request that completes the upload must still detect that the upload was removed.
 	require.ErrorIs(t, a.CheckNotEnded(t.Context(), rec), images.ErrUploadUnknown)
 
 	// An upload that was just appended to cannot have been removed.

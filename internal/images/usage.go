@@ -15,7 +15,7 @@ func (s *Store) RepositoryCount(ctx context.Context) (int, error) {
 	return list.Len(), err
 }
 
-// Usage is the size of a repository. Deleted images do not count.
+// Usage is the size of a repository. Deleted images are not included.
 type Usage struct {
 	Tags      int // see CountTags
 	Manifests int
@@ -32,7 +32,8 @@ type Part struct {
 	Orphaned bool
 }
 
-// Usage measures a repository. The parameter most limits the number of manifests that it reads.
+// Usage measures the size of a repository. It reads a limited number of manifests; the limit is in the parameter
+// named most.
 func (s *Store) Usage(ctx context.Context, repository string, most int) (Usage, error) {
 	sizes := make(partSizes)
 	u, err := s.EachPart(ctx, repository, most, sizes.add)
@@ -57,9 +58,9 @@ func (sizes partSizes) total() (bytes int64) {
 	return bytes
 }
 
-// EachPart calls f for the manifests of a repository and for their blobs, which may repeat. The
-// parameter most limits the number of manifests. The result's Bytes is zero; the caller adds up the
-// sizes.
+// EachPart calls f for the manifests of a repository and for their blobs. The same blob may be passed more than
+// once. The parameter named most is the maximum number of manifests to read. The field Bytes of the result is zero,
+// because the caller adds up the sizes.
 func (s *Store) EachPart(ctx context.Context, repository string, most int, f func(Part) error) (u Usage, err error) {
 	manifests, tags, err := s.db.Lists(ctx, repository)
 	if err != nil {
@@ -123,8 +124,8 @@ func (s *Store) eachPartOf(ctx context.Context, repository string, d digest.Dige
 	return children, nil
 }
 
-// ImageSize returns the bytes of a manifest and of everything below it that the repository
-// has, each part counted once. It is 0 if the manifest does not exist.
+// ImageSize returns the total size of a manifest and of everything that it refers to, directly or indirectly. Each
+// part is counted once, and only if the repository has it. The result is 0 if the manifest does not exist.
 func (s *Store) ImageSize(ctx context.Context, repository string, d digest.Digest) (int64, error) {
 	manifests, err := s.records.List(ctx, db.ManifestsList(repository))
 	if err != nil {

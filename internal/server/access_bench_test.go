@@ -57,7 +57,7 @@ func BenchmarkToken(b *testing.B) {
 	}
 }
 
-// pull reads an image, with a token unless that is "".
+// pull pulls an image. It sends the token, unless the token is "".
 func pull(b *testing.B, url, token string, layers [][]byte) {
 	header := []string{"Authorization", "Bearer " + token}
 	if token == "" {

@@ -112,8 +112,7 @@ func (m *accessModel) catalog(user, query string) []string {
 
 func one[T any](r *rand.Rand, list ...T) T { return list[r.IntN(len(list))] }
 
-// disguised returns either the name itself or a variant that could be confused
-// with it.
+// disguised returns either the name itself, or a variant that the registry might confuse with the name.
 func (m *accessModel) disguised(name string) string {
 	at := m.r.IntN(len(name))
 	switch m.r.IntN(14) {
@@ -227,8 +226,8 @@ func (m *accessModel) readable(user, of string) bool {
 	return slices.ContainsFunc(m.names, func(name string) bool { return m.layers[name][of] && mayInModel(user, name, "pull") })
 }
 
-// read checks that the user was allowed to read the content, which identifies
-// its repository.
+// read checks that the user was allowed to read the content of a response. The content identifies the repository
+// that it came from.
 func (m *accessModel) read(user, digest, answer, what string) {
 	for _, name := range m.names[:10] {
 		if digest == digestOf([]byte(name)) {

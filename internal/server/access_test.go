@@ -46,7 +46,7 @@ func basic(user string) string {
 	return "Basic " + base64.StdEncoding.EncodeToString([]byte(user+":"+user))
 }
 
-// as sends a request with the password of a user, or without one.
+// as sends a request with the password of the given user, or without credentials.
 func as(t testing.TB, user, method, url string, body []byte, header ...string) (*http.Response, []byte) {
 	t.Helper()
 	if user != "" {
@@ -55,7 +55,7 @@ func as(t testing.TB, user, method, url string, body []byte, header ...string) (
 	return request(t, method, url, body, header...)
 }
 
-// pushImage pushes an image whose only layer is its name, and returns its digest.
+// pushImage pushes an image whose only layer contains the repository's name, and returns the image's digest.
 func pushImage(t testing.TB, url, user, repository, tag string) string {
 	t.Helper()
 	for _, blob := range []string{"{}", repository} {
@@ -69,8 +69,7 @@ func pushImage(t testing.TB, url, user, repository, tag string) string {
 	return digestOf([]byte(manifest))
 }
 
-// Users learn neither the existence nor the names of images that they may not
-// pull.
+// Users cannot find out the names of images that they may not pull, or whether such an image exists.
 func TestAccessHidesImages(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1)
@@ -162,8 +161,8 @@ func TestAccessHidesImages(t *testing.T) {
 	require.Equal(t, http.StatusForbidden, resp.StatusCode)
 }
 
-// A token scoped to one repository is refused for the web pages, where it would
-// grant all permissions of its user.
+// The web pages refuse a token that is scoped to one repository, because on the web pages the token would grant all
+// permissions of its user.
 func TestNarrowTokensOpenNoPages(t *testing.T) {
 	t.Parallel()
 	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1)), more: fmt.Sprintf(accessRules, passwords(t, "alice", "bob"))}.load(t))

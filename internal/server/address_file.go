@@ -7,9 +7,8 @@ import (
 	"path/filepath"
 )
 
-// listeningFile is the file in the embedded node's data directory that holds
-// the address of the running registry. A killed registry leaves it behind, and
-// the next start replaces it.
+// listeningFile is the file in the embedded node's data directory that holds the address of the running registry. A
+// killed registry leaves the file behind, and the next start replaces the file.
 const listeningFile = "registry.json"
 
 // Listening is the address on which a running registry actually listens. Tools
@@ -30,8 +29,7 @@ func ReadListening(dir string) (l Listening, err error) {
 	return l, json.Unmarshal(b, &l)
 }
 
-// announce writes the address of the registry to the data directory, if there is
-// one.
+// announce writes the address of the registry to the data directory, if the registry has a data directory.
 func (s *Server) announce(dir string, addr net.Addr) {
 	if dir == "" {
 		return

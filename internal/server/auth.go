@@ -27,8 +27,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
-// logins holds the authentication sources of the auth section, which can be
-// created before the storage is opened.
+// logins holds the authentication sources of the configuration's auth section. These sources can be created before
+// the storage is opened.
 type logins struct {
 	sources   []access.Source
 	passwords *access.Passwords                                 // one of sources; nil without auth.htpasswd
@@ -106,7 +106,7 @@ func newAuthorizer(s *config.Settings, parts hostParts, stored *tokens.Store, se
 	return access.New(opt)
 }
 
-// authorize returns api.Options.Authorize, which is nil if every client has full access.
+// authorize returns the function for api.Options.Authorize. The result is nil if every client has full access.
 func authorize(a *access.Authorizer) func(*http.Request, []api.Access) (api.Grant, error) {
 	if a == nil {
 		return nil
@@ -136,14 +136,14 @@ func newExternalTokens(c *config.Config, log *slog.Logger) (func(*http.Request, 
 		case errors.As(err, &challenge):
 			h := header{}
 			challenge.SetHeaders(r, h)
-			// The token is valid but lacks the permission. Distribution cannot verify it and
-			// reports it as invalid, so correct the error in the challenge.
+			// The token is valid, but lacks the permission. Distribution cannot verify this kind of token and
+			// reports it as invalid, so correct the error code in the challenge.
 			if known {
 				h.Header().Set("WWW-Authenticate", strings.Replace(h.Header().Get("WWW-Authenticate"), "invalid_token", "insufficient_scope", 1))
 			}
 			return "", &api.Refusal{Status: http.StatusUnauthorized, Header: http.Header(h), Message: "authentication required: log in with an account that has permission"}
 		case err != nil || grant == nil:
-			// The reason could help an attacker, so it is only logged.
+			// Only log the reason, and do not send it to the client, because it could help an attacker.
 			log.Error("authentication failed", "path", r.URL.Path, "remote", r.RemoteAddr, "error", err)
 			return "", &api.Refusal{Status: http.StatusForbidden, Message: "authentication failed: see the log of the registry"}
 		}
@@ -151,8 +151,8 @@ func newExternalTokens(c *config.Config, log *slog.Logger) (func(*http.Request, 
 	}, nil
 }
 
-// tokenChecks returns two token verifiers: Distribution's, and our own for
-// tokens without a certificate chain.
+// tokenChecks returns two token verifiers: Distribution's verifier, and this package's own verifier for tokens
+// without a certificate chain.
 func tokenChecks(t *config.Token, parameters map[string]any) (_ auth.AccessController, _ *bundleTokens, err error) {
 	var bundle *bundleTokens
 	if t.RootCertBundle != "" {
@@ -183,8 +183,8 @@ func tokenChecks(t *config.Token, parameters map[string]any) (_ auth.AccessContr
 	return controller, bundle, nil
 }
 
-// knownKeys removes keys of unsupported types from a JSON Web Key Set, because
-// Distribution would reject the entire set if it contained one.
+// knownKeys removes keys of unsupported types from a JSON Web Key Set, because Distribution would reject the entire
+// set if it contained such a key.
 func knownKeys(text []byte) []byte {
 	text = credentials.Plain(text)
 	var set struct {
@@ -202,8 +202,9 @@ func knownKeys(text []byte) []byte {
 	return text
 }
 
-// plainFile returns the path of a file that Distribution can read. This is the original file or,
-// if the function change modifies its content, a temporary copy. The caller must call remove.
+// plainFile returns the path of a file that Distribution can read. The callback in the parameter change converts
+// the file's content. If the content stays the same, the result is the original path; otherwise it is the path of a
+// temporary copy. The caller must call the returned function remove.
 func plainFile(file string, change func([]byte) []byte) (plain string, remove func(), err error) {
 	remove = func() {}
 	raw, err := os.ReadFile(file)

@@ -18,9 +18,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
-// bundleTokens verifies tokens that are signed with a key of
-// auth.token.rootcertbundle but do not identify it. Distribution requires a
-// certificate chain (x5c) in the token, which not every issuer includes.
+// bundleTokens verifies tokens that are signed with a key of auth.token.rootcertbundle but do not say which key
+// that is. Distribution requires a certificate chain (x5c) in the token, which not every issuer includes.
 type bundleTokens struct {
 	keys       []crypto.PublicKey
 	algorithms []jose.SignatureAlgorithm
@@ -47,9 +46,9 @@ func newBundleTokens(t *config.Token) (*bundleTokens, error) {
 	return b, nil
 }
 
-// authorize returns the subject of the request's bearer token, and whether the token grants every
-// permission in access. If ok is false, the token was not verified here and must be passed to
-// Distribution.
+// authorize returns the subject of the request's bearer token, and reports whether the token grants every
+// permission in the parameter access. If the result ok is false, the token was not verified here and must be passed
+// to Distribution.
 func (b *bundleTokens) authorize(r *http.Request, access []api.Access) (user string, allowed, ok bool) {
 	if b == nil {
 		return "", false, false

@@ -11,8 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 )
 
-// A renewed certificate is used without a restart, and an invalid one is
-// ignored.
+// A renewed certificate is used without a restart, and an invalid certificate is ignored.
 func TestCertificateIsRenewed(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

@@ -50,7 +50,7 @@ func TestHealthOfACluster(t *testing.T) {
 	requireSoon(t, func() bool { return strings.Contains(page(), "2 of 2 machines") }, "the page does not show both machines")
 	require.Contains(t, page(), "The cluster survives the loss of")
 
-	// Which of the two is the voter is random.
+	// It is random which of the two members becomes the voter.
 	metrics := func() string {
 		_, b := request(t, "GET", "http://"+debug+"/metrics", nil)
 		return string(b)
@@ -66,8 +66,8 @@ func TestHealthOfACluster(t *testing.T) {
 	require.Contains(t, page(), names[1])
 }
 
-// A machine that is leaving a cluster keeps serving its current clients, and
-// tells load balancers to send no new ones.
+// A machine that is leaving a cluster keeps serving its current clients, and tells load balancers not to send it
+// new clients.
 func TestLeavingACluster(t *testing.T) {
 	t.Parallel()
 	machines, names, dirs := startTwo(t, "")

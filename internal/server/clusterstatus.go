@@ -8,12 +8,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
 )
 
-// The health check, the metrics, and the web page show the same cluster status.
-// The status passed to the functions in this file is nil until this member has
-// polled its peers once.
+// The health check, the metrics, and the web page show the same cluster status. The status passed to the functions
+// in this file is nil until this member has polled its peers for the first time.
 
-// clusterNumbers converts the cluster status for the metrics. known is false if
-// there is no status yet.
+// clusterNumbers converts the cluster status for the metrics. The result known is false if there is no status yet.
 func clusterNumbers(s *cluster.Status) (c metrics.Cluster, known bool) {
 	if s == nil {
 		return c, false

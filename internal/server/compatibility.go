@@ -51,7 +51,8 @@ func (c *compatibilityCheck) check(ctx context.Context) error {
 	if c.known.Load() || c.ended.After(began) { // A concurrent request has just run the check.
 		return c.err
 	}
-	// The check continues for other requests if this client disconnects.
+	// Detach from the request's context, so that the check continues for other waiting requests if this client
+	// disconnects.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), compatibilityTimeout)
 	defer cancel()
 	c.err = c.run(ctx)
@@ -60,9 +61,9 @@ func (c *compatibilityCheck) check(ctx context.Context) error {
 	return c.err
 }
 
-// isCompatible refuses requests if the storage holds images in CNCF Distribution's format, or
-// belongs to another mirror. This is usually known at startup. If the storage was unavailable
-// then, it is checked later.
+// isCompatible returns a check that refuses requests if the storage contains images in CNCF Distribution's format,
+// or belongs to another mirror. Whether the storage is compatible is usually known at startup. If the storage was
+// unavailable at startup, it is checked later.
 func isCompatible(run func(context.Context) error, log *slog.Logger) check {
 	c := newCompatibilityCheck(run)
 	return func(r *http.Request) *api.Problem {

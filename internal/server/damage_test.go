@@ -20,8 +20,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 )
 
-// flip flips a bit in a record and rewrites it, so that the servers' own
-// checksums stay valid.
+// flip flips a bit in a record, and writes the record back through the client, so that the servers' own checksums
+// stay valid.
 func flip(ctx context.Context, s *elliptics.Session, e elliptics.Entry) error {
 	rec, err := s.Read(ctx, e.Key, 0, 0)
 	if err != nil {
@@ -38,7 +38,7 @@ func remove(ctx context.Context, s *elliptics.Session, e elliptics.Entry) error 
 	return err
 }
 
-// loseChunks calls lose for every chunk in the given groups.
+// loseChunks calls the function lose for every chunk in the given groups.
 func loseChunks(t *testing.T, c *ellipticstest.Cluster, lose func(context.Context, *elliptics.Session, elliptics.Entry) error, groups ...uint32) (lost int) {
 	t.Helper()
 	client, err := elliptics.New(elliptics.Config{Remotes: c.Remotes()})
@@ -109,8 +109,8 @@ func TestLostEverywhere(t *testing.T) {
 	}
 }
 
-// The same holds for a manifest that is stored in chunks. Pushing it again also
-// repairs its tag.
+// A damaged manifest that is stored in chunks is never served either. Pushing the manifest again repairs it, and
+// also repairs its tag.
 func TestLostManifest(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
@@ -135,8 +135,8 @@ func TestLostManifest(t *testing.T) {
 	require.Equal(t, string(manifest), string(got))
 }
 
-// While one group has an intact copy, clients notice nothing and the other
-// groups are repaired.
+// As long as one group has an intact copy, clients notice nothing, and the other groups are repaired from that
+// copy.
 func TestDamagedInOneGroup(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2)

@@ -10,15 +10,14 @@ import (
 )
 
 const (
-	// storeTimeout limits how long aborted requests may take to store the data
-	// they have received. Healthy storage needs only a moment, and unavailable
-	// storage must not block the shutdown.
+	// storeTimeout limits how long the requests that a shutdown has aborted may take to store the data that they
+	// have received. Healthy storage needs only a moment, and unavailable storage must not block the shutdown.
 	storeTimeout = 15 * time.Second
-	// drainLogInterval is how often a shutdown logs what it waits for.
+	// drainLogInterval is how often a shutdown logs which requests it is still waiting for.
 	drainLogInterval = 2 * time.Second
 )
 
-// requests counts the requests in progress.
+// requests tracks the number of HTTP requests in progress.
 type requests struct {
 	mu                      sync.Mutex
 	all, uploads, downloads int
@@ -45,7 +44,7 @@ func (q *requests) add(method string, n int) {
 	}
 }
 
-// wait reports whether all requests end within d.
+// wait waits for up to the duration d, and reports whether all requests have ended.
 func (q *requests) wait(d time.Duration) bool {
 	q.mu.Lock()
 	if q.all == 0 {
@@ -79,10 +78,9 @@ func (q *requests) logProgress(log *slog.Logger, level slog.Level, message strin
 	log.Log(context.Background(), level, message, args...)
 }
 
-// drain shuts down an http.Server gracefully. It stops accepting requests,
-// waits up to timeout for those in progress, and then closes their connections.
-// It returns once the aborted requests have stored the data they received, so
-// that the storage can be closed.
+// drain shuts down an http.Server gracefully. It stops accepting requests, waits up to timeout for the requests in
+// progress, and then closes their connections. It returns once the aborted requests have stored the data they
+// received, so that the storage can be closed.
 func (q *requests) drain(server *http.Server, timeout time.Duration, log *slog.Logger) error {
 	q.logProgress(log, slog.LevelInfo, "stopping: waiting for requests; a second signal stops immediately", "within", timeout)
 	news := time.NewTicker(drainLogInterval)

@@ -19,7 +19,8 @@ import (
 // maxQueued limits the queue of an endpoint, in bytes.
 const maxQueued = 8 << 20
 
-// flushTimeout limits how long a shutdown sends queued events. Tests change it.
+// flushTimeout limits how long a shutdown spends sending queued events. It is a variable so that tests can change
+// it.
 var flushTimeout = 5 * time.Second
 
 // endpoint sends events to a URL in order.
@@ -62,8 +63,8 @@ func newEndpoint(c config.Endpoint, log *slog.Logger, onLoss func()) *endpoint {
 	return e
 }
 
-// queue adds an event, unless the endpoint ignores it. If the queue is full, the
-// event is lost, which is counted and logged.
+// queue adds an event to the queue, unless the endpoint is configured to ignore the event. If the queue is full,
+// the event is dropped, and the loss is counted and logged.
 func (e *endpoint) queue(event *event) {
 	if slices.Contains(e.IgnoredMediaTypes, event.Target.MediaType) || slices.Contains(e.Ignore.MediaTypes, event.Target.MediaType) ||
 		slices.Contains(e.Ignore.Actions, event.Action) || e.Ignore.Untagged && event.Target.Tag == "" {
@@ -102,7 +103,7 @@ func (e *endpoint) next() []byte {
 	return e.waiting[0]
 }
 
-// sent removes the oldest event from the queue.
+// sent removes the oldest event from the queue, after the event has been sent.
 func (e *endpoint) sent() {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -148,8 +149,7 @@ func (e *endpoint) run() {
 	}
 }
 
-// send posts an event. Errors must not contain the headers, which may have a
-// password.
+// send posts an event. Its errors must not include the request headers, which may contain a password.
 func (e *endpoint) send(body []byte) error {
 	r, err := http.NewRequestWithContext(e.ctx, http.MethodPost, e.URL, bytes.NewReader(body))
 	if err != nil {
@@ -174,8 +174,8 @@ func (e *endpoint) send(body []byte) error {
 	return nil
 }
 
-// keepEvent follows only redirects that preserve the request. After 301, 302, and
-// 303, a client would send a GET without a body (RFC 9110, 15.4).
+// keepEvent is a redirect policy that follows only the redirects that preserve the request. After status 301, 302,
+// or 303, an HTTP client would send a GET without the body, and the event would be lost (RFC 9110, 15.4).
 func keepEvent(next *http.Request, via []*http.Request) error {
 	if next.Method != http.MethodPost || len(via) >= 10 {
 		return http.ErrUseLastResponse

@@ -14,8 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
-// The queue of an endpoint that accepts no events is bounded, and dropped
-// events are counted.
+// If an endpoint accepts no events, its queue stays bounded, and the dropped events are counted.
 func TestLostEvents(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }))
 	defer server.Close()
@@ -32,7 +31,8 @@ func TestLostEvents(t *testing.T) {
 	<-e.done
 }
 
-// An event either reaches the target of a redirect, or counts as failed.
+// If an endpoint redirects, the event either reaches the target of the redirect, or is treated as a failed
+// delivery.
 func TestEndpointThatRedirects(t *testing.T) {
 	var got atomic.Int64
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -68,7 +68,8 @@ func encodeCloudEvent(e *event) ([]byte, error) {
 	if e.blob {
 		kind = "blob"
 	}
-	// The subject never has a digest, because receivers would mistake the text after its colon for a tag.
+	// Never put a digest into the subject, because receivers would mistake the text after the digest's colon for a
+	// tag.
 	target := &e.Target
 	subject := target.Repository
 	if target.Tag != "" {

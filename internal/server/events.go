@@ -24,7 +24,7 @@ type notifier struct {
 	public    *url.URL // http.host; nil if it is not set
 }
 
-// newNotifier returns nil if there are no endpoints. onLoss is called for each
+// newNotifier returns a notifier, or nil if no endpoints are configured. The function onLoss is called for each
 // lost event.
 func newNotifier(c *config.Config, public *url.URL, log *slog.Logger, onLoss func()) *notifier {
 	n := &notifier{public: public}
@@ -65,8 +65,8 @@ func (n *notifier) notify(r *http.Request, e api.Event) {
 	}
 }
 
-// audit records changes of images in the audit log. Pushed layers get no record, because they are
-// part of an image.
+// audit records changes of images in the audit log. It writes no audit record for a pushed layer, because a layer
+// is only a part of an image.
 func audit(to *access.Audit, r *http.Request, e api.Event) {
 	if e.Action == api.ActionPull || e.Blob && e.Action != api.ActionDelete {
 		return
@@ -90,8 +90,8 @@ func ExpiredRecord(e gc.Expired) access.Record {
 	return r
 }
 
-// close sends the queued events for a few seconds. It logs the events that remain unsent, one per
-// line, so that they can be sent manually.
+// close keeps sending the queued events for up to a few seconds. It then logs the events that remain unsent, one
+// per line, so that an operator can send them manually.
 func (n *notifier) close() {
 	for _, e := range n.endpoints {
 		e.stop()

@@ -46,7 +46,7 @@ func FollowOptions(c *config.Config, log *slog.Logger) (list []follow.Options, e
 	return list, nil
 }
 
-// newFollowers creates the followers, which startFollowers starts.
+// newFollowers creates the followers. It does not start them; startFollowers does.
 func (s *Server) newFollowers(sources []follow.Options) error {
 	h := s.host
 	if readOnly(s.config) {
@@ -80,7 +80,7 @@ func (s *Server) newFollowers(sources []follow.Options) error {
 	return nil
 }
 
-// startFollowers runs the followers in the background. stop waits until they have ended.
+// startFollowers runs the followers in the background. The returned function stop waits until they have ended.
 func (h *host) startFollowers(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -98,9 +98,10 @@ func (h *host) followStatus() (list []follow.Status) {
 	return list
 }
 
-// checkUpload refuses an upload to a followed repository before the client sends its layers.
-// It reads the owner only of names that the follow section selects, so that other uploads cost
-// nothing. The store refuses the manifest in any case.
+// checkUpload returns a function that refuses an upload to a followed repository before the client sends its
+// layers. The function reads the repository's owner only if the configuration's follow section selects the
+// repository's name, so that other uploads cost no read. This check is only an optimization, because the store
+// refuses the manifest in any case.
 func (h *host) checkUpload(c *config.Config) func(context.Context, string) error {
 	return func(ctx context.Context, repository string) error {
 		if !slices.ContainsFunc(c.Follow, func(f config.FollowedRegistry) bool { return f.Selects(repository) }) {

@@ -27,7 +27,7 @@ func foreignImages(data, volume string) string {
 	if HasDistributionImages(data) {
 		return fmt.Sprintf("%s contains images of registry:2 or registry:3, %s%[1]s (and then move %[3]s away)", data, advice, filepath.Join(data, "docker"))
 	}
-	// The remaining signs are weak evidence, so check them only when a new store is created.
+	// The checks below provide only weak evidence, so run them only when a new store is being created.
 	if groups, _ := node.Groups(data); len(groups) > 0 {
 		return ""
 	}

@@ -203,8 +203,8 @@ func TestGrowthOnServers(t *testing.T) {
 	}
 }
 
-// nodes is a cluster with equally sized groups. The first node of each group
-// comes before all other nodes.
+// nodes is a cluster whose groups have the same number of nodes. The nodes are ordered so that the first node of
+// every group precedes all other nodes.
 type nodes interface {
 	Len() int
 	Remote(i int) string

@@ -63,8 +63,8 @@ func failingChecks(ctx context.Context, checks *health.Registry) []string {
 	return names
 }
 
-// isHealthy refuses requests while a check in the health section fails, so that
-// load balancers use another registry.
+// isHealthy returns a check that refuses requests while any check in the configuration's health section fails, so
+// that load balancers use another registry.
 func isHealthy(checks *health.Registry) check {
 	return func(r *http.Request) *api.Problem {
 		if names := failingChecks(r.Context(), checks); len(names) > 0 {

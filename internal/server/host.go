@@ -58,7 +58,7 @@ type hostParts struct {
 	followed   []follow.Options
 }
 
-// newHostParts fails if the configuration is unusable.
+// newHostParts creates the parts of a host that need no storage. It fails if the configuration is unusable.
 func newHostParts(s *config.Settings, log *slog.Logger) (p hostParts, err error) {
 	defer func() { err = s.InFile(err) }()
 	c := s.Config
@@ -247,8 +247,7 @@ func readInline(records *store.Records) func(ctx context.Context, name string) (
 	}
 }
 
-// ImagesOptions returns the options for package images. Commands must use the
-// same ones as serve.
+// ImagesOptions returns the options for package images. Commands must use the same options as the command serve.
 func ImagesOptions(s *config.Settings, log *slog.Logger) (opt images.Options, err error) {
 	opt = images.Options{Rules: s.Policy, Logger: log, Grace: s.Storage.KeepDeleted, ReadOnly: readOnly(s.Config)}
 	if s.Config.Proxy.RemoteURL != "" {
@@ -272,8 +271,8 @@ func collectOptions(s *config.Settings, opened *backend.Storage, audit *access.A
 
 func validation(c *config.Config) (v images.Validation, err error) {
 	given := c.Validation
-	// Disable validation for a mirror, which stores a manifest before its layers, and stores only
-	// the pulled images of an index.
+	// Disable validation for a mirror. A mirror stores a manifest before its layers, and stores only the images of
+	// an index that clients have pulled.
 	v.Disabled = given.Disabled || c.Proxy.RemoteURL != ""
 	compile := func(key string, patterns []string) (list []*regexp.Regexp) {
 		for _, p := range patterns {
@@ -307,9 +306,9 @@ func whyReadOnly(c *config.Config) string {
 
 func readOnly(c *config.Config) bool { return c.Storage.Maintenance.ReadOnly.Enabled }
 
-// uploadExpiry returns how long an idle upload can be resumed. This is
-// storage.maintenance.uploadpurging.age, where 0 selects the default, or 100
-// years if purging is disabled.
+// uploadExpiry returns how long an idle upload can be resumed. The result is the value of
+// storage.maintenance.uploadpurging.age, where 0 selects the default. If purging is disabled, the result is 100
+// years.
 func uploadExpiry(c *config.Config) time.Duration {
 	if p := c.Storage.Maintenance.UploadPurging; p.Enabled {
 		return p.Age

@@ -19,8 +19,7 @@ import (
 // 127.0.0.1 (DNS rebinding). Such requests carry the website's name in the Host
 // header, which is how hostGuard detects them.
 
-// authenticates reports whether clients must authenticate, or rules limit
-// anonymous access.
+// authenticates reports whether clients must authenticate, or whether rules limit anonymous access.
 func authenticates(s *config.Settings) bool {
 	c := s.Config
 	kind := c.Auth.Type()
@@ -42,9 +41,9 @@ type hostGuard struct {
 	logger *slog.Logger
 }
 
-// newHostGuard returns a guard against DNS rebinding, or nil if none is needed:
-// the registry authenticates clients, uses TLS, allows all hosts, or is not on
-// loopback and thus reachable without a browser anyway.
+// newHostGuard returns a guard against DNS rebinding, or nil if no guard is needed. No guard is needed if the
+// registry authenticates clients, uses TLS, or allows all hosts. No guard is needed either if the registry does not
+// listen on loopback, because it is then reachable without a browser anyway.
 func newHostGuard(s *config.Settings, addr net.Addr, log *slog.Logger) *hostGuard {
 	c := s.Config
 	tls := c.HTTP.TLS.Certificate != "" || c.HTTP.TLS.LetsEncrypt.CacheFile != ""
@@ -87,8 +86,7 @@ func (g *hostGuard) knows(host string) bool {
 // sameOrigin rejects state-changing cross-origin requests from browsers (CSRF).
 var sameOrigin = http.NewCrossOriginProtection()
 
-// check refuses requests that another website may have sent. A nil guard refuses
-// none.
+// check refuses requests that another website may have sent. A nil guard allows every request.
 func (g *hostGuard) check(r *http.Request) *api.Problem {
 	switch {
 	case g == nil:

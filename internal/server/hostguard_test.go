@@ -37,8 +37,8 @@ func ask(t *testing.T, r *running, method, path, host string, header ...string) 
 	return resp.StatusCode, b.String()
 }
 
-// A registry on loopback without authentication serves local programs, but not
-// foreign web pages in a browser.
+// A registry on loopback without authentication serves local programs, but refuses requests that other websites
+// send through a browser.
 func TestUnknownHostsAreRefused(t *testing.T) {
 	t.Parallel()
 	r := run(t, configFile{

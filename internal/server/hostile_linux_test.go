@@ -154,8 +154,8 @@ func (s *siege) hostiles() []hostile {
 	}
 }
 
-// under keeps count hostile connections open, reconnecting as needed, until
-// stop is called.
+// under keeps hostile connections open, and reconnects them as needed, until the returned function stop is called.
+// The parameter count is the number of connections.
 func (s *siege) under(h hostile, count int) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	addr := s.node
@@ -235,10 +235,9 @@ func TestHostileNeighbours(t *testing.T) {
 	}
 }
 
-// BenchmarkHostile measures pushes and pulls while 64 connections of each
-// hostile kind are open. ratio is the rate with those connections divided by
-// the rate without. The two are measured alternately, so that other load
-// affects both equally.
+// BenchmarkHostile measures pushes and pulls while 64 connections of each hostile kind are open. The metric ratio
+// is the rate with these connections divided by the rate without them. The two rates are measured alternately, so
+// that other load affects both equally.
 func BenchmarkHostile(b *testing.B) {
 	s := newSiege(b)
 	n := 0

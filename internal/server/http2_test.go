@@ -78,7 +78,7 @@ func grantedWindow(t *testing.T, conn net.Conn) int {
 	}
 }
 
-// The window of an HTTP/2 connection is large enough for a long link.
+// The window of an HTTP/2 connection is large enough for a network link with high latency.
 func TestHTTP2WindowIsLarge(t *testing.T) {
 	t.Parallel()
 	address, conf := runWithTLS(t)

@@ -15,8 +15,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
-// Signing out invalidates the session on all registries, including copies of
-// its cookie, but not the user's sessions in other browsers.
+// Signing out invalidates the session on all registries, even if its cookie was copied. The user's sessions in
+// other browsers stay valid.
 func TestSignOutEverywhere(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)

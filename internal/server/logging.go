@@ -15,9 +15,9 @@ import (
 // LogSection is the log section of a configuration.
 type LogSection = config.Log
 
-// Logging configures the process-wide log and returns a logger for it.
-// Distribution's packages write to the standard logrus logger, so the settings
-// are applied to that logger, and two registries in one process share a log.
+// Logging configures the process-wide log and returns a logger for it. Distribution's packages write to the
+// standard logrus logger, so the settings are applied to that logger. As a result, two registries in one process
+// share a log.
 func Logging(section LogSection) (*slog.Logger, error) {
 	level, err := logrus.ParseLevel(section.Level)
 	if err != nil {
@@ -59,7 +59,7 @@ func accessLogger(section LogSection) *slog.Logger {
 	return slog.New(distlog.Handler(l))
 }
 
-// stdout writes to os.Stdout, which it looks up on every write.
+// stdout is a writer that looks up os.Stdout on every write, and writes to it.
 type stdout struct{}
 
 func (stdout) Write(p []byte) (int, error) { return os.Stdout.Write(p) }

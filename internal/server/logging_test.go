@@ -179,7 +179,7 @@ func TestAccessLogNamesCutRequests(t *testing.T) {
 	require.Contains(t, lines[1]["reason"], "ended before its body was complete")
 }
 
-// The log shows the authenticated user, not an unverified user name.
+// The log shows the user name only after it has been authenticated, never an unverified user name.
 func TestAccessLogNamesUsers(t *testing.T) {
 	_, stdout := capture(t)
 	passwords := filepath.Join(t.TempDir(), "htpasswd")
@@ -293,7 +293,7 @@ func TestReloadNamesWhatNeedsARestart(t *testing.T) {
 	require.Contains(t, log.String(), `keys="[auth http.addr]"`)
 }
 
-// The log names the authenticated user also if a request, or a part of it, is denied.
+// The log names the authenticated user even if the request, or a part of the request, is denied.
 func TestAccessLogNamesDeniedUsers(t *testing.T) {
 	_, stdout := capture(t)
 	r := run(t, configFile{

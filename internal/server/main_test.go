@@ -28,19 +28,19 @@ import (
 
 func TestMain(m *testing.M) {
 	logrus.SetOutput(io.Discard)
-	// Most tests mainly wait, so run several in parallel. A -parallel flag on
-	// the command line overrides this.
+	// Most tests spend most of their time waiting, so run several in parallel. A -parallel flag on the command line
+	// overrides this.
 	_ = flag.Set("test.parallel", "4")
 	goleak.VerifyTestMain(m)
 }
 
 var log = slog.New(slog.DiscardHandler)
 
-// configFile holds a test's own configuration lines: under http, under
-// storage.elliptics, and at the top level.
+// configFile contains the configuration lines that a test adds: lines under http, lines under storage.elliptics,
+// and lines at the top level.
 type configFile struct{ http, elliptics, more string }
 
-// load writes the file and reads it as serve does.
+// load writes the configuration file, and reads it in the same way as the command serve.
 func (c configFile) load(t testing.TB) *config.Settings {
 	t.Helper()
 	s, err := config.Load(c.write(t))
@@ -180,7 +180,7 @@ func requireSoon(t *testing.T, f func() bool, message string) {
 	require.Eventually(t, f, 30*time.Second, 10*time.Millisecond, message)
 }
 
-// settled waits until count stops changing, and returns its value.
+// settled waits until the result of the function count stops changing, and returns that result.
 func settled(t *testing.T, count func() int) (n int) {
 	t.Helper()
 	same := 0

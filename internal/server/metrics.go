@@ -24,7 +24,7 @@ const (
 	readRetryInterval = 15 * time.Second
 	// readTimeout limits a refresh.
 	readTimeout = 5 * time.Minute
-	// maxManifests limits the manifests read for a repository.
+	// maxManifests limits how many manifests are read to measure the size of one repository.
 	maxManifests = 2000
 )
 
@@ -79,7 +79,7 @@ func (n *registryMetrics) ended(x *exchange) {
 	})
 }
 
-// event counts manifest pulls and pushes. HEAD requests do not count as pulls.
+// event updates the counters of manifest pulls and pushes. A HEAD request is not counted as a pull.
 func (n *registryMetrics) event(method string, e api.Event) {
 	switch {
 	case e.Blob:
@@ -100,8 +100,8 @@ func (n *registryMetrics) lastChecks() []metrics.Check {
 	return slices.Clone(n.last)
 }
 
-// refresh runs read in the background if its values are outdated. n.mu must be
-// held.
+// refresh runs the function read in the background, if the values that it provides are outdated. The caller must
+// hold n.mu.
 func (n *registryMetrics) refresh(r *periodicRead, every time.Duration, read func(context.Context) error) {
 	if r.running || time.Now().Before(r.next) || n.ctx.Err() != nil {
 		return

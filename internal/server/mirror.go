@@ -53,8 +53,8 @@ func mirroredRegistries(c *config.Config, space *gc.Cache, log *slog.Logger) []m
 const (
 	// helperTimeout bounds how long a credential helper may run.
 	helperTimeout = 30 * time.Second
-	// helperRetryInterval is the minimum time between two runs of a credential
-	// helper when the upstream registry rejects its password.
+	// helperRetryInterval is the minimum time between two runs of a credential helper when the upstream registry
+	// rejects the password that the helper returned.
 	helperRetryInterval = 10 * time.Second
 )
 
@@ -93,9 +93,8 @@ func (h *credentialHelper) get(ctx context.Context, refused bool) (user, passwor
 	return h.user, h.password, nil
 }
 
-// ask runs the helper for each registry name until one yields a password. An
-// empty password means that no login is needed. If all names fail, ask returns
-// the first error.
+// ask runs the helper for each registry name until the helper returns a password. An empty password means that no
+// login is needed. If all names fail, ask returns the first error.
 func (h *credentialHelper) ask(ctx context.Context) (*credentials.Credentials, error) {
 	var first error
 	var empty *credentials.Credentials

@@ -20,8 +20,8 @@ import (
 
 const index = `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.index.v1+json","manifests":[]}`
 
-// withPassword starts a password-protected upstream that has every tag. Like
-// ECR, it answers a wrong password with 403.
+// withPassword starts a password-protected upstream that serves an image for any tag. Like ECR, it answers a wrong
+// password with 403.
 func withPassword(t *testing.T) (address string, password *atomic.Value) {
 	password = new(atomic.Value)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -48,8 +48,8 @@ func helper(t *testing.T, script string) string {
 	return file
 }
 
-// Some registries' passwords expire after hours. The credential helper is then
-// asked for a new one.
+// The passwords of some registries expire after a few hours. The credential helper is then asked for a new
+// password.
 func TestExpiringPasswords(t *testing.T) {
 	t.Parallel()
 	address, password := withPassword(t)
@@ -128,7 +128,7 @@ func TestAHelperThatHangs(t *testing.T) {
 	require.Equal(t, http.StatusOK, resp.StatusCode, body)
 }
 
-// A mirror refuses a storage with pushed images, because it would delete them.
+// A mirror refuses to use a storage that contains pushed images, because the mirror would delete these images.
 func TestAMirrorNeedsItsOwnStorage(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)

@@ -38,13 +38,12 @@ func cacheOptions(c *config.Config) gc.CacheOptions {
 }
 
 const (
-	// pushShare and maxPushShare size the disk space that the mirror cache leaves
-	// free for pushes: 1/pushShare of each disk, but at most maxPushShare bytes.
+	// pushShare and maxPushShare determine how much disk space the mirror cache leaves free for pushes. It leaves
+	// 1/pushShare of each disk, but at most maxPushShare bytes.
 	pushShare    = 50
 	maxPushShare = 8 << 30
-	// After a write has failed for lack of space, the cache keeps trying to free refusedBytes for
-	// the duration refusedTime. Such a failure is the only signal available when the disks are on
-	// other machines.
+	// After a write has failed for lack of space, the cache keeps trying to free refusedBytes for the duration
+	// refusedTime. When the disks are on other machines, such a failure is the only sign that they are full.
 	refusedTime  = time.Minute
 	refusedBytes = 1 << 30
 )

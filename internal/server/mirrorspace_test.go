@@ -19,7 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
-// longAgo opens the configured storage with a clock that is behind by ago.
+// longAgo opens the configured storage with a clock that runs behind by the given duration.
 func longAgo(t *testing.T, s *config.Settings, ago time.Duration) *images.Store {
 	cfg, err := s.Storage.ClientConfig(log)
 	require.NoError(t, err)
@@ -38,9 +38,8 @@ func longAgo(t *testing.T, s *config.Settings, ago time.Duration) *images.Store 
 	return old
 }
 
-// A registry keeps its mirrored images within mirror.space by evicting the
-// least recently pulled one. This includes images cached before the limit was
-// set, but not pushed images.
+// A registry keeps its mirrored images within mirror.space by evicting the least recently pulled image. Images that
+// were cached before the limit was set are evicted too. Pushed images are never evicted.
 func TestMirrorSpace(t *testing.T) {
 	t.Parallel()
 	upstream := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))

@@ -31,8 +31,8 @@ type exchange struct {
 	aborted bool // the response was incomplete
 }
 
-// observer is notified of all requests. It must not block. The method begun may add values to the
-// request's context.
+// observer is notified of all requests. It must not block. Its method named begun may add values to the request's
+// context.
 type observer interface {
 	begun(x *exchange)
 	ended(x *exchange)

@@ -100,8 +100,7 @@ func (s *Server) cluster(ctx context.Context) web.Cluster {
 	return c
 }
 
-// sessions authenticates users of the web pages. Users have the same
-// permissions there as in the API.
+// sessions authenticates users of the web pages. Users have the same permissions on the web pages as in the API.
 type sessions struct {
 	config     *config.Config
 	rules      bool               // policy.access is configured
@@ -118,7 +117,7 @@ func (s *sessions) publicPath(r *http.Request) string {
 	return api.PublicPath(r, s.host, s.config.HTTP.Prefix)
 }
 
-// Viewer returns the user of a page.
+// Viewer returns the user who is requesting a page.
 func (s *sessions) Viewer(r *http.Request) *web.Viewer {
 	v := &web.Viewer{Why: whyReadOnly(s.config)}
 	if v.Why != "" {
@@ -166,8 +165,7 @@ func (s *sessions) Viewer(r *http.Request) *web.Viewer {
 	return v
 }
 
-// isLocal reports whether a request comes from this machine, but not from a proxy
-// on it.
+// isLocal reports whether a request comes from a client on this machine, and has not passed through a proxy.
 func isLocal(r *http.Request) bool {
 	host, _, err := net.SplitHostPort(r.RemoteAddr)
 	address, aerr := netip.ParseAddr(host)
@@ -225,7 +223,7 @@ func (s *sessions) setCookie(w http.ResponseWriter, r *http.Request, value strin
 	})
 }
 
-// isEncrypted reports whether the browser uses TLS, as far as known.
+// isEncrypted reports whether the browser uses TLS, as far as the registry can tell.
 func (s *sessions) isEncrypted(r *http.Request) bool {
 	return r.TLS != nil || s.host != nil && s.host.Scheme == "https" || r.Header.Get("X-Forwarded-Proto") == "https"
 }

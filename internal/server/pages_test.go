@@ -19,8 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
-// A browser that requests / is led to the web pages. Other clients get the same
-// response as before.
+// A browser that requests / is redirected to the web pages. Other clients are not redirected.
 func TestPagesAreFound(t *testing.T) {
 	t.Parallel()
 	r := run(t, configFile{http: "prefix: /registry/", elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
@@ -33,7 +32,7 @@ func TestPagesAreFound(t *testing.T) {
 	require.Contains(t, string(b), `href="/registry/ui/assets/style.css`)
 }
 
-// Behind a proxy that strips a path, links, redirects, and cookies need that path.
+// If a proxy strips a path prefix, the links, redirects, and cookies of the pages must include that prefix.
 func TestPagesUseThePublicPath(t *testing.T) {
 	t.Parallel()
 	for settings, forwarded := range map[string]string{"host: 'https://example.com/registry'": "", "host: 'https://example.com'": "/registry"} {
@@ -230,8 +229,8 @@ func TestTokensOnThePage(t *testing.T) {
 	requireSoon(t, func() bool { return pulls(secret) == http.StatusUnauthorized }, "it was revoked")
 }
 
-// A limited token cannot open the administration pages unless it was created
-// with that permission, even if its owner is an administrator.
+// A limited token can open the administration pages only if the token was created with that permission. It is not
+// enough that its owner is an administrator.
 func TestLimitedTokensManageNothing(t *testing.T) {
 	t.Parallel()
 	for name, rules := range map[string]string{

@@ -41,7 +41,7 @@ func TestPrefetchedImages(t *testing.T) {
 	}
 }
 
-// Switching from proxy to mirror configuration keeps the cached images.
+// The cached images are kept if the configuration is changed from the proxy section to the mirror section.
 func TestFromProxyToMirror(t *testing.T) {
 	t.Parallel()
 	upstream := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))

@@ -21,7 +21,7 @@ func newTrustedProxies(h *config.HTTP) (trustedProxies, error) {
 	return trustedProxies{networks, slices.Contains(h.TrustedProxies, config.TrustUnix)}, err
 }
 
-// includes reports whether an address is that of a trusted proxy.
+// includes reports whether an address belongs to a trusted proxy.
 func (t trustedProxies) includes(address string) bool {
 	a, err := netip.ParseAddr(address)
 	if err != nil {
@@ -31,7 +31,7 @@ func (t trustedProxies) includes(address string) bool {
 	return slices.ContainsFunc(t.networks, func(n netip.Prefix) bool { return n.Contains(a) })
 }
 
-// peer returns the address of the connection, and whether it is a trusted proxy.
+// peer returns the remote address of the connection, and reports whether that address is a trusted proxy.
 func (t trustedProxies) peer(r *http.Request) (address string, proxy bool) {
 	host, _, err := net.SplitHostPort(r.RemoteAddr)
 	if err != nil { // a Unix socket has no address
@@ -40,9 +40,8 @@ func (t trustedProxies) peer(r *http.Request) (address string, proxy bool) {
 	return host, t.includes(host)
 }
 
-// client returns the address of the client without a port. Each proxy appends its peer to
-// X-Forwarded-For, so the client is the last untrusted address there. All entries before it may be
-// forged.
+// client returns the address of the client without a port. Each proxy appends its peer to X-Forwarded-For, so the
+// client is the last untrusted address in that header. All entries before that address may be forged.
 func (t trustedProxies) client(r *http.Request) string {
 	address, proxy := t.peer(r)
 	if !proxy {

@@ -21,7 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// The states of a registry.
+// These are the states of a registry in /readyz.
 const (
 	statusOK          = "ok"
 	statusDegraded    = "degraded"    // requests are served, but some component has a problem
@@ -29,7 +29,7 @@ const (
 	statusUnavailable = "unavailable" // requests result in 503
 )
 
-// The states of a group.
+// These are the states of a group in /readyz.
 const (
 	groupUp          = "up"
 	groupUnreachable = "away"
@@ -47,7 +47,7 @@ type GroupState struct {
 	backfilling bool // true even if State names a more urgent problem
 }
 
-// Condition is the response of /readyz. It is public, so it has no addresses.
+// Condition is the response of /readyz. The endpoint is public, so the response contains no addresses.
 type Condition struct {
 	Status  string       `json:"status"`
 	Needed  int          `json:"groups_needed"` // the quorum size
@@ -57,9 +57,8 @@ type Condition struct {
 	noQuorum bool // Metrics must report this as not ready, even if stale pulls work.
 }
 
-// ready reports whether /readyz should succeed. A member that is catching up is
-// not ready, so that a rolling restart does not stop the next member before
-// this one has all data.
+// ready reports whether /readyz should succeed. A member that is catching up is not ready, so that a rolling
+// restart does not stop the next member before this member has all the data.
 func (c *Condition) ready() bool { return c.Status != statusUnavailable && c.Status != statusCopying }
 
 const (
@@ -115,7 +114,8 @@ func (r *readiness) probeGroups(ctx context.Context) []quorum.Probe {
 	}
 	var reads kv.StaleReads
 	probes := r.probe(kv.WithStaleReads(ctx, &reads))
-	// A cluster member has exactly one group, so probes[0] is the only probe.
+	// This check applies only to cluster members. A cluster member presents its storage as a single group, so there
+	// is exactly one probe, probes[0].
 	if cause := reads.Used(); cause != nil && probes[0].Err == nil {
 		probes[0].Err = staleProbe{cause}
 	}
@@ -240,7 +240,7 @@ func (r *readiness) numbers() metrics.Health {
 	return h
 }
 
-// Paths of health checks. They need no authentication.
+// These are the paths of the health checks. They need no authentication.
 const (
 	pathLive    = "/livez"
 	pathReady   = "/readyz"

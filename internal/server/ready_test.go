@@ -50,8 +50,8 @@ func scrape(t *testing.T, debug string, c *ellipticstest.Cluster) map[string]str
 // states matches the metrics whose exact value is in the golden files.
 var states = regexp.MustCompile(`_(ready|degraded|group_up|group_backfilling|group_full|group_read_only|node_up|groups|groups_needed)(\{|$)`)
 
-// reviewed matches the metrics that appear after the first garbage collection,
-// which on a slow machine may finish during the test.
+// reviewed matches the metrics that appear only after the first garbage collection. On a slow machine, that
+// collection may finish during the test.
 var reviewed = regexp.MustCompile(`_(garbage_bytes|review_last_run_\w+)(\{|$)`)
 
 // golden formats metrics for a golden file. Counters are reduced to 0 or
@@ -75,8 +75,8 @@ func golden(series map[string]string) string {
 	return b.String()
 }
 
-// requireGolden waits until the metrics match a golden file, because a request
-// is counted shortly after its response.
+// requireGolden waits until the metrics match a golden file. It must wait because a request is counted only shortly
+// after its response.
 func requireGolden(t *testing.T, name string, scrape func() map[string]string) {
 	t.Helper()
 	file := filepath.Join("testdata", "metrics-"+name+".txt")
@@ -193,7 +193,8 @@ func TestReadyAndMetrics(t *testing.T) {
 		`{"status":"ok","groups_needed":2,"groups":[{"group":1,"state":"up"},{"group":2,"state":"up"},{"group":3,"state":"up"}]}`)
 }
 
-// A group that is being backfilled degrades the registry, and does not replace a group that is down.
+// While a group is being backfilled, the registry is degraded. That group cannot take the place of another group
+// that is down.
 func TestReadyWhileBackfilling(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
@@ -233,7 +234,8 @@ func TestReadyWhileBackfilling(t *testing.T) {
 	require.Contains(t, string(b), "group 1 has a new or wiped disk")
 }
 
-// Pulls fail while a node of the only group is down, whichever node owns the key that is probed.
+// Pulls fail while any node of the only group is down, so the registry is not ready. The result does not depend on
+// which node owns the key that the health check probes.
 func TestNotReadyWithoutANode(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 1)
@@ -253,7 +255,7 @@ func TestNotReadyWithoutANode(t *testing.T) {
 	}
 }
 
-// Groups that refused writes are probed again, and recover without a push.
+// A group that has refused writes is probed again, so it is reported as healthy again even if no client pushes.
 func TestReadyAgain(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)

@@ -18,13 +18,14 @@ type reloader struct {
 	reload func() error
 }
 
-// onReload registers a part for Reload. name appears in the log. A failing reload
-// must leave the part unchanged. onReload may only be called before Run.
+// onReload registers a function that Reload calls to reload one part of the registry. The parameter name identifies
+// the part in the log. If the function fails, it must leave the part unchanged. onReload may only be called before
+// Run.
 func (s *Server) onReload(name string, reload func() error) {
 	s.reloaders = append(s.reloaders, reloader{name, reload})
 }
 
-// Reload reloads files while the registry serves, as on SIGHUP. A part whose
+// Reload reloads the registry's files while the registry keeps serving. This is what SIGHUP triggers. A part whose
 // reload fails stays unchanged. Failures are logged and returned.
 func (s *Server) Reload() error {
 	s.reloading.Lock()

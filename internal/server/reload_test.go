@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// If one component fails to reload, the remaining ones are still reloaded.
+// If one component fails to reload, the other components are still reloaded.
 func TestReloadOfPartsWhenOneFails(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)

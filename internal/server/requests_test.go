@@ -12,8 +12,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// A blob GET reads the link, the blob's record, and the record again for its
-// content. A large blob takes at most one more read per window.
+// A GET of a blob takes three reads: the link, the blob's record, and the record again for its content. A large
+// blob takes at most one more read per window.
 func TestRequestsForABlob(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)

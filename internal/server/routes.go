@@ -14,8 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/signin"
 )
 
-// routes returns the handler for http.addr. The paths below /v2/ are defined in
-// internal/server/api/route.go, and those of http.debug.addr in newDebugServer.
+// routes returns the handler for http.addr. The paths below /v2/ are defined in internal/server/api/route.go, and
+// the paths of http.debug.addr are defined in newDebugServer.
 func (s *Server) routes(checks *health.Registry) http.Handler {
 	c, h := s.config, s.host
 	known := newHostGuard(s.settings, s.listener.Addr(), s.log).check
@@ -78,7 +78,8 @@ func literal(p string) string {
 	return strings.TrimSuffix(u.EscapedPath(), "/")
 }
 
-// toPages redirects browsers to the web pages, and passes other clients to next.
+// toPages returns a handler that redirects browsers to the web pages, and passes the requests of other clients to
+// the handler next.
 func (s *Server) toPages(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-cache")
@@ -91,10 +92,9 @@ func (s *Server) toPages(next http.Handler) http.Handler {
 	})
 }
 
-// mirroredRegistry serves a mirrored registry under its own base path, such as
-// /docker.io/v2/, for use in Docker's registry-mirrors setting. Docker sends
-// its Docker Hub credentials to that address. They are meaningless here, so
-// every client is treated as anonymous.
+// mirroredRegistry serves a mirrored registry under its own base path, such as /docker.io/v2/, for use in Docker's
+// registry-mirrors setting. Docker sends its Docker Hub credentials to that address. These credentials are
+// meaningless to this registry, so every client is treated as anonymous.
 func mirroredRegistry(prefix, name string, api http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		path := strings.TrimPrefix(r.URL.Path, prefix+"/"+name+"/v2")
@@ -112,7 +112,7 @@ func mirroredRegistry(prefix, name string, api http.Handler) http.Handler {
 	})
 }
 
-// withHeader adds http.headers to the responses of next.
+// withHeader returns a handler that adds the headers in http.headers to the responses of the handler next.
 func withHeader(header http.Header, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		for key, values := range header {

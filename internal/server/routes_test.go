@@ -79,8 +79,7 @@ func answer(t *testing.T, r *running, prefix, host, line string) string {
 // variable matches the parts of a response that differ between runs.
 var variable = regexp.MustCompile(`(uploads/|_state=|state=|nonce=|code_challenge=|127\.0\.0\.1(?::|%3A))[^&" ]+`)
 
-// answers collects the responses to all requests in several states, grouping
-// identical ones.
+// answers collects the responses to all requests in several states, and groups identical responses.
 type answers map[string][]string
 
 func (a answers) add(state string, ask func(line string) string) {

@@ -59,12 +59,10 @@ const (
 	idleTimeout   = 2 * time.Minute
 )
 
-// New starts listening and opens the storage. Early requests wait for Run; if
-// the start takes long, they receive a 503 that reports its progress.
-// Unreachable storage is not an error: the registry responds with 503 until the
-// storage is available. The server outlives ctx, because requests that are in
-// progress when ctx is canceled still need it. Distribution's packages do not
-// use log; see Logging.
+// New starts listening and opens the storage. Requests that arrive before Run is called wait. If the startup takes
+// long, they receive a 503 that reports its progress. Unreachable storage is not an error: the registry responds
+// with 503 until the storage is available. The server outlives ctx, because requests that are in progress when ctx
+// is canceled still need it. Distribution's packages do not write to the logger in the parameter log; see Logging.
 func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, err error) {
 	if len(s.Ignored) > 0 {
 		log.Warn("the configuration file is from docker-registry; unsupported keys are ignored, see elliptics-registry convert-config",
@@ -157,7 +155,8 @@ func warn(s *config.Settings, log *slog.Logger) {
 	}
 }
 
-// listen starts the HTTP servers. Until Run is called, the type starting handles their requests.
+// listen starts the HTTP servers. Until Run is called, their requests are handled by a value of the type named
+// starting.
 func (s *Server) listen(settings *config.Settings, checks *health.Registry) error {
 	// If a registry is already running, both the data directory and the address
 	// are in use. Check the directory first, because its error is more helpful.
@@ -200,15 +199,14 @@ func (s *Server) listen(settings *config.Settings, checks *health.Registry) erro
 	return nil
 }
 
-// ShowPushes replaces the access log with one line on out for each push and
-// pull, and prints the progress of a shutdown there. It must be called before
-// Run.
+// ShowPushes replaces the access log with a summary for a terminal. It writes one line to out for each push and
+// pull, and also writes the progress of a shutdown to out. It must be called before Run.
 func (s *Server) ShowPushes(out io.Writer) {
 	t := newTerminal(out)
 	s.requestLog, s.requests.watch = t, t
 }
 
-// observers are notified of all requests.
+// observers returns the observers that are notified of all requests.
 func (s *Server) observers() []observer {
 	list := []observer{&s.requests, s.metrics}
 	if s.requestLog != nil {
@@ -226,9 +224,9 @@ func (s *Server) Addr() net.Addr { return s.listener.Addr() }
 // Storage returns the storage of the registry.
 func (s *Server) Storage() *backend.Storage { return s.storage }
 
-// Run serves until ctx is done. It then waits up to http.draintimeout for
-// requests in progress, aborts the remaining ones, lets them store the data
-// they received, and closes the server. It must be called exactly once.
+// Run serves until ctx is done. It then waits up to http.draintimeout for requests in progress, aborts the
+// remaining requests, lets them store the data they received, and closes the server. It must be called exactly
+// once.
 func (s *Server) Run(ctx context.Context) error {
 	s.log.Info("serving", "address", s.listener.Addr().String(), "version", s.version)
 	s.handler = observe(s.handler, s.config.HTTP.Prefix, s.proxies, s.observers())

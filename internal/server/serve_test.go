@@ -161,8 +161,8 @@ func TestToolWithoutStorage(t *testing.T) {
 	require.ErrorContains(t, err, "no connection to "+remote+" (connection refused); start")
 }
 
-// On Elliptics servers, a store in Distribution's layout is refused and left
-// unchanged until the command named in the error has converted it.
+// If Elliptics servers store images in Distribution's layout, the registry refuses to serve them and leaves them
+// unchanged. It serves them after the command that the error names has converted them.
 func TestStorageOfDistributionOnCluster(t *testing.T) {
 	t.Parallel()
 	s := configFile{elliptics: onCluster(ellipticstest.Start(t))}.load(t)

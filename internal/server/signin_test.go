@@ -30,8 +30,8 @@ func loginWith(password string) []string {
 	return []string{"Authorization", "Basic " + base64.StdEncoding.EncodeToString([]byte("token:"+password))}
 }
 
-// A token works on all registries of a cluster, within its limits, and on none once it
-// is revoked.
+// A token works on all registries of a cluster, within the token's limits. Once it is revoked, it works on none of
+// them.
 func TestTokenOnACluster(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
@@ -75,8 +75,8 @@ func TestTokenOnACluster(t *testing.T) {
 	requireSoon(t, func() bool { return withBearer() == http.StatusUnauthorized }, "and what it was exchanged for")
 }
 
-// A CI job pushes with its own OIDC token, alongside users with passwords, and
-// exchanges it for a longer-lived token.
+// A CI job pushes with its own OIDC token, and exchanges that token for a longer-lived token. Users with passwords
+// can use the same registry.
 func TestIssuerBesidePasswords(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1)

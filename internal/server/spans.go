@@ -18,12 +18,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
-// requestSpans creates a span for each request. It is an observer rather than OpenTelemetry's HTTP
-// handler, which would measure again what observers already receive.
+// requestSpans creates a span for each request. It is implemented as an observer. OpenTelemetry's own HTTP handler
+// is not used, because it would repeat the measurements that observers already receive.
 type requestSpans struct{ tracer trace.Tracer }
 
-// begun starts the span. The span is named after the route pattern, because
-// repository names would make the cardinality too high.
+// begun starts the span of a request. The span is named after the route pattern, because repository names would
+// make the cardinality too high.
 func (s requestSpans) begun(x *exchange) {
 	r := x.request
 	route := cmp.Or(api.Patterns[x.route], ownRoute(r.URL.Path))

@@ -22,7 +22,8 @@ func servesStale(p *config.Parameters) bool {
 	return len(p.Cluster) > 0 && p.StaleReads != config.StaleNone
 }
 
-// tolerateStale returns a context for a check that must also pass on a member that serves without a quorum.
+// tolerateStale returns a context that allows stale reads. It is for a check that must also pass on a member that
+// is serving without a quorum.
 func tolerateStale(ctx context.Context, p *config.Parameters) context.Context {
 	if !servesStale(p) {
 		return ctx
@@ -47,11 +48,10 @@ func withStaleReads(next http.Handler, p *config.Parameters) http.Handler {
 	})
 }
 
-// mayBeStale reports whether a request may be served without a quorum. Logins
-// and pulls by digest always may; if all is set, so may every other step of a
-// pull, except that a follower must not see a tag move backward. Only the end
-// of the path is examined, because it does not depend on
-// http.prefix or on the base path of a mirrored registry.
+// mayBeStale reports whether a request may be served without a quorum. Logins and pulls by digest may always be
+// served. If the parameter all is true, every other step of a pull may be served too, except to a follower, which
+// must not see a tag move backward. Only the end of the path is examined, because it does not depend on http.prefix
+// or on the base path of a mirrored registry.
 func mayBeStale(r *http.Request, all bool) bool {
 	p := strings.TrimSuffix(r.URL.Path, "/")
 	kind, reference := path.Base(path.Dir(p)), path.Base(p)

@@ -14,15 +14,15 @@ import (
 )
 
 const (
-	// startWait is the time, from the beginning of startup, during which requests are held instead
-	// of rejected. A start usually takes less than a second, so clients notice nothing.
+	// startWait is the time, from the beginning of startup, during which requests wait instead of being rejected. A
+	// start usually takes less than a second, so clients notice nothing.
 	startWait = 10 * time.Second
 	// startExtension is how long the service manager waits for the next progress
 	// report.
 	startExtension = 2 * time.Minute
 )
 
-// starting handles requests while the registry starts.
+// starting is the handler for the requests that arrive while the registry is starting.
 type starting struct {
 	groups   []uint32
 	log      *slog.Logger
@@ -50,8 +50,8 @@ func (s *starting) say(text string) {
 	}
 }
 
-// waits reports that startup is blocked on other cluster members. Their names
-// are only logged, not shown to clients.
+// waits reports that startup is blocked on other cluster members. The names of these members are only logged, not
+// shown to clients.
 func (s *starting) waits() { s.say("the registry waits for other machines of its cluster") }
 
 func (s *starting) reason() string {
@@ -65,9 +65,8 @@ func (s *starting) condition(context.Context) Condition {
 	return Condition{Status: statusUnavailable, Needed: len(s.groups)/2 + 1, Groups: []GroupState{}, Reasons: []string{s.reason()}}
 }
 
-// before returns a handler that responds by itself during startup. Once the registry serves, it
-// passes requests to the handler that the function next returns. It does not call next before
-// that.
+// before returns a handler that responds by itself during startup. Once the registry is serving, the handler passes
+// requests to the handler that the function next returns. The function next is not called until then.
 func (s *starting) before(next func() http.Handler) http.Handler {
 	checks := healthChecks(s.condition)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

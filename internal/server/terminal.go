@@ -15,7 +15,7 @@ const (
 	// visitTimeout is how long a client must be idle before its pull is considered finished. The
 	// protocol does not mark the last request of a pull.
 	visitTimeout = time.Second
-	// maxVisits limits the visits held in memory.
+	// maxVisits limits the number of visits that are kept in memory.
 	maxVisits = 1000
 )
 
@@ -148,7 +148,7 @@ func (v *visit) reset(now time.Time) {
 	*v = visit{visitKey: v.visitKey, began: now, last: now, running: v.running}
 }
 
-// idle ends a visit.
+// idle ends a visit after its client has been idle for visitTimeout.
 func (t *terminal) idle(v *visit) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -186,7 +186,7 @@ func printable(s string) string {
 	}, s[:min(len(s), 200)])
 }
 
-// waiting prints what a shutdown waits for.
+// waiting prints the number of requests that a shutdown is waiting for.
 func (t *terminal) waiting(all, uploads, downloads int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

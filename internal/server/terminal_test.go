@@ -17,8 +17,8 @@ import (
 const emptyManifest = `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json",` +
 	`"config":{"mediaType":"application/vnd.oci.empty.v1+json","digest":"sha256:44136fa355b3678a1146ad16f7e8649e94fb4fc21fe77e8310c060f61caaff8a","size":2},"layers":[]}`
 
-// The terminal shows one line per push or pull, however many requests it takes,
-// and what a shutdown is waiting for. Expected 404s are not shown.
+// The terminal shows one line per push or pull, however many requests the push or pull takes. It also shows what a
+// shutdown is waiting for. Expected 404s are not shown.
 func TestShowPushes(t *testing.T) {
 	_, stdout := capture(t)
 	var shown output

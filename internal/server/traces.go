@@ -38,10 +38,9 @@ func tracingWanted() bool {
 		os.Getenv("OTEL_EXPORTER_OTLP_ENDPOINT") != "" || os.Getenv("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT") != "")
 }
 
-// startTraces enables tracing according to the environment. flush sends the
-// remaining traces.
+// startTraces enables tracing according to the environment. The returned function flush sends the remaining traces.
 func startTraces(ctx context.Context, version string) (flush func() error, err error) {
-	// A shutdown must not wait for retries.
+	// Use a context that stops the exporter's retries, because a shutdown must not wait for them.
 	retryCtx, stopRetrying := context.WithCancel(context.WithoutCancel(ctx))
 	defer func() {
 		if err != nil {
@@ -109,7 +108,7 @@ func traceGroups() kv.Tracer {
 		ctx, span := tracer.Start(ctx, "elliptics "+op, trace.WithSpanKind(trace.SpanKindClient),
 			trace.WithAttributes(attribute.Int64("elliptics.group", int64(group)), attribute.String("elliptics.kind", kind)))
 		return ctx, func(err error) {
-			// A missing record is a valid answer.
+			// A missing record is a valid answer, so it does not mark the span as failed.
 			if err != nil && !errors.Is(err, wire.ErrNotFound) && !errors.Is(err, wire.ErrConflict) {
 				span.RecordError(err)
 				span.SetStatus(codes.Error, "request failed")

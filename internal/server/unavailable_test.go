@@ -132,8 +132,8 @@ func TestStorageFullDuringPush(t *testing.T) {
 	pushBlob(t, r.url, random(1<<20))
 }
 
-// An upload part that fits into the writer's buffer is stored only when the
-// handler closes the writer. It must not be acknowledged if that fails.
+// An upload part that fits into the writer's buffer is stored only when the handler closes the writer. If closing
+// the writer fails, the part must not be acknowledged.
 func TestStorageFullAtTheEndOfAPart(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)

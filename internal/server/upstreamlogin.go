@@ -55,8 +55,8 @@ func upstreamLogins(c *config.Config) []upstreamLogin {
 	return logins
 }
 
-// warn logs why the login will probably fail. This does not prevent a start, because cached
-// images can still be served, and the file or program may appear later.
+// warn logs a warning if the login will probably fail. The problem does not prevent a start, because cached images
+// can still be served, and the password file or helper program may appear later.
 func (l upstreamLogin) warn(log *slog.Logger) {
 	if l.exec != nil {
 		if _, err := exec.LookPath(l.exec.Command); err != nil {

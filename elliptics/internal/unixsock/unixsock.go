@@ -17,7 +17,7 @@ import (
 	"strconv"
 )
 
-// maxPath is the longest path that a socket address holds on every system, in bytes.
+// maxPath is the longest path that fits into a socket address on every operating system, in bytes.
 const maxPath = 103
 
 // Dial connects to the socket at path.

@@ -30,8 +30,8 @@ type Packet struct {
 	Header    wire.Header
 }
 
-// These are the directions of a packet: from a client to a server, in reply,
-// and pushed by a server.
+// These are the directions of a packet: a request from a client, a reply from a server, and a notification that a
+// server sends on its own initiative.
 const (
 	Request = "request"
 	Reply   = "reply"
@@ -41,7 +41,8 @@ const (
 // Payload returns the bytes after the header.
 func (p *Packet) Payload() []byte { return p.Bytes[wire.HeaderSize:] }
 
-// idsFile is the one file that has a different format than the captures.
+// idsFile is the only file in the directory of captures that is not a capture. It has a different format; see
+// LoadIDs.
 const idsFile = "ids"
 
 // Names lists all captures in dir, which is the path of wire/testdata/vectors.
@@ -81,7 +82,7 @@ func Load(t testing.TB, dir, name string) []Packet {
 	return packets
 }
 
-// IDs holds the IDs derived from a key, both as an object and as a tag.
+// IDs contains the IDs that are derived from a key when it is used as an object and when it is used as a tag.
 type IDs struct {
 	Namespace   string
 	Key         string

@@ -17,7 +17,7 @@ import (
 
 const (
 	defaultConfigFile = "/etc/containerd/config.toml"
-	// The plugin that pulls images for Kubernetes, in containerd 1 and in containerd 2.
+	// These are the names of the plugin that pulls images for Kubernetes, in containerd 1 and in containerd 2.
 	criPlugin    = "io.containerd.grpc.v1.cri"
 	imagesPlugin = "io.containerd.cri.v1.images"
 
@@ -50,9 +50,9 @@ type configFile struct {
 	}
 }
 
-// ReadConfig runs containerd to merge a config.toml with its imports and
-// defaults. An empty file name selects containerd's default file. The error
-// says what to change if containerd would not read any hosts.toml.
+// ReadConfig runs containerd to merge a config.toml with its imports and defaults. An empty file name selects
+// containerd's default file. If containerd would not read any hosts.toml, ReadConfig returns an error that tells
+// the user what to change.
 func ReadConfig(ctx context.Context, file string) (Config, error) {
 	args := []string{"config", "dump"}
 	if file != "" {
@@ -73,7 +73,7 @@ func ReadConfig(ctx context.Context, file string) (Config, error) {
 	return parseDump(dump, file)
 }
 
-// parseDump interprets the effective configuration that containerd derived from file.
+// parseDump interprets the effective configuration that containerd has derived from the given configuration file.
 func parseDump(dump []byte, file string) (Config, error) {
 	var effective configFile
 	if err := toml.Unmarshal(dump, &effective); err != nil {
@@ -117,9 +117,9 @@ func parseDump(dump []byte, file string) (Config, error) {
 	return config, nil
 }
 
-// whyPathIsIgnored returns advice for the user if the configuration file sets a config_path that
-// containerd does not apply. It returns "" if the file sets no config_path. plugin is the plugin name
-// that containerd expects.
+// whyPathIsIgnored returns advice for the user if the configuration file sets a config_path that containerd does
+// not apply. It returns "" if the file sets no config_path. The parameter plugin is the plugin name that containerd
+// expects.
 func whyPathIsIgnored(file, plugin string) string {
 	var written configFile
 	if _, err := toml.DecodeFile(file, &written); err != nil {

@@ -17,8 +17,8 @@ import (
 	"github.com/BurntSushi/toml"
 )
 
-// findHostsFile returns the hosts.toml that containerd reads for a registry. containerd
-// uses the first directory that exists, even if that contains only certificates.
+// findHostsFile returns the hosts.toml that containerd reads for a registry. containerd uses the first directory
+// that exists, even if that directory contains only certificates.
 func findHostsFile(dirs []string, registry string) (string, error) {
 	names := []string{registry, "_default"}
 	if i := strings.LastIndexByte(registry, ':'); i > 0 {
@@ -72,8 +72,9 @@ func (list *stringList) UnmarshalTOML(value any) error {
 	return nil
 }
 
-// keyPairs are the files of client certificates. Each entry names either one file with
-// the certificate and the key, or two files. A key file of "" also means one file.
+// keyPairs lists the files of client certificates. Each entry names either one file that contains both the
+// certificate and the key, or two separate files. If the name of the key file is "", the key is also expected in
+// the certificate's file.
 type keyPairs []stringList
 
 func (pairs *keyPairs) UnmarshalTOML(value any) error {
@@ -111,7 +112,7 @@ type host struct {
 // readHosts returns the entries of a hosts.toml in the order in which containerd queries them. The
 // last entry represents the file's top-level "server" key.
 func readHosts(file string, version2 bool) ([]host, error) {
-	// containerd only logs errors in the file, and pulls from the image's own registry.
+	// If the file has an error, containerd only logs the error and pulls from the image's own registry.
 	ignored := func(err error) error { return fmt.Errorf("containerd ignores %s: %w", file, err) }
 	text, err := os.ReadFile(file)
 	if err != nil {

@@ -53,9 +53,9 @@ type Resolution struct {
 	FallsBack bool
 }
 
-// Resolve queries the mirrors that containerd would query for an image, such as
-// docker.io/library/alpine:3, until one has its manifest. It does not follow containerd's
-// fallback to the image's own registry. The error says why containerd uses no mirror.
+// Resolve queries the mirrors that containerd would query for an image, such as docker.io/library/alpine:3, until
+// one of the mirrors has the image's manifest. It does not follow containerd's fallback to the image's own
+// registry. If containerd would use no mirror, Resolve returns an error that says why.
 func Resolve(ctx context.Context, config Config, image reference.Named) (r Resolution, err error) {
 	registry := reference.Domain(image)
 	if r.HostsFile, err = findHostsFile(config.HostsDirs, registry); err != nil {
@@ -85,7 +85,7 @@ func Resolve(ctx context.Context, config Config, image reference.Named) (r Resol
 	return r, nil
 }
 
-// isUpstream reports whether a host is a registry itself rather than a mirror of it.
+// isUpstream reports whether a host is the given registry itself, rather than a mirror of that registry.
 func (h *host) isUpstream(registry string) bool {
 	if h.url == nil {
 		return true
@@ -129,7 +129,7 @@ func (h *host) resolve(ctx context.Context, image reference.Named) error {
 	return h.explainResponse(head, reference.Domain(image))
 }
 
-// response is a response with the start of its body.
+// response is an HTTP response together with the first bytes of its body.
 type response struct {
 	status    int
 	mediaType string
@@ -184,8 +184,8 @@ func (h *host) explainResponse(r response, registry string) error {
 	return fmt.Errorf("responds with status %d: %.500s", r.status, reason)
 }
 
-// explainTransportError adds advice on how to fix the problem to the error of a request that got no
-// response.
+// explainTransportError takes the error of a request that got no response, and adds advice on how to fix the
+// problem.
 func explainTransportError(err error) error {
 	var unknown x509.UnknownAuthorityError
 	var name x509.HostnameError

@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// served is a target together with its image store.
+// served is a test target together with the image store of its registry.
 type served struct {
 	target
 	*images.Store
@@ -74,8 +74,8 @@ func TestFsckOfServedImages(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, r.Findings)
 
-	// Simulate a registry killed during an upload, whose chunks are listed in
-	// the trash, and a lost link.
+	// Simulate two problems: a registry that was killed during an upload, whose chunks are listed in the trash, and
+	// a lost link.
 	w := s.records.NewWriter(t.Context(), "upload:killed")
 	_, err = w.Write(layer)
 	require.NoError(t, err)

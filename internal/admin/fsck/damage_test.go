@@ -24,7 +24,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// onDisk runs do on an embedded node of one group.
+// onDisk starts an embedded node with one group on the directory dir, and calls the function in the parameter do.
 func onDisk(t *testing.T, dir string, do func(s *served, groups *groups.KV)) {
 	t.Helper()
 	p, err := config.ParseParameters(map[string]any{"embedded": dir, "chunksize": "64KiB", "sync": "none"})
@@ -61,9 +61,8 @@ func flip(t *testing.T, data string, keys ...string) {
 	require.NoError(t, os.WriteFile(segments[0], b, 0o600))
 }
 
-// An unreadable manifest may belong in a damaged list, and may come back when a
-// disk does. Until it is pushed again, the list keeps protecting its
-// references.
+// An unreadable manifest may have been named in a damaged list, and may become readable again when a disk returns.
+// Until the manifest is pushed again, the damaged list keeps protecting the manifest's references.
 func TestDamagedListOfADamagedManifest(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
@@ -97,9 +96,8 @@ func TestDamagedListOfADamagedManifest(t *testing.T) {
 	})
 }
 
-// A record whose name is also lost is reported until the loss is accepted.
-// After that it is no longer reported, and the repairs that it blocked are
-// carried out.
+// A damaged record whose name is also lost is reported until the operator accepts the loss. After that, the record
+// is no longer reported, and the repairs that it blocked are carried out.
 func TestAcceptedLoss(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {

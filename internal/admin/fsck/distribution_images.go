@@ -55,7 +55,7 @@ func (r *run) checkDistributionImages(ctx context.Context) error {
 	return err
 }
 
-// exists reports whether a file is readable.
+// exists reports whether a file is readable, and returns its size.
 func (r *run) exists(ctx context.Context, p string) (size int64, there bool, err error) {
 	if err := r.throttle(ctx, 1<<10); err != nil {
 		return 0, false, err
@@ -118,7 +118,7 @@ func (r *run) isRecentTag(ctx context.Context, dir string) (bool, error) {
 	if err != nil || !empty {
 		return young, err
 	}
-	// An empty directory has no timestamp to judge its age by. Wait and look again, because no push
+	// An empty directory has no timestamp that would show its age. Wait and check again, because a push never
 	// leaves a directory empty for long.
 	if err := sleep.For(ctx, emptyDirTimeout); err != nil {
 		return false, err
@@ -158,7 +158,7 @@ func (r *run) checkDistributionManifest(ctx context.Context, repository string, 
 	}
 	m, err := db.ParseDocument(b, "application/json") // Distribution does not store the media type
 	if errors.Is(err, db.ErrSchema1) {
-		return nil // Distribution 2 may have stored it, and its layers have no descriptors to check
+		return nil // Distribution 2 may have stored it; its layers have no descriptors to check
 	}
 	if err != nil {
 		return report(check.Finding{Problem: "unreadable manifest", Path: name, Detail: err.Error(), Remedy: "push the image again, or delete the manifest"})

@@ -31,7 +31,8 @@ func Fsck(ctx context.Context, s *backend.Storage, opt Options) (*Report, error)
 	if !opt.DryRun {
 		switch err := r.checker.VerifyBalanced(ctx); {
 		case errors.Is(err, kv.ErrDegraded) && len(r.result.Unreachable) > 0:
-			// Check only the reachable nodes, and repair nothing. The report lists the missing nodes.
+			// Some nodes are unreachable, so switch to a dry run that checks only the reachable nodes. The report
+			// names the missing nodes.
 			r.opt.DryRun, r.result.DryRun = true, true
 			r.checker.ReportOnly()
 		case err != nil:
@@ -67,8 +68,8 @@ var smallKinds = []format.RecordKind{
 	format.RecordDir, format.RecordList, format.RecordTrash, format.RecordCursor, format.RecordBallot,
 }
 
-// These functions return the measured cost of each step, as the number of
-// records that could be read in the same time.
+// These functions return the cost of each step, based on measurements. The unit is the time that it takes to read
+// one record.
 
 func recordsCost(c check.Census) float64 { return float64(c.Records - c.Chunks) }
 func listsCost(c check.Census) float64   { return 0.3 * recordsCost(c) }
@@ -110,7 +111,7 @@ func (r *run) checkDirectory(ctx context.Context, p string) error {
 	return ctx.Err()
 }
 
-// isChecked reports whether an earlier run has checked a directory.
+// isChecked reports whether an earlier, interrupted run has already checked a directory.
 func (r *run) isChecked(p string) bool {
 	return r.state.Path != "" && driverfs.ComparePaths(p, r.state.Path) <= 0
 }

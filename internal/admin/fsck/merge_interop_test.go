@@ -16,10 +16,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups/ioservtest"
 )
 
-// A node gives up its IDs, and its records move to the group's other nodes,
-// with no repairs in the meantime. They move back when its original IDs are
-// restored. The test uses its own namespace on the servers in
-// ELLIPTICS_TEST_REMOTES, or starts ELLIPTICS_TEST_IOSERV.
+// The test removes a node's ring IDs, and the node's records move to the group's other nodes, with no repairs in
+// the meantime. The records move back when the node's original IDs are restored. The test uses its own namespace on
+// the servers in ELLIPTICS_TEST_REMOTES, or starts ELLIPTICS_TEST_IOSERV.
 func TestMergeOnServers(t *testing.T) {
 	remotes, groups := ioservtest.Given(t)
 	if len(remotes) == 0 {

@@ -142,7 +142,7 @@ func TestMergeWithoutAGroup(t *testing.T) {
 	require.ErrorIs(t, err, kv.ErrDegraded)
 }
 
-// Records of other programs are moved unchanged.
+// A merge moves the records of other programs without changing them.
 func TestMergeOfOtherPrograms(t *testing.T) {
 	c := ellipticstest.Start(t, 1, 1)
 	c.Stop(1)
@@ -240,8 +240,8 @@ func TestScrubMergesFirst(t *testing.T) {
 	require.Empty(t, r.Problems)
 }
 
-// fsck gives the same result just after a node has joined, because lists that
-// are split across nodes are read like any other.
+// fsck gives the same result just after a node has joined. A list whose parts are on different nodes is read like
+// any other list.
 func TestFsckBeforeMerge(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -276,8 +276,8 @@ func TestFsckBeforeMerge(t *testing.T) {
 	require.Empty(t, r.Findings)
 }
 
-// A node that still holds data from any program is never reported as safe to
-// stop. The findings name the command that moves the data.
+// A node is never reported as safe to stop while it still stores data of any program. The findings name the command
+// that moves the data.
 func TestLeavingNodeHoldsData(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -319,8 +319,8 @@ func TestLeavingNodeHoldsData(t *testing.T) {
 	}
 }
 
-// A node can leave during pushes. Records written to it before all registries
-// know of its departure are moved too.
+// A node can leave while clients are pushing. The merge also moves the records that are written to the node before
+// all registries know that it is leaving.
 func TestNodeLeavesDuringPushes(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 1)
@@ -341,7 +341,7 @@ func TestNodeLeavesDuringPushes(t *testing.T) {
 			}
 		}
 	}()
-	// Delay writes for longer than the propagation window.
+	// Delay writes for longer than the time that all registries get to learn of a route change.
 	c.FailIf(1, 30, node.Fault{Delay: 250 * time.Millisecond}, func(h wire.Header) bool { return h.Command == wire.CmdWrite })
 	r := d.merge(t, Options{Leaving: []string{c.Remote(1)}})
 	close(stop)

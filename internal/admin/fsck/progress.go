@@ -38,7 +38,7 @@ func (r *run) reach(done, total int64) {
 	r.showProgress(false)
 }
 
-// showProgress must be called with r.mu held.
+// showProgress reports the progress to the caller. r.mu must be held.
 func (r *run) showProgress(now bool) {
 	if r.opt.Progress == nil || !now && !r.opt.showAll && time.Since(r.shownAt) < progressInterval {
 		return
@@ -51,14 +51,14 @@ func (r *run) showProgress(now bool) {
 // work estimates how long a run will take. Its unit is the time to read one record.
 type work struct {
 	all       float64 // the total work; 0 if unknown
-	from, now float64 // from is the work before the current phase, and now is the work of the current phase
+	from, now float64 // from: the work before the current phase; now: the work of that phase
 
 	begun time.Time // when this process began; it may be resuming an earlier run
 	first float64   // the work that was already done when this process began
 }
 
-// begin starts a phase. The parameter from is the work that precedes the phase, and now is the work of
-// the phase itself.
+// begin starts a phase. The first parameter is the amount of work that precedes the phase, and the second is the
+// amount of work in the phase itself.
 func (w *work) begin(from, now float64) {
 	w.from, w.now = from, now
 	if w.begun.IsZero() {

@@ -75,7 +75,7 @@ const (
 	defaultParallel = 4
 )
 
-// run holds the state of a running check of the entire storage.
+// run holds the state of a check of the entire storage while the check is in progress.
 type run struct {
 	opt     Options
 	files   *driverfs.FS
@@ -133,14 +133,14 @@ func newRun(ctx context.Context, s *backend.Storage, command string, opt Options
 	return r, nil
 }
 
-// abandoned reports whether CNCF Distribution will never remove an upload.
-// Distribution removes old uploads, but not uploads that lack a start time.
+// abandoned reports whether an upload is one that CNCF Distribution will never remove. Distribution removes old
+// uploads, but not uploads that lack a start time.
 func abandoned(p string, attrs map[string][]byte) bool {
 	_, begun := attrs[distpath.StartedAt]
 	return distpath.IsUpload(p) && !begun
 }
 
-// burst is how much may be read without waiting, in bytes.
+// burst is the number of bytes that may be read at once without waiting for the rate limit.
 const burst = 8 << 20
 
 func (r *run) throttle(ctx context.Context, n int) error {

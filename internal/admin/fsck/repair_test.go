@@ -193,7 +193,7 @@ func TestGraceIsNotTooShort(t *testing.T) {
 	require.ErrorContains(t, err, "at least 24h0m0s is needed")
 }
 
-// Scrub backfills a new group, which then counts like any other.
+// Scrub backfills a new group, which then takes part in quorums like any other group.
 func TestScrubBackfillsNewGroup(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
@@ -227,8 +227,8 @@ func TestScrubBackfillsNewGroup(t *testing.T) {
 	require.Equal(t, append(layer, 4), got)
 }
 
-// A run that starts while most nodes are still connecting waits for them, and
-// reports none as unreachable.
+// If most nodes are still connecting when a run starts, the run waits for them, and does not report any node as
+// unreachable.
 func TestNodesAreAwaited(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 1, 2, 1, 2)

@@ -56,7 +56,7 @@ func (r *run) count(f check.Finding) {
 	}
 }
 
-// countProblem counts problems that are not listed individually.
+// countProblem adds to the count of a problem whose occurrences are not reported as individual findings.
 func (r *run) countProblem(problem string, n int) {
 	if n == 0 {
 		return

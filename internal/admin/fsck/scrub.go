@@ -28,7 +28,8 @@ func Scrub(ctx context.Context, s *backend.Storage, opt Options) (*Report, error
 		}
 	}
 	if !opt.DryRun {
-		// A misplaced record would be taken for a missing one.
+		// Move misplaced records first, because the comparison would mistake a misplaced record for a missing
+		// record.
 		if err := r.moveMisplacedRecords(ctx); err != nil {
 			return nil, err
 		}

@@ -13,8 +13,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// step is a stage of a run. It sets either checkRecord or walk. An interrupted
-// run resumes within its step.
+// step is a stage of a run. Exactly one of the fields checkRecord and walk is set. An interrupted run resumes in
+// the middle of the step that it had reached.
 type step struct {
 	name string
 	// checkRecord is called for each record, one slice of the key space at a
@@ -26,7 +26,7 @@ type step struct {
 	// cost estimates the work of the step (see type work). It is nil if the work
 	// is negligible.
 	cost func(c check.Census) float64
-	// reads lists the kinds of records that checkRecord reads entirely.
+	// reads contains the kinds of records that checkRecord reads entirely.
 	reads []format.RecordKind
 	// readsContent means that checkRecord also reads the content.
 	readsContent bool
@@ -141,10 +141,10 @@ func (r *run) runSlices(ctx context.Context, s step) error {
 	return nil
 }
 
-// eachConcurrently calls f for each record, with Options.Parallel concurrent checks. Small records
-// whose kind is listed in the parameter reads are prefetched in batches. Other small records take only
-// an eighth of a concurrency slot, because their checks mostly wait for the network. The parameter
-// whole disables that discount; it is set if f reads the content of the records.
+// eachConcurrently calls f for each record, with Options.Parallel concurrent checks. Small records whose kind is
+// listed in the parameter reads are prefetched in batches. Other small records take only an eighth of a concurrency
+// slot, because their checks mostly wait for the network. If f reads the content of the records, the caller sets
+// the parameter whole, and every record then takes a full slot.
 func (r *run) eachConcurrently(ctx context.Context, list []*check.Copies, reads []format.RecordKind, whole bool, f func(ctx context.Context, s *check.Copies) error) error {
 	const large = 8
 	slots := semaphore.NewWeighted(int64(r.opt.Parallel) * large)

@@ -17,19 +17,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/v1"
 )
 
-// The image of the benchmarks. Like most images, it consists mainly of machine
-// code.
+// These constants describe the image that the benchmarks use. Like most images, it consists mainly of machine code.
 const (
 	benchLayers = 6
 	benchSize   = 32 << 20
 	benchJobs   = 4
 )
 
-// BenchmarkMove copies the layers of an image from one node to another,
-// unchanged and converted, four in parallel. It counts bytes in the old
-// registry. It uses embedded nodes, or the nodes in ELLIPTICS_BENCH_SOURCE and
-// ELLIPTICS_BENCH_TARGET, where it writes to separate namespaces in group 1 and
-// does not delete them.
+// BenchmarkMove copies the layers of an image from one node to another, four layers in parallel. It measures both
+// unchanged copies and conversions. The throughput is based on the size of the layers in the old registry. The
+// benchmark uses embedded nodes, or the nodes in ELLIPTICS_BENCH_SOURCE and ELLIPTICS_BENCH_TARGET. On these nodes,
+// it writes to separate namespaces in group 1 and does not delete the data afterwards.
 func BenchmarkMove(b *testing.B) {
 	for _, compression := range []v1test.Compression{v1test.Gzip, v1test.Plain} {
 		f := startOn(b, benchNode(b, "ELLIPTICS_BENCH_SOURCE"), benchNode(b, "ELLIPTICS_BENCH_TARGET"), 1)
@@ -67,9 +65,8 @@ type oneNode struct{ remote string }
 
 func (n oneNode) Remotes() []string { return []string{n.remote} }
 
-// benchNode returns the node in the environment variable. By default it starts
-// a node that syncs each write to disk before the acknowledgement, like
-// `elliptics-registry node`.
+// benchNode returns the node whose address is in the given environment variable. If the variable is unset, it
+// starts a node that syncs each write to disk before the acknowledgement, like `elliptics-registry node`.
 func benchNode(b *testing.B, variable string) oneNode {
 	b.Helper()
 	if remote := os.Getenv(variable); remote != "" {

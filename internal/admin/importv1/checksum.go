@@ -11,8 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/v1"
 )
 
-// newChecksum starts the checksum that the old registry computed for an image:
-// its json, a newline, and the layer as uploaded.
+// newChecksum starts computing an image's checksum in the same way as the old registry. The checksum covers the
+// image's json file, a newline, and the layer as it was uploaded.
 func newChecksum(img *v1.Image) hash.Hash {
 	h := sha256.New()
 	h.Write(img.JSON)

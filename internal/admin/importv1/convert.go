@@ -10,8 +10,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/v1"
 )
 
-// converted returns the blob of a layer. The first call for a layer converts it and stores the blob in
-// the repository repo.
+// converted returns the blob that a layer was converted to. The first call for a layer performs the conversion, and
+// stores the blob in the given repository.
 func (im *Importer) converted(ctx context.Context, l *layer, repo string) (*blobState, error) {
 	if l.state != nil {
 		return l.state, nil

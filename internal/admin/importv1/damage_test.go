@@ -65,7 +65,7 @@ func TestDamage(t *testing.T) {
 		names = append(names, "team/"+name+":1")
 		want["team/"+name+":1"] = Failed
 	}
-	// Two images that are each other's parent.
+	// Create two images that are each other's parent.
 	child := small("body", small("cycle", nil))
 	f.push("team/cycle", "1", child)
 	root := child.Parent
@@ -103,7 +103,7 @@ func TestUnusualImages(t *testing.T) {
 	require.NoError(t, f.store.Remove(f.ctx, "images/"+noAncestry.ID()+"/ancestry"))
 	require.NoError(t, f.store.PutJSON(f.ctx, "images/"+tarsum.ID()+"/_checksum", []string{"tarsum+sha256:00"}))
 
-	// With a valid checksum, the layer is as it was pushed.
+	// If the checksum is valid, the layer is known to be unchanged since its push.
 	rewrite := func(i *v1test.Image, key string, value any) {
 		changed := *i
 		changed.JSON = map[string]any{"id": i.ID(), key: value}
@@ -128,7 +128,7 @@ func TestUnusualImages(t *testing.T) {
 	f.requireImage("team/size:1", wrongSize)
 }
 
-// Layers without files, in all forms of the old registry.
+// Layers without files are imported correctly, in each of the forms in which the old registry stored them.
 func TestEmptyLayers(t *testing.T) {
 	t.Parallel()
 	f := start(t, 1)
@@ -166,8 +166,7 @@ func TestDamagedCopy(t *testing.T) {
 	key := f.session.Key("images/" + img.ID() + "/layer")
 	rec, err := f.session.Read(f.ctx, key, 0, 0)
 	require.NoError(t, err)
-	// A part that was appended twice makes this copy the longest of the newest
-	// ones.
+	// Append a part twice. Among the copies with the newest timestamp, this damaged copy is then the longest.
 	twice := append(bytes.Clone(rec.Data), rec.Data[:100]...)
 	_, err = f.session.WithGroups(1).Write(f.ctx, key, elliptics.Write{Data: [][]byte{twice}, Timestamp: rec.Timestamp})
 	require.NoError(t, err)
@@ -180,7 +179,7 @@ func TestDamagedCopy(t *testing.T) {
 	f.requireImage("team/app:1", img)
 }
 
-// Consecutive storage errors end the run, and other errors do not.
+// A series of consecutive storage errors ends the run. Other kinds of errors do not end it.
 func TestStopsAfterStorageErrors(t *testing.T) {
 	t.Parallel()
 	f := start(t, 1)

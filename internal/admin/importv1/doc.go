@@ -1,6 +1,6 @@
 // Package importv1 imports images of docker-registry 0.9 (the old registry, package v1) into the
 // storage of this registry (package images). It converts each layer to a blob
-// and each description to a configuration with history, and writes a manifest
+// and each image description (its json file) to a configuration with history, and writes a manifest
 // and a tag.
 //
 // An import has two steps. Plan reads tags, descriptions and sizes; Run reads
@@ -12,7 +12,8 @@
 //
 //   - ancestry: all images must exist and be complete, the list must match the
 //     parents, and there must be no cycle. It determines the order of layers.
-//     If it is missing, the parents do, with a warning.
+//     If the file is missing, the parent fields of the images determine the
+//     order, and the import warns.
 //   - _checksum: a sha256 of the json and the layer must match. A tarsum is not
 //     checked, because it does not cover the whole archive.
 //   - layer: must be a complete tar archive, compressed or not. It becomes a

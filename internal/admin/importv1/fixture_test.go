@@ -53,7 +53,8 @@ type fixture struct {
 	target  *Target
 }
 
-// start uses one cluster and one namespace for both, as during a migration.
+// start creates a fixture in which the old and the new registry share one cluster and one namespace, as during a
+// migration.
 func start(t testing.TB, groups ...uint32) *fixture {
 	t.Helper()
 	nodes := ellipticstest.Start(t, groups...)
@@ -65,7 +66,7 @@ func start(t testing.TB, groups ...uint32) *fixture {
 // reachable provides the addresses of nodes.
 type reachable interface{ Remotes() []string }
 
-// startOn uses existing clusters.
+// startOn is like start, but uses existing clusters.
 func startOn(t testing.TB, source, target reachable, groups ...uint32) *fixture {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
@@ -98,7 +99,7 @@ func startOn(t testing.TB, source, target reachable, groups ...uint32) *fixture 
 	return f
 }
 
-// aim changes the namespace of the target.
+// aim changes the namespace that the import writes to.
 func (f *fixture) aim(namespace string) {
 	f.Helper()
 	p := config.Driver{Groups: f.groups, Namespace: namespace, WaitTimeout: 5 * time.Second}

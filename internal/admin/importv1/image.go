@@ -17,13 +17,13 @@ import (
 // Format is the format of the imported manifests.
 type Format string
 
-// The formats.
+// These are the supported manifest formats.
 const (
 	Docker Format = "docker" // Docker's schema 2
 	OCI    Format = "oci"
 )
 
-// Defaults for keys that images of the old registry may lack.
+// These are the defaults for JSON keys that images of the old registry may lack.
 const (
 	defaultOS           = "linux"
 	defaultArchitecture = "amd64"

@@ -110,7 +110,7 @@ func TestImportAgain(t *testing.T) {
 	require.Equal(t, LayerCount{Known: 1}, r.Layers)
 	f.requireImage("team/base:1", base)
 
-	// The other format has other manifests and the same layers.
+	// Importing in the other format produces different manifests, but the same layers.
 	r = f.run(Options{Format: OCI}, "team/app:1")
 	require.Equal(t, Imported, tag(t, r, "team/app:1").Status)
 	require.Equal(t, LayerCount{Known: 3}, r.Layers)
@@ -189,8 +189,8 @@ func TestImportLeavesTheSourceAlone(t *testing.T) {
 	require.Equal(t, before, changes())
 }
 
-// An import replaces tags that clients have pushed to the new registry only
-// with Options.Overwrite. It always updates tags that only imports have set.
+// An import replaces a tag that a client has pushed to the new registry only if Options.Overwrite is set. It always
+// updates a tag that was set only by imports.
 func TestImportAndPushes(t *testing.T) {
 	t.Parallel()
 	f := start(t, 1)

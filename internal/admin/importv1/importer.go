@@ -219,8 +219,8 @@ func (im *Importer) publish(ctx context.Context, t *Tag, repo, tag string, chain
 		return err
 	}
 	d := digest.FromBytes(content)
-	// Store the state first. Otherwise, after a crash in between, the tag would
-	// look as if a client had pushed it.
+	// Store the import's state before setting the tag. In the opposite order, a crash between the two steps would
+	// make the tag look as if a client had pushed it.
 	if err := im.remember(ctx, repo, tag, t.Image, d); err != nil {
 		return err
 	}

@@ -29,8 +29,8 @@ type contents struct {
 	diffID  digest.Digest // digest of the uncompressed tar
 	tarSize int64
 	entries int // number of entries in the tar
-	// files is the total size of the files in bytes. The field most is the largest total that any
-	// builder would report, which includes the targets of links.
+	// files is the total size of the files in bytes. The field named most is the largest total that any image
+	// builder would report; that total includes the targets of links.
 	files, most int64
 }
 
@@ -41,9 +41,8 @@ type errContent struct{ err error }
 func (e errContent) Error() string { return e.err.Error() }
 func (e errContent) Unwrap() error { return e.err }
 
-// convert reads a stored layer and writes the blob: unchanged if it is
-// compressed with gzip, otherwise recompressed with gzip. It returns errors in
-// the contents as errContent.
+// convert reads a stored layer and writes it as a blob. A layer that is compressed with gzip is copied unchanged;
+// any other layer is compressed with gzip. Errors in the layer's contents are returned as errContent.
 func convert(source io.Reader, blob io.Writer) (contents, error) {
 	in := &counter{r: source}
 	out := &guarded{w: blob}
@@ -184,10 +183,10 @@ func listTar(stream io.Reader) (c contents, err error) {
 	}
 }
 
-// sizeFits reports whether the size that the builder recorded matches the
-// contents. Builders counted hard links once or each time, symbolic links with
-// the length of their target or not at all, and some counted the archive
-// instead of the files.
+// sizeFits reports whether the size that the image builder recorded matches the layer's contents. It accepts
+// several values, because builders computed the size in different ways. A hard link was counted either once or for
+// each name. A symbolic link was counted either with the length of its target or not at all. Some builders recorded
+// the size of the archive instead of the files.
 func (c contents) sizeFits(declared int64) bool {
 	return declared == 0 || c.files <= declared && declared <= c.most || declared == c.stored || declared == c.tarSize
 }
@@ -214,7 +213,7 @@ type stepError struct {
 func (e stepError) Error() string { return e.step + ": " + e.err.Error() }
 func (e stepError) Unwrap() error { return e.err }
 
-// counter is a reader that counts bytes and keeps the last error.
+// counter is a reader that counts bytes and remembers the most recent error.
 type counter struct {
 	r   io.Reader
 	n   int64
@@ -230,7 +229,7 @@ func (c *counter) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// guarded is a writer that keeps the last error.
+// guarded is a writer that remembers the most recent error.
 type guarded struct {
 	w   io.Writer
 	err error

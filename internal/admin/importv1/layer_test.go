@@ -36,8 +36,8 @@ func unzip(t *testing.T, b []byte) []byte {
 	return plain
 }
 
-// With any compression, the blob contains the same tar. Layers that use gzip
-// are unchanged.
+// Whichever compression the old layer uses, the blob contains the same tar archive. A layer that already uses gzip
+// is copied unchanged.
 func TestConvertKeepsTheTar(t *testing.T) {
 	for _, compression := range []v1test.Compression{v1test.Plain, v1test.Gzip, v1test.XZ} {
 		t.Run("compression "+string(compression), func(t *testing.T) {
@@ -58,7 +58,7 @@ func TestConvertKeepsTheTar(t *testing.T) {
 	}
 }
 
-// A tar, compressed with bzip2, with a file `a` that contains `bzip2`.
+// bzip2Layer is a tar archive compressed with bzip2. It has one file, `a`, whose content is `bzip2`.
 const bzip2Layer = `QlpoOTFBWSZTWdh3bpcAACtbgMmAQAB/AAAA8CBeEAgIIABUQgAAAeoJIkHqMmQ0BXIj5GAg1vSDaemZDJODUcTsIs6Kytd5yuppFwDuwPCBn8XckU4UJDYd26XA`
 
 func TestConvertBzip2(t *testing.T) {
@@ -172,7 +172,7 @@ func TestXZWindowIsBounded(t *testing.T) {
 	require.ErrorContains(t, err, "xz: the layer needs a window of more than 64 MiB")
 }
 
-// All ways in which builders computed sizes are accepted.
+// The import accepts a recorded size in each of the ways in which image builders computed it.
 func TestSizeFits(t *testing.T) {
 	stored := (&v1test.Image{Files: someFiles, Compression: v1test.Gzip}).Layer(t)
 	c, err := convert(bytes.NewReader(stored), io.Discard)

@@ -10,9 +10,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/v1"
 )
 
-// LibraryNames selects the new names of repositories in the namespace library.
-// In the old registry `host/ubuntu` and `host/library/ubuntu` were the same
-// repository; in this one they are different.
+// LibraryNames selects the new names of repositories in the namespace library. In the old registry `host/ubuntu`
+// and `host/library/ubuntu` were the same repository; in this registry they are different repositories.
 type LibraryNames string
 
 // These are the values of LibraryNames.

@@ -30,8 +30,8 @@ type work struct {
 	chain []*layer // the image and its ancestors, ending with the root
 }
 
-// layer is one image of an ancestry in the old registry. It is shared by all
-// tags that need it.
+// layer is one image in the ancestry chain of an image in the old registry. All tags that need the layer share this
+// value.
 type layer struct {
 	id string
 
@@ -139,8 +139,8 @@ func (im *Importer) addTags(ctx context.Context, p *Plan, s Selection) error {
 	return nil
 }
 
-// cannotList wraps an error of a listing, and explains the workaround for
-// servers without indexes.
+// cannotList wraps the error from a failed listing. If the servers have no indexes, it also explains the
+// workaround.
 func cannotList(what string, err error) error {
 	if errors.Is(err, v1.ErrNoIndexes) {
 		return fmt.Errorf("%s cannot be listed; name each tag to import as REPOSITORY:TAG: %w", what, err)
@@ -196,7 +196,7 @@ func (im *Importer) planTag(ctx context.Context, t *Tag) (*work, error) {
 	return &work{t, chain}, nil
 }
 
-// chain returns an image and its ancestors, the image first, and verifies them.
+// chain returns an image followed by its ancestors, and verifies each of them.
 func (im *Importer) chain(ctx context.Context, id string) (chain []*layer, warnings []string, err error) {
 	seen := make(map[string]bool)
 	for next := id; next != ""; {
@@ -290,7 +290,7 @@ func (im *Importer) describe(ctx context.Context, l *layer) error {
 	return nil
 }
 
-// count adds the layers of the plan to the report.
+// count adds the number of layers in the plan to the report.
 func (im *Importer) count(p *Plan) {
 	seen := make(map[*layer]bool)
 	for _, w := range p.work {

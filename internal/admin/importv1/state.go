@@ -6,8 +6,8 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// The target caches the results of imports. Losing them is harmless: layers are converted
-// again, and imported tags look as if clients had pushed them.
+// The results of imports are cached in the target storage. Losing these results does little harm: layers are
+// converted again, and imported tags look as if clients had pushed them.
 
 // blobState is the blob of a converted layer.
 type blobState struct {
@@ -22,7 +22,8 @@ type blobState struct {
 	Warnings []string      `json:"warnings,omitempty"`
 }
 
-// sourceState describes a layer without reading it.
+// sourceState describes a layer in the old registry, using only metadata that is available without reading the
+// layer.
 type sourceState struct {
 	Size      int64    `json:"size"` // bytes; -1 if there is no record
 	Checksums []string `json:"checksums,omitempty"`

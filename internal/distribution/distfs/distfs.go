@@ -78,9 +78,9 @@ func (s *Reader) Repositories(ctx context.Context) (names []string, err error) {
 	return names, err
 }
 
-// Entries calls f for each manifest of a repository, and then for each tag, the newest
-// last. The media type is always empty. A tag may point to a missing manifest; if its
-// link is corrupted, the digest is the link's raw content.
+// Entries calls f for each manifest of a repository, and then for each tag, from the oldest tag to the newest. The
+// media type is always empty. A tag may point to a missing manifest; if its link is corrupted, the digest is the
+// link's raw content.
 func (s *Reader) Entries(ctx context.Context, repository string, f func(d digest.Digest, mediaType, tag string) error) error {
 	algorithms, err := list(s.path(distpath.Revisions(repository)))
 	if err != nil {
@@ -132,7 +132,7 @@ type tag struct {
 	set  time.Time
 }
 
-// tags lists the tags of a repository, the newest last.
+// tags returns the tags of a repository, from the oldest to the newest.
 func (s *Reader) tags(repository string) ([]tag, error) {
 	names, err := list(s.path(distpath.Tags(repository)))
 	if err != nil {
@@ -148,7 +148,7 @@ func (s *Reader) tags(repository string) ([]tag, error) {
 	return tags, nil
 }
 
-// list returns the names in a directory, in order; none if there is no directory.
+// list returns the sorted names in a directory. It returns no names if the directory does not exist.
 func list(dir string) (names []string, err error) {
 	d, err := os.Open(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -195,7 +195,8 @@ func (s *Reader) Open(_ context.Context, repository string, d digest.Digest) (io
 	return openFile(s.path(distpath.BlobData(stored)))
 }
 
-// openFile opens a regular file. It refuses other kinds, which could block.
+// openFile opens a regular file. It refuses other kinds of files, such as named pipes, because opening them could
+// block.
 func openFile(name string) (*os.File, int64, error) {
 	info, err := os.Stat(name)
 	if err != nil {

@@ -1,5 +1,5 @@
-// Package distlog forwards slog records to logrus, which Distribution uses, so
-// that a process has a single log. It configures neither.
+// Package distlog forwards slog records to logrus, which Distribution uses, so that a process has a single log. It
+// does not change the configuration of slog or logrus.
 package distlog
 
 import (

@@ -14,8 +14,8 @@ const (
 	Blobs        = "/docker/registry/v2/blobs"
 )
 
-// Names in paths. The name of a repository may have any number of components,
-// none of which starts with an underscore.
+// These are the fixed names that appear in paths. They cannot be confused with a repository's name, which may have
+// any number of components, but none that starts with an underscore.
 const (
 	Layers    = "_layers"    // directory of a repository with a link for each layer
 	Manifests = "_manifests" // directory of a repository with revisions and tags
@@ -40,8 +40,7 @@ func ParseDigest(s string) (d Digest, ok bool) {
 
 func (d Digest) String() string { return d.Algorithm + ":" + d.Hex }
 
-// BlobData returns the path of the content of a blob, the only file in its
-// directory.
+// BlobData returns the path of the file with a blob's content. It is the only file in the blob's directory.
 func BlobData(d Digest) string { return path.Join(Blobs, d.Algorithm, d.Hex[:2], d.Hex, Data) }
 
 // LayerLink returns the path of the file that links a layer to a repository.
@@ -64,7 +63,8 @@ func TagLink(repository, tag string) string {
 // pointed to.
 func TagIndex(repository, tag string) string { return path.Join(Tags(repository), tag, "index") }
 
-// Revisions returns the directory of a repository's manifests, by algorithm.
+// Revisions returns the directory that contains a repository's manifests, in one subdirectory for each digest
+// algorithm.
 func Revisions(repository string) string {
 	return path.Join(Repositories, repository, Manifests, revisions)
 }
@@ -96,8 +96,8 @@ type Path struct {
 	File bool
 }
 
-// Parse parses a path. The kind is Other unless it is a blob, a link of a layer
-// or a manifest, a tag, an upload, or the directory of one.
+// Parse parses a path. It recognizes blobs, links of layers and manifests, tags, uploads, and the directories of
+// these files. Any other path has the kind Other.
 func Parse(p string) Path {
 	if rest, ok := strings.CutPrefix(p, Blobs+"/"); ok {
 		c := strings.Split(rest, "/")

@@ -65,7 +65,7 @@ func TestDigests(t *testing.T) {
 	}
 }
 
-// Distribution uses the same paths as this package.
+// This package builds the same paths as Distribution itself.
 func TestDistributionAgrees(t *testing.T) {
 	ctx := t.Context()
 	d := inmemory.New()

@@ -7,7 +7,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
-// finish ends all faults, and audits the state once for each group that may be unreachable.
+// finish stops injecting faults. It then audits the state, once for each group that may be unreachable.
 func (m *model) finish() {
 	s := m.sim
 	m.settle()
@@ -61,7 +61,7 @@ func (m *model) audit() {
 	m.only(operation{name: "sessions", do: doSessions, enter: enterNothing, must: true})
 }
 
-// only runs a single operation to completion, with no others running.
+// only runs one operation to completion, while no other operation is running.
 func (m *model) only(o operation) {
 	u := m.users[0]
 	m.start(u, &call{operation: o, registry: m.registries[0]})

@@ -6,7 +6,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// buffer holds a chunk while it is filled and sent. The data starts at a fixed offset. The header is
+// buffer stores a chunk while the chunk is being filled and sent. The data starts at a fixed offset. The header is
 // written directly before the data, once the header's length is known.
 type buffer struct {
 	b      []byte

@@ -35,8 +35,8 @@ func (c *Checker) CheckDir(ctx context.Context, p string) (entries []Entry, find
 	return entries, findings, nil
 }
 
-// logOf returns the journal of a directory. If no group can read the journal, it is recreated empty,
-// and CheckFile later adds the directory's files to it again.
+// logOf returns the journal of a directory. If no group can read the journal, the journal is recreated empty, and
+// CheckFile later adds the directory's files to it again.
 func logOf(p string) check.Log[*format.LogState] {
 	return check.Log[*format.LogState]{
 		Key: format.DirKey(p), Name: p, What: "directory log", Flags: format.FlagsDirLog, Empty: emptyDir, Lossy: true,

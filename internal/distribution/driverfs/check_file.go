@@ -120,7 +120,7 @@ func (c *Checker) checkListed(ctx context.Context, rec *format.Record) (*check.F
 			return err
 		}
 		if err := c.fs.relist(ctx, now, e.Timestamp); err != nil {
-			// A concurrent deletion has a newer timestamp, and so wins over this entry.
+			// This entry cannot undo a concurrent deletion, because the deletion has a newer timestamp.
 			return err
 		}
 		_, err = c.checkLinked(ctx, d.path)
@@ -129,7 +129,7 @@ func (c *Checker) checkListed(ctx context.Context, rec *format.Record) (*check.F
 	return &f, nil
 }
 
-// checkLinked finds a nonempty directory that its parents do not list.
+// checkLinked reports a nonempty directory that is missing from the journal of its parent, or of another ancestor.
 func (c *Checker) checkLinked(ctx context.Context, p string) (*check.Finding, error) {
 	for dir := p; dir != "/"; dir = path.Dir(dir) {
 		c.mu.Lock()

@@ -288,11 +288,11 @@ func TestFsckWhileRegistriesRun(t *testing.T) {
 			return now
 		}
 		ctx := context.Background()
-		// Set the trash cursor, so that 40 days of trash are not scanned.
+		// Set the trash cursor, so that the test does not scan the trash lists of the past 40 days.
 		must(t, emptiedUntil(s, now.Unix()/3600-24))
 		s.SetFaults(nil, func() time.Duration { return time.Duration(rand.IntN(20)) * time.Microsecond })
-		// The clock jumps only while no operation runs: none takes as long as
-		// the grace period.
+		// This semaphore lets the clock jump only while no operation is running, because a real operation never
+		// takes as long as the grace period.
 		working := semaphore.NewWeighted(3)
 		var wg sync.WaitGroup
 		content := make([]map[string][]byte, 3)
@@ -377,7 +377,7 @@ func TestFsckWhileRegistriesRun(t *testing.T) {
 	})
 }
 
-// A writer that has outlived the grace period for orphaned chunks must not write its record.
+// If a writer has been open for longer than the grace period for orphaned chunks, it must not write its record.
 func TestWriterFailsAfterGracePeriod(t *testing.T) {
 	now := time.Now()
 	fs := newTestFS(t, kvtest.NewMem(1), store.Options{Now: func() time.Time { return now }})

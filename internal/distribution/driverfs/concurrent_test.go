@@ -136,8 +136,8 @@ func listed(t *testing.T, fs *FS, p string) bool {
 	return false
 }
 
-// Concurrent uploads store intact content. Canceled and replaced uploads leave nothing
-// once the trash is emptied.
+// After the trash is emptied, canceled and replaced uploads leave no data behind. Concurrent uploads store their
+// content intact.
 func TestConcurrentUploads(t *testing.T) {
 	s := kvtest.NewMem(1, 2, 3)
 	start := time.Now()

@@ -8,7 +8,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// File is a finished file as it was when Open was called. Its content stays readable for
+// File is a snapshot of a finished file, taken when Open was called. Its content stays readable for
 // Options.TrashGrace after the file is replaced or deleted.
 type File struct {
 	fs  *FS

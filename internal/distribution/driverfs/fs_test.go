@@ -202,8 +202,8 @@ func TestResumeAcrossProcesses(t *testing.T) {
 	})
 }
 
-// A status poll opens a second writer during a PATCH. Closing that writer must not undo
-// the upload's progress.
+// Polling the status of an upload during a PATCH opens a second writer. Closing that writer must not undo the
+// upload's progress.
 func TestIdleWriterChangesNothing(t *testing.T) {
 	s := kvtest.NewMem(1, 2, 3)
 	fs := newTestFS(t, s, store.Options{})
@@ -366,7 +366,7 @@ func TestMinorityOfGroupsDown(t *testing.T) {
 	must(t, fs.Put(ctx, "/d/big", big))
 	must(t, fs.Delete(ctx, "/d/gone"))
 	s.SetDown(2, false)
-	s.SetDown(1, true) // now group 2, which missed all of it, has to be outvoted
+	s.SetDown(1, true) // now the other groups must outvote group 2, which missed all these writes
 	mustGet(t, fs, "/d/old", []byte("new"))
 	mustGet(t, fs, "/d/big", big)
 	mustNotExist(t, fs, "/d/gone")

@@ -58,8 +58,8 @@ func (f *frozen) Write(ctx context.Context, g uint32, key string, w kv.Write) er
 	return f.Store.Write(ctx, g, key, w)
 }
 
-// A frozen group delays a file's reader by one hedged request in total, not by
-// one per chunk or by a timeout.
+// If one group is frozen, the reader of a file waits for the hedge delay only once. It does not wait once per
+// chunk, or for a timeout.
 func TestFrozenGroupCostsOneHedge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := kvtest.NewMem(1, 2, 3)
@@ -101,7 +101,7 @@ func (c readCounter) Read(ctx context.Context, g uint32, key string, offset, siz
 	return c.Store.Read(ctx, g, key, offset, size)
 }
 
-// Writes continue while a group is frozen, and its queue stays bounded.
+// Writes continue while a group is frozen, and the queue of writes for that group stays bounded.
 func TestFrozenGroupHoldsABoundedNumberOfWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := &frozen{Store: kvtest.NewMem(1, 2, 3), group: 3}

@@ -48,15 +48,14 @@ func (fs *FS) Move(ctx context.Context, from, to string) error {
 		if err := fs.writeListed(ctx, dst); err != nil {
 			return err
 		}
-		// The tombstone covers only the moved version and its direct successor. A
-		// concurrent update would otherwise bring the file back without a directory
-		// entry.
+		// Give the tombstone a timestamp that supersedes exactly the moved version and its direct successor. If it
+		// did not supersede the successor, a concurrent update would bring the file back without a directory entry.
 		return fs.writeTombstone(ctx, src, src.Timestamp.Next().After(), format.Content{})
 	})
 }
 
-// writeTombstone replaces a record with a tombstone at ts, and unlinks it. The parameter lost is the
-// content that becomes unreferenced; it is moved to the trash first.
+// writeTombstone replaces a record with a tombstone at ts, and removes the name from its directory. The parameter
+// lost is the content that becomes unreferenced; it is moved to the trash first.
 func (fs *FS) writeTombstone(ctx context.Context, rec *format.Record, ts format.Timestamp, lost format.Content) error {
 	e := format.TrashEntry{Content: lost, Paths: []string{rec.Name}}
 	if len(rec.Attrs) > 0 {
@@ -122,7 +121,7 @@ func (fs *FS) Delete(ctx context.Context, p string) error {
 	})
 }
 
-// deleteTree deletes a directory with everything that it contained at the start.
+// deleteTree deletes a directory, and everything that the directory contained when the deletion began.
 func (fs *FS) deleteTree(ctx context.Context, p string, ts format.Timestamp) error {
 	remaining, newest, err := fs.deleteDir(ctx, p, ts)
 	if err == nil && newest > ts {
@@ -144,12 +143,12 @@ func (fs *FS) deleteTree(ctx context.Context, p string, ts format.Timestamp) err
 // maxConcurrentDeletes limits the concurrent deletions in a directory.
 const maxConcurrentDeletes = 16
 
-// deleteDir deletes everything in a directory that is older than ts. The result remaining is true if
-// something newer remains, so that the directory must stay listed. The result newest is the newest
-// timestamp in the journals of the directory and its subdirectories.
+// deleteDir deletes everything in a directory that is older than ts. The result remaining is true if something
+// newer remains, so that the directory must stay listed. The result newest is the newest timestamp in the journals
+// of the directory and its subdirectories.
 //
-// A name is unlisted only after its record was deleted: an interruption leaves a
-// smaller directory, but no unlisted files.
+// A name is removed from its directory only after its record was deleted, so an interruption leaves a smaller
+// directory, but no unlisted files.
 func (fs *FS) deleteDir(ctx context.Context, p string, ts format.Timestamp) (remaining bool, newest format.Timestamp, err error) {
 	if err := fs.appendLog(ctx, p, ts, format.LogEntry{Type: format.EntryFence, Timestamp: ts}); err != nil {
 		return false, 0, err
@@ -192,10 +191,9 @@ func (fs *FS) deleteDir(ctx context.Context, p string, ts format.Timestamp) (rem
 	return remaining, newest, fs.appendLog(ctx, p, ts, done...)
 }
 
-// deleteChild deletes a file in a directory that is being deleted. It returns
-// false for a file that was linked after the deletion began: only its earlier
-// version is deleted, and its name stays. If only the record is newer, the
-// deletion starts over.
+// deleteChild deletes a file in a directory that is being deleted. If the file was added to the directory after the
+// deletion began, only its earlier version is deleted, its name stays, and deleteChild returns false. If the file's
+// record is newer than the deletion but its directory entry is not, the deletion starts over.
 func (fs *FS) deleteChild(ctx context.Context, p string, e Entry, ts format.Timestamp) (dead bool, err error) {
 	stays := e.Mtime > ts
 	if stays || e.Kind == format.KindOpen || e.Size > format.InlineLimit {

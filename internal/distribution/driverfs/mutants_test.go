@@ -119,7 +119,7 @@ func (m recordBeforeLink) Write(ctx context.Context, g uint32, key string, w kv.
 	return nil
 }
 
-// without hides the entries of one type.
+// without reads a directory's journal, and hides the entries of the given type from the result.
 func (m *mutant) without(typ format.EntryType, ctx context.Context, g uint32, key string, offset, size uint64) (kv.Value, error) {
 	v, err := m.Read(ctx, g, key, offset, size)
 	if err == nil && strings.HasPrefix(key, "dir:") {
@@ -210,7 +210,7 @@ func (m lastRequestWins) Write(ctx context.Context, g uint32, key string, w kv.W
 	return m.Store.Write(ctx, g, key, w)
 }
 
-// freshUpdate gives conditional writes the current time as their timestamp. One that
+// freshUpdate plants a bug: conditional writes get the current time as their timestamp. A conditional write that
 // reached only a single group would then override a concurrent write.
 func (m freshUpdate) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	rec := fileWrite(key, w)

@@ -27,7 +27,8 @@ type operation struct {
 	minority bool // its conditional writes reach only one group
 	do       func(ctx context.Context, m *model, fs *FS, c *call) (any, error)
 	enter    func(m *model, c *call, err error) // adds the call to the history
-	// For an upload, route selects the registry of each step, and whether the upload ends early.
+	// route applies only to uploads. It selects the registry that executes each step, and whether the upload ends
+	// early.
 	route     int
 	abandoned bool
 }
@@ -55,7 +56,7 @@ func (m *model) invent() operation {
 		o.value, o.large = m.values, r.IntN(4) == 0
 		return o
 	}
-	// Some runs are mostly about uploads, some about compaction.
+	// Some runs consist mostly of uploads, and some mostly exercise compaction.
 	which := r.IntN(23)
 	if m.uploads && r.IntN(2) == 0 {
 		which = 17 + r.IntN(3)
@@ -112,8 +113,8 @@ func conditional(rec *format.Record) bool {
 	return rec != nil && rec.Timestamp%format.Stamps == 0 && rec.Timestamp%format.Tags/format.Stamps%2 == 1
 }
 
-// minorityTakes is a Store that loses the conditional writes of some operations in all
-// groups but the first.
+// minorityTakes is a Store in which the conditional writes of some operations reach only the first group, and are
+// lost in all other groups.
 type minorityTakes struct{ kv.Store }
 
 func (s minorityTakes) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
@@ -184,7 +185,7 @@ func doDelete(ctx context.Context, _ *model, fs *FS, c *call) (any, error) {
 	return nil, fs.Delete(ctx, c.to)
 }
 
-// enterDelete records a Delete. One that returns "not found" may still have deleted the file.
+// enterDelete records a Delete. A Delete that returns "not found" may still have deleted the file.
 func enterDelete(m *model, c *call, err error) {
 	answer := m.hist.Now()
 	for _, p := range modelFiles {
@@ -253,7 +254,7 @@ func enterList(m *model, c *call, err error) {
 	}
 }
 
-// listing is an observed directory entry, which may be explained by a dangling name.
+// listing is a directory entry that a client has seen. The entry may be a dangling name, which has no file.
 type listing struct {
 	path string
 	kvtest.Access
@@ -338,8 +339,8 @@ func doRenew(ctx context.Context, _ *model, fs *FS, c *call) (any, error) {
 func enterRenew(m *model, c *call, err error) {
 	answer := m.hist.Now()
 	gone := errors.Is(err, ErrNotExist)
-	// Renew lists the name, and may bring back a file that a concurrent sweep deletes,
-	// but never one that another write has replaced.
+	// Renew adds the name to its directory. It may bring back a file that a concurrent sweep deletes, but never a
+	// file that another write has replaced.
 	back := kvtest.Access{
 		What: c.String(), Call: c.begin, Answer: answer, Unknown: err != nil && !gone, Write: true, Optional: true, Replace: []kvtest.Value{0},
 	}

@@ -55,8 +55,8 @@ func (fs *FS) writeListed(ctx context.Context, rec *format.Record) error {
 			return err
 		}
 	}
-	// Move the old content to the trash before writing the record, so that a crash leaves no garbage.
-	// Emptying the trash checks whether a record still needs the content.
+	// Move the old content to the trash before writing the record, so that a crash leaves no garbage. This is safe
+	// if the write fails, because emptying the trash checks whether a record still needs the content.
 	if lost := old.Without(&rec.Content); !lost.Empty() {
 		if err := fs.store.AddTrash(ctx, format.TrashEntry{Timestamp: rec.Timestamp, Content: lost, Paths: []string{rec.Name}}); err != nil {
 			return err
@@ -65,9 +65,9 @@ func (fs *FS) writeListed(ctx context.Context, rec *format.Record) error {
 	if err := fs.groups.WriteRecord(ctx, rec); err != nil || rec.Content.Empty() {
 		return err
 	}
-	// A concurrent overwrite links the file first and then reads its record. If that read preceded our
-	// write, the other writer does not know our content and cannot discard it. In that case its newer
-	// directory entry is visible by now, so discard the content here.
+	// A concurrent overwrite first adds its directory entry, and then reads the file's record. If that read
+	// happened before the write above, the other writer does not know about this content and cannot discard it. In
+	// that case the other writer's newer directory entry is visible by now, so discard the content here.
 	d := fs.dir(path.Dir(rec.Name))
 	if err := d.Refresh(ctx); err != nil {
 		return err
@@ -78,8 +78,8 @@ func (fs *FS) writeListed(ctx context.Context, rec *format.Record) error {
 	return nil
 }
 
-// precede returns kv.ErrStale unless ts is newer than the timestamp called read, which was found in a
-// record or journal. When it fails, it also advances the clock, so that a retry gets a newer
+// precede returns kv.ErrStale unless ts is newer than the timestamp in the first parameter, which the caller has
+// found in a record or journal. When precede fails, it also advances the clock, so that a retry gets a newer
 // timestamp.
 func (fs *FS) precede(read, ts format.Timestamp, what string) error {
 	if read < ts {
@@ -88,9 +88,9 @@ func (fs *FS) precede(read, ts format.Timestamp, what string) error {
 	return cmp.Or(fs.groups.Observe(read, what), kv.ErrStale)
 }
 
-// SetAttrs sets attributes, which are small named values, on a file. A nil value removes the
-// attribute. If the file does not exist, SetAttrs creates an empty, unfinished file when create is
-// true, and otherwise fails with ErrNotExist.
+// SetAttrs sets attributes, which are small named values, on a file. A nil value removes the attribute. If the file
+// does not exist, SetAttrs creates an empty, unfinished file if the parameter create is true, and otherwise fails
+// with ErrNotExist.
 func (fs *FS) SetAttrs(ctx context.Context, p string, attrs map[string][]byte, create bool) error {
 	ctx, cancel := fs.store.Detach(ctx)
 	defer cancel()

@@ -50,8 +50,8 @@ func TestReadersHealChunks(t *testing.T) {
 				}
 				return true
 			}
-			// On a busy machine a group may seem slow, and is then queried last
-			// for ten seconds.
+			// Retry for a while: on a busy machine a group may seem slow, and readers then try that group last for
+			// ten seconds.
 			for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
 				mustGet(t, fs, "/blob", data)
 				if healed() {
@@ -63,8 +63,7 @@ func TestReadersHealChunks(t *testing.T) {
 	}
 }
 
-// A blob that is lost in every group is never served, reads as missing, and is restored
-// by the next push.
+// If a blob is lost in every group, it is never served, it is reported as missing, and the next push restores it.
 func TestQuarantine(t *testing.T) {
 	eachSetup(t, func(t *testing.T, s *kvtest.Mem) {
 		for _, lose := range []string{"chunk:", "file:/blobs/"} {
@@ -119,7 +118,7 @@ func TestQuarantine(t *testing.T) {
 	})
 }
 
-// A chunk that is missing in every group causes quarantine, just like a corrupted one.
+// A file is quarantined if one of its chunks is missing in every group, just as if the chunk were corrupted.
 func TestQuarantineOfMissingContent(t *testing.T) {
 	eachSetup(t, func(t *testing.T, s *kvtest.Mem) {
 		fs := newTestFS(t, s, store.Options{})

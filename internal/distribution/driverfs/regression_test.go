@@ -21,7 +21,7 @@ import (
 
 // This file has minimal reproductions of the bugs that the model has found.
 
-// between wraps a store and calls a hook just before a matching write.
+// between wraps a store, and calls a hook just before a write that matches a condition.
 type between struct {
 	kv.Store
 	once  sync.Once
@@ -118,7 +118,7 @@ func TestMoveKeepsConcurrentPut(t *testing.T) {
 	ctx := context.Background()
 	other := newTestFS(t, s, store.Options{})
 	b := &between{Store: s, match: func(key string, _ kv.Write) bool { return key == format.RecordKey("/to") }}
-	fs := newTestFS(t, b, ahead(time.Second)) // so that the Put is the older of both
+	fs := newTestFS(t, b, ahead(time.Second)) // so that the Put has the older timestamp of the two
 	require.NoError(t, other.Put(ctx, "/from", []byte("old")))
 	b.do = func() { require.NoError(t, other.Put(ctx, "/from", []byte("new"))) }
 	require.NoError(t, fs.Move(ctx, "/from", "/to"))
@@ -200,8 +200,8 @@ func TestTrashKeepsMinorityVersion(t *testing.T) {
 	require.True(t, slices.Equal(got, old) || slices.Equal(got, failed))
 }
 
-// The tombstone of an upload is eventually removed, but not while a group that missed the
-// deletion still has the upload.
+// The tombstone of an upload is eventually removed, but not as long as a group that missed the deletion still
+// stores the upload.
 func TestRemovedTombstoneBringsNothingBack(t *testing.T) {
 	s := kvtest.NewMem(1, 2, 3)
 	ctx := context.Background()
@@ -236,8 +236,8 @@ func TestRemovedTombstoneBringsNothingBack(t *testing.T) {
 	}
 }
 
-// A session is deleted between a registry's read and its conditional write. The
-// session stays deleted, even though that registry's clock is ahead.
+// An upload is deleted between a registry's read of it and that registry's conditional write. The upload stays
+// deleted, even though that registry's clock is ahead.
 func TestUpdateOverATombstone(t *testing.T) {
 	s := kvtest.NewMem(1, 2, 3)
 	ctx := context.Background()
@@ -251,8 +251,8 @@ func TestUpdateOverATombstone(t *testing.T) {
 	require.False(t, listed(t, fs, "/up/1"))
 }
 
-// One of three groups missed a write, and another has since lost its keys. The third
-// group's copy wins, although the other two agree.
+// One of three groups missed a write, and a second group has since lost its keys. The third group's copy wins,
+// although the first two groups agree with each other.
 func TestGroupThatLostItsKeysIsOutvoted(t *testing.T) {
 	for _, before := range []string{"", "old"} {
 		synctest.Test(t, func(t *testing.T) {

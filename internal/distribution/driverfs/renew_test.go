@@ -68,8 +68,8 @@ func TestDeleteOlderKeepsNewerFiles(t *testing.T) {
 	})
 }
 
-// Renew races with DeleteOlder. If Renew succeeds, the file is intact and listed, even if
-// it was briefly deleted. Otherwise it is deleted.
+// Renew races with DeleteOlder. If Renew succeeds, the file is intact and listed, even if it was briefly deleted.
+// If Renew fails, the file is deleted.
 func TestRenewalWinsOverDeletion(t *testing.T) {
 	t.Parallel()
 	eachSetup(t, func(t *testing.T, s *kvtest.Mem) {

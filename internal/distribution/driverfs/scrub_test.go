@@ -114,7 +114,7 @@ func TestScrub(t *testing.T) {
 	}
 }
 
-// one exposes only group 1 of a store.
+// one is a store that exposes only group 1 of another store.
 type one struct{ *kvtest.Mem }
 
 func (one) Groups() []uint32 { return []uint32{1} }
@@ -138,7 +138,8 @@ func TestScrubReplacesDamageThatLooksNewer(t *testing.T) {
 	}
 }
 
-// Scrub quarantines a file that no group has, and lifts the quarantine when the data is back.
+// Scrub quarantines a file whose content is missing in every group, and lifts the quarantine when the content is
+// back.
 func TestScrubQuarantines(t *testing.T) {
 	s := kvtest.NewMem(1, 2, 3)
 	fs := newTestFS(t, s, store.Options{})

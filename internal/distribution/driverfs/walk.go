@@ -9,10 +9,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Walk calls f for everything in a directory, recursively, except unfinished
-// files. Directories come before their content, names in byte order. If after is
-// not "", the walk starts after that path. f can return fs.SkipDir to skip a
-// directory.
+// Walk calls f for each file and directory below dir, recursively. It skips unfinished files. A directory comes
+// before its content, and names are in byte order. If the parameter after is not "", the walk starts after that
+// path. f can return fs.SkipDir to skip a directory.
 func (fs *FS) Walk(ctx context.Context, dir, after string, f func(p string, e Entry) error) error {
 	entries, err := fs.List(ctx, dir)
 	if err != nil {

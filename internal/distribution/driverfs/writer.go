@@ -73,8 +73,8 @@ func (fs *FS) newWriter(p string, base *format.Record) *Writer {
 	return w
 }
 
-// Create creates an unfinished, empty file. It continues an existing unfinished
-// file that is still empty, with its attributes.
+// Create creates an unfinished, empty file. If an unfinished file that is still empty already exists, Create
+// continues that file and keeps its attributes.
 func (fs *FS) Create(ctx context.Context, p string) (*Writer, error) {
 	ctx, cancel := fs.store.Detach(ctx)
 	defer cancel()
@@ -100,9 +100,9 @@ func (fs *FS) Create(ctx context.Context, p string) (*Writer, error) {
 	return fs.newWriter(p, rec), nil
 }
 
-// Resume returns a Writer that continues a file from where the last Writer closed it. It fails with
-// ErrNotExist if there is no such file. Resuming a finished file makes it unfinished from the next
-// Close until Commit.
+// Resume returns a Writer that continues a file from where the last Writer closed it. It fails with ErrNotExist if
+// there is no such file. If the file was already finished, it becomes unfinished at the next Close, and stays
+// unfinished until Commit.
 func (fs *FS) Resume(ctx context.Context, p string) (*Writer, error) {
 	rec, err := fs.groups.ReadRecord(ctx, p)
 	if err == nil && !rec.Exists() {
@@ -114,8 +114,8 @@ func (fs *FS) Resume(ctx context.Context, p string) (*Writer, error) {
 	return fs.newWriter(p, rec), nil
 }
 
-// StageAttrs passes attributes to the open writers of p in this process, which store them with their
-// next write. It reports whether there were any such writers.
+// StageAttrs passes attributes to the writers in this process that have the path p open. These writers store the
+// attributes with their next write. StageAttrs reports whether there were any such writers.
 func (fs *FS) StageAttrs(p string, attrs map[string][]byte) (staged bool) {
 	fs.mu.Lock()
 	writers := slices.Clone(fs.writers[p])
@@ -239,7 +239,7 @@ func (w *Writer) flush() (inline []byte, err error) {
 	return inline, nil
 }
 
-// store writes the record, unless another writer has continued the file.
+// store writes the file's record, unless another writer has continued the file in the meantime.
 func (w *Writer) store(ctx context.Context, op string, state format.State) error {
 	inline, err := w.flush()
 	if err != nil {
@@ -270,8 +270,8 @@ func (w *Writer) store(ctx context.Context, op string, state format.State) error
 		case !now.Same(w.base):
 			return quorum.ErrConcurrent
 		case len(w.attrs) > 0:
-			// An upload stays listed until it ends, so only its record is written. A
-			// concurrent deletion wins over this timestamp.
+			// An upload keeps its directory entry until it ends, so only its record needs to be written. Use the
+			// smallest timestamp increment, so that a concurrent deletion wins over this write.
 			rec.Timestamp = now.Timestamp.Next()
 			return w.fs.groups.WriteRecord(ctx, rec)
 		}
@@ -363,9 +363,8 @@ func (w *Writer) abandon() {
 	w.discardSent(ctx)
 }
 
-// discardSent discards the content that this writer has sent. If an
-// unacknowledged write succeeded, a record may still refer to it; emptying the
-// trash checks that.
+// discardSent discards the content that this writer has sent. A record may still refer to the content, if a write
+// succeeded without being acknowledged. That is safe, because emptying the trash checks for such records.
 func (w *Writer) discardSent(ctx context.Context) {
 	if err := w.trashSent(ctx); err != nil {
 		w.fs.groups.Warn("trash", "cannot discard content", "path", w.path, "error", err)

@@ -33,8 +33,8 @@ const (
 	mirrorState = "scheduler-state.json"
 )
 
-// Check returns ErrNeeded for a storage with images that must be converted. It costs
-// one read, and changes nothing.
+// Check returns ErrNeeded if the storage contains images that must be converted. It costs one read, and changes
+// nothing.
 func Check(ctx context.Context, s *store.Records) error {
 	names, err := newTree(s).list(ctx, "/")
 	if err == nil && slices.Contains(names, top) {
@@ -52,7 +52,7 @@ type Options struct {
 	Logger *slog.Logger // nil: nothing is logged
 }
 
-// Counts says how much was converted.
+// Counts contains the number of converted items of each kind.
 type Counts struct {
 	Repositories int64 `json:"repositories"`
 	Manifests    int64 `json:"manifests"`
@@ -96,8 +96,7 @@ func New(s *store.Records, opt Options) (*Converter, error) {
 	if opt.Logger == nil {
 		opt.Logger = slog.New(slog.DiscardHandler)
 	}
-	// The target has no policies, because they apply only to pushes and must not reject
-	// existing images.
+	// Open the target store without policies. Policies are meant for pushes, and must not reject existing images.
 	target, err := images.New(s, images.Options{Origin: opt.Origin, Logger: opt.Logger})
 	return &Converter{
 		tree: newTree(s), target: target, opt: opt, slots: make(chan struct{}, 64), converted: make(map[string]converted),
@@ -172,7 +171,7 @@ func (c *Converter) run(ctx context.Context) error {
 	return errors.Join(c.tree.files.Unlist(ctx, "/"+top), c.tree.files.Unlist(ctx, "/"+mirrorState))
 }
 
-// requireAllGroups fails unless every group is reachable and balanced. A group that
+// requireAllGroups fails unless every group is reachable and balanced. All groups are needed, because a group that
 // missed the removals would bring the old records back.
 func (c *Converter) requireAllGroups(ctx context.Context) error {
 	for _, p := range c.tree.store.Probe(ctx) {
@@ -203,7 +202,7 @@ func (c *Converter) checkOrigin(ctx context.Context) error {
 // registry has changed it.
 const maxAttempts = 100
 
-// convert converts the current state of a repository.
+// convert converts one repository, as it is at the time of the call.
 func (c *Converter) convert(ctx context.Context, name string) error {
 	for range maxAttempts {
 		r, err := c.tree.read(ctx, name)
@@ -278,7 +277,7 @@ func (c *Converter) adopt(ctx context.Context, r *repository) error {
 	})
 }
 
-// tags sets the tags of a repository. Retention rules treat them as pulled today.
+// tags sets the tags of a converted repository. Retention rules treat these tags as if they had been pulled today.
 func (c *Converter) tags(ctx context.Context, r *repository) error {
 	tagged := make([]digest.Digest, 0, len(r.tags))
 	for _, t := range r.tags {
@@ -305,14 +304,14 @@ var (
 	errLost    = errors.New("its content is missing") // reported as a problem
 )
 
-// refusals are the errors caused by the converted content, as opposed to the storage.
+// refusals are the errors that are caused by the content being converted, rather than by a failure of the storage.
 var refusals = []error{
 	errLost, io.ErrUnexpectedEOF, images.ErrManifestInvalid, images.ErrManifestUnknown, images.ErrDigestMismatch, images.ErrDigestInvalid,
 	images.ErrNameInvalid, images.ErrTagInvalid,
 }
 
-// convertItem converts one blob, manifest, tag, or upload. It counts the item, or reports
-// why it cannot be converted.
+// convertItem converts one blob, manifest, tag, or upload. It adds the item to the counts, or reports why the item
+// cannot be converted.
 func (c *Converter) convertItem(ctx context.Context, r *repository, p images.Problem, count *int64, convert func() error) error {
 	select {
 	case c.slots <- struct{}{}:
@@ -361,9 +360,8 @@ func (c *Converter) removeRepositories(ctx context.Context) (more bool, err erro
 	return some.Load(), err
 }
 
-// removeRepository removes the old records of a repository, after converting it again if it has
-// changed. It removes each record before the records that it references, so a crash leaves no dangling
-// references.
+// removeRepository removes the old records of a repository, after converting the repository again if it has
+// changed. It removes each record before the records that it references, so a crash leaves no dangling references.
 func (c *Converter) removeRepository(ctx context.Context, name string) (some bool, err error) {
 	for {
 		r, err := c.tree.read(ctx, name)

@@ -28,7 +28,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
-// former is a store in the layout of Distribution, with a record of its contents.
+// former is a store in Distribution's layout, together with a list of the contents that the test has pushed to it.
 type former struct {
 	*kvtest.Mem
 	t       *testing.T
@@ -60,7 +60,7 @@ func pathOf(d digest.Digest) distpath.Digest {
 	return distpath.Digest{Algorithm: d.Algorithm().String(), Hex: d.Encoded()}
 }
 
-// blob pushes a blob as Distribution does, by moving an upload.
+// blob pushes a blob as Distribution does, by writing an upload and moving it to the blob's path.
 func (f *former) blob(fs *driverfs.FS, repository, content string) digest.Digest {
 	ctx, d := f.t.Context(), digest.FromString(content)
 	f.uploads++
@@ -116,8 +116,8 @@ func (f *former) fill(fs *driverfs.FS) {
 	one, two := f.image(fs, "team/multi", "", 70_000, ""), f.image(fs, "team/multi", "", 10, "")
 	index := f.manifest(fs, "team/multi", "v1", fmt.Sprintf(`{"schemaVersion":2,"mediaType":%q,"manifests":[%s,%s]}`, typeIndex, one, two))
 	f.image(fs, "team/multi", "", 20, fmt.Sprintf(`,"subject":{"mediaType":%q,"digest":%q,"size":1}`, typeIndex, index))
-	// A manifest that is stored in chunks, and that a push would now reject because it
-	// has a duplicate key.
+	// This manifest is large enough to be stored in chunks. A push would now reject it, because it has a duplicate
+	// key.
 	f.image(fs, "large", "1", 30, `,"annotations":{"a":"`+strings.Repeat("x", 150_000)+`"},"annotations":{}`)
 	// Two repositories share that manifest, and two digests share a layer.
 	f.manifest(fs, "large/again", "1", f.pushed[len(f.pushed)-1].content)
@@ -226,7 +226,7 @@ func TestConversion(t *testing.T) {
 	}
 }
 
-// A corrupted link loses no data, because its path or another link holds the same digest.
+// A corrupted link file loses no data, because the link's path or another link contains the same digest.
 func TestDamagedLinks(t *testing.T) {
 	f := newFormer(t, 1)
 	f.fill(driverfs.New(f.open()))
@@ -255,8 +255,8 @@ func TestEmptyTag(t *testing.T) {
 	f.requireConverted(newImages(t, s))
 }
 
-// A pull-through cache stays one after the conversion. Pushed images never become cached
-// ones, because a cache evicts unused images.
+// A pull-through cache is still a cache after the conversion. Pushed images are never converted to cached images,
+// because a cache evicts unused images.
 func TestPullThroughCache(t *testing.T) {
 	f := newFormer(t, 1)
 	fs := driverfs.New(f.open())
@@ -334,8 +334,8 @@ func TestSharedContent(t *testing.T) {
 	f.requireConverted(i)
 }
 
-// The next conversion picks up later pushes to an old registry, and keeps changes made
-// through the new one.
+// A later conversion picks up images that were pushed to an old registry in the meantime, and keeps the changes
+// that were made through the new registry.
 func TestConversionAgain(t *testing.T) {
 	f := newFormer(t, 1)
 	old := driverfs.New(f.open())
@@ -388,7 +388,7 @@ func TestProblems(t *testing.T) {
 
 var errKilled = errors.New("the process was killed")
 
-// kill lets n more writes reach the groups, and fails all later ones.
+// kill simulates a crash: it lets n more writes reach the groups, and fails all later writes.
 func (f *former) kill(n int) {
 	f.SetFaults(func(_ uint32, op, _ string) (before, after error) {
 		if n < 0 || op == "write" || op == "remove" {
@@ -401,7 +401,7 @@ func (f *former) kill(n int) {
 	}, nil)
 }
 
-// missing lists the objects that are readable in neither the old nor the new layout.
+// missing returns the objects that cannot be read in either the old or the new layout.
 func (f *former) missing() (missing []string) {
 	s := f.open()
 	old, today := driverfs.New(s), newImages(f.t, s)
@@ -433,8 +433,8 @@ func (f *former) missing() (missing []string) {
 	return missing
 }
 
-// Wherever a conversion is killed, every image is readable in the old or the new layout,
-// and the next run resumes.
+// At whatever point a conversion is killed, every image is readable in the old or the new layout, and the next run
+// resumes the conversion.
 func TestKilledConversion(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -462,8 +462,8 @@ func TestKilledConversion(t *testing.T) {
 	}
 }
 
-// collectAsFormerly empties the trash as the first versions did, which checked only file
-// records. It ignores the grace period.
+// collectAsFormerly empties the trash in the same way as the first versions of this program, which checked only
+// file records for references. It ignores the grace period.
 func (f *former) collectAsFormerly() (removed int) {
 	const known = "ERo" // the only magic of an owner log entry that those versions knew
 	alive := func(name string) *format.Record {

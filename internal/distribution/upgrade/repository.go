@@ -31,8 +31,8 @@ type repository struct {
 	done Counts     // items converted so far
 }
 
-// link is a file that points to a blob or a manifest. Distribution stores both under
-// their SHA-256, whichever algorithm the client used.
+// link is a file that points to a blob or a manifest. Distribution stores blobs and manifests under their SHA-256,
+// whichever digest algorithm the client used.
 type link struct {
 	digest, target digest.Digest
 	set            format.Timestamp
@@ -109,7 +109,8 @@ func (t *tree) read(ctx context.Context, name string) (*repository, error) {
 	})
 }
 
-// found adds rec to the repository's fingerprint, and calls the function enter with r.mu held.
+// found adds rec to the repository's fingerprint. It then calls the function in the parameter enter while holding
+// r.mu.
 func (r *repository) found(rec *format.Record, enter func()) {
 	var h maphash.Hash
 	h.SetSeed(seed)
@@ -123,7 +124,7 @@ func (r *repository) found(rec *format.Record, enter func()) {
 
 var seed = maphash.MakeSeed()
 
-// links reads <dir>/<algorithm>/<hex>/link.
+// links reads all link files whose paths have the form <dir>/<algorithm>/<hex>/link.
 func (t *tree) links(ctx context.Context, r *repository, dir string, found func(link)) error {
 	algorithms, err := t.list(ctx, dir)
 	if err != nil {
@@ -141,8 +142,8 @@ func (t *tree) links(ctx context.Context, r *repository, dir string, found func(
 			}
 			l := link{digest.Digest(algorithm + ":" + hex), digestIn(rec), rec.Mtime}
 			if l.target == "" {
-				// The link is corrupted, so use the digest in its path, which a link nearly always
-				// contains.
+				// The link file is corrupted, so use the digest in the file's path. An intact link nearly always
+				// contains that same digest.
 				l.target = l.digest
 			}
 			r.found(rec, func() { found(l) })
@@ -198,7 +199,7 @@ func (t *tree) blob(ctx context.Context, d digest.Digest) (*format.Record, error
 	return t.file(ctx, distpath.BlobData(distpath.Digest{Algorithm: d.Algorithm().String(), Hex: d.Encoded()}))
 }
 
-// startOf returns the start time of an upload, or its modification time if that is unknown.
+// startOf returns the start time of an upload, or its modification time if the start time is unknown.
 func startOf(upload *format.Record) time.Time {
 	if started, err := time.Parse(time.RFC3339, string(upload.Attrs[distpath.StartedAt])); err == nil {
 		return started

@@ -69,8 +69,8 @@ func (t *tree) file(ctx context.Context, p string) (rec *format.Record, err erro
 	return rec, err
 }
 
-// remove removes a directory tree, including the tombstones of files that were deleted in it. It calls
-// the function file before it removes a file that has chunks.
+// remove removes a directory tree, including the tombstones of files that were deleted in it. Before it removes a
+// file that has chunks, it calls the callback in the parameter file.
 func (t *tree) remove(ctx context.Context, dir string, file func(context.Context, *format.Record) error) error {
 	state, err := t.directory(ctx, dir)
 	if err != nil {

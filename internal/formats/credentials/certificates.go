@@ -62,7 +62,7 @@ func checkChain(file string, pair tls.Certificate) error {
 	return nil
 }
 
-// maxChain bounds the certificates that are compared with a key.
+// maxChain limits how many certificates of a file are compared with the key.
 const maxChain = 20
 
 // isEncrypted reports whether a key needs a password.

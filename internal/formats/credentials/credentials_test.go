@@ -162,7 +162,7 @@ func FuzzPlain(f *testing.F) {
 	})
 }
 
-// Lines that were pasted from a Compose file, a shell script, or a label for Traefik.
+// These cases are lines that a user might have pasted from a Compose file, a shell script, or a Traefik label.
 func TestPastedPasswords(t *testing.T) {
 	for line, want := range map[string]string{
 		"anna:" + hash + " bert:" + hash:              "has more than one user",

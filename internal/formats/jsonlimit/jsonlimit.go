@@ -23,7 +23,8 @@ func Unmarshal(data []byte, v any, limit int) error {
 	return json.Unmarshal(data, v)
 }
 
-// countEntries counts the characters outside strings that can precede an entry.
+// countEntries returns an upper bound for the number of entries in a JSON document. It counts the characters
+// outside strings that can precede an entry.
 func countEntries(data []byte) (n int) {
 	inString := false
 	for i := 0; i < len(data); i++ {

@@ -32,10 +32,10 @@ const (
 type files interface {
 	// open opens a regular file, and returns its size.
 	open(name string) (io.ReadCloser, int64, error)
-	// layouts lists the directories that contain an oci-layout file, except inside the
-	// blobs directory of another layout.
+	// layouts returns the directories that contain an oci-layout file. It does not look inside the blobs directory
+	// of a layout.
 	layouts(ctx context.Context) ([]string, error)
-	// blobs calls f for each blob. Hard links to the same file count once.
+	// blobs calls f for each blob. If several blobs are hard links to the same file, f is called only once.
 	blobs(ctx context.Context, f func(name string, d digest.Digest) error) error
 	io.Closer
 }
@@ -83,8 +83,8 @@ func Open(ctx context.Context, name string) (*Reader, error) {
 // annotations then becomes a repository below Unnamed.
 const Unnamed = "."
 
-// split replaces Unnamed with the repositories below it, if tags collide and every tagged
-// image has a repository name.
+// split replaces the repository Unnamed with separate repositories below it, one for each repository name in the
+// annotations. It does so only if tags collide and every tagged image has a repository name.
 func (r *Reader) split(ctx context.Context) {
 	tags, names, clash := make(map[string]digest.Digest), make(map[string]layout), false
 	err := r.entries(ctx, Unnamed, func(e *entry) error {
@@ -136,7 +136,7 @@ func (e *entry) repository() string {
 	return repositoryIn(cmp.Or(e.Annotations.FullName, e.Annotations.Name))
 }
 
-// maxIndex limits the size of index.json in bytes. It fits about a million manifests.
+// maxIndex limits the size of index.json in bytes. The limit is enough for about a million manifests.
 const maxIndex = 256 << 20
 
 // Entries calls f for each entry of a layout's index.json. A manifest with several tags has

@@ -21,9 +21,9 @@ type tarFile struct {
 	entries map[string]tarEntry
 }
 
-// tarEntry locates a file in the archive. If the field sparse is 0, the data begins at offset.
-// Otherwise the file is sparse, and the field is the number of Next calls after which a tar.Reader
-// that starts at offset reaches the file.
+// tarEntry locates a file in the archive. If the field sparse is 0, the file's data begins at offset. Otherwise the
+// file is a sparse file and must be read with a tar.Reader that starts at offset. The field sparse is then the
+// number of Next calls that this reader needs to reach the file.
 type tarEntry struct {
 	offset, size int64
 	sparse       int
@@ -94,8 +94,8 @@ func isSparse(h *tar.Header) bool {
 	return h.Typeflag == tar.TypeGNUSparse || h.PAXRecords["GNU.sparse.major"] != "" || h.PAXRecords["GNU.sparse.size"] != ""
 }
 
-// checkEnd returns an error if the archive is truncated at offset end, after its last
-// entry. Two zero blocks should follow, but some programs write only one.
+// checkEnd returns an error if the archive is truncated after its last entry, which ends at the offset in the
+// parameter end. Two zero blocks should follow that entry, but some programs write only one block.
 func checkEnd(f *os.File, end int64) error {
 	if info, err := f.Stat(); err != nil || end == 0 || info.Size() >= end+tarBlock {
 		return err

@@ -12,9 +12,9 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// Verify checks the digest of every blob, and calls the function damaged for each blob that is
-// unreadable or does not match. Hard links are checked once. For progress reports, Verify copies
-// all bytes that it reads to the writer named read.
+// Verify checks the digest of every blob, and calls the function damaged for each blob that is unreadable or does
+// not match. Hard links are checked once. For progress reports, Verify copies all bytes that it reads to the
+// io.Writer in the parameter read.
 func (r *Reader) Verify(ctx context.Context, read io.Writer, damaged func(name string, err error)) error {
 	return r.files.blobs(ctx, func(name string, d digest.Digest) error {
 		f, _, err := r.files.open(name)

@@ -15,9 +15,9 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// poolDir is a content-addressed directory next to the layouts. It holds each blob once,
-// and the blobs in layouts are hard links to it. This deduplicates blobs across
-// repositories, and lets the next export find them. No repository name begins with a dot.
+// poolDir is a content-addressed directory next to the layouts. It holds each blob once, and the blobs in layouts
+// are hard links to it. This deduplicates blobs across repositories, and lets the next export find existing blobs.
+// The name cannot collide with a repository, because no repository name begins with a dot.
 const poolDir = ".blobs"
 
 // Writer writes layouts below a directory. It is safe for concurrent use, except for
@@ -87,8 +87,8 @@ func writeJSON(name string, v any) error {
 	return errors.Join(json.NewEncoder(b).Encode(v), b.Flush(), f.Close())
 }
 
-// Link adds a blob to a repository without copying it, if this or an earlier export has
-// the blob with the given size. Otherwise it returns false.
+// Link adds a blob to a repository without copying it, if the current export or an earlier export already has the
+// blob with the given size. Otherwise Link returns false.
 func (w *Writer) Link(repository string, d digest.Digest, size int64) (bool, error) {
 	pooled := blobIn(filepath.Join(w.dir, poolDir), d)
 	ok, err := hasSize(pooled, size)
@@ -130,8 +130,9 @@ func (w *Writer) place(repository string, d digest.Digest) error {
 // errCopied means that a file could not be linked and was copied.
 var errCopied = errors.New("the file was copied instead of linked")
 
-// link creates a hard link to old at the path name, and replaces any file there. It creates the
-// directory if necessary. If linking fails, it copies the file and returns errCopied.
+// link creates a hard link to an existing file. The parameter old is the path of that file, and the parameter name
+// is the path of the link; any file at that path is replaced. It creates the link's directory if necessary. If
+// linking fails, it copies the file and returns errCopied.
 func link(old, name string) error {
 	err := os.Link(old, name)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -166,7 +167,8 @@ func link(old, name string) error {
 	return errCopied
 }
 
-// replaceByLink replaces pooled with a hard link to name, if the file system supports links.
+// replaceByLink replaces the file in the pool (the parameter pooled) with a hard link to the file in the parameter
+// name, if the file system supports links.
 func replaceByLink(name, pooled string) error {
 	next := pooled + ".next"
 	if err := os.Link(name, next); err != nil {

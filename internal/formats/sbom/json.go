@@ -63,7 +63,7 @@ func (d *decoder) text(s *string) error {
 	return err
 }
 
-// fields reads the named members of an object as text.
+// fields reads an object, and stores the text of each member that is named in the map.
 func (d *decoder) fields(into map[string]*string) error {
 	return d.members(func(name string) error {
 		if s := into[name]; s != nil {
@@ -73,7 +73,8 @@ func (d *decoder) fields(into map[string]*string) error {
 	})
 }
 
-// clip returns valid UTF-8 of at most maxText bytes that shares no memory with text.
+// clip returns a copy of text that is valid UTF-8 and has at most maxText bytes. The copy shares no memory with the
+// original.
 func clip(text string) string {
 	const ellipsis = "…"
 	if len(text) > maxText {

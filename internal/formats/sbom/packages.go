@@ -17,7 +17,7 @@ type Package struct {
 const (
 	// maxDepth bounds the nesting of components within components.
 	maxDepth = 64
-	// maxLicenses bounds the licenses of one package. More are shown as an ellipsis.
+	// maxLicenses limits the number of licenses of one package. Further licenses are replaced by an ellipsis.
 	maxLicenses = 20
 )
 
@@ -27,8 +27,8 @@ type entry struct {
 	declaredLicense, concludedLicense       string
 }
 
-// add appends an entry to the packages, unless it describes a file or the image itself.
-// It reports whether it did.
+// add appends an entry to the packages, unless it describes a file or the image itself. It reports whether the
+// entry was appended.
 func (b *builder) add(e *entry) bool {
 	switch {
 	case strings.HasPrefix(e.id, "SPDXRef-DocumentRoot"), strings.EqualFold(e.purpose, "file"), strings.EqualFold(e.purpose, "container"):
@@ -51,7 +51,8 @@ func (b *builder) add(e *entry) bool {
 	return true
 }
 
-// asserted returns a license, or "" for SPDX's placeholders.
+// asserted returns the license unchanged, or "" if the license is one of SPDX's placeholders for an unknown or
+// missing value.
 func asserted(license string) string {
 	if license == "NOASSERTION" || license == "NONE" {
 		return ""
@@ -70,8 +71,9 @@ func (d *decoder) nested(member func(name string) error) error {
 	return d.members(member)
 }
 
-// onePackage reads an SPDX 2 package, a CycloneDX component, or a Syft artifact. Their
-// member names do not conflict, and the format may be declared only after the list.
+// onePackage reads an SPDX 2 package, a CycloneDX component, or a Syft artifact. One function handles all three
+// formats, because the document may declare its format only after the package list. That works because their member
+// names do not conflict.
 func (d *decoder) onePackage() error {
 	if d.PeekKind() == 'n' { // Go programs write null for an empty list.
 		return d.SkipValue()
@@ -108,8 +110,8 @@ func (d *decoder) onePackage() error {
 	return err
 }
 
-// packageURL reads a list of references, and keeps the value of the first one whose
-// member typeKey is purlType.
+// packageURL reads a list of references to find the package URL. It uses the first reference whose member named
+// typeKey has the value purlType.
 func (d *decoder) packageURL(purl *string, typeKey, purlType, valueKey string) error {
 	return d.each(func() error {
 		var kind, value string

@@ -32,12 +32,12 @@ const (
 	MaxBytes = 32 << 20
 	// MaxPackages bounds Document.Packages.
 	MaxPackages = 50_000
-	// maxText bounds each text in bytes. Longer ones end in an ellipsis.
+	// maxText bounds each text in bytes. A longer text is truncated and ends in an ellipsis.
 	maxText = 500
 	// maxWrappers bounds the nesting of statements, envelopes, and other wrappers.
 	maxWrappers = 8
-	// maxEmbeddedBytes bounds the total size of documents that are embedded as strings,
-	// which are held in memory. It allows a string predicate inside an envelope.
+	// maxEmbeddedBytes limits the total size of the documents that are embedded as strings, because these documents
+	// are kept in memory. The limit is large enough for a string predicate inside an envelope.
 	maxEmbeddedBytes = 2 * MaxBytes
 )
 
@@ -85,7 +85,7 @@ func Read(r io.Reader) (*Document, error) {
 
 // read detects the encoding and the syntax of a stream, and reads it to its end.
 func (b *builder) read(r io.Reader) error {
-	// Windows tools write byte-order marks and UTF-16.
+	// Decode according to the byte-order mark, because Windows tools write byte-order marks and UTF-16.
 	text := bufio.NewReader(transform.NewReader(r, unicode.BOMOverride(transform.Nop)))
 	head, err := text.Peek(text.Size())
 	if err != nil && !errors.Is(err, io.EOF) {

@@ -192,7 +192,7 @@ func TestUnreadableDocuments(t *testing.T) {
 	}
 }
 
-// A failure of the storage must not be blamed on the document.
+// If reading from the storage fails, the error must not claim that the document is invalid.
 func TestReadErrorIsPassedOn(t *testing.T) {
 	failure := errors.New("the storage failed")
 	padding := strings.Repeat(" ", 10_000)

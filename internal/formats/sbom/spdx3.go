@@ -8,8 +8,8 @@ import (
 // maxLicenseLinks bounds the license expressions and license relationships of a graph.
 const maxLicenseLinks = 4 * MaxPackages
 
-// spdxGraph holds the parts of an SPDX 3 graph that connect packages to licenses. They
-// are separate elements, and may come in any order.
+// spdxGraph holds the parts of an SPDX 3 graph that connect packages to licenses. Packages, licenses, and their
+// relationships are separate elements of the graph, and may come in any order.
 type spdxGraph struct {
 	packages map[string]int // from element ID to index in Document.Packages
 	licenses map[string]string
@@ -21,7 +21,8 @@ type licenseLink struct {
 	concluded bool
 }
 
-// spdxContext sets format if the JSON-LD context is that of SPDX 3.
+// spdxContext reads the JSON-LD context. If it is the context of SPDX 3, spdxContext sets the value that the
+// parameter format points to.
 func (d *decoder) spdxContext(format *string) error {
 	return d.each(func() error {
 		var context string
@@ -93,7 +94,7 @@ func (d *decoder) spdxElement() error {
 	return err
 }
 
-// resolveLicenses sets the licenses of the packages. A concluded license takes precedence.
+// resolveLicenses sets the licenses of the packages. A concluded license takes precedence over a declared license.
 func (g *spdxGraph) resolveLicenses(packages []Package) {
 	for _, link := range g.links {
 		var listed string

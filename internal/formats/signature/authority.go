@@ -53,7 +53,7 @@ type transparencyLog struct {
 	validFor period
 }
 
-// Mistake is a part of a Source that has no effect.
+// Mistake describes a setting in a Source that has no effect.
 type Mistake struct {
 	Field string // "file", "timestamps", "issuer", or "identities"
 	Text  string

@@ -21,7 +21,7 @@ const (
 	// PlainPredicate is the predicate type with which cosign marks a plain signature.
 	PlainPredicate    = "https://sigstore.dev/cosign/sign/v1"
 	inTotoPayloadType = "application/vnd.in-toto+json"
-	// maxEntries bounds the JSON values of a signature, not counting its payload.
+	// maxEntries limits the number of JSON values in a signature. The payload is not included in this number.
 	maxEntries = 4000
 )
 
@@ -167,7 +167,7 @@ func (b *bundle) validate() error {
 // readStatement records the subjects and the predicate type of an in-toto statement. It
 // returns false if payload is not a statement.
 func (s *Signature) readStatement(payload []byte) bool {
-	// The predicate may be a large SBOM, so the limit applies only to the subjects.
+	// Apply the limit on JSON values only to the subjects, because the predicate may be a large SBOM.
 	var statement struct {
 		Subject       json.RawMessage `json:"subject"`
 		PredicateType string          `json:"predicateType"`

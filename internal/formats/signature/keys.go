@@ -91,7 +91,7 @@ func verifySignature(key crypto.PublicKey, message, signature []byte, hashes ...
 	})
 }
 
-// The extensions in which Fulcio records the OIDC issuer.
+// These are the OIDs of the certificate extensions in which Fulcio records the OIDC issuer.
 var (
 	issuerOID       = asn1.ObjectIdentifier{1, 3, 6, 1, 4, 1, 57264, 1, 8}
 	legacyIssuerOID = asn1.ObjectIdentifier{1, 3, 6, 1, 4, 1, 57264, 1, 1} // raw text, not DER

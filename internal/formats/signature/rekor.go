@@ -16,8 +16,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonlimit"
 )
 
-// logEntry is an entry of a Rekor v1 transparency log. Rekor v2 entries carry no time;
-// signatures that use them have an RFC 3161 timestamp.
+// logEntry is an entry of a Rekor v1 transparency log. Rekor v2 entries carry no time; signatures that use Rekor v2
+// have an RFC 3161 timestamp instead.
 type logEntry struct {
 	body           []byte
 	logID          string // in hexadecimal
@@ -27,7 +27,7 @@ type logEntry struct {
 	proof          *inclusionProof // optional
 }
 
-// timeSource returns the time at which the log recorded the signature of a payload.
+// timeSource returns a timeSource for the time at which the log recorded the signature of a payload.
 func (e *logEntry) timeSource(payload, signature []byte, certificate *x509.Certificate) timeSource {
 	return func(a *authority) (period, bool) {
 		log, known := a.logs[e.logID]
@@ -46,16 +46,16 @@ func (e *logEntry) records(payload, signature []byte, certificate *x509.Certific
 	var body struct {
 		Kind string
 		Spec struct {
-			// The kind "hashedrekord":
+			// These fields belong to entries of the kind "hashedrekord".
 			Data      struct{ Hash hash }
 			Signature struct {
 				Content   []byte
 				PublicKey struct{ Content []byte }
 			}
-			// The kind "dsse":
+			// These fields belong to entries of the kind "dsse".
 			PayloadHash hash
 			Signatures  []struct{ Signature, Verifier []byte }
-			// The kind "intoto":
+			// These fields belong to entries of the kind "intoto".
 			Content struct {
 				PayloadHash hash
 				Envelope    struct {
@@ -79,7 +79,7 @@ func (e *logEntry) records(payload, signature []byte, certificate *x509.Certific
 		return matches(spec.PayloadHash, spec.Signatures[0].Signature, spec.Signatures[0].Verifier)
 	case body.Kind == "intoto" && len(spec.Content.Envelope.Signatures) > 0:
 		first := spec.Content.Envelope.Signatures[0]
-		// Entries of this kind encode the signature twice.
+		// Decode the signature once more, because entries of this kind encode it in base64 twice.
 		decoded, err := base64.StdEncoding.DecodeString(string(first.Sig))
 		return err == nil && matches(spec.Content.PayloadHash, decoded, first.PublicKey)
 	}
@@ -125,9 +125,9 @@ func (p *inclusionProof) leadsToRoot(leaf []byte) bool {
 	return last == 0 && bytes.Equal(sum[:], p.RootHash)
 }
 
-// rootIsSigned checks the checkpoint. Its text has the lines origin, tree size, and root
-// hash. After an empty line follows "— NAME BASE64", with a four-byte key hint before the
-// signature.
+// rootIsSigned verifies the signature of the checkpoint. The checkpoint's text has one line each for the origin,
+// the tree size, and the root hash. An empty line follows, and then a line of the form "— NAME BASE64". The base64
+// value is a four-byte key hint followed by the signature.
 func (p *inclusionProof) rootIsSigned(logKey crypto.PublicKey) bool {
 	text, signatures, _ := strings.Cut(p.Checkpoint.Note, "\n\n")
 	lines := strings.SplitN(text, "\n", 4)

@@ -14,7 +14,7 @@ import (
 // period is a closed interval. A zero start or end means that it is unbounded.
 type period struct{ start, end time.Time }
 
-// parsePeriod parses the validFor of a trusted root, which may be absent.
+// parsePeriod parses the field validFor of a trusted root. The field may be absent.
 func parsePeriod(raw json.RawMessage) (p period, err error) {
 	var times struct{ Start, End time.Time }
 	if raw != nil {
@@ -38,11 +38,12 @@ func (p period) intersect(q period) period {
 	return p
 }
 
-// timeSource returns when a signature is known to have existed. It returns false if the authority
-// does not trust the timestamp or log entry, or if that belongs to another signature.
+// timeSource is a function that returns the time at which a signature is known to have existed, according to one
+// timestamp or log entry. It returns false if the authority does not trust that timestamp or log entry, or if the
+// timestamp or log entry belongs to another signature.
 type timeSource func(*authority) (period, bool)
 
-// maxTimeSources bounds the timestamps, and the log entries, of one signature.
+// maxTimeSources limits the number of timestamps of one signature. The same limit applies to its log entries.
 const maxTimeSources = 8
 
 // sigstoreTimestamp returns the time source for an RFC 3161 response.

@@ -47,7 +47,8 @@ type Signature struct {
 	Problem string
 }
 
-// At returns the verdict at a later time, so that callers can cache a Signature.
+// At returns the signature's verdict as of a later time, which takes Expires into account. This lets callers cache
+// a Signature.
 func (s Signature) At(now time.Time) Signature {
 	if !s.Expires.IsZero() && now.After(s.Expires) {
 		s.Verified = ""
@@ -85,7 +86,8 @@ var (
 	errMismatch  = errors.New("the signature does not match its certificate")
 )
 
-// TrustStore is a trust store. A nil TrustStore trusts nothing.
+// TrustStore contains the keys and certificate authorities that the operator trusts. A nil TrustStore trusts
+// nothing.
 type TrustStore struct{ authorities []*authority }
 
 // evidence is the part of a signature that verification needs, in any format.
@@ -96,8 +98,8 @@ type evidence struct {
 	// signedBy reports whether a key made the signature. It is used if there is no
 	// certificate.
 	signedBy func(crypto.PublicKey) bool
-	// chainTo returns the chain from the signing certificate to a CA, or nil if there is none. The
-	// chain need not be valid at the given time, which only helps to choose among several chains.
+	// chainTo returns the chain from the signing certificate to a CA, or nil if there is none. The chain need not
+	// be valid at the given time; the time is used only to choose among several chains.
 	chainTo func(ca *certificateAuthority, at time.Time) []*x509.Certificate
 	// times are the timestamps and transparency log entries.
 	times []timeSource
@@ -165,17 +167,17 @@ func (a *authority) checkIdentity(c *x509.Certificate) error {
 	return nil
 }
 
-// verify checks that the CA issued the certificate, and that the CA and the whole chain
-// were valid at every trusted signing time. Without a trusted time they must be valid
-// now, and the signature expires with them.
+// verify checks that the CA issued the certificate, and that the CA and the whole chain were valid at every trusted
+// signing time. If there is no trusted time, the CA and the chain must be valid now, and the signature expires when
+// they do.
 func (ca *certificateAuthority) verify(now time.Time, e *evidence, trustedTimes []period) (expires time.Time, err error) {
 	at := now
 	if len(trustedTimes) > 0 {
 		at = trustedTimes[0].start
 	}
 	var chain []*x509.Certificate
-	// Also try the start and end of the certificate's validity. They find an expired chain, which
-	// gets a better message than errUntrusted.
+	// Also try the start and the end of the certificate's validity period. These times can find a chain that has
+	// expired, for which there is a more helpful message than errUntrusted.
 	for _, t := range []time.Time{at, e.certificate.NotBefore, e.certificate.NotAfter} {
 		if chain = e.chainTo(ca, t); chain != nil {
 			break

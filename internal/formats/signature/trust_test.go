@@ -79,7 +79,7 @@ func TestVerdicts(t *testing.T) {
 	}
 }
 
-// A cached verdict must end when the CA is retired, even if the certificate lasts longer.
+// A cached verdict must expire when the CA is retired, even if the signing certificate is valid for longer.
 func TestVerdictExpiresWithItsCA(t *testing.T) {
 	signed := signCase(t, "bundle/certificate")
 	s := newStore(t, sourceFor(signaturetest.Bundle, signed))

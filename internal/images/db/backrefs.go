@@ -23,8 +23,8 @@ type Uses struct {
 // request may be executed an hour after it was sent, and clocks differ by minutes.
 const PendingUseTimeout = 7 * timescale.Hour / 6
 
-// mayStillRefer reports whether a reference whose back-reference was added at ts may still become
-// live. rec is the record that the back-reference names.
+// mayStillRefer reports whether a reference may still be written, given that its back-reference was added at ts.
+// rec is the record that the back-reference names.
 func (db *DB) mayStillRefer(rec *format.Record, ts format.Timestamp) bool {
 	return Revivable(rec) || ts.Time().Add(min(PendingUseTimeout, db.opt.Grace)).After(db.opt.Now()) && !Superseded(rec, ts)
 }
@@ -33,14 +33,14 @@ func (db *DB) MayArrive(ts format.Timestamp) bool {
 	return ts.Time().Add(db.opt.Grace).After(db.opt.Now())
 }
 
-// ManifestUses searches the manifests of a repository, newest first, for one that
-// refers to a blob or manifest.
+// ManifestUses searches a repository for a manifest that refers to the blob or manifest with digest d. It examines
+// the newest manifests first.
 func (db *DB) ManifestUses(ctx context.Context, repository string, d digest.Digest) (Uses, error) {
 	u, _, err := db.Backrefs(ctx, repository, d)
 	return u, err
 }
 
-// ManifestUsesExcept is like ManifestUses, but ignores the manifests in except.
+// ManifestUsesExcept is like ManifestUses, but ignores the manifests in the parameter except.
 func (db *DB) ManifestUsesExcept(ctx context.Context, repository string, d digest.Digest, except map[digest.Digest]bool) (Uses, error) {
 	u, _, err := db.backrefsExcept(ctx, repository, d, except)
 	return u, err
@@ -109,9 +109,8 @@ func (db *DB) LinkUses(ctx context.Context, d digest.Digest) (Uses, error) {
 	return u, nil
 }
 
-// TagsEverSet lists the tags that ever pointed to a manifest, or were about to.
-// Timestamps that are generated after it returns are newer than the
-// back-references of all these tags.
+// TagsEverSet lists the tags that ever pointed to a manifest, or were about to. It also advances the clock, so that
+// all later timestamps are newer than the back-references of all these tags.
 func (db *DB) TagsEverSet(ctx context.Context, repository string, d digest.Digest) (tags []string, err error) {
 	list, err := db.records.List(ctx, BackrefList(repository, d))
 	if err != nil {

@@ -7,13 +7,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// AddToCatalog makes sure that a repository is in the catalog after a manifest
-// was added to it.
+// AddToCatalog makes sure that a repository is in the catalog after a manifest was added to it.
 //
-// It is safe against a concurrent RemoveIfEmpty, which appends a fence (a
-// timestamp marker) to the list of manifests, checks that the list is empty,
-// and drops the catalog entry with the fence's timestamp. Either RemoveIfEmpty
-// sees the manifest, or AddToCatalog sees the fence and appends a newer entry.
+// AddToCatalog is safe against a concurrent RemoveIfEmpty. RemoveIfEmpty appends a fence (a timestamp marker) to
+// the list of manifests, checks that the list is empty, and drops the catalog entry with the fence's timestamp.
+// Either RemoveIfEmpty sees the manifest, or AddToCatalog sees the fence and appends a newer entry.
 func (db *DB) AddToCatalog(ctx context.Context, repository string) error {
 	var manifests, catalog *store.List
 	err := Concurrently(
@@ -30,8 +28,8 @@ func (db *DB) AddToCatalog(ctx context.Context, repository string) error {
 	if ok && !e.Dropped() && e.Timestamp > manifests.Fence() {
 		return nil
 	}
-	// Advance the clock, or a repository that was removed by a registry with a
-	// fast clock would stay out of the catalog.
+	// Advance the clock past the removal. Otherwise, if a registry with a fast clock had removed the repository,
+	// the new entry would be older than the removal, and the repository would stay out of the catalog.
 	if err := db.records.Observe(max(e.Timestamp, manifests.Fence()), "repository "+repository); err != nil {
 		return err
 	}

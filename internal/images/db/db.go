@@ -82,8 +82,8 @@ type DB struct {
 	// retry.
 	locks keyLocks
 	rules atomic.Pointer[policy.Rules]
-	// quotasSince is the timestamp of the last change of the quotas in this
-	// process. Ledgers may lack items that were pushed before it.
+	// quotasSince is the timestamp of the last change of the quotas in this process. The quota ledgers may lack
+	// items that were pushed before that time.
 	quotasSince atomic.Uint64
 	reconciled  reconcileLimiter
 	started     time.Time
@@ -92,7 +92,7 @@ type DB struct {
 // defaultGrace is the default of Options.Grace.
 const defaultGrace = 24 * timescale.Hour
 
-// New returns a DB on records. It does no I/O.
+// New returns a DB that uses the given record store. It does no I/O.
 func New(records *store.Records, opt Options) (*DB, error) {
 	opt.Grace = cmp.Or(opt.Grace, defaultGrace)
 	if opt.Renewal <= 0 || opt.Renewal > opt.Grace/20 {
@@ -129,14 +129,14 @@ func (db *DB) Records() *store.Records { return db.records }
 // Options returns the options with their defaults filled in.
 func (db *DB) Options() *Options { return db.opt }
 
-// Detach returns a context with a deadline of its own, so that a client that
+// Detach returns a context that is not canceled with ctx and has its own deadline, so that a client that
 // disconnects does not interrupt a write halfway.
 func (db *DB) Detach(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(context.WithoutCancel(ctx), db.opt.Timeout)
 }
 
-// DetachFreeing is like Detach, for operations that free space. Writes with the returned context are
-// allowed on a full disk.
+// DetachFreeing is like Detach, but is for operations whose purpose is to reclaim disk space. Writes with the
+// returned context are allowed on a full disk.
 func (db *DB) DetachFreeing(ctx context.Context) (context.Context, context.CancelFunc) {
 	return db.Detach(kv.UseReserve(ctx))
 }
@@ -174,8 +174,8 @@ const maxAttempts = 30
 // retried.
 var ErrConflict = errors.New("changed by another request at the same time")
 
-// Retry calls f with a new timestamp until it returns neither ErrConflict nor
-// kv.ErrStale.
+// Retry calls f with a new timestamp and repeats the call, each time with a new timestamp, as long as f returns
+// ErrConflict or kv.ErrStale.
 func (db *DB) Retry(ctx context.Context, what string, f func(ts format.Timestamp) error) error {
 	return db.RetryFrom(ctx, db.records.Now(), what, f)
 }

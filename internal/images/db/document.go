@@ -34,11 +34,12 @@ func IsManifestType(mediaType string) bool {
 	return IsIndex(mediaType) || mediaType == v1.MediaTypeImageManifest || mediaType == mediaTypeDockerManifest || mediaType == mediaTypeArtifact
 }
 
-// ErrSchema1 refuses Docker's first manifest format. It wraps ErrManifestInvalid.
+// ErrSchema1 is the error for a manifest in Docker's schema 1 format, which is not supported. It wraps
+// ErrManifestInvalid.
 var ErrSchema1 = fmt.Errorf("%w: schema 1 is not supported: push the image with a current client", ErrManifestInvalid)
 
-// maxReferences is the maximum number of references in a manifest. Each costs an
-// entry in a list.
+// maxReferences is the maximum number of references in a manifest. The number is limited because each reference
+// needs an entry in a back-reference list.
 const maxReferences = 20_000
 
 // Reference is a blob or manifest that a manifest refers to.
@@ -49,7 +50,7 @@ type Reference struct {
 	// Child is set for an entry of an index: a manifest or, in a BuildKit cache,
 	// a blob.
 	Child bool
-	// Optional references may be missing. If they exist, they are kept.
+	// Optional is set if the target of the reference may be missing. If the target exists, it is kept.
 	Optional bool
 	// RefusedURL is set for a foreign layer whose URLs are not allowed.
 	RefusedURL bool
@@ -105,8 +106,8 @@ func (db *DB) ParseManifest(content []byte, contentType string) (*Document, erro
 	return db.Parse(content, contentType, false)
 }
 
-// Parse parses a manifest. Pushes set the parameter strict. Imports do not, because imported manifests
-// may come from more lenient registries.
+// Parse parses a manifest. The parameter strict is true for pushes. It is false for imports, because imported
+// manifests may come from more lenient registries.
 func (db *DB) Parse(content []byte, contentType string, strict bool) (*Document, error) {
 	return parse(content, contentType, strict, &db.opt.Validation)
 }

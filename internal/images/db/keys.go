@@ -50,17 +50,16 @@ func ReferrersList(r string, d digest.Digest) string  { return "referrers:" + r 
 func BackrefList(repo string, d digest.Digest) string { return "users:" + repo + "@" + string(d) }
 func BlobBackrefList(d digest.Digest) string          { return "users:@" + string(d) }
 
-// CatalogList is the key of the list of repositories. The colon avoids a
-// collision with records of the Python driver, such as "repositories", in the
-// same namespace.
+// CatalogList is the key of the list of repositories. The colon keeps the key from colliding with the records of
+// the old Python driver in the same namespace, such as "repositories".
 const CatalogList = "catalog:"
 
 // SharedSecretKey is the key of the secret that all registries on the same
 // storage share.
 const SharedSecretKey = "secret:"
 
-// algorithms holds the one-byte codes of digest algorithms. Lists store a digest in binary, as the
-// code followed by the hash, to save space, because a base layer may have a million back-references.
+// algorithms maps each digest algorithm to a one-byte code. Lists store a digest in binary form, as the code
+// followed by the hash. This saves space, which matters because a base layer may have a million back-references.
 var algorithms = map[digest.Algorithm]byte{digest.SHA256: 2, digest.SHA384: 3, digest.SHA512: 5}
 
 func PackDigest(d digest.Digest) string {
@@ -84,8 +83,8 @@ func UnpackDigest(s string) (digest.Digest, error) {
 	return "", fmt.Errorf("invalid digest in a list: %d bytes", len(s))
 }
 
-// A back-reference of a blob or manifest names a manifest or tag of the same repository that
-// refers to it. Its entry in a BackrefList begins with one of these prefixes.
+// A back-reference of a blob or manifest names a manifest or tag of the same repository that refers to the blob or
+// manifest. The name of each entry in a BackrefList begins with one of these prefixes.
 const (
 	manifestBackrefPrefix = "m"
 	TagBackrefPrefix      = "t"
@@ -106,8 +105,8 @@ func ParseBackref(name string) (manifest digest.Digest, tag string, err error) {
 	return manifest, "", err
 }
 
-// OriginKey is the key of the record with the upstream registry of a mirror. It
-// is missing or empty if images are pushed.
+// OriginKey is the key of the record that names the upstream registry of a mirror. In a registry that accepts
+// pushes, the record is missing or empty.
 const OriginKey = "origin:"
 
 // AttrLegacyUpstream is the attribute of the OriginKey record that names the legacy
@@ -134,25 +133,24 @@ func RemovalKey(repository string) string { return "removal:" + repository }
 
 func RemovedList(repository, id string) string { return "removed:" + repository + "@" + id }
 
-// CollectorCursorKey is the key of the garbage collector's progress.
+// CollectorCursorKey is the key of the record that stores how far the garbage collector has progressed.
 const CollectorCursorKey = "review:cursor"
 
-// BallotKey returns the key of the Paxos vote on the target of an immutable
-// tag.
+// BallotKey returns the key of the Paxos state that decides which manifest an immutable tag points to.
 func BallotKey(repo, tag string) string { return "ballot:" + repo + ":" + tag }
 
-// CollectorLeaseKey is the key of the lease of the registry that collects
-// garbage.
+// CollectorLeaseKey is the key of the lease that a registry takes before it collects garbage.
 const CollectorLeaseKey = "review:lease"
 
-// OwnerKey returns the key of the record that names the source of a followed repository.
+// OwnerKey returns the key of the record that names the source registry from which a followed repository is
+// replicated.
 func OwnerKey(repository string) string { return "source:" + repository }
 
-// FollowedList is the key of the list of repositories that have, or had, a source. An entry is
-// renewed when an operator changes the repository.
+// FollowedList is the key of the list of repositories that are, or once were, replicated from a source registry. An
+// entry is renewed when an operator changes the repository.
 const FollowedList = "followed:"
 
-// FollowStatusKey returns the key of the lease and the status of a source's follower.
+// FollowStatusKey returns the key under which the follower of a source registry stores its lease and its status.
 func FollowStatusKey(source string) string { return "follower:" + source }
 
 // FollowChangesList returns the key of the list of tags that a source has moved or deleted.

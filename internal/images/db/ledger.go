@@ -20,14 +20,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// A ledger lists the items that count towards a quota, with their sizes. A request that adds an item
-// first appends a claim (a reservation with a unique name) and then reads the ledger. Of several
-// concurrent requests, the last one to read sees all claims, so together they never exceed the quota.
-// Once the item exists, its own entry replaces the claim. The entry has the same timestamp as the
-// item's record, so a late removal of an older version of the item cannot remove the entry.
+// A ledger lists the items that count towards a quota, with their sizes. A request that adds an item first appends
+// a claim (a reservation with a unique name) and then reads the ledger. Of several concurrent requests, the request
+// that reads the ledger last sees all claims, so together they never exceed the quota. Once the item exists, its
+// own entry replaces the claim. The entry has the same timestamp as the item's record, so a late removal of an
+// older version of the item cannot remove the entry.
 //
-// A crash can make a ledger overcount, but never undercount. The ledger is
-// therefore reconciled with the records before a request is refused.
+// A crash can make a ledger overcount, but never undercount. The ledger is therefore reconciled with the records
+// before a request is refused.
 
 // QuotaItem is a blob, manifest, or tag that counts towards a quota.
 type QuotaItem struct {
@@ -61,8 +61,8 @@ func (i *QuotaItem) Entry() string {
 	return string(append(append(name, d...), i.Repository...))
 }
 
-// CountKey returns the prefix of an entry's name that identifies the item.
-// Entries with the same prefix count only once.
+// CountKey returns the prefix of an entry's name that identifies the item. Entries with the same prefix are counted
+// only once.
 func CountKey(name string) string {
 	if name == "" || itemKind(name[0]) == ItemTag {
 		name, _, _ = strings.Cut(name, ClaimSeparator)
@@ -72,7 +72,8 @@ func CountKey(name string) string {
 	return name[:min(len(name), 1+max(n, 0)+int(min(size, 256)))]
 }
 
-// ParseItem parses the name of an entry. claim is the ID of a claim, or "".
+// ParseItem parses the name of a ledger entry. If the entry is a claim, the result claim is its ID; otherwise it is
+// "".
 func ParseItem(name string) (i QuotaItem, claim string, ok bool) {
 	if name == "" {
 		return i, "", false
@@ -97,7 +98,7 @@ func ParseItem(name string) (i QuotaItem, claim string, ok bool) {
 	return i, "", false
 }
 
-// LedgerList returns the ledger of a scope.
+// LedgerList returns the key of the ledger for a quota scope.
 func LedgerList(s *policy.Scope) string {
 	return "ledger:" + s.String()
 }
@@ -114,8 +115,8 @@ func ClaimID(name string) string {
 // Tally is the sum of the entries of a ledger.
 type Tally struct{ Bytes, Tags int64 }
 
-// Count returns the totals of a ledger. It includes a claim only if the function counts returns true
-// for it.
+// Count returns the totals of a ledger. It includes a claim only if the function passed as the parameter counts
+// returns true for that claim.
 func Count(list *store.List, counts func(name, claim string) bool) (sum Tally) {
 	last, size := "", int64(0)
 	for e := range list.All() {
@@ -150,16 +151,16 @@ type Claim struct {
 }
 
 const (
-	// claimTries is the number of attempts to reserve quota. Retrying helps when
-	// competing claims, which will themselves be refused, briefly fill the quota.
+	// claimTries is the number of attempts to reserve quota. Retrying helps when the quota is only briefly filled
+	// by competing claims that will themselves be refused.
 	claimTries = 6
-	// ClaimTTL is how long a claim stays valid without its item. It is long because a request may be
-	// executed an hour late.
+	// ClaimTTL is how long a claim stays valid if its item has not been written. The time is long because a request
+	// may be executed an hour late.
 	ClaimTTL = 2 * timescale.Hour
 )
 
-// Claim reserves space for items. It fails with *PolicyError if that would exceed
-// a quota. The result must be confirmed or withdrawn.
+// Claim reserves space for items. It fails with *PolicyError if that would exceed a quota. The caller must later
+// call Confirm or Withdraw on the result.
 func (db *DB) Claim(ctx context.Context, repository string, items ...QuotaItem) (*Claim, error) {
 	scopes := db.Rules().Scopes(repository)
 	if len(scopes) == 0 {
@@ -188,7 +189,7 @@ func (db *DB) Claim(ctx context.Context, repository string, items ...QuotaItem) 
 	return nil, &refused.PolicyError
 }
 
-// refusal reports a claim that exceeds a quota.
+// refusal describes a claim that exceeds a quota.
 type refusal struct {
 	PolicyError
 	definitive bool // the claim exceeds the quota even without competing claims
@@ -239,9 +240,8 @@ func (c *Claim) checkQuota(ctx context.Context, scope *policy.Scope) (*refusal, 
 	if scope.Exceeded(all.Bytes, all.Tags) == nil {
 		return nil, nil
 	}
-	// An item that another request has only claimed still counts as new for this
-	// one. Otherwise, two requests that set the same new tag would each rely on
-	// the other's claim.
+	// If another request has claimed an item but not yet written it, treat the item as new for this request too.
+	// Otherwise, two requests that set the same new tag would each rely on the other request's claim.
 	mine := make(map[string]bool, len(c.Items))
 	for _, t := range c.Items {
 		mine[CountKey(t.Entry())] = true
@@ -283,8 +283,8 @@ func (c *Claim) Withdraw(ctx context.Context) error {
 	return nil
 }
 
-// Confirm replaces the claim by the entries of its items. The function at returns the timestamp of an
-// item's record, or 0 if it does not exist.
+// Confirm replaces the claim by the entries of its items. The parameter at is a function that returns the timestamp
+// of an item's record, or 0 if the record does not exist.
 func (c *Claim) Confirm(ctx context.Context, at func(t *QuotaItem) format.Timestamp) error {
 	if c == nil {
 		return nil
@@ -308,7 +308,7 @@ func (c *Claim) Confirm(ctx context.Context, at func(t *QuotaItem) format.Timest
 	return nil
 }
 
-// newestFirst sorts entries as Append requires.
+// newestFirst sorts entries by timestamp, newest first, which is the order that Append requires.
 func newestFirst(entries []format.ListEntry) {
 	slices.SortStableFunc(entries, func(a, b format.ListEntry) int { return cmp.Compare(b.Timestamp, a.Timestamp) })
 }
@@ -324,7 +324,7 @@ func (db *DB) RemoveFromLedgers(ctx context.Context, t QuotaItem, ts format.Time
 	return nil
 }
 
-// LedgerAppends returns the appends that add entries to each ledger of a repository.
+// LedgerAppends returns the append operations that add the entries to each ledger that covers the repository.
 func (db *DB) LedgerAppends(repository string, entries []format.ListEntry) (appends []store.Entries) {
 	for _, scope := range db.Rules().Scopes(repository) {
 		appends = append(appends, store.Entries{List: LedgerList(&scope), Entries: entries})

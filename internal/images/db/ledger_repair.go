@@ -14,8 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// LedgerRepositoryPrefix is the first byte of a ledger entry that says that all items of a repository
-// were added to the ledger.
+// LedgerRepositoryPrefix is the first byte of a marker entry in a ledger. The marker says that all items of one
+// repository have been added to the ledger.
 const LedgerRepositoryPrefix = 'r'
 
 // OpenLedger backfills a ledger with the items that were pushed before the quota existed or while the
@@ -40,8 +40,8 @@ func (db *DB) OpenLedger(ctx context.Context, scope *policy.Scope) error {
 	})
 }
 
-// fillLedger adds the contents of the repositories of a scope to its ledger. It skips a repository if
-// the function done returns true for it.
+// fillLedger adds the contents of the repositories of a scope to its ledger. It skips a repository if the callback
+// in the parameter done returns true for that repository.
 func (db *DB) fillLedger(ctx context.Context, scope *policy.Scope, done func(repository string) bool) error {
 	repositories, err := db.repositoriesOf(ctx, scope)
 	if err != nil {
@@ -156,8 +156,8 @@ func (r *reconcileLimiter) begin(list string, now time.Time) bool {
 
 const maxReconciled = 10_000
 
-// Reconcile removes entries of missing items from a ledger, unless that was done
-// a moment ago.
+// Reconcile removes from a ledger the entries whose items no longer exist. It does nothing if the ledger was
+// reconciled a moment ago.
 func (db *DB) Reconcile(ctx context.Context, scope *policy.Scope) error {
 	if !db.reconciled.begin(LedgerList(scope), db.opt.Now()) {
 		return nil
@@ -183,8 +183,8 @@ func (db *DB) Reconcile(ctx context.Context, scope *policy.Scope) error {
 	return errors.Join(g.Wait(), context.Cause(ctx))
 }
 
-// LedgerCorrection returns the entries that correct e if its item is missing or
-// its claim has expired. It returns none if e is valid.
+// LedgerCorrection returns the list entries that correct the ledger entry e, if e's item is missing or its claim
+// has expired. It returns no entries if e is valid.
 func (db *DB) LedgerCorrection(ctx context.Context, e *format.ListEntry) (changes []format.ListEntry, err error) {
 	t, id, ok := ParseItem(e.Name)
 	young := e.Timestamp.Time().Add(ClaimTTL).After(db.opt.Now())
@@ -208,8 +208,8 @@ func (db *DB) LedgerCorrection(ctx context.Context, e *format.ListEntry) (change
 	return changes, nil
 }
 
-// ItemExists reports whether an item exists or can be revived, and the timestamp
-// of its record, or 0.
+// ItemExists reports whether an item exists or can be revived. It also returns the timestamp of the item's record,
+// or 0.
 func (db *DB) ItemExists(ctx context.Context, t *QuotaItem) (format.Timestamp, bool, error) {
 	rec, err := db.records.Read(ctx, t.Key())
 	if err != nil || rec == nil {

@@ -64,8 +64,8 @@ func (db *DB) Document(ctx context.Context, d digest.Digest, rec *format.Record)
 	return doc, err
 }
 
-// AllowMissing marks the references that a stored manifest may lack as
-// optional: all references of a mirrored manifest, and the children in Absent.
+// AllowMissing marks as optional the references that a stored manifest is allowed to lack. These are all references
+// of a mirrored manifest, and the children listed in Absent.
 func (m *Manifest) AllowMissing(doc *Document) {
 	if m.Origin != "" {
 		doc.MakeReferencesOptional()

@@ -10,7 +10,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// quotaError explains that a push would raise the usage of a scope from used to wanted.
+// quotaError returns the error for a push that would exceed a quota. The parameters used and wanted are the usage
+// of the scope before and after the push.
 func quotaError(scope *policy.Scope, quota *policy.Quota, used, wanted Tally) PolicyError {
 	detail := fmt.Sprintf("%d of %d tags are used, and this push needs %d more; delete tags", used.Tags, quota.Tags, wanted.Tags-used.Tags)
 	if quota.Bytes > 0 && wanted.Bytes > quota.Bytes && wanted.Bytes > used.Bytes {
@@ -24,9 +25,9 @@ func quotaError(scope *policy.Scope, quota *policy.Quota, used, wanted Tally) Po
 	return PolicyError{Rule: quota.Name, Message: fmt.Sprintf("rule %q: quota exceeded for %s: %s", quota.Name, scope, detail)}
 }
 
-// QuotaUsed returns the usage that the next push to a scope is checked against, without the
-// claims of pushes in progress. It writes nothing, so it works on a full or read-only disk:
-// if no push has filled the ledger yet, it adds the contents of the repositories in memory.
+// QuotaUsed returns the usage that the next push to a scope is checked against, without the claims of pushes in
+// progress. It writes nothing, so it works on a full or read-only disk: if no push has backfilled the ledger yet,
+// QuotaUsed sums up the contents of the repositories in memory.
 func (db *DB) QuotaUsed(ctx context.Context, scope *policy.Scope) (Tally, error) {
 	ledger, err := db.records.List(ctx, LedgerList(scope))
 	if err != nil {

@@ -22,10 +22,10 @@ type Removal struct {
 // ID identifies the removal within its repository.
 func (r *Removal) ID() string { return strconv.FormatInt(r.Started.UnixNano(), 10) }
 
-// ManifestsList returns the list of the removed manifests.
+// ManifestsList returns the key of the list of the manifests that this removal has deleted.
 func (r *Removal) ManifestsList(repository string) string { return RemovedList(repository, r.ID()) }
 
-// Includes reports whether all records were deleted by this removal.
+// Includes reports whether all of the given records were deleted by this removal.
 func (r *Removal) Includes(records ...*format.Record) bool {
 	return r != nil && !slices.ContainsFunc(records, func(rec *format.Record) bool {
 		at := rec.Mtime.Time()
@@ -41,7 +41,7 @@ func ParseRemoval(repository string, rec *format.Record) (*Removal, error) {
 	return r, nil
 }
 
-// ReadRemoval returns the last removal of a repository, or nil.
+// ReadRemoval returns the most recent removal of a repository, or nil if none is recorded.
 func (db *DB) ReadRemoval(ctx context.Context, repository string) (*Removal, error) {
 	rec, err := db.records.Read(ctx, RemovalKey(repository))
 	if err != nil || !Visible(rec) {

@@ -45,7 +45,8 @@ const (
 	ReviewRemoval  ReviewKind = 'r' // the removal of a repository
 )
 
-// ReviewShards spreads the reviews of an hour over the nodes of a group.
+// ReviewShards is the number of lists that the reviews of one hour are split into, which spreads them over the
+// nodes of a group.
 const ReviewShards = 8
 
 // ReviewList returns the key of one shard of the reviews that are due in the given hour. Hours are
@@ -95,7 +96,7 @@ func (db *DB) ReviewEntries(ts format.Timestamp, reviews ...Review) store.Entrie
 // HourOf returns the number of hours from 1970 to t.
 func HourOf(t time.Time) int64 { return format.TrashHour(format.Timestamp(t.UnixNano())) }
 
-// NextReviewHour returns the hour for which reviews are scheduled now.
+// NextReviewHour returns the hour in which a review is due if it is scheduled now.
 func (db *DB) NextReviewHour() int64 {
 	return HourOf(db.opt.Now().Add(db.opt.Grace)) + 1
 }
@@ -137,10 +138,9 @@ func ParseReview(s string) (c Review, ok bool) {
 	return c, true
 }
 
-// CurrentReviewList corrects the key of a review list that was written with a
-// fast clock. If list is due later than any valid list, it returns the key of
-// the list that receives new reviews now. Otherwise, it returns list. grace is
-// Options.Grace.
+// CurrentReviewList corrects the key of a review list that was written with a clock that ran ahead. If the key in
+// the parameter list is due later than any valid list, the result is the key of the list that currently receives
+// new reviews. Otherwise, the key is returned unchanged. The parameter grace is Options.Grace.
 func CurrentReviewList(list string, now time.Time, grace time.Duration) string {
 	rest, ok := strings.CutPrefix(list, "review:")
 	if !ok {
@@ -156,6 +156,7 @@ func CurrentReviewList(list string, now time.Time, grace time.Duration) string {
 	return ReviewList(due, n)
 }
 
-// MaxReviewDelay is how late a review may be scheduled: a request may be executed
-// an hour after it was sent, clocks differ by minutes, and a step may take long.
+// MaxReviewDelay is the longest delay with which a review may be added to its list. It covers three causes: a
+// request may be executed an hour after it was sent, clocks differ by minutes, and a single step may take a long
+// time.
 const MaxReviewDelay = 3 * timescale.Hour

@@ -12,7 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Restorable reports whether a manifest is deleted and still has its content.
+// Restorable reports whether a manifest is deleted but still has its content, so that it can be undeleted.
 func Restorable(rec *format.Record) bool { return rec != nil && rec.State == format.StateDeleted }
 
 // RestorableUntil returns the time until which a deleted manifest is guaranteed to be restorable.
@@ -20,12 +20,12 @@ func (db *DB) RestorableUntil(rec *format.Record) time.Time {
 	return rec.Mtime.Time().Add(db.opt.Grace)
 }
 
-// A state change adds one of these offsets to the timestamp of the version. Any
-// newer version therefore wins over all state changes of an older one, in each
-// group and in every repair, even if the two writes reached different groups.
+// A change of a record's state adds one of these offsets to the timestamp of the record's version. Any newer
+// version therefore wins over all state changes of an older version. This is true in each group and in every
+// repair, even if the two writes reached different groups.
 //
-// Different states of a record need different offsets, because a late write
-// with the same timestamp would replace the record.
+// Different states of a record need different offsets, because a late write with the same timestamp would replace
+// the record.
 const (
 	// Offset 1 marks a quarantined version; see package store.
 	StepDeleting  = 2
@@ -36,10 +36,10 @@ const (
 	StepPurged    = 6 // a tombstone was purged after the removal
 )
 
-// Superseded reports whether a back-reference with the timestamp ts is permanently obsolete. r is the
-// record that the back-reference names. If r was deleted with a newer timestamp, any write still in
-// flight with ts loses to it. Wall-clock time cannot decide this, because a registry with a slow clock
-// may add a back-reference after the deletion.
+// Superseded reports whether a back-reference with the timestamp ts is permanently obsolete. r is the record that
+// the back-reference names. If r was deleted with a newer timestamp, any write with the timestamp ts that is still
+// in flight loses to that deletion. Wall-clock time cannot decide this, because a registry with a slow clock may
+// add a back-reference after the deletion.
 func Superseded(r *format.Record, ts format.Timestamp) bool {
 	return r != nil && !Visible(r) && r.Timestamp > ts
 }
@@ -55,20 +55,20 @@ func Visible(r *format.Record) bool {
 // deletion but intact, so a push can revive it.
 func Revivable(r *format.Record) bool { return r != nil && r.State == format.StateCondemned }
 
-// Unreadable reports whether no group has all of a record's content.
+// Unreadable reports whether a record's content is unreadable because none of the groups has a complete copy.
 func Unreadable(r *format.Record) bool {
 	return r != nil && r.State == format.StateQuarantined && !r.Unknown()
 }
 
-// NeedsRefresh reports whether a manifest must be written again when it is pushed again.
-// Otherwise, a retention rule might remove it before the index or tag that needs it arrives.
+// NeedsRefresh reports whether a repeated push of a manifest must rewrite the manifest's record to reset its age.
+// Without the rewrite, a retention rule might remove the manifest before the index or tag that needs it arrives.
 func (db *DB) NeedsRefresh(r *format.Record) bool {
 	return r.Mtime.Time().Add(db.opt.Renewal).Before(db.opt.Now())
 }
 
-// Link links a blob to a repository. old is the link's record, which must have been read after
-// Announce. The caller must also read the blob's record after Announce. The parameter by is the user's
-// name, or "" if unknown.
+// Link links a blob to a repository. The parameter old is the link's record, which must have been read after
+// Announce. The caller must also read the blob's record after Announce. The parameter by is the user's name, or ""
+// if unknown.
 func (db *DB) Link(ctx context.Context, repository string, d digest.Digest, old *format.Record, by string) (*format.Record, error) {
 	if Visible(old) {
 		return old, nil
@@ -77,8 +77,8 @@ func (db *DB) Link(ctx context.Context, repository string, d digest.Digest, old 
 	return linked, db.records.Write(ctx, linked)
 }
 
-// nextLink returns the link record that replaces old, which must not be
-// visible.
+// nextLink returns the link record that replaces the record in the parameter old. That old record must not be
+// visible (see Visible).
 func (db *DB) nextLink(repository string, d digest.Digest, old *format.Record, by string) *format.Record {
 	ts := db.records.Now()
 	linked := &format.Record{State: format.StateFile, Timestamp: ts, Mtime: ts, Name: LinkKey(repository, d)}
@@ -157,10 +157,9 @@ func (db *DB) blobVersion(ctx context.Context, d digest.Digest, old *format.Reco
 	return &format.Record{State: format.StateFile, Timestamp: ts, Mtime: ts, Name: BlobKey(d), Content: content, Inline: inline}, true, nil
 }
 
-// DiscardContent moves the content of old to the trash. It must precede a write
-// that replaces old with a record that has other content, or the old content
-// would leak. If that write fails, the content stays, because old still refers
-// to it.
+// DiscardContent moves the content of the record in the parameter old to the trash. It must be called before that
+// record is replaced by a record with other content, or the old content would leak. If the replacing write fails,
+// the content is kept, because the old record still refers to it.
 func (db *DB) DiscardContent(ctx context.Context, old *format.Record) error {
 	if old == nil || old.Content.Empty() {
 		return nil
@@ -168,8 +167,8 @@ func (db *DB) DiscardContent(ctx context.Context, old *format.Record) error {
 	return db.records.Discard(ctx, old.Content, old.Name)
 }
 
-// SetState changes the state of the version old, and sets Mtime to the time of
-// the change. It has no effect if a newer version exists.
+// SetState changes the state of the record version in the parameter old, and sets Mtime to the time of the change.
+// It has no effect if a newer version exists.
 func (db *DB) SetState(ctx context.Context, old *format.Record, state format.State, offset format.Timestamp) (*format.Record, error) {
 	next := db.WithState(old, state, offset)
 	return next, db.records.Write(ctx, next)

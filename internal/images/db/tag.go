@@ -14,9 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// DeletedVersion returns the timestamp of the manifest version that was
-// deleted. It can differ from the record's timestamp, which earlier releases
-// advanced after a refused PUT.
+// DeletedVersion returns the timestamp of the manifest version that was deleted. The result can differ from the
+// record's timestamp, because earlier releases advanced that timestamp after a refused PUT.
 func DeletedVersion(deleted *format.Record) format.Timestamp {
 	if ts, err := strconv.ParseUint(string(deleted.Attrs[AttrVersion]), 10, 64); err == nil {
 		return format.Timestamp(ts)
@@ -62,15 +61,15 @@ type tagValue struct {
 	Rule int `json:"r,omitempty"`
 }
 
-// rule is the current tagValue.Rule: a value gets a new timestamp only when a
-// client writes it.
+// rule is the value of tagValue.Rule that this release writes. It stands for the rule that a value gets a new
+// timestamp only when a client writes it.
 const rule = 1
 
 // ByUndelete is the user name that the undelete command records in a tag's history.
 const ByUndelete = "(undelete)"
 
-// SetBefore returns when a deleted tag was last set to a manifest, according to its
-// history; zero if unknown. An undelete of the deleted tag does not count.
+// SetBefore returns the time at which a deleted tag was last pointed at the manifest d, according to the tag's
+// history. It returns zero if the time is unknown. An undelete of the tag is ignored.
 func (t *Tag) SetBefore(d digest.Digest) time.Time {
 	for i, c := range t.History {
 		restored := c.undeleted() && i+1 < len(t.History) && t.History[i+1].Digest == ""
@@ -81,9 +80,8 @@ func (t *Tag) SetBefore(d digest.Digest) time.Time {
 	return time.Time{}
 }
 
-// TagEntryValue encodes the time at which a tag was set as the value of its list
-// entry. It is needed when the entry's timestamp is not that time, as after a
-// conditional write or an undelete.
+// TagEntryValue encodes the time at which a tag was set as the value of its list entry. The value is needed when
+// the entry's own timestamp is different from that time, for example after a conditional write or an undelete.
 func TagEntryValue(set time.Time) []byte {
 	if set.IsZero() {
 		return nil
@@ -91,14 +89,15 @@ func TagEntryValue(set time.Time) []byte {
 	return set.UTC().AppendFormat(nil, time.RFC3339Nano)
 }
 
-// Announced returns when an entry was added to the tag list. The entry of a
-// conditional write takes its timestamp from the previous version, which can be
-// years old, so it stores the real time in its Size field.
+// Announced returns the time at which an entry was added to the tag list. That is usually the entry's timestamp. A
+// conditional write, however, takes its timestamp from the previous version, which can be years old, so its entry
+// stores the real time in the Size field.
 func Announced(e *format.ListEntry) format.Timestamp {
 	return max(e.Timestamp, format.Timestamp(e.Size))
 }
 
-// TagSet returns when a tag in the list of tags was set. An undelete does not count.
+// TagSet returns the time at which a tag was set, given its entry in the tag list. An undelete does not change that
+// time.
 func TagSet(e format.ListEntry) time.Time {
 	if set, err := time.Parse(time.RFC3339Nano, string(e.Value)); err == nil {
 		return set
@@ -106,12 +105,12 @@ func TagSet(e format.ListEntry) time.Time {
 	return e.Timestamp.Time()
 }
 
-// LastPush returns when a tag was last pushed with the manifest that it points to, or zero if
-// that is unknown.
+// LastPush returns the time at which a tag was last pushed with the manifest that it points to, or zero if that is
+// unknown.
 //
-// Pushing the same manifest again changes neither the tag nor its history, but like every push it
-// first renews the tag's back-reference to the manifest. An undelete renews the back-reference too,
-// and stores the time of the last real push as the value of the back-reference's entry.
+// Pushing the same manifest again changes neither the tag nor its history, but like every push it first renews the
+// tag's back-reference to the manifest. An undelete renews the back-reference too, and stores the time of the last
+// real push as the value of the back-reference's entry.
 func (db *DB) LastPush(ctx context.Context, repository, tag string, state TagChange) (time.Time, error) {
 	backrefs, err := db.records.List(ctx, BackrefList(repository, state.Digest))
 	if err != nil {
@@ -122,7 +121,7 @@ func (db *DB) LastPush(ctx context.Context, repository, tag string, state TagCha
 		return time.Time{}, nil
 	}
 	if state.undeleted() && len(e.Value) == 0 && !e.Timestamp.Time().After(state.Set) {
-		// An undelete by an earlier release stored no push time.
+		// The tag was undeleted by an earlier release, which did not store the push time.
 		return time.Time{}, nil
 	}
 	return TagSet(e), nil
@@ -165,9 +164,8 @@ func (db *DB) WarnOfOldRegistry(t *Tag) {
 	}
 }
 
-// ChangedRecord returns the record of t after the change c, which is made at
-// the time now. A change without a digest deletes the tag. ts is the timestamp
-// of the record.
+// ChangedRecord returns the record of the tag t after the change c. A change without a digest deletes the tag. The
+// parameter now is the time of the change, and ts is the timestamp of the new record.
 func (t *Tag) ChangedRecord(repository string, c TagChange, ts, now format.Timestamp) (*format.Record, error) {
 	c.Set = now.Time()
 	v := tagValue{TagChange: c, Rule: rule}
@@ -188,8 +186,8 @@ func (t *Tag) Matches(manifests []digest.Digest) bool {
 	return t.Digest != "" && (slices.Contains(manifests, t.Digest) || slices.Contains(manifests, "*"))
 }
 
-// ChangedSince reports whether the tag was set or deleted after an earlier read. It is false
-// if earlier is nil.
+// ChangedSince reports whether the tag was set or deleted after a previous read, whose result is in the parameter
+// earlier. It returns false if that parameter is nil.
 func (t *Tag) ChangedSince(earlier *Tag) bool {
 	return earlier != nil && (t.Digest != earlier.Digest || !t.Set.Equal(earlier.Set))
 }
@@ -216,8 +214,8 @@ func (db *DB) RemoveTagName(ctx context.Context, repository string, e format.Lis
 	return db.records.Append(ctx, TagsList(repository), format.Drop(e.Name, ts))
 }
 
-// DeletedWith reports whether the deletion of manifest d deleted the tag, and
-// what the tag pointed to before. rec is the deleted version.
+// DeletedWith reports whether the tag was deleted as part of the deletion of manifest d. It also returns the digest
+// that the tag pointed to before. rec is the record of the deleted version of the manifest.
 func (t *Tag) DeletedWith(d digest.Digest, rec *format.Record) (before digest.Digest, ok bool) {
 	version := DeletedVersion(rec)
 	if t.Digest != "" || t.With != d || len(t.History) == 0 {
@@ -229,8 +227,8 @@ func (t *Tag) DeletedWith(d digest.Digest, rec *format.Record) (before digest.Di
 	return t.History[0].Digest, t.History[0].Digest != ""
 }
 
-// RecordWithHistory returns the record of t with other states merged into its
-// history. states[0] is the present one.
+// RecordWithHistory returns the record of the tag t, with the given states merged into its history. states[0] is
+// the tag's current state.
 func (t *Tag) RecordWithHistory(repository string, states []TagChange, ts format.Timestamp) (*format.Record, error) {
 	value := tagValue{TagChange: states[0], History: slices.Clone(states[1:]), Rule: rule}
 	if !t.Set.IsZero() {

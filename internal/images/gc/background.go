@@ -16,8 +16,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// EmptyTrash removes discarded content once its grace period has passed, and returns the number of
-// removed chunks. It needs every group.
+// EmptyTrash removes discarded content once its grace period has passed, and returns the number of removed chunks.
+// Every group must be reachable.
 func (c *Collector) EmptyTrash(ctx context.Context) (chunks int, err error) {
 	r, err := c.records.EmptyTrash(ctx)
 	return r.Chunks, err
@@ -32,7 +32,7 @@ func (c *Collector) EmptyTrashNow(ctx context.Context) (chunks int, err error) {
 
 const lastRunTimeout = 30 * time.Second
 
-// readLastRun finds out when any registry last completed a run.
+// readLastRun reads from the storage the time at which any registry last completed a garbage collection run.
 func (c *Collector) readLastRun(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, lastRunTimeout)
 	defer cancel()
@@ -41,9 +41,8 @@ func (c *Collector) readLastRun(ctx context.Context) {
 	}
 }
 
-// begin initializes the cursors of a new storage. Without them, the first run,
-// fsck, scrub, and du would query the review and trash lists of every hour
-// since timescale.Epoch.
+// begin initializes the cursors of a new storage. Without the cursors, the first run, fsck, scrub, and du would
+// query the review and trash lists of every hour since timescale.Epoch.
 func (c *Collector) begin(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, lastRunTimeout)
 	defer cancel()
@@ -69,8 +68,8 @@ func (c *Collector) begin(ctx context.Context) error {
 	return (&collection{Collector: c, now: now}).writeCursor(ctx, reviewCursor{due: hour, final: hour, orphansUntil: now})
 }
 
-// Start collects garbage, applies retention rules, and empties the trash in the background. The
-// returned function stops this work and waits for it to end. A read-only registry does none of this.
+// Start collects garbage, applies retention rules, and empties the trash in the background. The returned function
+// stops this work and waits for it to end. In a read-only registry, Start starts no background work.
 func (c *Collector) Start() (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
@@ -137,10 +136,10 @@ const (
 	// pollInterval is how often the collector checks whether a write was refused
 	// for lack of space.
 	pollInterval = time.Second
-	// reclaimDelay gives the nodes time to free the space of removed content
-	// before another refused write triggers more removals.
+	// reclaimDelay is the time that the nodes get to reclaim the space of removed content. Only after this delay
+	// can another refused write trigger more removals.
 	reclaimDelay = 30 * time.Second
-	// minRunInterval limits how often a full disk triggers a run.
+	// minRunInterval is the minimum time between two garbage collection runs that are triggered by a full disk.
 	minRunInterval = timescale.Hour / 12
 )
 
@@ -162,7 +161,7 @@ func (c *Collector) waitForNextRun(ctx context.Context, pause time.Duration, sin
 	}
 }
 
-// removeIdleUploads frees space on a full disk.
+// removeIdleUploads removes idle uploads, to make room on a full disk.
 func (c *Collector) removeIdleUploads(ctx context.Context) {
 	n, bytes, err := c.freeSpace(ctx)
 	if n > 0 || err != nil && ctx.Err() == nil {
@@ -187,11 +186,11 @@ func (c *Collector) runRetention(ctx context.Context) error {
 	return err
 }
 
-// maxExpiredLogged limits the log lines of one run.
+// maxExpiredLogged limits how many deletions one run of the retention rules writes to the log.
 const maxExpiredLogged = 1000
 
-// storePullsInterval is how often pull times are written to the storage. Until then, the retention
-// rules of other processes cannot see them.
+// storePullsInterval is how often pull times are written to the storage. The retention rules of other processes
+// cannot see a pull until its time has been written.
 const storePullsInterval = 10 * time.Second
 
 // storePullsPeriodically stores the recorded pulls until ctx ends.
@@ -215,7 +214,7 @@ func (c *Collector) storePullsPeriodically(ctx context.Context) {
 	}
 }
 
-// storeLastPulls records the latest pulls at shutdown.
+// storeLastPulls is called at shutdown. It writes the pull times that have not been stored yet.
 func (c *Collector) storeLastPulls() {
 	ctx, cancel := context.WithTimeout(context.Background(), storePullsTimeout)
 	defer cancel()
@@ -270,8 +269,9 @@ func (c *Collector) runOnce(ctx context.Context) {
 	}, how...)...)
 }
 
-// takeLease reports whether this registry may collect garbage now. Concurrent runs only waste work, so
-// the lease is not renewed during a run. It expires before the holder's next run.
+// takeLease tries to take the garbage collection lease, and reports whether this registry may collect garbage now.
+// The lease is not renewed during a run, because concurrent runs are safe and only waste work. The lease expires
+// before its holder's next run.
 func (c *Collector) takeLease(ctx context.Context, holder string) (bool, error) {
 	ctx = kv.Reclaim(ctx)
 	rec, err := c.records.Read(ctx, db.CollectorLeaseKey)
@@ -294,9 +294,9 @@ func (c *Collector) takeLease(ctx context.Context, holder string) (bool, error) 
 	return err == nil && rec != nil && string(rec.Inline) == holder, err
 }
 
-// LastRun returns when a registry last took the lease, and the time by which a running registry will
-// have taken it again. The times are zero if the lease was never taken. It ignores a lease from the
-// future, which a registry with a correct clock would have replaced.
+// LastRun returns the time at which a registry last took the garbage collection lease, and the time by which a
+// running registry will have taken it again. Both times are zero if the lease was never taken. LastRun ignores a
+// lease with a time in the future, because a registry with a correct clock would have replaced that lease.
 func (c *Collector) LastRun(ctx context.Context) (at, again time.Time, err error) {
 	rec, err := c.records.Read(ctx, db.CollectorLeaseKey)
 	if err != nil || rec == nil || c.records.FromTheFuture(rec.Timestamp) {
@@ -306,8 +306,8 @@ func (c *Collector) LastRun(ctx context.Context) (at, again time.Time, err error
 	return at, at.Add(2 * runInterval), nil
 }
 
-// CheckClock returns an error if a registry has used this storage with a clock
-// far ahead of this machine's. It ignores a storage that does not answer.
+// CheckClock returns an error if a registry has used this storage with a clock far ahead of this machine's. It
+// returns nil if the storage does not answer.
 func (c *Collector) CheckClock(ctx context.Context) error {
 	rec, err := c.records.Read(ctx, db.CollectorLeaseKey)
 	if err != nil || rec == nil {

@@ -17,8 +17,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
-// A registry runs garbage collection and retention in the background, but not
-// in read-only mode, where the operator expects nothing to be removed.
+// A registry runs garbage collection and retention in the background, unless it is in read-only mode. In that mode,
+// the operator expects nothing to be removed.
 func TestBackgroundCollection(t *testing.T) {
 	for readOnly, days := range map[bool]time.Duration{true: 2, false: 5} { // a blob is removed on the fourth day
 		synctest.Test(t, func(t *testing.T) {

@@ -77,13 +77,11 @@ func (p *Part) item() db.QuotaItem {
 	return db.QuotaItem{Kind: kind, Repository: p.Repository, Digest: p.Digest, Size: max(p.Size, 0)}
 }
 
-// ErrNoSpace means that an item does not fit into the cache and that nothing
-// can be evicted for it. Clients can still get the item from the upstream
-// registry.
+// ErrNoSpace means that an item does not fit into the cache and that nothing can be evicted for it. Clients can
+// still get the item from the upstream registry.
 var ErrNoSpace = errors.New("the mirror has no space for the image")
 
-// errSpaceUsed is the ErrNoSpace for a cache that is full of recently pulled
-// images.
+// errSpaceUsed wraps ErrNoSpace. It is returned when the cache is full of recently pulled images.
 var errSpaceUsed = fmt.Errorf("%w: images pulled in the last few minutes use up mirror.space", ErrNoSpace)
 
 // reserveTime limits how long a client waits for an eviction. After a timeout,
@@ -103,8 +101,8 @@ func (c *Cache) Reserve(ctx context.Context, p Part) error {
 		return fmt.Errorf("%s: %w: the disk is nearly full", p.Digest, ErrNoSpace)
 	}
 	if c.limits.Space > 0 && !p.Manifest {
-		// Do not cache a layer whose manifest did not fit, because it would only
-		// waste space.
+		// Do not cache a layer if its manifest did not fit into the cache. Without the manifest, the layer would
+		// only waste space.
 		u, err := c.ManifestUses(ctx, p.Repository, p.Digest)
 		if err == nil && u.Current == "" {
 			err = errSpaceUsed
@@ -135,8 +133,7 @@ func (c *Cache) add(ctx context.Context, p Part) error {
 	return c.records.Append(ctx, db.MirroredList, e)
 }
 
-// Keep records that a part was stored. It counts towards the limit until it is
-// removed.
+// Keep records that a part was stored. The part counts towards the cache's limit until it is removed.
 func (c *Cache) Keep(ctx context.Context, p Part) {
 	if c != nil {
 		c.account(p, c.add(ctx, p))
@@ -172,13 +169,15 @@ func (s *Collector) Mirrored(ctx context.Context) (int64, error) {
 	return s.mirrored(ctx, func(string) bool { return true })
 }
 
-// mirrored is like Mirrored, but counts only the repositories that the function has accepts.
+// mirrored is like Mirrored, but includes only the repositories for which the callback in the parameter has returns
+// true.
 func (s *Collector) mirrored(ctx context.Context, has func(repository string) bool) (int64, error) {
 	list, err := s.records.List(ctx, db.MirroredList)
 	if err != nil {
 		return 0, err
 	}
-	// The entries of one digest in different repositories are adjacent.
+	// To count each digest only once, compare it with the previous entry. This works because the entries of one
+	// digest in different repositories are adjacent.
 	last, size, sum := "", uint64(0), uint64(0)
 	for e := range list.All() {
 		key := db.CountKey(e.Name)

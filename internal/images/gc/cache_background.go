@@ -20,8 +20,8 @@ const (
 	diskInterval = 5 * time.Second
 )
 
-// Start enforces the limits of the cache in the background, and frees space
-// when the disk is nearly full. stop ends the background work and waits for it.
+// Start enforces the limits of the cache in the background, and frees space when the disk is nearly full. The
+// returned function stop ends the background work and waits for it.
 func (c *Cache) Start() (stop func()) {
 	if c == nil {
 		return func() {}
@@ -82,7 +82,7 @@ func (c *Cache) lacks() (bytes int64) {
 	return bytes
 }
 
-// free evicts images to free the given number of bytes on the disk.
+// free evicts images until it has freed the given number of bytes on the disk.
 func (c *Cache) free(ctx context.Context, bytes int64) error {
 	return c.withLock(ctx, func() error {
 		_, err := c.evict(ctx, eviction{bytes: bytes, cut: true, by: "(disk full)"})
@@ -90,8 +90,8 @@ func (c *Cache) free(ctx context.Context, bytes int64) error {
 	})
 }
 
-// enforce evicts images that have not been pulled for too long, and then as many as needed to meet the
-// space limit.
+// enforce evicts images that have not been pulled for too long, and then evicts as many further images as needed to
+// meet the space limit.
 func (c *Cache) enforce(ctx context.Context) error {
 	if c.opt.Now().Before(images.ClockFloor) {
 		return nil // the clock has not been set

@@ -18,9 +18,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// beingPulled is how long after its last pull an image is protected from
-// eviction. The client may still request layers, and the upstream registry may
-// be down.
+// beingPulled is how long after its last pull an image is protected from eviction. During that time the client may
+// still request the image's layers, which could not be fetched again if the upstream registry is down.
 const beingPulled = timescale.Hour / 6
 
 // shrink evicts the least recently pulled images until the cache is within its
@@ -62,7 +61,7 @@ func (c *Cache) withLock(ctx context.Context, f func() error) error {
 type eviction struct {
 	bytes   int64                                              // the pass ends when this many bytes are freed
 	expired func(repository string, unused time.Duration) bool // selects images by the time since their last pull; nil selects all
-	cut     bool                                               // if true, content bypasses the trash, so current readers fail
+	cut     bool                                               // if true, content bypasses the trash, so reads in progress fail
 	by      string                                             // the user name that tag histories record for the eviction
 
 	*Cache
@@ -70,8 +69,8 @@ type eviction struct {
 	purge *purge
 	now   time.Time
 	gone  map[string]bool // entries that were dropped from the list
-	// later lists the entries that get a newer timestamp, because their image was pulled later or
-	// cannot be evicted.
+	// later collects the list entries that will get a newer timestamp, because their image has been pulled more
+	// recently or cannot be evicted.
 	later  []format.ListEntry
 	images int
 	freed  int64
@@ -133,8 +132,8 @@ func (e *eviction) readList(ctx context.Context) (err error) {
 	return err
 }
 
-// consider evicts the image that a manifest belongs to, unless another manifest
-// of the image was pulled more recently or was pushed.
+// consider evicts the image that a manifest belongs to. It keeps the image if another manifest of the image was
+// pulled more recently, or was pushed rather than mirrored.
 func (e *eviction) consider(ctx context.Context, entry *format.ListEntry, t *db.QuotaItem) error {
 	if err := e.readList(ctx); err != nil { // read the list again, because clients keep pulling during a long pass
 		return err
@@ -182,9 +181,8 @@ func (e *eviction) consider(ctx context.Context, entry *format.ListEntry, t *db.
 // maxParts limits the number of manifests that are evicted as one image.
 const maxParts = 10_000
 
-// top returns the root manifest of the image that d belongs to, by following
-// parent indexes, subjects, and attached tags. It returns "" if d no longer
-// exists.
+// top returns the root manifest of the image that the manifest d belongs to. It finds the root by following parent
+// indexes, subjects, and attached tags. It returns "" if d no longer exists.
 func (e *eviction) top(ctx context.Context, repository string, d digest.Digest) (digest.Digest, error) {
 	seen := make(map[digest.Digest]bool)
 	for !seen[d] {
@@ -237,8 +235,7 @@ type part struct {
 	pushed bool
 }
 
-// parts lists the manifests of an image: the root, its children, and their
-// attachments, recursively.
+// parts returns the manifests of an image: the root, its children, and their attachments, recursively.
 func (e *eviction) parts(ctx context.Context, repository string, top digest.Digest) (parts []part, err error) {
 	queue, known := []digest.Digest{top}, map[digest.Digest]bool{top: true}
 	add := func(d digest.Digest) {
@@ -316,8 +313,8 @@ func (e *eviction) remove(ctx context.Context, repository string, parts []part) 
 	return true, e.forget(ctx, repository, parts...)
 }
 
-// forget drops the given manifests and their blobs from the mirror list, unless isMirrored is still
-// true for them.
+// forget removes the given manifests and their blobs from the mirror list. It keeps the entries for which
+// isMirrored is still true.
 func (e *eviction) forget(ctx context.Context, repository string, parts ...part) error {
 	var drops []format.ListEntry
 	look := func(t db.QuotaItem) error {
@@ -326,7 +323,8 @@ func (e *eviction) forget(ctx context.Context, repository string, parts ...part)
 			return nil
 		}
 		if e.now.Sub(entry.Timestamp.Time()) < beingPulled {
-			// Keep a recent entry: another image uses the item, or it is being fetched.
+			// Keep the entry, because it is recent: either another image uses the item, or the item is being
+			// fetched.
 			return nil
 		}
 		ts, stays, err := e.isMirrored(ctx, &t)

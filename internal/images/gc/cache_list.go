@@ -53,7 +53,7 @@ func (c *Cache) Pulled(repository string, d digest.Digest) {
 // maxCachePulls limits the number of manifests whose pulls wait to be stored.
 const maxCachePulls = 50_000
 
-// storePulls stores when manifests were pulled.
+// storePulls writes the buffered pull times to the mirror list.
 func (c *Cache) storePulls(ctx context.Context) error {
 	c.mu.Lock()
 	pulls := c.pulls
@@ -66,7 +66,8 @@ func (c *Cache) storePulls(ctx context.Context) error {
 	entries := make([]format.ListEntry, 0, len(pulls))
 	for name, ts := range pulls {
 		if e, ok := list.Get(name); ok && !e.Dropped() && e.Timestamp < ts {
-			// Skip manifests that are not in the list: they were pushed, or have just been evicted.
+			// Skip manifests that are not in the mirror list. Such manifests were pushed, or have just been
+			// evicted.
 			e.Timestamp = ts
 			entries = append(entries, e)
 		}
@@ -139,9 +140,8 @@ const (
 	listReads = 8
 )
 
-// compare reconciles the mirror list with the records. It adds items that
-// predate the list or were imported, and drops items that were deleted or never
-// arrived.
+// compare reconciles the mirror list with the records. It adds items that were mirrored before the list existed or
+// were imported, and removes items that were deleted or whose download never finished.
 func (c *Cache) compare(ctx context.Context) error {
 	list, err := c.records.List(ctx, db.MirroredList)
 	if err != nil || list.Fence().Time().Add(listInterval).After(c.opt.Now()) {
@@ -183,7 +183,7 @@ func (c *Cache) compare(ctx context.Context) error {
 	return c.change(ctx, []format.ListEntry{{Type: format.ListFence, Timestamp: c.records.Now()}})
 }
 
-// enter adds the mirrored items of a repository that are missing from the list.
+// enter adds a repository's mirrored items to the mirror list, if they are missing from it.
 func (c *Cache) enter(ctx context.Context, list *store.List, repository string) error {
 	pulled, err := c.records.List(ctx, db.PulledList(repository))
 	if err != nil {

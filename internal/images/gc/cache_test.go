@@ -45,7 +45,7 @@ type cacheNode struct {
 	cache *gc.Cache
 }
 
-// restart replaces registry i with a new one that has no in-memory state.
+// restart replaces registry i with a new registry that has no in-memory state.
 func (w *cacheModel) restart(i int) { w.restartOn(i, w.Groups) }
 
 func (w *cacheModel) restartOn(i int, groups kv.Store) {
@@ -57,12 +57,12 @@ func (w *cacheModel) restartOn(i int, groups kv.Store) {
 	w.nodes[i] = cacheNode{s, gc.NewCache(gc.New(s, gc.Options{}), gc.CacheOptions{Space: w.space, Has: w.has, Keep: func(string) time.Duration { return w.keep }})}
 }
 
-// mirroredImage is an upstream image. Such images share layers.
+// mirroredImage is an image in the upstream registry. These images share layers with each other.
 type mirroredImage struct {
 	manifest  []byte
 	blobs     [][]byte
 	signature *mirroredImage
-	child     *mirroredImage // for an index, the child that is pulled; the other child never is
+	child     *mirroredImage // for an index: the only one of its two children that is pulled
 }
 
 func layer(seed int) []byte {
@@ -171,7 +171,7 @@ func (w *cacheModel) push(node cacheNode, repository string, n int) {
 	w.pushed[repository+"@"+string(m.Digest)] = m
 }
 
-// here returns the mirrored images that are currently cached.
+// here returns the mirrored images that are currently in the cache.
 func (w *cacheModel) here(node cacheNode) map[string]time.Time {
 	here := make(map[string]time.Time)
 	for name, at := range w.pulled {
@@ -183,9 +183,9 @@ func (w *cacheModel) here(node cacheNode) map[string]time.Time {
 	return here
 }
 
-// bytes returns the size of the mirrored repositories, including deleted images
-// that can be restored. Blobs used only by pushed images are excluded. Blobs
-// that pushed and mirrored images share count only if shared is true.
+// bytes returns the size of the mirrored repositories, including deleted images that can be restored. Blobs used
+// only by pushed images are excluded. A blob that both pushed and mirrored images use is included only if the
+// parameter shared is true.
 func (w *cacheModel) bytes(node cacheNode, shared bool) (sum int64) {
 	seen, mirrored := make(map[digest.Digest]bool), make(map[string][]byte) // manifests of each repository
 	for name := range w.Existing("manifest:docker.io/") {
@@ -289,7 +289,7 @@ func TestCacheModel(t *testing.T) {
 				}
 			}
 			w.Pass(imagestest.Long)
-			if seed%2 == 0 { // simulate a mirror that is older than this list
+			if seed%2 == 0 { // simulate a mirror from before the mirror list existed
 				groups.Lose(t, db.MirroredList)
 				w.restart(1)
 			}
@@ -337,9 +337,8 @@ func TestCacheReaders(t *testing.T) {
 	require.ErrorIs(t, err, images.ErrTooLate)
 }
 
-// When a tag moves upstream, its previous image is cached as long as any other,
-// and appears in the tag's history. Images pushed to the same repository never
-// expire.
+// When a tag moves in the upstream registry, the tag's previous image stays cached for as long as any other image,
+// and appears in the tag's history. Images that were pushed to the same repository never expire.
 func TestCacheKeeps(t *testing.T) {
 	w := &cacheModel{Registry: imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3)), keep: 90 * imagestest.Day, pulled: make(map[string]time.Time), pushed: make(map[string]*db.Manifest)}
 	w.restart(0)
@@ -389,8 +388,8 @@ func TestCacheLeavesTheDiskToPushes(t *testing.T) {
 	require.Less(t, w.Keys("chunk:"), before)
 }
 
-// A deleted image can be restored until its space is needed, even if clients
-// requested it again while the cache was full.
+// A deleted image can be restored until the cache needs its space. This is true even if clients requested the image
+// again while the cache was full.
 func TestCacheDropsDeletedImages(t *testing.T) {
 	for _, n := range []int{0, 4} { // an image, and an index
 		w := &cacheModel{Registry: imagestest.NewRegistry(t, imagestest.NewMemStore(1)), space: 1 << 20, pulled: make(map[string]time.Time)}
@@ -427,8 +426,8 @@ func TestCacheCountsWhatIsFetched(t *testing.T) {
 	require.Greater(t, used, int64(60_000))
 }
 
-// Images from an upstream that is no longer configured could not be fetched
-// again. They are kept, and do not count towards the limit.
+// Images from an upstream registry that is no longer configured are kept, because they could not be fetched again.
+// They do not count towards the limit.
 func TestCacheKeepsWhatIsNoLongerMirrored(t *testing.T) {
 	w := &cacheModel{Registry: imagestest.NewRegistry(t, imagestest.NewMemStore(1)), space: 500_000, pulled: make(map[string]time.Time)}
 	w.restart(0)

@@ -15,8 +15,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// reviewRemoval removes the record of a repository's removal when nothing of the
-// repository can be restored any more.
+// reviewRemoval deletes the record that describes the removal of a repository, once nothing of the repository can
+// be restored any more.
 func (r *collection) reviewRemoval(ctx context.Context, review db.Review) error {
 	rec, err := r.records.ReadEverywhere(ctx, db.RemovalKey(review.Repository))
 	if err != nil {
@@ -44,8 +44,8 @@ func (r *collection) reviewRemoval(ctx context.Context, review db.Review) error 
 	return r.records.RemoveList(ctx, db.RemovedList(review.Repository, review.Name))
 }
 
-// usesEverywhere reads a back-reference list from all groups and searches it, newest first, for a live
-// reference. The function needs returns the record that a back-reference names, and whether that
+// usesEverywhere reads a back-reference list from all groups and searches it, newest first, for a live reference.
+// The callback in the parameter needs returns the record that a back-reference names, and reports whether that
 // record still needs the object.
 func (r *collection) usesEverywhere(ctx context.Context, list string, needs func(user string) (*format.Record, bool, error)) (u db.Uses, err error) {
 	l, err := r.records.ListEverywhere(ctx, list)
@@ -65,8 +65,8 @@ func (r *collection) usesEverywhere(ctx context.Context, list string, needs func
 			return u, nil
 		}
 		pending := r.mayArrive(e.Timestamp) && !db.Superseded(rec, e.Timestamp)
-		// A recently deleted manifest can be restored, with everything that it
-		// needs.
+		// Treat a recently deleted manifest as a pending use, because the manifest can still be restored together
+		// with everything that it refers to.
 		if pending || rec != nil && !db.Visible(rec) && r.staysRestorable(rec) {
 			u.Pending = e.Name
 		}
@@ -74,8 +74,8 @@ func (r *collection) usesEverywhere(ctx context.Context, list string, needs func
 	return u, nil
 }
 
-// neededByManifest returns the callback for usesEverywhere that checks references from the manifests
-// and indexes of a repository.
+// neededByManifest returns a callback for usesEverywhere. The callback checks whether a manifest or index of the
+// repository still needs the object.
 func (r *collection) neededByManifest(ctx context.Context, repository string) func(string) (*format.Record, bool, error) {
 	return func(user string) (*format.Record, bool, error) {
 		d, tag, err := db.ParseBackref(user)
@@ -148,7 +148,7 @@ func (r *collection) pushedLately(ctx context.Context, review db.Review) (bool, 
 	return ok && !e.Dropped() && r.mayArrive(e.Timestamp), err
 }
 
-// reviewBlob removes a blob that no repository has.
+// reviewBlob removes a blob if no repository links to it.
 func (r *collection) reviewBlob(ctx context.Context, review db.Review) error {
 	rec, err := r.records.ReadEverywhere(ctx, db.BlobKey(review.Digest))
 	if err != nil || rec == nil || rec.State == format.StateTombstone {
@@ -186,8 +186,8 @@ func (r *collection) reviewBlob(ctx context.Context, review db.Review) error {
 	return r.remove(ctx, rec)
 }
 
-// reviewManifest deletes an untagged manifest whose index or subject was deleted,
-// and erases a deleted manifest after the grace period.
+// reviewManifest does one of two things. It deletes an untagged manifest whose index or subject was deleted. If the
+// manifest itself is already deleted, it erases the manifest's content after the grace period.
 func (r *collection) reviewManifest(ctx context.Context, review db.Review) error {
 	rec, err := r.records.ReadEverywhere(ctx, db.ManifestKey(review.Repository, review.Digest))
 	if err != nil || rec == nil {
@@ -230,8 +230,8 @@ func (r *collection) reviewManifest(ctx context.Context, review db.Review) error
 // of real users have no parentheses.
 const collectorActor = "(review)"
 
-// ignoreRefusal drops errors which mean that the manifest is used again, or
-// protected by a rule.
+// ignoreRefusal returns nil if the error only means that the manifest is in use again or is protected by a rule. It
+// returns other errors unchanged.
 func (r *collection) ignoreRefusal(err error) error {
 	var used *images.InUseError
 	var held *db.PolicyError
@@ -369,7 +369,7 @@ func (r *collection) reviewUpload(ctx context.Context, review db.Review) error {
 		if r.dryRun {
 			return nil
 		}
-		return r.records.Forget(ctx, rec.Name) // no tombstone is needed, because an upload's ID is never reused
+		return r.records.Forget(ctx, rec.Name) // an upload needs no tombstone, because its ID is never reused
 	case rec.Mtime.Time().Add(r.opt.UploadExpiry).After(r.now) && (!r.immediate || !r.isIdle(rec)):
 		return r.postpone(ctx, review)
 	}

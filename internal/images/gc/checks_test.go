@@ -15,8 +15,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
-// Every kind of image keeps all of its references alive, and they are all
-// collected after it is deleted, for any digest algorithm and any sharing.
+// For every kind of image, garbage collection keeps everything that the image refers to, and removes all of it
+// after the image is deleted. This is true for any digest algorithm, and however images share blobs.
 func TestReviewOfAllKindsOfImages(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -113,8 +113,8 @@ func TestReviewOfAllKindsOfImages(t *testing.T) {
 	}
 }
 
-// The reads of garbage collection are proportional to the deleted images, not
-// to the registry's size, even if all images share a layer.
+// The number of reads in a garbage collection is proportional to the number of deleted images, not to the
+// registry's size, even if all images share a layer.
 func TestReviewOfADeletionCostsTheDeletion(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")

@@ -40,9 +40,8 @@ func (w *wall) add(d time.Duration) {
 	w.now = w.now.Add(d)
 }
 
-// begin starts a registry that uses this clock. Earlier registries must not be
-// used afterwards, because each process remembers the timestamps that it has
-// issued.
+// begin starts a registry that uses this clock. The test must not use registries that it started earlier, because
+// each process remembers the timestamps that it has issued.
 func (w *wall) begin(t *testing.T, groups kv.Store) (*images.Store, *store.Records) {
 	t.Helper()
 	fs, err := store.New(groups, store.Options{ChunkSize: 128 << 10, Now: w.Now})
@@ -108,8 +107,8 @@ func TestCollectionAfterClockWasAhead(t *testing.T) {
 	})
 }
 
-// A store that was shut down before its first garbage collection still finds
-// its garbage years later.
+// If a registry is shut down before its first garbage collection, it still finds its garbage when it is started
+// years later.
 func TestCollectionAfterYears(t *testing.T) {
 	eachMem(t, func(t *testing.T, groups *kvtest.Mem) {
 		w := &wall{now: time.Now()}
@@ -140,15 +139,15 @@ func TestCollectionAfterYears(t *testing.T) {
 	})
 }
 
-// rewrite performs fsck --rewrite-future.
+// rewrite does what the command fsck --rewrite-future does.
 func rewrite(t *testing.T, w *wall, groups kv.Store) {
 	t.Helper()
 	require.NoError(t, rewriteUntil(t.Context(), t, w, groups, nil))
 	require.Empty(t, future(t, w, groups))
 }
 
-// rewriteUntil is like rewrite, but calls stop before each record and returns
-// its first error.
+// rewriteUntil is like rewrite, but calls the function stop before each record, and ends with the first error that
+// stop returns.
 func rewriteUntil(ctx context.Context, t *testing.T, w *wall, groups kv.Store, stop func() error) error {
 	t.Helper()
 	_, fs := w.begin(t, groups)
@@ -330,8 +329,8 @@ func TestClockThatWasAYearAhead(t *testing.T) {
 	})
 }
 
-// Rewriting preserves the order of versions on groups that have missed writes,
-// so the acknowledged version stays the newest.
+// Rewriting the timestamps preserves the order of versions, even on groups that have missed writes. The
+// acknowledged version therefore stays the newest.
 func TestRewrittenCopiesKeepTheirOrder(t *testing.T) {
 	groups := kvtest.NewMem(1, 2, 3)
 	w := &wall{now: time.Now().Add(year)}
@@ -355,8 +354,7 @@ func TestRewrittenCopiesKeepTheirOrder(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// The rewrite detects a registry that writes concurrently, and loses none of
-// its writes.
+// The rewrite detects a registry that is writing concurrently, and loses none of that registry's writes.
 func TestRewriteNoticesARunningRegistry(t *testing.T) {
 	groups := kvtest.NewMem(1)
 	w := &wall{now: time.Now().Add(year)}

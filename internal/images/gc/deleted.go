@@ -28,14 +28,13 @@ type DeletedImage struct {
 	Until      time.Time // the earliest time at which it stops being restorable
 }
 
-// maxTagLead is how long before an image's deletion one of its tags may have been deleted for Deleted
-// to list both as one item.
+// maxTagLead is the longest time by which the deletion of a tag may precede the deletion of its image. Within this
+// time, Deleted reports both deletions as one item.
 const maxTagLead = time.Minute
 
-// Deleted lists the deletions within the grace period, newest first. The parameter most is the maximum
-// number of results. It omits blocked images, and the children and attachments that are restored
-// together with a deleted image. It reads the record of every manifest that was pushed or deleted
-// recently.
+// Deleted returns the deletions within the grace period, newest first. The parameter named most is the maximum
+// number of results. Deleted omits blocked images, and the children and attachments that are restored together with
+// a deleted image. It reads the record of every manifest that was pushed or deleted recently.
 func (c *Collector) Deleted(ctx context.Context, most int) ([]DeletedImage, error) {
 	blocks, err := c.images.Blocks(ctx)
 	if err != nil {
@@ -69,13 +68,13 @@ type deletedFinder struct {
 
 	mu      sync.Mutex
 	deleted []DeletedImage
-	// restoredWith maps a manifest's key to the manifests whose undelete also restores that manifest.
+	// restoredWith maps the key of a manifest to the keys of other manifests. Undeleting any of these other
+	// manifests also restores the first manifest.
 	restoredWith map[string][]string
 	removals     map[string]bool // repositories whose removal is listed
 }
 
-// result returns the deletions found, except manifests that are restored
-// together with another one.
+// result returns the deletions found, except manifests that are restored together with another manifest.
 func (f *deletedFinder) result() []DeletedImage {
 	deleted := make(map[string]bool)
 	for _, d := range f.deleted {
@@ -86,7 +85,7 @@ func (f *deletedFinder) result() []DeletedImage {
 	})
 }
 
-// checkManifest finds out whether a manifest or only a tag of it was deleted.
+// checkManifest finds out whether the manifest itself was deleted, or only one of its tags.
 func (f *deletedFinder) checkManifest(ctx context.Context, repository string, d digest.Digest) error {
 	rec, err := f.records.Read(ctx, db.ManifestKey(repository, d))
 	if err != nil {
@@ -170,8 +169,8 @@ func (f *deletedFinder) findDeletedTags(ctx context.Context, repository string, 
 	return nil
 }
 
-// deletedWithRepository reports whether a manifest was deleted with its
-// repository, which is listed instead.
+// deletedWithRepository reports whether a manifest was deleted together with its repository. In that case, the
+// result of Deleted contains the repository instead of the manifest.
 func (f *deletedFinder) deletedWithRepository(ctx context.Context, repository string, rec *format.Record) (bool, error) {
 	removal, err := f.ReadRemoval(ctx, repository)
 	if err != nil || !removal.Includes(rec) {

@@ -35,13 +35,14 @@ func (c *Collector) SpaceInParts(ctx context.Context, within string, unique bool
 	return m.list, m.total, fits, err
 }
 
-// GarbageInParts is Garbage in parts of about most reviews. Unless all is set, it extrapolates from the first.
+// GarbageInParts is like Garbage, but works in partitions. The parameter named most is the approximate number of
+// reviews in a partition. Unless the parameter all is true, it measures only the first partition and extrapolates.
 func (c *Collector) GarbageInParts(ctx context.Context, most int, all bool) (Garbage, error) {
 	return c.garbage(ctx, most, all)
 }
 
-// NeededAtOnce returns how many pending reviews areNeeded skips, and which of these would in fact
-// change something.
+// NeededAtOnce returns the number of pending reviews that the fast path (areNeeded) skips. It also returns the
+// skipped reviews that would in fact have changed something.
 func (c *Collector) NeededAtOnce(ctx context.Context) (decided int, wrong []db.Review, err error) {
 	var reviews []db.Review
 	if err := c.eachPendingReview(ctx, func(review db.Review) error { reviews = append(reviews, review); return nil }); err != nil {

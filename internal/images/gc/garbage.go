@@ -16,8 +16,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// Garbage is the size of unreferenced data that has not been removed yet.
-// Replicas count once.
+// Garbage is the size of unreferenced data that has not been removed yet. Data is counted once, however many
+// replicas it has.
 type Garbage struct {
 	// Blobs and Bytes count the parts of deleted images, and blobs that have waited for
 	// a manifest for more than an hour. They are removed after the grace period.
@@ -33,9 +33,8 @@ func (c *Collector) Garbage(ctx context.Context) (Garbage, error) {
 	return c.garbage(ctx, maxSpaceBlobs, true)
 }
 
-// garbage measures unreferenced data in partitions. The parameter most is the approximate number of
-// reviews in a partition. Unless the parameter all is true, it measures only the first partition and
-// extrapolates.
+// garbage measures unreferenced data in partitions. The parameter named most is the approximate number of reviews
+// in a partition. Unless the parameter all is true, it measures only the first partition and extrapolates.
 func (c *Collector) garbage(ctx context.Context, most int, all bool) (Garbage, error) {
 	pending := 0
 	if err := c.eachPendingReview(ctx, func(db.Review) error { pending++; return nil }); err != nil {
@@ -76,8 +75,8 @@ type garbageSum struct {
 
 	mu    sync.Mutex
 	found Garbage
-	// orphans holds the result of images.Store.Orphans for each repository with a deleted
-	// manifest. It is complete before blobs are examined.
+	// orphans contains the result of images.Store.Orphans for each repository that has a deleted manifest. The map
+	// is filled completely before any blob is examined.
 	orphans map[string]map[digest.Digest]bool
 }
 
@@ -191,7 +190,7 @@ func (c *Collector) eachPendingReview(ctx context.Context, f func(db.Review) err
 	return g.Wait()
 }
 
-// addManifest counts a manifest if it is deleted and still has its content.
+// addManifest adds a manifest to the garbage total if the manifest is deleted and still has its content.
 func (w *garbageSum) addManifest(ctx context.Context, repository string, d digest.Digest) error {
 	rec, err := w.records.Read(ctx, db.ManifestKey(repository, d))
 	if err == nil && db.Restorable(rec) {
@@ -203,7 +202,7 @@ func (w *garbageSum) addManifest(ctx context.Context, repository string, d diges
 	return err
 }
 
-// addBlob counts a blob if no image needs it.
+// addBlob adds a blob to the garbage total if no image needs it.
 func (w *garbageSum) addBlob(ctx context.Context, d digest.Digest) error {
 	rec, err := w.records.Read(ctx, db.BlobKey(d))
 	if err != nil || !db.Visible(rec) && !db.Revivable(rec) {
@@ -270,7 +269,7 @@ const (
 	maxMeasured = 20_000
 )
 
-// measureGarbage updates the metrics if that is due.
+// measureGarbage measures the garbage for the metrics, if a new measurement is due.
 func (c *Collector) measureGarbage(ctx context.Context) {
 	now := c.opt.Now()
 	if last := c.Stats().Measured; now.Sub(last).Abs() < measureInterval {

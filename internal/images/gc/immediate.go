@@ -11,13 +11,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// collectNow removes the garbage that is waiting for the end of a grace period: deleted manifests and
-// the data that only they need. Like a purge, it needs all groups and keeps objects with a recent
-// back-reference, whose reference may still be written. A recently pushed layer stays until a manifest
-// has referred to it.
+// collectNow immediately removes the garbage that would otherwise wait for the end of a grace period: deleted
+// manifests, and the data that only these manifests need. Like a purge, it needs all groups. It keeps an object
+// with a recent back-reference, because the reference may still be written. It also keeps a recently pushed layer
+// until a manifest has referred to the layer.
 //
-// A client that has just found a layer here, but has not pushed its manifest
-// yet, may have to push the layer again.
+// A client that has just found a layer in this registry, but has not pushed its manifest yet, may have to push the
+// layer again.
 func (r *collection) collectNow(ctx context.Context) error {
 	r.immediate = true
 	p := &purge{collection: r, request: Purge{By: collectorActor, DryRun: r.dryRun}, gentle: r.only != nil}
@@ -108,7 +108,7 @@ func (r *collection) awaitsManifest(ctx context.Context, review db.Review) (bool
 	return true, nil
 }
 
-// countPurged adds the result of a purge to that of the run.
+// countPurged adds the result of a purge to the result of the garbage collection run.
 func (r *collection) countPurged(p *purge, review db.Review, err error) error {
 	if errors.Is(err, ErrPushInProgress) {
 		r.Postponed++
@@ -141,8 +141,9 @@ func (r *collection) spared(rec *format.Record) bool {
 	return r.sparesExpired && db.Expired(rec) && r.RestorableUntil(rec).After(r.now)
 }
 
-// sparedTag reports whether the manifest d must stay for a tag that a retention rule deleted.
-// A rule deletes only the tag while an index needs the manifest.
+// sparedTag reports whether the manifest d must be kept so that the tag t, which a retention rule deleted, can be
+// restored. This case arises because a rule deletes only the tag, not the manifest, as long as an index needs the
+// manifest.
 func (r *collection) sparedTag(t *db.Tag, d digest.Digest) bool {
 	expired := t.Digest == "" && db.IsRuleActor(t.By) && len(t.History) > 0 && t.History[0].Digest == d
 	return r.sparesExpired && expired && t.Set.Add(r.opt.Grace).After(r.now)

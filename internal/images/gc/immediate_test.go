@@ -60,8 +60,8 @@ func TestReviewNow(t *testing.T) {
 	}
 }
 
-// When the storage is full, the uploads that have been idle longest are
-// removed, but never one that a client may still be using.
+// When the storage is full, the uploads that have been idle longest are removed, but never an upload that a client
+// may still be using.
 func TestUnfinishedUploadsMakeRoom(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
 	old, next, busy := a.Part(1, 300_000), a.Part(2, 400_000), a.Part(3, 500_000)
@@ -97,7 +97,7 @@ func TestUnfinishedUploadsMakeRoom(t *testing.T) {
 	a.Pass(30)
 }
 
-// slowly returns one byte per read, and calls pause before each.
+// slowly is a reader that returns one byte per read, and calls the function pause before each read.
 type slowly struct {
 	left  []byte
 	pause func()
@@ -113,7 +113,7 @@ func (r *slowly) Read(b []byte) (int, error) {
 	return n, nil
 }
 
-// An upload whose client still sends is not abandoned, however slowly it sends.
+// An upload is not removed while its client is still sending data, however slowly the data arrives.
 func TestSlowUploadStays(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
 	slow := a.Part(1, 300_000)

@@ -38,7 +38,7 @@ func newInterrupted(groups *imagestest.MemStore) *interrupted {
 	return s
 }
 
-// interrupt arranges for by to run after the given number of operations.
+// interrupt arranges for the function in the parameter by to run after the given number of storage operations.
 func (s *interrupted) interrupt(operations int64, by func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -87,9 +87,9 @@ func (s *interrupted) Write(ctx context.Context, group uint32, key string, w kv.
 	return s.MemStore.Write(ctx, group, key, w)
 }
 
-// An image pushed during the eviction of a mirrored image stays intact, at
-// whichever operation the push interleaves. Such pushes can come through a
-// registry that does not mirror the same names.
+// An image that is pushed during the eviction of a mirrored image stays intact, at whichever storage operation of
+// the eviction the push happens. Such a push can arrive through a registry that does not mirror the same repository
+// names.
 func TestPushDuringEviction(t *testing.T) {
 	mirrored := upstreamImage(t, 0)
 	subject := describe(mirrored.manifest, v1.MediaTypeImageManifest)
@@ -183,8 +183,7 @@ func TestPushDuringEviction(t *testing.T) {
 	}
 }
 
-// A registry that is killed while evicting an image leaks nothing, and removes
-// nothing that other images need.
+// If a registry is killed while it evicts an image, no data leaks, and nothing that other images need is removed.
 func TestKilledRemovals(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -227,9 +226,9 @@ func TestKilledRemovals(t *testing.T) {
 	}
 }
 
-// An undelete or a conditional push reuses the timestamp of the previous
-// version. Garbage collection must not mistake its list entry for an orphan, at
-// whichever operation it interleaves.
+// An undelete or a conditional push reuses the timestamp of the previous version. Garbage collection must not
+// mistake the resulting list entry for an orphan, at whichever storage operation of the request the collection
+// runs.
 func TestConditionalWritesStayListed(t *testing.T) {
 	for name, set := range map[string]func(ctx context.Context, s *images.Store, m *db.Manifest) error{
 		"undelete": func(ctx context.Context, s *images.Store, _ *db.Manifest) error {

@@ -18,12 +18,12 @@ import (
 const (
 	// reviewBatch is the number of reviews whose reads are batched.
 	reviewBatch = 128
-	// maxBackrefsRead limits how many back-references of a subject are followed,
-	// newest first.
+	// maxBackrefsRead limits how many back-references of one object the fast path follows. It follows the newest
+	// back-references first.
 	maxBackrefsRead = 4
 )
 
-// subject is the object of a review, with its back-references.
+// subject is the blob or manifest that a review examines, together with its back-references.
 type subject struct {
 	record, list string
 	kind         db.ReviewKind
@@ -33,8 +33,8 @@ type subject struct {
 	tags         []string // for each back-reference, the tag's name, or "" for a manifest
 }
 
-// countReviews adds the reviews of an hour to the total for the progress. It ignores errors, which
-// runHour will report.
+// countReviews adds the number of reviews in an hour to the total that the progress report shows. It ignores
+// errors, because runHour will report them.
 func (r *collection) countReviews(ctx context.Context, hour int64) {
 	for shard := range db.ReviewShards {
 		if list, err := r.records.ListEverywhere(ctx, db.ReviewList(hour, shard)); err == nil {
@@ -64,9 +64,8 @@ func (r *collection) reviewAll(ctx context.Context, due []db.Review) error {
 	return nil
 }
 
-// areNeeded reports which reviews can be skipped because their subject is still
-// referenced. It is conservative: it skips a review only if all groups have the
-// same records and none of them is marked for deletion.
+// areNeeded reports which reviews can be skipped because their subject is still referenced. It is conservative: it
+// skips a review only if all groups have the same records and none of these records is marked for deletion.
 func (r *collection) areNeeded(ctx context.Context, reviews []db.Review) []bool {
 	needed := make([]bool, len(reviews))
 	if r.immediate {

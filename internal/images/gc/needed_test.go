@@ -12,8 +12,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
-// areNeeded skips only reviews that would change nothing, at every stage in the
-// life of every kind of object.
+// areNeeded may skip a review only if the review would change nothing. The test checks this for every kind of
+// object, at every stage of the object's life.
 func TestNeededAtOnce(t *testing.T) {
 	for _, groups := range [][]uint32{{1}, {1, 2, 3}} {
 		a := imagestest.NewRegistry(t, imagestest.NewMemStore(groups...))
@@ -34,7 +34,7 @@ func TestNeededAtOnce(t *testing.T) {
 	}
 }
 
-// The progress of a run ends at the total that was reported at its start.
+// When a run ends, its reported progress equals the total that it reported at its start.
 func TestProgressOfARun(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	for i := range 30 {

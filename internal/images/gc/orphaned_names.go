@@ -11,11 +11,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// A tag's list entry is added before its record is written and dropped after
-// its record is removed, so the list never misses a tag. A process that crashes
-// in between leaves an orphaned name: an entry without a tag. Pushes and
-// deletions schedule a review of the manifest before they change its tags, so
-// the pending reviews lead to such names long before the reviews are due.
+// A tag's list entry is added before its record is written and dropped after its record is removed, so the list
+// never misses a tag. A process that crashes in between leaves an orphaned name: an entry without a tag. Pushes and
+// deletions schedule a review of the manifest before they change its tags, so the collector can find orphaned names
+// through the pending reviews, long before these reviews are due.
 
 // removeOrphanedNames removes the orphaned names that pushes and deletions left in the tag lists
 // during the given time range.

@@ -42,15 +42,13 @@ type SharedBlob struct {
 	User   string // the digest of a manifest, or a repository, that refers to the blob
 }
 
-// Purge removes a blob, or a manifest with the blobs that only it needs, from
-// every group. There is no grace period, and nothing can be restored. It fails
-// with *InUseError while the target is referenced, with *PolicyError if one of
-// its tags is immutable, and with ErrManifestUnknown if the repository has no
-// such manifest or blob. Every group must answer. Readers of removed blobs
-// fail.
+// Purge removes a blob, or a manifest with the blobs that only it needs, from every group. There is no grace
+// period, and nothing can be restored. It fails with *InUseError while the target is referenced, with *PolicyError
+// if one of its tags is immutable, and with ErrManifestUnknown if the repository has no such manifest or blob.
+// Every group must answer. Reads of the removed blobs that are in progress fail.
 //
-// Purge takes the steps of a deletion, so either it sees the back-reference of
-// a concurrent push, or the push finds that the content is missing.
+// Purge takes the steps of a deletion, so either it sees the back-reference of a concurrent push, or the push finds
+// that the content is missing.
 func (c *Collector) Purge(ctx context.Context, request Purge) (done Purged, err error) {
 	if err := images.CheckRepository(request.Repository); err != nil {
 		return done, err
@@ -92,20 +90,19 @@ type purge struct {
 	*collection
 	request Purge
 	result  Purged
-	// The field evicts is true when the purge evicts a mirrored image from the cache. Rules do not
-	// protect its tags, because it can be fetched again. Pushed content stays, even if it is deleted
-	// but restorable, or is a blob that awaits its manifest.
+	// evicts is true if the purge evicts a mirrored image from the cache. Rules do not protect the tags of such an
+	// image, because the image can be fetched again. An eviction never removes pushed content, not even a deleted
+	// but restorable image, or a blob whose manifest has not arrived yet.
 	evicts bool
-	// mirrored returns when a blob was mirrored, if evicts is set.
+	// mirrored returns the time at which a blob was mirrored. It is used only if the field evicts is true.
 	mirrored func(d digest.Digest) format.Timestamp
 	// If gentle is true, content is moved to the trash, where current readers can still read it,
 	// instead of being removed immediately.
 	gentle bool
 }
 
-// manifest deletes a manifest, erases its record, and removes the blobs that
-// nothing else needs. found is false if there is no such manifest. If the
-// manifest is pushed again concurrently, the purge starts over.
+// manifest deletes a manifest, erases its record, and removes the blobs that nothing else needs. The result found
+// is false if there is no such manifest. If the manifest is pushed again concurrently, the purge starts over.
 func (p *purge) manifest(ctx context.Context) (found bool, err error) {
 	var references []db.Reference
 	key := db.ManifestKey(p.request.Repository, p.request.Digest)
@@ -235,8 +232,8 @@ func (p *purge) checkEvictable(rec *format.Record) error {
 	return nil
 }
 
-// checkDeletable returns an error if a rule protects a tag, and with it the
-// tag's manifest.
+// checkDeletable returns an error if a rule protects a tag from deletion. The rule then also protects the tag's
+// manifest.
 func (p *purge) checkDeletable(tag string) error {
 	if p.evicts {
 		return nil
@@ -264,8 +261,8 @@ func (p *purge) delete(ctx context.Context) error {
 	})
 }
 
-// blob removes a blob from the repository, and its content if no other repository has it. If a
-// manifest still needs the blob, the result user names that manifest.
+// blob removes a blob from the repository. It also removes the blob's content if no other repository has the blob.
+// If a manifest still needs the blob, the result user names that manifest.
 func (p *purge) blob(ctx context.Context, d digest.Digest) (user string, err error) {
 	repository := p.request.Repository
 	if !p.dryRun { // schedule a review, so that garbage collection completes the purge if it is interrupted
@@ -329,9 +326,8 @@ func (p *purge) removeBlob(ctx context.Context, d digest.Digest) (user string, e
 	return "", p.removeContent(ctx, d)
 }
 
-// waitsForManifest reports whether a client has pushed a blob to the repository
-// since the blob was mirrored. Garbage collection removes the blob if no
-// manifest follows.
+// waitsForManifest reports whether a client has pushed a blob to the repository since the blob was mirrored. The
+// purge keeps such a blob, and garbage collection removes it later if no manifest follows.
 func (p *purge) waitsForManifest(ctx context.Context, d digest.Digest) (bool, error) {
 	if !p.evicts {
 		return false, nil
@@ -371,8 +367,7 @@ func (p *purge) removeContent(ctx context.Context, d digest.Digest) error {
 	return nil
 }
 
-// mayReturn reports whether a removed link must still keep its blob, because an
-// undelete may restore the link.
+// mayReturn reports whether an undelete may still restore a removed link. If so, the link's blob must be kept.
 func (p *purge) mayReturn(link *format.Record) bool {
 	return (p.evicts || p.only != nil) && link.Attrs[db.AttrPurged] == nil && p.RestorableUntil(link).After(p.now)
 }

@@ -122,7 +122,7 @@ func TestPurgeNeedsEveryGroup(t *testing.T) {
 	require.Zero(t, blobs)
 }
 
-// A purge does not remove a blob that a push in progress may need.
+// A purge does not remove a blob if a push that is still in progress may need the blob.
 func TestPurgeRespectsPushInProgress(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
 	layer := imagestest.PutBlob(t, s, "r", []byte("layer"))
@@ -183,8 +183,8 @@ func TestPurgedAfterDeletion(t *testing.T) {
 	}
 }
 
-// If an image is pushed again at any point during its purge, the new push is
-// either removed too or left intact.
+// If an image is pushed again at any point during its purge, the newly pushed image is either removed completely or
+// left intact.
 func TestPurgeWithConcurrentPush(t *testing.T) {
 	for _, deleted := range []bool{false, true} {
 		for at, ended := int64(1), false; !ended; at += stride(3) {

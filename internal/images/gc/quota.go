@@ -27,7 +27,8 @@ type QuotaUsage struct {
 	Repositories []string `json:"-"`
 }
 
-// Percent returns how much of the tighter limit is used.
+// Percent returns the usage as a percentage of the limit. If both bytes and tags are limited, it returns the higher
+// percentage.
 func (u QuotaUsage) Percent() int64 {
 	percent := func(used, limit int64) int64 {
 		if limit == 0 {
@@ -38,8 +39,8 @@ func (u QuotaUsage) Percent() int64 {
 	return max(percent(u.Bytes, u.MaxBytes), percent(u.Tags, u.MaxTags))
 }
 
-// Quotas returns the usage of the quotas that apply to the named repository and to the repositories
-// below it, fullest first. An empty name selects all repositories.
+// Quotas returns the usage of the quotas that apply to the named repository and to the repositories below it,
+// sorted with the fullest quota first. An empty name selects all repositories.
 func (c *Collector) Quotas(ctx context.Context, within string) ([]QuotaUsage, error) {
 	rules := c.Rules()
 	if rules == nil || len(rules.Quotas) == 0 {
@@ -114,11 +115,10 @@ func (c *Collector) repositoriesWithBlobs(ctx context.Context) ([]string, error)
 	return slices.Sorted(maps.Keys(names)), err
 }
 
-// FreeQuota permanently removes the deleted images of some repositories, including those that
-// retention rules deleted, so that their layers no longer count towards quotas. Deleted images
-// of other repositories remain restorable. Content that no other repository needs goes to the
-// trash. FreeQuota fails with *db.PolicyError unless each repository has a quota of bytes. It
-// needs every group, and can be repeated after an interruption.
+// FreeQuota permanently removes the deleted images of some repositories, including those that retention rules
+// deleted, so that their layers no longer count towards quotas. Deleted images of other repositories remain
+// restorable. Content that no other repository needs goes to the trash. FreeQuota fails with *db.PolicyError unless
+// each repository has a quota that limits bytes. It needs every group, and can be repeated after an interruption.
 func (c *Collector) FreeQuota(ctx context.Context, repositories []string) (Result, error) {
 	r := &collection{Collector: c, seen: make(map[string]bool), now: c.opt.Now(), only: make(map[string]bool)}
 	for _, repository := range repositories {

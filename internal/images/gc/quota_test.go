@@ -54,7 +54,7 @@ func TestFreeQuota(t *testing.T) {
 		require.ErrorIs(t, push(), db.ErrDenied)
 		require.Equal(t, usage.Bytes, used())
 
-		// Another team has deleted an image with the same layers, and then the layers.
+		// Another team has deleted an image with the same layers, and has then deleted the layers too.
 		other := imagestest.PutImage(t, a.Store, "other", 1, "1")
 		require.NoError(t, a.DeleteManifest(t.Context(), "other", other.Digest, ""))
 		for _, blob := range other.Document().Blobs() {

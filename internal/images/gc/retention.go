@@ -38,10 +38,10 @@ func (e *Expired) String() string {
 	return fmt.Sprintf("%s (rule %q: %s)", name, e.Rule, e.Why)
 }
 
-// ApplyRetention deletes the tags and manifests that the retention rules do not keep, and calls the
-// function report for each. A dry run only reports them. Deleted images can be restored within the
-// grace period. It reads the lists of all repositories that have rules, and deletes nothing unless all
-// groups answer.
+// ApplyRetention deletes the tags and manifests that the retention rules do not keep, and calls the function report
+// for each of them. A dry run only calls report, and deletes nothing. Deleted images can be restored within the
+// grace period. It reads the lists of all repositories that have rules, and deletes nothing unless all groups
+// answer.
 func (c *Collector) ApplyRetention(ctx context.Context, dry bool, report func(Expired)) error {
 	ctx = kv.UseReserve(ctx)
 	if c.opt.Origin != "" {
@@ -80,7 +80,7 @@ func (c *Collector) ApplyRetention(ctx context.Context, dry bool, report func(Ex
 	return nil
 }
 
-// retainer applies retention rules to a repository. docs/policies.md lists its guarantees.
+// retainer applies retention rules to a repository. Its guarantees are described in docs/policies.md.
 type retainer struct {
 	*Collector
 	repository string
@@ -92,7 +92,8 @@ type retainer struct {
 	tags       map[string]*candidate // the candidates, by tag name
 }
 
-// candidate is a tag that a rule applies to, as it was when the rules were evaluated.
+// candidate is a tag that a retention rule applies to. It records the tag's state at the time when the rules were
+// evaluated.
 type candidate struct {
 	db.TagChange           // Digest is "" if the name is listed but the tag does not exist
 	pushed       time.Time // the time of the last push, even if that push did not change the manifest
@@ -110,7 +111,7 @@ func (r *retainer) run(ctx context.Context) (err error) {
 	for _, e := range expired {
 		byDigest[e.Digest] = append(byDigest[e.Digest], e)
 	}
-	for _, e := range expired { // oldest first, with all expired tags of its manifest
+	for _, e := range expired { // oldest first; each manifest is handled with all its expired tags
 		tags := byDigest[e.Digest]
 		if delete(byDigest, e.Digest); len(tags) == 0 {
 			continue
@@ -125,8 +126,8 @@ func (r *retainer) run(ctx context.Context) (err error) {
 // maxConcurrentTags limits how many tags are read at the same time.
 const maxConcurrentTags = 16
 
-// readCandidates fills r.tags. Attached and immutable tags are not candidates, so they do
-// not count towards "newest" either.
+// readCandidates fills r.tags. Attached and immutable tags are not candidates, so a rule that keeps the newest tags
+// does not count them either.
 func (r *retainer) readCandidates(ctx context.Context) error {
 	list, err := r.records.List(ctx, db.TagsList(r.repository))
 	if err != nil {
@@ -157,9 +158,8 @@ func (r *retainer) readCandidates(ctx context.Context) error {
 
 func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
 
-// expiredTags returns the tags that no rule keeps, oldest first. An undeleted tag keeps its original
-// age, so that it does not displace newer tags, but it is kept for one grace period after the
-// undelete.
+// expiredTags returns the tags that no rule keeps, oldest first. An undeleted tag keeps its original age, so that
+// it does not displace newer tags. Whatever its age, it does not expire for one grace period after the undelete.
 func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err error) {
 	if err := r.readCandidates(ctx); err != nil {
 		return nil, err
@@ -189,8 +189,8 @@ func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err erro
 	return expired, nil
 }
 
-// lastPull returns the latest time at which a manifest, or a manifest below it in an index,
-// may have been pulled. It is zero if there was no pull.
+// lastPull returns the latest time at which a manifest may have been pulled. For an index, pulls of the manifests
+// below it are included. The result is zero if there was no pull.
 func (r *retainer) lastPull(ctx context.Context, top digest.Digest) (last time.Time, err error) {
 	if r.pulled.Damaged() { // the list of pulls is damaged, so it may lack any pull
 		return r.now, nil
@@ -301,8 +301,8 @@ func (r *retainer) deleteUnlessUsed(ctx context.Context, d digest.Digest, by str
 			return nil
 		}
 		if expiring[tag] {
-			// The manifest is already marked for deletion, so if this read misses a concurrent push,
-			// that push writes the manifest again.
+			// Check whether the tag was pushed again. If this read misses a concurrent push, nothing is lost: the
+			// manifest is already marked for deletion, so that push writes the manifest again.
 			if renewed, err := r.renewed(ctx, tag); err != nil || !renewed {
 				return cmp.Or(err, r.CheckDeletable(r.repository, tag))
 			}
@@ -317,8 +317,8 @@ func (r *retainer) deleteUnlessUsed(ctx context.Context, d digest.Digest, by str
 	return err == nil, err
 }
 
-// deleteUntagged deletes manifests that have been untagged for too long.
-// Referrers live as long as their subject.
+// deleteUntagged deletes manifests that have been untagged for too long. A referrer is kept for as long as its
+// subject exists.
 func (r *retainer) deleteUntagged(ctx context.Context) error {
 	rule := policy.Untagged(r.rules)
 	if rule == nil {
@@ -378,8 +378,8 @@ func (r *retainer) untaggedSince(ctx context.Context, d digest.Digest) (since ti
 		if err != nil {
 			return since, err
 		}
-		// If the digest tag is the only tag that the image ever had, it was set to
-		// pin the image.
+		// If the digest tag (sha256-HEX) is the only tag that the image ever had, the tag was set to pin the image,
+		// so it keeps the image.
 		if t.Digest == d && (len(tags) == 1 || !r.images.GoesWithImage(r.repository, name, d)) {
 			return since, nil
 		}

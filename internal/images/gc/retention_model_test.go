@@ -20,7 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
-// retentionBug is a planted bug: the registry is driven so that it behaves as if it had it.
+// retentionBug is a planted bug. The test drives the registry so that the registry behaves as if it had the bug.
 type retentionBug string
 
 const (
@@ -87,7 +87,7 @@ func newRetentionHistory(t *testing.T, seed uint64, bug retentionBug) *retention
 	return h
 }
 
-// push sets a tag to one of a few images, a third of which are indexes.
+// push points a tag at one of a few images. A third of these images are indexes.
 func (h *retentionHistory) push(name string, seed uint64) {
 	old, exists := h.tags[name]
 	image := old.image
@@ -155,7 +155,8 @@ func (h *retentionHistory) digestOf(name string) digest.Digest {
 	return t.Digest
 }
 
-// keeps reports whether the rules keep a tag if pulls count for slack longer than configured.
+// keeps reports whether the rules keep a tag, assuming that a pull protects the tag for longer than configured. The
+// parameter slack is the extra time.
 func (h *retentionHistory) keeps(name string, slack time.Duration) bool {
 	tag := h.tags[name]
 	if name == immutableTag || h.Now.Sub(tag.restored) < h.DB().Options().Grace {
@@ -180,7 +181,7 @@ func (h *retentionHistory) keeps(name string, slack time.Duration) bool {
 	return false
 }
 
-// collect runs what "garbage-collect --now" runs, and compares the result with the model.
+// collect does the same work as the command "garbage-collect --now", and compares the result with the model.
 func (h *retentionHistory) collect() error {
 	c := gc.New(h.Store, gc.Options{})
 	reported := map[string]bool{}

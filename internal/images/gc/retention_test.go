@@ -127,8 +127,8 @@ func TestRetentionOfUntaggedManifests(t *testing.T) {
 	}
 }
 
-// Pull times are stored by day. An untagged manifest is still kept for the full
-// period after its last pull.
+// Pull times are stored with a precision of one day. Despite this rounding, an untagged manifest is kept for the
+// full period after its last pull.
 func TestRetentionOfPulledDigests(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	a.DB().SetRules(&policy.Rules{Retention: []policy.Retention{{Name: "sweep", Repositories: policy.Patterns{"**"}, Untagged: 2 * time.Hour}}})
@@ -148,8 +148,8 @@ func retentionRule(r policy.Retention) *policy.Rules {
 	return &policy.Rules{Retention: []policy.Retention{r}}
 }
 
-// A tag that is pushed again while the rules are being applied stays, whether it would have
-// been deleted with its image or alone.
+// If a tag is pushed again while the rules are being applied, the tag is kept. This is true whether the rule would
+// have deleted the tag with its image or only the tag.
 func TestRetentionSparesConcurrentPush(t *testing.T) {
 	for _, shared := range []bool{false, true} {
 		a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
@@ -233,8 +233,8 @@ func TestDigestTagGoesWithItsImage(t *testing.T) {
 	}
 }
 
-// A rule deletes only the tag of a platform while an index needs the manifest. The tag must
-// stay restorable when a user then deletes the index.
+// As long as an index needs the manifest of a platform, a rule deletes only that manifest's tag. The tag must stay
+// restorable when a user then deletes the index.
 func TestCollectNowSparesExpiredTagOfPlatform(t *testing.T) {
 	for _, includeExpired := range []bool{false, true} {
 		a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))

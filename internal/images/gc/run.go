@@ -74,7 +74,7 @@ type collection struct {
 	// sparesExpired keeps the grace period of images that retention rules
 	// deleted, even if immediate is set.
 	sparesExpired bool
-	// If the set called only is not nil, an immediate run is limited to the repositories in it.
+	// only, if not nil, is the set of repositories that an immediate run is limited to.
 	only   map[string]bool
 	rate   *rate.Limiter // nil means unlimited
 	report func(Decision)
@@ -85,15 +85,13 @@ type collection struct {
 	done, all int                 // processed and total entries of the review lists
 }
 
-// Run executes the reviews that are due, and removes unreferenced data. It is
-// safe while clients push and pull, and on several registries concurrently. It
-// removes nothing unless every group answers and is balanced, with each record
-// on the node that owns it. The cost depends on the number of pushes and
-// deletions, not on the size of the registry.
+// Run executes the reviews that are due, and removes unreferenced data. It is safe while clients push and pull, and
+// on several registries concurrently. It removes nothing unless every group answers and is balanced, with each
+// record on the node that owns it. The cost depends on the number of pushes and deletions, not on the size of the
+// registry.
 //
-// The reviews of an hour are executed when the hour is due, and again a grace
-// period later to include reviews that arrived late. Their lists are then
-// removed. The next run continues an interrupted one.
+// The reviews of an hour are executed when the hour is due, and again a grace period later to include reviews that
+// arrived late. Their lists are then removed. If a run is interrupted, the next run continues its work.
 func (c *Collector) Run(ctx context.Context, opt RunOptions) (Result, error) {
 	ctx = kv.Reclaim(ctx)
 	r := &collection{Collector: c, dryRun: opt.DryRun, report: opt.Found, seen: make(map[string]bool), now: c.opt.Now()}
@@ -152,9 +150,8 @@ func (c *Collector) Run(ctx context.Context, opt RunOptions) (Result, error) {
 	return r.Result, err
 }
 
-// reviewCursor records the progress of the collector, which processes each hour twice. The first pass
-// has covered the hours up to the field due, and the second pass has covered the hours before the
-// field final.
+// reviewCursor records the progress of the collector, which processes each hour twice. The field due is the last
+// hour that the first pass has covered. The second pass has covered all hours before the hour in the field final.
 type reviewCursor struct {
 	due, final int64
 	reset      bool // the stored record must be replaced whatever its timestamp is
@@ -162,8 +159,8 @@ type reviewCursor struct {
 	orphansUntil time.Time
 }
 
-// readCursor returns the stored cursor. If the cursor is lost or ahead of the
-// clock, it returns one that precedes all reviews.
+// readCursor returns the stored cursor. If the cursor is lost or ahead of the clock, it returns a cursor that
+// precedes all reviews.
 func (r *collection) readCursor(ctx context.Context) (c reviewCursor, err error) {
 	rec, err := r.records.Read(ctx, db.CollectorCursorKey)
 	if err != nil {
@@ -205,8 +202,8 @@ func (r *collection) writeCursor(ctx context.Context, c reviewCursor) error {
 	return err
 }
 
-// reviewHours yields the hours in a range that have reviews. groups is the
-// number of groups that must answer.
+// reviewHours yields the hours in a range that have reviews. The parameter groups is the number of groups that must
+// answer.
 func (c *Collector) reviewHours(ctx context.Context, groups int, from, to int64) iter.Seq2[int64, error] {
 	return c.records.Hours(ctx, groups, max(from, format.FirstHour(db.HourOf(c.opt.Now()))), to, func(hour int64) (lists []string) {
 		for shard := range db.ReviewShards {
@@ -274,8 +271,8 @@ func (r *collection) remember(key string) {
 	r.seen[key] = true
 }
 
-// review executes a review. A failed compare-and-swap means that a concurrent
-// request is using the object and has scheduled another review.
+// review executes a review. A failed compare-and-swap is not an error: it means that a concurrent request is using
+// the object and has scheduled another review.
 func (r *collection) review(ctx context.Context, review db.Review) error {
 	err := r.wait(ctx)
 	if err != nil {
@@ -299,7 +296,7 @@ func (r *collection) review(ctx context.Context, review db.Review) error {
 	return err
 }
 
-// postpone counts an object as still needed, and schedules its next review.
+// postpone records in the run's result that an object is still needed, and schedules the object's next review.
 func (r *collection) postpone(ctx context.Context, review db.Review) error {
 	r.Postponed++
 	if r.immediate { // a review is already scheduled
@@ -317,7 +314,7 @@ func (r *collection) reschedule(ctx context.Context, review db.Review) error {
 	return r.ScheduleReviews(ctx, r.records.Now(), review)
 }
 
-// nextReview returns when a review that is scheduled now will be due.
+// nextReview returns the time at which a review will be due if it is scheduled now.
 func (r *collection) nextReview() time.Time { return format.StartOfHour(r.NextReviewHour()) }
 
 // reportDecision passes a decision to the caller.
@@ -390,15 +387,15 @@ func (c *Collector) Pending(ctx context.Context, found func(Decision)) (reviews 
 	return reviews, first, last, nil
 }
 
-// FreeBy returns when the space of deleted images will be free, given the time
-// at which their last review is due. Links and blobs wait two grace periods
-// each, the first of which has already begun, and the trash adds its own delay.
+// FreeBy returns the time by which the space of deleted images will have been reclaimed. The parameter due is the
+// time at which their last review is due. Links and blobs each wait for two grace periods, the first of which has
+// already begun, and the trash then adds its own delay.
 func (c *Collector) FreeBy(due time.Time) time.Time {
 	return due.Add(3*(c.opt.Grace+timescale.Hour) + 2*timescale.Hour)
 }
 
-// unanimous reports whether every group holds this version of a record. Otherwise, a repair could
-// bring the record back after its removal.
+// unanimous reports whether every group stores this version of a record. If a group has another version, a repair
+// could bring the record back after its removal.
 func (r *collection) unanimous(ctx context.Context, rec *format.Record) (bool, error) {
 	return r.records.Unanimous(ctx, rec)
 }
@@ -411,7 +408,7 @@ func (r *collection) remove(ctx context.Context, rec *format.Record) error {
 	return r.records.Remove(ctx, db.Tombstone(rec, r.records.Now()), rec)
 }
 
-// condemn marks an unused record for deletion at the next review.
+// condemn marks an unused record for deletion. The record is removed at its next review.
 func (r *collection) condemn(ctx context.Context, review db.Review, rec *format.Record) error {
 	r.Condemned++
 	r.reportDecision(Condemned, review, 0, r.nextReview())
@@ -434,9 +431,9 @@ const runInterval = timescale.Hour / 3
 
 func nextPause() time.Duration { return runInterval*2/3 + rand.N(runInterval*2/3) }
 
-// firstPause returns the delay of the first run after startup. The parameter last is the time since
-// any registry completed a run. Subtracting it ensures that a registry that restarts frequently still
-// collects garbage.
+// firstPause returns the delay of the first run after startup. The parameter named last is the time that has passed
+// since any registry completed a run. That time is subtracted from the delay, so that a registry that restarts
+// frequently still collects garbage.
 func firstPause(last time.Duration) time.Duration {
 	return max(runInterval/20, nextPause()-max(last, 0))
 }

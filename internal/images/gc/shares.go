@@ -2,9 +2,8 @@ package gc
 
 import "context"
 
-// Shares records the space of all repositories and how they share blobs. It can
-// compute sizes for a user who may see only some repositories, without
-// revealing anything about the hidden ones.
+// Shares records the space of all repositories and how they share blobs. It can compute sizes for a user who may
+// see only some repositories, without revealing anything about the other repositories.
 type Shares struct {
 	List  []Space // sorted by name
 	Total Space
@@ -15,20 +14,19 @@ type Shares struct {
 	sets []set
 }
 
-// set is a node in a trie of repository sets. It represents its parent set, whose index is in the
-// field before, plus one repository that comes later in the list than all of the parent's
-// repositories.
+// set is a node in a trie of repository sets. The field before is the index of the parent node. A node represents
+// the parent's set plus one more repository, which comes later in the list than all of the parent's repositories.
 type set struct {
 	before     int32
 	repository int32 // index in the list; -1 for a repository that was not requested
-	// bytes is initially the size of the blobs that belong to exactly this set of repositories.
-	// newShares then adds the bytes of the set's descendants in the trie, that is, of blobs that later
-	// repositories also have.
+	// bytes is initially the total size of the blobs that belong to exactly this set of repositories and to no
+	// other repository. newShares then adds the bytes of the set's descendants in the trie. The field then also
+	// includes the blobs that this set shares with repositories later in the list.
 	bytes int64
 }
 
-// The first two sets are reserved: the constant nobody is the empty set, and tooMany stands for all
-// sets that exceed the limit.
+// The first two sets are reserved. The constant named nobody is the empty set. The constant tooMany stands for
+// every set that was not stored because the limit on sets was reached.
 const (
 	nobody = iota
 	tooMany
@@ -49,8 +47,8 @@ func newSetTree(most int) *setTree {
 	return &setTree{sets: []set{nobody: {}, tooMany: {}}, most: most}
 }
 
-// with returns the index of the set that results from adding a repository to the set with the index
-// before.
+// with adds a repository to a set, and returns the index of the resulting set. The parameter before is the index of
+// the original set.
 func (t *setTree) with(before, repository int32) int32 {
 	if before == tooMany {
 		return tooMany

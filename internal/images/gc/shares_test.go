@@ -7,8 +7,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The sizes match a naive count of the blobs, for any set of visible
-// repositories and any number of parts.
+// The computed sizes equal a naive sum over the blobs, whichever repositories are visible and however many
+// partitions are used.
 func TestSharesBy(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 500 {
@@ -64,7 +64,8 @@ func TestSharesBy(t *testing.T) {
 	}
 }
 
-// If blobs are shared in too many combinations, no wrong sizes are reported.
+// If blobs are shared in too many combinations of repositories, the sizes are not reported at all, instead of being
+// reported wrongly.
 func TestTooManySets(t *testing.T) {
 	tree := newSetTree(4)
 	blobs := make([]int32, 3)

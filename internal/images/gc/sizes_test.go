@@ -14,8 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
-// All measurements agree, and a deleted multi-platform image counts as deleted at once, with
-// its attachments but without the children that are still in use.
+// All size measurements agree with each other. A deleted multi-platform image immediately counts as deleted,
+// together with its attachments. Children of the image that are still in use do not count as deleted.
 func TestSizesAgree(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	c := gc.New(a.Store, gc.Options{})
@@ -62,8 +62,8 @@ func TestSizesAgree(t *testing.T) {
 	}
 }
 
-// An index that was imported without some platforms is intact, can be restored, and has the
-// size of the platforms that are there.
+// An index that was imported without some of its platforms is treated as intact, and can be restored. Its size is
+// the size of the platforms that were imported.
 func TestPartialIndex(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	child := imagestest.PutImage(t, a.Store, "r", 1)

@@ -14,8 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
-// Space is the size of a repository, or the total of several, according to their
-// manifests. Replicas count once.
+// Space is the size of a repository, or the total of several, according to their manifests. Data is counted once,
+// however many replicas it has.
 type Space struct {
 	Repository string `json:"repository,omitempty"` // "" for a total
 	Tags       int    `json:"tags"`
@@ -31,8 +31,8 @@ type Space struct {
 	Unused int64 `json:"unused,omitempty"`
 }
 
-// maxSpaceBlobs limits the blobs held in memory. If there are more, they are
-// processed in parts, and the manifests are read again for each.
+// maxSpaceBlobs limits the number of blobs that are tracked in memory. If there are more blobs, they are processed
+// in partitions, and the manifests are read again for each partition.
 const maxSpaceBlobs = 300_000
 
 // Space measures the named repository and the repositories below it. An empty name selects all
@@ -74,7 +74,7 @@ type spaceMeter struct {
 // blobID is a truncated hash.
 type blobID [16]byte
 
-// blobIDOf returns the ID for a name, and the part that it belongs to.
+// blobIDOf returns the ID for a name, and the number of the partition that the name belongs to.
 func blobIDOf(name string, parts int) (id blobID, part int) {
 	hash := sha256.Sum256([]byte(name))
 	return blobID(hash[:16]), int(binary.LittleEndian.Uint32(hash[28:]) % uint32(parts))
@@ -140,8 +140,8 @@ func (m *spaceMeter) run(ctx context.Context) (fits bool, err error) {
 	return true, nil
 }
 
-// addRepository measures a repository. The parameter of is the repository's index in m.list, or -1 if
-// it was not requested.
+// addRepository measures a repository. The parameter named "of" is the repository's index in m.list, or -1 if the
+// caller did not ask for this repository.
 func (m *spaceMeter) addRepository(ctx context.Context, repository string, of int32, part int) (fits bool, err error) {
 	if part == 0 && of >= 0 {
 		m.list = append(m.list, Space{Repository: repository, Unique: -1})
@@ -206,7 +206,8 @@ func (m *spaceMeter) addUnused(ctx context.Context, part int) (fits bool, err er
 
 var errTooManyBlobs = errors.New("too many blobs")
 
-// add counts a blob or manifest once for its repository and once in total.
+// add adds the size of a blob or manifest to its repository and to the total, unless it was already counted for
+// them.
 func (m *spaceMeter) add(p images.Part, of, read int32, part int) {
 	id, in := blobIDOf(string(p.Digest), m.parts)
 	if in != part {

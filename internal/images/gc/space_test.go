@@ -93,8 +93,8 @@ func TestSpaceIsWhatAQuotaCounts(t *testing.T) {
 	same(0)
 }
 
-// Garbage is counted until it is removed. Blobs that another image or
-// repository uses are not garbage, and neither are blobs of a push in progress.
+// Garbage appears in the measurement until it is removed. A blob is not garbage if another image or repository uses
+// it, or if it belongs to a push in progress.
 func TestGarbage(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
 	garbage := func() gc.Garbage {

@@ -24,7 +24,7 @@ type Stats struct {
 	Measured time.Time
 }
 
-// statsKeeper guards Stats.
+// statsKeeper holds the Stats and the mutex that guards them.
 type statsKeeper struct {
 	mu    sync.Mutex
 	stats Stats

@@ -137,7 +137,7 @@ func Attach(t testing.TB, s *images.Store, repository string, subject *db.Manife
 	return m
 }
 
-// Sign attaches a signature by a tag, as cosign did before there were referrers.
+// Sign attaches a signature to a manifest by means of a tag, as cosign did before the referrers API existed.
 func Sign(t testing.TB, s *images.Store, repository string, subject *db.Manifest, suffix string, seed uint64) *db.Manifest {
 	t.Helper()
 	return PutImage(t, s, repository, seed, "sha256-"+subject.Digest.Encoded()+suffix)

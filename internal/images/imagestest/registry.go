@@ -124,7 +124,7 @@ func (a *Registry) EveryKind(round int) {
 
 func Quota(q policy.Quota) *policy.Rules { return &policy.Rules{Quotas: []policy.Quota{q}} }
 
-// Part starts an upload.
+// Part starts an upload, and leaves it unfinished.
 func (a *Registry) Part(seed uint64, size int) string {
 	id := images.NewUploadID()
 	_, err := a.Append(a.T.Context(), "r", id, 0, "", bytes.NewReader(Random(size, seed)))
@@ -183,10 +183,9 @@ func NewRegistry(t *testing.T, groups *MemStore) *Registry {
 	return a
 }
 
-// CollectedUntil marks the garbage as collected up to an hour before now, and
-// the trash as emptied, unless a collection has already run. A registry does the
-// same on a new storage. Otherwise the first run would look up the lists of
-// every hour since timescale.Epoch.
+// CollectedUntil sets the cursors of garbage collection and of the trash, as if everything had been collected until
+// an hour ago. It does nothing if a collection has already run. A real registry does the same on a new storage.
+// Without the cursors, the first run would look up the lists of every hour since timescale.Epoch.
 func CollectedUntil(t testing.TB, records *store.Records, now time.Time) {
 	t.Helper()
 	hour := db.HourOf(now)
@@ -266,7 +265,7 @@ func (a *Registry) Existing(prefix string) iter.Seq[string] {
 	}
 }
 
-// Long is a number of hours that exceeds all stages of a deletion together.
+// Long is a number of hours that is long enough for a deletion to pass through all stages of garbage collection.
 const Long = 40
 
 var Releases = &policy.Rules{Immutable: []policy.Immutable{

@@ -52,9 +52,8 @@ type Options struct {
 	Checkpoint func(place string) error
 }
 
-// audit is an integrity check in progress. It sorts the facts that the records
-// imply by their place, so that each list is read once, however many records it
-// concerns.
+// audit is an integrity check in progress. Each record implies facts about certain lists. The audit sorts these
+// facts by list (their place), so that each list is read only once, however many records it concerns.
 type audit struct {
 	*Auditor
 	Options
@@ -155,8 +154,7 @@ func (auditor *Auditor) Run(ctx context.Context, opt Options) error {
 	}
 }
 
-// maxDamaged limits the damaged lists that one run repairs. The next run
-// repairs the rest.
+// maxDamaged limits the number of damaged lists that one run repairs. The next run repairs the remaining lists.
 const maxDamaged = 10_000
 
 // recordDamage notes that a list is damaged and may lack entries.
@@ -174,17 +172,17 @@ func (a *audit) recordDamage(list string, damaged bool) {
 	}
 }
 
-// isDamaged reports whether a list is incomplete, so that a missing name proves
-// nothing.
+// isDamaged reports whether a list is damaged. A damaged list may have lost entries, so the absence of a name from
+// it proves nothing.
 func (a *audit) isDamaged(list string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.damaged[list]
 }
 
-// rewriteDamaged rewrites the damaged lists after their entries were restored.
-// It skips them if the audit is incomplete, because an unreadable manifest may
-// have been listed, and may become readable when a disk returns.
+// rewriteDamaged rewrites the damaged lists after their entries were restored. It does nothing if the audit is
+// incomplete. In that case a damaged list may have named a manifest that is unreadable now, but becomes readable
+// again when a disk returns.
 func (a *audit) rewriteDamaged(ctx context.Context) {
 	gaps := a.incomplete
 	for _, list := range slices.Sorted(maps.Keys(a.damaged)) {
@@ -198,8 +196,8 @@ func (a *audit) rewriteDamaged(ctx context.Context) {
 	}
 }
 
-// errTemporaryFile means that facts must be gathered again without a temporary
-// file.
+// errTemporaryFile means that the temporary file could not be written, so the facts must be gathered again without
+// the file.
 var errTemporaryFile = errors.New("no space for a temporary file")
 
 // gatherAll gathers the facts from all records.
@@ -337,8 +335,8 @@ func (a *audit) gatherTag(name string, rec *format.Record) error {
 	return nil
 }
 
-// report reports a finding, after trying to repair it if Repair is set. It
-// drops the finding if the repair conflicts with a concurrent request.
+// report passes a finding to the caller. If Options.Repair is set, it first tries to repair the problem. It drops
+// the finding if the repair conflicts with a concurrent request.
 func (a *audit) report(f check.Finding, repair func() error) {
 	if repair != nil {
 		if f.Remedy == "" {
@@ -381,8 +379,8 @@ func (e *listEntry) update(next *format.ListEntry) {
 
 func (e *listEntry) present() bool { return e.ts > 0 && !e.dropped }
 
-// readEntries reads a list from all groups. It returns the newest entry for each of the given names,
-// which must be sorted, and calls the function other with the remaining entries.
+// readEntries reads a list from all groups. It returns the newest entry for each of the given names, which must be
+// sorted, and passes the entries of all other names to the callback in the parameter other.
 func (a *audit) readEntries(ctx context.Context, list string, names [][]byte, other func(e *format.ListEntry)) ([]listEntry, error) {
 	entries := make([]listEntry, len(names))
 	var start store.ListStart

@@ -12,9 +12,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// checkBackrefs checks the back-references of the digest d in a repository. The string exists contains
-// 'b' if d exists as a linked blob, and 'm' if it exists as a manifest. names are the manifests and
-// tags that refer to d, and referrers are the manifests whose subject is d.
+// checkBackrefs checks the back-references of the digest d in a repository. The string exists contains 'b' if d
+// exists as a linked blob, and 'm' if it exists as a manifest. The parameter names contains the manifests and tags
+// that refer to d, and the parameter referrers contains the manifests whose subject is d.
 func (a *audit) checkBackrefs(ctx context.Context, repository string, d digest.Digest, exists string, names, referrers [][]byte) error {
 	blob, manifest := slices.Contains([]byte(exists), 'b'), slices.Contains([]byte(exists), 'm')
 	if len(names) > 0 || manifest {
@@ -74,10 +74,9 @@ func (a *audit) checkBackrefs(ctx context.Context, repository string, d digest.D
 	return nil
 }
 
-// reportUnrecordedUse reports a missing back-reference, without which the
-// target would be collected as garbage. The repair adds an entry with the
-// timestamp of the referring record, so that the removal of that record
-// supersedes it.
+// reportUnrecordedUse reports a missing back-reference, without which the target would be collected as garbage. The
+// repair adds an entry with the timestamp of the referring record, so that the removal of that record supersedes
+// the entry.
 func (a *audit) reportUnrecordedUse(ctx context.Context, repository string, d digest.Digest, name string, m listEntry) error {
 	user, tag, err := db.ParseBackref(name)
 	if err != nil {
@@ -102,9 +101,10 @@ func (a *audit) reportUnrecordedUse(ctx context.Context, repository string, d di
 	return nil
 }
 
-// whileUnchanged calls the function look with the record of key. It returns true only if the record
-// exists, that function finds a problem, and the record did not change during the call. The last
-// condition prevents false findings caused by concurrent changes.
+// whileUnchanged reads the record with the given key and passes it to the callback in the parameter look. It
+// returns true only if three conditions are met: the record exists, the callback finds a problem, and the record
+// did not change during the call. The third condition prevents false findings that are caused by concurrent
+// changes.
 func (a *audit) whileUnchanged(ctx context.Context, key string, look func(rec *format.Record) (wrong bool, err error)) (ok bool, err error) {
 	before, err := a.records.Read(ctx, key)
 	if err != nil || !db.Visible(before) {
@@ -117,10 +117,9 @@ func (a *audit) whileUnchanged(ctx context.Context, key string, look func(rec *f
 	return err == nil && db.Visible(after) && after.Timestamp == before.Timestamp, err
 }
 
-// reportDanglingTag reports a tag whose manifest is missing. It ignores a
-// manifest that is deleted but restorable. That state means that a push crashed
-// before restoring the manifest, and the next pull of the tag or the next
-// review restores it.
+// reportDanglingTag reports a tag whose manifest is missing. It ignores a manifest that is deleted but restorable.
+// That state means that a push crashed before restoring the manifest, and the next pull of the tag or the next
+// review will restore the manifest.
 func (a *audit) reportDanglingTag(ctx context.Context, repository, tag string, d digest.Digest) error {
 	wrong, err := a.whileUnchanged(ctx, db.TagKey(repository, tag), func(rec *format.Record) (bool, error) {
 		if t, err := db.ParseTag(repository, tag, rec); err != nil || t.Digest != d {
@@ -137,17 +136,16 @@ func (a *audit) reportDanglingTag(ctx context.Context, repository, tag string, d
 	return nil
 }
 
-// isManifest reports whether a manifest exists, can be revived, or is
-// unreadable. A deleted manifest does not count, because a deletion removes its
-// tags first. An unreadable manifest counts because it has its own finding, so
-// references to it are not reported.
+// isManifest reports whether a manifest exists, can be revived, or is unreadable. It returns false for a deleted
+// manifest, because a deletion removes the manifest's tags first. It returns true for an unreadable manifest,
+// because that manifest is reported in a finding of its own, and the references to it need not be reported too.
 func (a *audit) isManifest(ctx context.Context, repository string, d digest.Digest) (bool, error) {
 	rec, err := a.records.Read(ctx, db.ManifestKey(repository, d))
 	return db.Visible(rec) || db.Revivable(rec) || db.Unreadable(rec), err
 }
 
-// reportMissingReference reports a manifest whose required reference is missing.
-// If the blob exists, but not in this repository, it restores the link.
+// reportMissingReference reports a manifest whose required reference is missing. If the referenced blob exists but
+// is not linked to this repository, the repair restores the link.
 func (a *audit) reportMissingReference(ctx context.Context, repository string, user, d digest.Digest) error {
 	var r *db.Reference
 	var link, blob *format.Record
@@ -220,8 +218,8 @@ func (a *audit) restoreLink(ctx context.Context, repository string, d digest.Dig
 	return a.appendToLedgers(ctx, db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d, Size: blob.Size()}, linked.Timestamp)
 }
 
-// checkLinks checks the back-references from a blob to its repositories. The parameter exists says
-// whether the blob exists, and names lists the repositories that link to it.
+// checkLinks checks the back-references from a blob to its repositories. The parameter exists says whether the blob
+// exists, and the parameter names contains the repositories that link to the blob.
 func (a *audit) checkLinks(ctx context.Context, d digest.Digest, exists bool, names [][]byte) error {
 	if len(names) == 0 {
 		a.mu.Lock()
@@ -267,9 +265,9 @@ func (a *audit) checkLinks(ctx context.Context, d digest.Digest, exists bool, na
 	return nil
 }
 
-// reportLostBlob reports the manifests of a repository that need a lost blob. If there are none,
-// garbage collection removes the link. Unless the parameter certain is true, it ignores a recent link,
-// because the write of the blob may still be in progress.
+// reportLostBlob reports the manifests of a repository that need a lost blob. If no manifest needs the blob,
+// garbage collection removes the link. Unless the parameter certain is true, it ignores a recent link, because the
+// write of the blob may still be in progress.
 func (a *audit) reportLostBlob(ctx context.Context, repository string, d digest.Digest, certain bool) error {
 	link, err := a.records.Read(ctx, db.LinkKey(repository, d))
 	if err != nil || !db.Visible(link) || !certain && !a.stable(link.Timestamp) {

@@ -9,12 +9,11 @@ import (
 	"sync"
 )
 
-// A fact is a statement that a record implies about a place (a list): that the
-// list's object exists, or that the list must contain a name. The records that
-// concern one place are spread over the storage, so the facts are gathered,
-// sorted, and then checked place by place.
+// A fact is a statement that a record implies about a place (a list): that the list's object exists, or that the
+// list must contain a name. The records that concern one place are spread over the storage, so the facts are
+// gathered, sorted, and then checked place by place.
 //
-// Facts are ordered bytewise by the field place, and then by the field what.
+// Facts are ordered bytewise, first by fact.place and then by fact.what.
 type fact struct{ place, what []byte }
 
 func (f fact) compare(o fact) int {
@@ -101,7 +100,7 @@ func (f *facts) writeFailed() bool {
 	return f.failed != nil
 }
 
-// addOnce is like add, but drops most duplicates. It is for facts that many records imply.
+// addOnce is like add, but drops most duplicates. Use it for a fact that is implied by many different records.
 func (f *facts) addOnce(place, what string) {
 	key := place + "\x00" + what
 	f.mu.Lock()
@@ -120,8 +119,8 @@ func (f *facts) addOnce(place, what string) {
 
 const maxSeenFacts = 20_000
 
-// belongs reports whether a fact is in the range of this pass. If a place spans
-// several passes, its existence facts belong to each of them.
+// belongs reports whether a fact is in the range of this pass. If a place spans several passes, the facts of kind
+// factExists for that place belong to each of these passes.
 func (f *facts) belongs(x fact) bool {
 	again := len(x.what) > 0 && x.what[0] == factExists && bytes.Equal(x.place, f.from.place)
 	return (again || x.compare(f.from) >= 0) && (len(f.to.place) == 0 || x.compare(f.to) < 0)
@@ -139,9 +138,8 @@ func (f *facts) sort() {
 	f.offsets = slices.CompactFunc(f.offsets, func(a, b uint32) bool { return f.get(a).compare(f.get(b)) == 0 })
 }
 
-// cut frees memory by removing duplicates. If there are few duplicates, it also drops the upper half
-// of the sorted facts and leaves them to the next pass. It returns false if there is too little to
-// remove.
+// cut frees memory by removing duplicates. If that frees too little, it also drops the upper half of the sorted
+// facts and leaves them to the next pass. It returns false if there is too little to remove.
 func (f *facts) cut() bool {
 	before := len(f.offsets)
 	f.sort()
@@ -176,7 +174,7 @@ func (f *facts) cut() bool {
 	return true
 }
 
-// places returns each place with its facts, in order. Both are valid until the
+// places yields each place together with its facts, in sorted order. The yielded slices are valid only until the
 // next pass.
 func (f *facts) places() iter.Seq2[[]byte, [][]byte] {
 	f.sort()

@@ -67,7 +67,7 @@ func (r *runs) Pop() any {
 // readAhead is the memory for reading all runs, in bytes.
 const readAhead = 4 << 20
 
-// begin prepares the file for reading.
+// begin prepares the temporary file for reading, after all runs have been written.
 func (f *factFile) begin() error {
 	start := int64(0)
 	for _, end := range f.runs {
@@ -83,7 +83,7 @@ func (f *factFile) begin() error {
 	return nil
 }
 
-// skip advances to the next different fact.
+// skip advances past the current fact and its duplicates.
 func (f *factFile) skip() error {
 	f.last = f.open[0].next
 	for len(f.open) > 0 && f.open[0].next.compare(f.last) == 0 {
@@ -142,8 +142,8 @@ func (f *facts) gathered() error {
 	return f.load()
 }
 
-// load reads as many places as fit into memory. It splits a place only if that
-// place alone does not fit, and then repeats its existence facts in each part.
+// load reads the facts of as many places as fit into memory. It splits the facts of one place only if they do not
+// fit even on their own. In that case, it repeats the place's facts of kind factExists in each part.
 func (f *facts) load() error {
 	file := f.file
 	f.data = append(f.data[:0], f.data[file.tail:]...)
@@ -158,8 +158,8 @@ func (f *facts) load() error {
 			f.put(fact{file.last.place, what})
 		}
 	}
-	// The variable begun is the index at which the last place begins, and only is the number of facts
-	// carried over.
+	// The variable begun is the index at which the facts of the most recently read place begin. The variable named
+	// only is the number of facts that were carried over from the previous part.
 	begun, only := 0, len(f.offsets)
 	for len(file.open) > 0 {
 		x := file.open[0].next

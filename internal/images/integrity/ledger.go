@@ -8,7 +8,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// addToLedgers adds a fact for each quota ledger that must list the item.
+// addToLedgers adds a fact for each quota ledger that must contain the item.
 func (a *audit) addToLedgers(repository string, t db.QuotaItem) {
 	for _, scope := range a.Rules().Scopes(repository) {
 		a.facts.add(placeOf(placeLedger, db.LedgerList(&scope), ""), string(factListed)+t.Entry())
@@ -27,8 +27,8 @@ func (auditor *Auditor) appendToLedgers(ctx context.Context, t db.QuotaItem, ts 
 	return nil
 }
 
-// checkLedger checks the ledger of a quota. names are the entries of existing
-// items.
+// checkLedger checks the ledger of a quota. The parameter names contains the entries that the ledger should have
+// for the existing items.
 func (a *audit) checkLedger(ctx context.Context, place []byte, names [][]byte) error {
 	_, list, _ := parsePlace(place)
 	others, open := a.unmatched(place), false

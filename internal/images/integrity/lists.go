@@ -13,7 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// maxUnmatched limits the unmatched names of a list held in memory.
+// maxUnmatched limits how many unmatched names of one list are kept in memory.
 const maxUnmatched = 50_000
 
 // unmatched collects the list entries that have no matching fact in this pass.
@@ -47,13 +47,13 @@ func (u *unmatched) add(e *format.ListEntry) {
 	u.names[e.Name] = m
 }
 
-// eachStable calls f for each name that has been listed for longer than the
-// grace period.
+// eachStable calls f for each unmatched name that has been in the list for longer than the grace period.
 func (u *unmatched) eachStable(f func(name string, m listEntry) error) error {
 	for _, name := range slices.Sorted(maps.Keys(u.names)) {
 		m := u.names[name]
 		if m.present() && u.stable(db.Announced(&format.ListEntry{Timestamp: m.ts, Size: m.size})) {
-			// A real size in this field is too small to be mistaken for a timestamp.
+			// In the condition above, db.Announced may read the field Size as a timestamp. That is safe for an
+			// entry that stores a real size, because a real size is too small to be mistaken for a timestamp.
 			if err := f(name, m); err != nil {
 				return err
 			}
@@ -84,8 +84,8 @@ func listKindAt(place []byte) listKind {
 	return k
 }
 
-// checkList compares a list of a repository with names, the entries that it
-// should contain according to the records.
+// checkList compares a list of a repository with the parameter names, which contains the entries that the list
+// should have according to the records.
 func (a *audit) checkList(ctx context.Context, place []byte, names [][]byte) error {
 	k := listKindAt(place)
 	for {
@@ -146,10 +146,9 @@ func (a *audit) reportUnlisted(ctx context.Context, k *listKind, name string, m 
 	return nil
 }
 
-// removed reports whether the record of a list entry is missing, or was deleted long enough ago for
-// the deletion to have finished. The parameter name is the timestamp of the entry. An entry whose
-// timestamp directly follows the deletion belongs to an undelete that may still be running, so its
-// record does not count as removed.
+// removed reports whether the record of a list entry is missing, or was deleted long enough ago for the deletion to
+// have finished. The parameter called name is the timestamp of the list entry. An entry whose timestamp directly
+// follows the deletion belongs to an undelete that may still be running, so its record does not count as removed.
 func (a *audit) removed(ctx context.Context, key string, name format.Timestamp) (bool, error) {
 	rec, err := a.records.Read(ctx, key)
 	if err != nil || rec == nil {
@@ -177,8 +176,7 @@ func (a *audit) reportOrphanedName(ctx context.Context, k *listKind, name string
 	return nil
 }
 
-// checkCatalog compares the catalog with names, the repositories that have
-// manifests.
+// checkCatalog compares the catalog with the parameter names, which contains the repositories that have manifests.
 func (a *audit) checkCatalog(ctx context.Context, place []byte, names [][]byte) error {
 	others := a.unmatched(place)
 	entries, err := a.readEntries(ctx, db.CatalogList, names, others.add)
@@ -219,8 +217,8 @@ func (a *audit) checkCatalog(ctx context.Context, place []byte, names [][]byte) 
 	})
 }
 
-// isAbandoned reports whether a repository is empty and the request that emptied it must have
-// finished. The result left holds the list changes that drop the repository's remaining stale entries.
+// isAbandoned reports whether a repository is empty and the request that emptied it must have finished. The result
+// named left contains the list changes that remove the repository's remaining stale entries.
 func (a *audit) isAbandoned(ctx context.Context, repository string) (empty bool, left []store.Entries, err error) {
 	manifests, tags, err := a.Lists(ctx, repository)
 	if err != nil || !a.stable(manifests.Fence()) {

@@ -15,7 +15,7 @@ import (
 // whose review was lost would never be removed. This file finds such objects. A
 // suspect is an object that may be garbage and should therefore have a review.
 
-// maxSuspects limits the suspects held in memory.
+// maxSuspects limits the number of suspects (objects that may be garbage) that are kept in memory.
 const maxSuspects = 50_000
 
 // suspect notes that an object may be garbage, so that checkSuspects verifies that its review is
@@ -40,9 +40,8 @@ func (a *audit) checkSuspects(ctx context.Context) error {
 	a.suspects = make(map[string]bool)
 	a.mu.Unlock()
 	garbage := make(map[string]gc.Decision)
-	// A review is scheduled before its object becomes garbage, but it may be
-	// added to a list that was just read. Read the lists again before reporting a
-	// review as missing.
+	// A review is scheduled before its object becomes garbage, but the review may have been added just after its
+	// list was read. So read the lists a second time before reporting a review as missing.
 	for range 2 {
 		if len(suspects) == 0 {
 			return nil
@@ -78,8 +77,8 @@ func (a *audit) checkSuspects(ctx context.Context) error {
 	return nil
 }
 
-// eachScheduledReview calls f for every scheduled review. It misses none,
-// because reviews only move to later hours.
+// eachScheduledReview calls f for every scheduled review. It misses no review that is rescheduled concurrently,
+// because a review only ever moves to a later hour.
 func (a *audit) eachScheduledReview(ctx context.Context, f func(c db.Review)) error {
 	for hour, err := range a.collector.PendingHours(ctx) {
 		if err != nil {

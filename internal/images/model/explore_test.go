@@ -14,7 +14,7 @@ type model struct {
 	first  world
 	nodes  []node
 	judged map[history]string
-	valid  history // the history that was last found valid; most moves do not change it
+	valid  history // the history most recently found valid; most moves do not change it
 	path   []move  // the moves of the current walk
 	down   int8    // the unresponsive replica, or -1 for none
 }
@@ -72,8 +72,8 @@ func (t *trail) moves() (moves []move) {
 	return moves
 }
 
-// visit explores all reachable worlds breadth-first and returns their number.
-// It stops at the first violation, or after most worlds if most is not 0.
+// visit explores all reachable worlds breadth-first and returns their number. It stops at the first violation. The
+// parameter named most, if not 0, limits the number of worlds.
 func (m *model) visit(most int) (worlds int, err error) {
 	type place struct {
 		world
@@ -109,7 +109,7 @@ func (m *model) visit(most int) (worlds int, err error) {
 
 var seed = maphash.MakeSeed()
 
-// hash is equal for worlds that differ only by a permutation of the replicas.
+// hash returns a hash of the world. Worlds that differ only by a permutation of the replicas have the same hash.
 func (w *world) hash() (h uint64) {
 	rest := *w
 	for r := range w.store {

@@ -17,7 +17,7 @@ var operations = map[string]func(*client, op) int8{
 	"put blob": putBlob, "purge": purge, "rewrite": rewrite, "fill": fill,
 }
 
-// These are the results of operations. get returns a manifest instead.
+// These are the results of operations. The operation get returns a manifest's number instead.
 const (
 	refused int8 = 0
 	done    int8 = 1
@@ -93,10 +93,9 @@ func (m *model) judge(h *history) string {
 	return ""
 }
 
-// ordered checks linearizability. It searches for an order of all finished
-// operations, plus any unfinished ones, that respects real time and explains
-// their results. A push takes effect twice: it stores a manifest, and may
-// restore it after setting the tag.
+// ordered checks linearizability. It searches for an order of all finished operations, plus any subset of the
+// unfinished operations, that respects real time and explains their results. A push takes effect twice: it stores a
+// manifest, and may restore it after setting the tag.
 func (m *model) ordered(h *history, start, n int8, apply func(o op, n, value, result int8, known bool) (int8, bool)) bool {
 	var begun, must uint16
 	for i, o := range m.ops {
@@ -134,8 +133,8 @@ func (m *model) ordered(h *history, start, n int8, apply func(o op, n, value, re
 	return try(start, begun)
 }
 
-// onTag returns the value of tag n after an operation, or 0 if it is absent,
-// and whether the operation's result is consistent.
+// onTag applies an operation to tag n. It returns the tag's new value, which is 0 if the tag is absent, and reports
+// whether the operation's result is consistent with the tag's value.
 func (o op) onTag(n, value, result int8, known bool) (int8, bool) {
 	did := !known || result == done
 	switch {
@@ -160,7 +159,7 @@ func (o op) onTag(n, value, result int8, known bool) (int8, bool) {
 	return value, true
 }
 
-// onManifest is like onTag for manifest n, whose value is whether it exists.
+// onManifest is like onTag, for manifest n. The value of a manifest says whether the manifest exists.
 func (o op) onManifest(n, value, result int8, known bool) (int8, bool) {
 	did := !known || result == done
 	switch {

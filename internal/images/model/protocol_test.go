@@ -14,7 +14,7 @@
 // the tests must find.
 package model
 
-// put is PUT of manifest o.val with tag o.tag.
+// put models a PUT of the manifest o.val with the tag o.tag.
 func put(c *client, o op) int8 {
 	t, d := tag(o.tag), manifest(o.val)
 	c.add(users(d), o.tag)
@@ -42,10 +42,9 @@ func (c *client) keep(d key) {
 	}
 }
 
-// lookAgain restores the manifest of a tag that was just set. A deletion marks
-// the manifest and then reads the tags, while a push sets the tag and then
-// reads the manifest, so at least one of them sees the other. The same holds
-// for an index and its children.
+// lookAgain restores the manifest of a tag that was just set. A deletion marks the manifest and then reads the
+// tags, while a push sets the tag and then reads the manifest, so at least one of them sees the other. The same
+// rule applies to an index and its children.
 func (c *client) lookAgain(t key, mine record) {
 	d := manifest(mine.val)
 	if c.planted("a push does not look again") {
@@ -56,7 +55,7 @@ func (c *client) lookAgain(t key, mine record) {
 	}
 }
 
-// get is GET by tag. It returns the manifest, or 0.
+// get models a GET of a manifest by tag. It returns the manifest's number, or 0 if there is none.
 func get(c *client, o op) int8 {
 	for {
 		t := c.read(tag(o.tag))
@@ -81,13 +80,13 @@ func get(c *client, o op) int8 {
 	}
 }
 
-// head is HEAD by digest.
+// head models a HEAD of a manifest by digest.
 func head(c *client, o op) int8 {
 	m := c.read(manifest(o.val))
 	return yes(m.state == alive || m.state == deleting)
 }
 
-// untag is DELETE of a tag.
+// untag models a DELETE of a tag.
 func untag(c *client, o op) int8 {
 	if c.read(tag(o.tag)).state != alive {
 		return refused
@@ -96,8 +95,8 @@ func untag(c *client, o op) int8 {
 	return done
 }
 
-// remove is DELETE of a manifest with its tags. removeUnused is the variant
-// that fails while a protected tag or an index needs the manifest.
+// remove models a DELETE of a manifest with its tags. removeUnused is the variant that fails while a protected tag
+// or an index needs the manifest.
 func remove(c *client, o op) int8 {
 	for {
 		m := c.read(manifest(o.val))
@@ -117,16 +116,16 @@ func remove(c *client, o op) int8 {
 	}
 }
 
-// finish has the garbage collector complete a deletion that was interrupted.
+// finish models the garbage collector completing a deletion that was interrupted.
 func finish(c *client, o op) int8 {
 	m := c.read(manifest(o.val))
 	return yes(m.state == deleting && c.removeMarked(o, m, !c.planted("a refused deletion is completed")) == done)
 }
 
-// removeMarked deletes the tags of a marked manifest, and then the manifest. A
-// refused deletion leaves only the mark, which reads as alive. A deletion is
-// therefore doubtful until a tag is found that was deleted with this exact
-// version.
+// removeMarked deletes the tags of a manifest that is marked for deletion, and then deletes the manifest. A refused
+// deletion also leaves the mark, and readers treat a marked manifest as live. The mark alone therefore does not
+// prove that the deletion should proceed: it stays doubtful until a tag is found that was deleted with this exact
+// version of the manifest.
 func (c *client) removeMarked(o op, m record, doubtful bool) int8 {
 	d := manifest(o.val)
 	var tagged [tags + 1]record
@@ -164,8 +163,8 @@ func (c *client) removeMarked(o op, m record, doubtful bool) int8 {
 	return done
 }
 
-// putIf is put on the condition that the tag points to manifest 1. A CASPaxos
-// vote decides which value replaces that version.
+// putIf is like put, but succeeds only if the tag points to manifest 1. A CASPaxos vote decides which value
+// replaces that version of the tag.
 func putIf(c *client, o op) int8 {
 	c.add(users(manifest(o.val)), o.tag)
 	for {
@@ -234,7 +233,7 @@ func (c *client) needBlob(d int8) bool {
 	return b.state == alive
 }
 
-// putBlob is PUT of the blob, with a new copy of the content.
+// putBlob models a PUT of the blob, which uploads a new copy of the content.
 func putBlob(c *client, _ op) int8 {
 	if !c.needBlob(0) {
 		c.write(blob, record{at: c.now(), state: alive, val: c.op + 1})
@@ -242,9 +241,8 @@ func putBlob(c *client, _ op) int8 {
 	return done
 }
 
-// purge removes the blob and destroys its content, unless it has
-// back-references. Garbage collection does the same, but waits a day after
-// marking the blob.
+// purge removes the blob and destroys its content, unless the blob has back-references. Garbage collection does the
+// same, but waits a day after marking the blob.
 func purge(c *client, _ op) int8 {
 	b := c.everywhere(blob)
 	if b.state != alive && b.state != deleting {

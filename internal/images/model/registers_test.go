@@ -89,8 +89,8 @@ func skipIfShort(t *testing.T) {
 	}
 }
 
-// seeds holds, for bugs that few walks reveal, the seed of such a walk. If a change of the model makes a seed useless,
-// the search continues from there, and logs a new one.
+// seeds contains a seed for each planted bug that only a few random walks reveal. If a change of the model makes a
+// seed useless, the search continues with the following seeds and logs a new seed that works.
 var seeds = map[string][2]uint64{
 	"a disk is filled at once":          {4050191736988591507, 2291523484602776355},
 	"a disk is filled from one replica": {886633016298303674, 6439380095943929706},
@@ -128,14 +128,14 @@ func interrupted(w *world) {
 	}
 }
 
-// An old value with a new timestamp beats a push that a majority has acknowledged, even if each replica checks that the value
-// is unchanged there.
+// Rewriting an old value with a new timestamp overrides a push that a majority has acknowledged. This happens even
+// if each replica first checks that its own copy of the value is unchanged.
 func TestOldValuesKeepTheirTimestamps(t *testing.T) {
 	skipIfShort(t)
 	require.Error(t, walkThrough(scenario{ops: []op{{0, "put", 1, 2}, {1, "rewrite", 1, 0}, {2, "get", 1, 0}, {2, "get", 1, 0}}}, 200_000))
 }
 
-// Randomly generated scenarios cover the cases that the fixed ones miss.
+// Randomly generated scenarios cover the cases that the fixed scenarios miss.
 func TestRandomScenarios(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	tagged := []string{"put", "put", "put", "remove", "remove", "removeUnused", "finish", "untag", "get", "get", "get", "head"}

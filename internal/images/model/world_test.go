@@ -14,7 +14,7 @@ const (
 	replicas = 3
 	majority = 2
 	clients  = 3
-	lates    = 3 // the most in-flight messages that no client waits for
+	lates    = 3 // the maximum number of in-flight messages that no client waits for
 	maxOps   = 8
 
 	tags      = 2
@@ -33,12 +33,12 @@ type world struct {
 	}
 	late [lates]message
 	ops  history
-	lost int8 // the wiped replica that may not vote yet, counted from 1
+	lost int8 // the wiped replica that may not vote yet; replicas are numbered from 1
 	disk bool // whether a disk may still be lost
 }
 
 type message struct {
-	to int8 // the destination replica counted from 1, or 0 if unused
+	to int8 // the destination replica, numbered from 1; 0 if unused
 	request
 }
 
@@ -101,13 +101,13 @@ const (
 	deleted
 )
 
-// becomes returns this version of r in another state.
+// becomes returns a copy of r with the same version, but in the state s.
 func (r record) becomes(s state) record {
 	r.at, r.state = r.at-r.at%step+int16(s), s
 	return r
 }
 
-// next returns r restored as its next version.
+// next returns the record that restores r as its next version.
 func (r record) next() record { return record{at: r.at - r.at%step + step, state: alive, val: r.val} }
 
 type request struct {
@@ -125,7 +125,7 @@ const (
 	read action = iota
 	add
 	write   // ignored if the replica has a newer version
-	swap    // a write that requires the timestamp request.was
+	swap    // a write that succeeds only if the stored timestamp equals request.was
 	promise // the registry implements promise and accept as a read and a swap
 	accept
 	trust // lets the wiped replica vote again
@@ -170,13 +170,13 @@ func (s *summary) take(from int8, q *request, answer record, ok bool) {
 	}
 }
 
-// move is one event: a request of a client, or a late message, reaches a replica, or a replica loses its disk.
+// move is one event in the model: a client's request reaches a replica, a late message reaches a replica, or a
+// replica loses its disk.
 type move struct{ client, replica, late int8 }
 
 const loss = -2 // the value of move.late for a disk loss
 
-// canAnswer reports whether a replica takes part in a request. A wiped replica
-// only takes writes.
+// canAnswer reports whether a replica takes part in a request. A wiped replica accepts only writes.
 func (m *model) canAnswer(w *world, r int8, q *request) bool {
 	return r != w.lost-1 || q.do == write || q.do == add || m.planted("a replica with a new disk votes")
 }
@@ -301,9 +301,9 @@ func (m *model) proceed(w *world, i int) {
 	}
 }
 
-// A client is a deterministic function of the replies that it has received, so
-// its state is that list of replies: a node in a tree of such lists. To find
-// its next request, the client is replayed from the start, once per node.
+// A client is a deterministic function of the replies that it has received, so the list of these replies is its
+// entire state. Each such list is a node in a tree. To find a client's next request, the model replays the client
+// from the start, once for each node.
 type node struct {
 	client int
 	parent int32
@@ -313,8 +313,8 @@ type node struct {
 	firstChild, sibling int32 // the children form a linked list that ends with dead
 }
 
-// next is a client's next step. If ask is unset, the client has finished
-// operation op, or all operations if op is negative.
+// next is a client's next step. If the field ask is unset, the client has finished the operation in the field op,
+// or all of its operations if op is negative.
 type next struct {
 	op, result int8
 	ask        *request
@@ -322,7 +322,8 @@ type next struct {
 
 const dead = 0 // the node of a crashed or finished client
 
-// child returns the node that a client reaches from parent with a reply, and creates it if needed.
+// child returns the node that a client reaches when it receives a reply at the given parent node. It creates the
+// node if needed.
 func (m *model) child(parent int32, got summary) int32 {
 	got.from = 0
 	first := m.nodes[parent].firstChild
@@ -386,16 +387,16 @@ func (c *client) wait(n next) summary {
 
 func (c *client) ask(q request) summary { return c.wait(next{op: c.op, ask: &q}) }
 
-// now returns a timestamp newer than any the client has seen. To model clock
-// skew, each client's clock is ahead of those of lower-numbered clients.
+// now returns a timestamp that is newer than any timestamp the client has seen. To model clock skew, each client's
+// clock is ahead of the clocks of lower-numbered clients.
 func (c *client) now() int16 {
 	count := c.seen/(clients*room) + 1 + c.id
 	c.seen = (count*clients + c.id) * room
 	return c.seen
 }
 
-// read returns the newest version of a record after writing it back to a
-// majority, or all entries of a list.
+// read returns the newest version of a record, after writing that version back to a majority. For a list, it
+// returns all entries.
 func (c *client) read(k key) record {
 	got := c.ask(request{do: read, key: k})
 	if got.differ && !k.isList() && !c.planted("readers do not write back") {

@@ -15,7 +15,7 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// These actions can appear in a Record, in addition to those of package policy.
+// These actions can appear in a Record, in addition to the actions defined in package policy.
 const (
 	ActionUndelete    = "undelete"
 	ActionPurge       = "purge"
@@ -26,9 +26,8 @@ const (
 	ActionTokenRevoke = "token revoke"
 )
 
-// Record is a line of the audit log, which describes an action or its denial. No field may hold a
-// secret. An unverified user name is treated as a secret, because it may be a password typed into
-// the wrong field.
+// Record is a line of the audit log, which describes an action or its denial. A field must never contain a secret.
+// An unverified user name is treated as a secret, because it may be a password typed into the wrong field.
 type Record struct {
 	Time       time.Time     `json:"time"` // default: now
 	Action     string        `json:"action"`
@@ -56,9 +55,9 @@ type Audit struct {
 	lastLogged time.Time // when a write error was last logged
 }
 
-// OpenAudit returns the audit log in the file at path. If path is "stdout", the log goes to
-// standard output, and if it is "", the result is nil. The first record creates the file, but its
-// directory must exist.
+// OpenAudit returns the audit log in the file at path. If path is "stdout", the log goes to standard output. If
+// path is "", the result is nil. The file is created when the first record is written, but its directory must
+// already exist.
 func OpenAudit(path string, log *slog.Logger) (*Audit, error) {
 	if path == "" {
 		return nil, nil
@@ -104,8 +103,8 @@ func (a *Audit) Write(r Record) {
 	}
 }
 
-// append opens the file for each record, so that it can be rotated, and so that
-// several processes can write to it.
+// append writes one line to the log. It opens the file anew for each record, so that the file can be rotated, and
+// so that several processes can write to it.
 func (a *Audit) append(line []byte) error {
 	if a.out != nil {
 		_, err := a.out.Write(line)

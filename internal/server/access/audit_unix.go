@@ -12,8 +12,8 @@ import (
 // hands the file over to the owner of the directory, so that the registry can write to it too.
 func openLog(path string) (*os.File, error) {
 	if os.Geteuid() == 0 {
-		// O_EXCL does not follow symbolic links, which the directory's owner could have
-		// planted.
+		// Create the file with O_EXCL, which does not follow symbolic links. The directory's owner could have
+		// planted such a link.
 		if f, err := os.OpenFile(path, logFlags|os.O_EXCL, 0o640); err == nil {
 			shareWithOwner(f, filepath.Dir(path))
 			return f, nil

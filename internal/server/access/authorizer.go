@@ -68,7 +68,7 @@ type login struct {
 	at time.Time
 }
 
-// loginAuditInterval is how often a repeated login is written to the audit log.
+// loginAuditInterval is the minimum time between two audit records for the same repeated login.
 const loginAuditInterval = time.Hour
 
 // New returns an Authorizer.
@@ -81,9 +81,9 @@ func New(opt Options) *Authorizer {
 	return a
 }
 
-// SetRules replaces the access rules. It fails if the change is from nil to non-nil rules or the
-// reverse, because clients use bearer tokens when there are rules, and Basic authentication when
-// there are none.
+// SetRules replaces the access rules. It cannot switch between nil and non-nil rules, and returns an error for such
+// a change. The reason is that clients use bearer tokens when there are rules, and Basic authentication when there
+// are none.
 func (a *Authorizer) SetRules(rules *policy.Access) error {
 	if (rules == nil) != (a == nil || a.opt.Rules == nil) {
 		return errors.New("policy.access: adding or removing the section needs a restart; an empty list denies everything")
@@ -92,7 +92,7 @@ func (a *Authorizer) SetRules(rules *policy.Access) error {
 	return nil
 }
 
-// IssuesTokens reports whether ServeHTTP must be routed. That is the case if there are
+// IssuesTokens reports whether the server must route token requests to ServeHTTP. That is the case if there are
 // rules and no external token server.
 func (a *Authorizer) IssuesTokens() bool {
 	return a != nil && a.opt.Rules != nil && a.opt.External == nil
@@ -120,9 +120,8 @@ type authentication struct {
 	scopes []Scope // the token's scopes
 }
 
-// Identify authenticates a request with a password. It refuses the bearer tokens that ServeHTTP
-// issues, because they are valid only for certain API requests. The error is a *api.Refusal if it
-// is the client's fault.
+// Identify authenticates a request with a password. It refuses the bearer tokens that ServeHTTP issues, because
+// they are valid only for certain API requests. If the client is at fault, the error is a *api.Refusal.
 func (a *Authorizer) Identify(r *http.Request) (Identity, error) {
 	s, err := a.authenticate(r)
 	if err == nil && s.token {
@@ -233,7 +232,7 @@ func (a *Authorizer) check(ctx context.Context, id Identity) error {
 	return ErrRefused
 }
 
-// Authorize is api.Options.Authorize.
+// Authorize implements the callback api.Options.Authorize.
 func (a *Authorizer) Authorize(r *http.Request, access []api.Access) (api.Grant, error) {
 	s, err := a.authenticate(r)
 	if a.opt.External != nil && (errors.Is(err, errScheme) || err == nil && !s.header && !a.isPublic(access)) {
@@ -242,8 +241,8 @@ func (a *Authorizer) Authorize(r *http.Request, access []api.Access) (api.Grant,
 	if err != nil {
 		return api.Grant{}, a.refusal(r, access, err)
 	}
-	// Some clients send credentials only when challenged. /v2/ and the catalog
-	// always challenge, since the response depends on the user.
+	// Some clients send credentials only after a challenge. So always challenge a request for /v2/ or the catalog
+	// that has no credentials, because the response depends on the user.
 	if !s.header && !isForRepository(access) {
 		return api.Grant{}, a.refusal(r, access, errScheme)
 	}
@@ -279,8 +278,8 @@ func (a *Authorizer) authorizeExternally(r *http.Request, access []api.Access) (
 		}
 	}
 	if s.Name, err = a.opt.External(r, access); err == nil && strings.Contains(s.Name, ":") {
-		// Refuse a name with a colon, because rules would mistake it for a robot or for the user
-		// of an OIDC issuer.
+		// Refuse a user name with a colon, because the rules would mistake it for the name of a robot or of an OIDC
+		// user.
 		err = &api.Refusal{Status: http.StatusForbidden, Message: "the token is for a user with a colon in its name, which is reserved for robots and issuers"}
 	}
 	if err == nil {
@@ -289,7 +288,7 @@ func (a *Authorizer) authorizeExternally(r *http.Request, access []api.Access) (
 	return s, err
 }
 
-// isPublic reports whether anonymous clients have all of this access.
+// isPublic reports whether the rules grant all of the requested access to anonymous clients.
 func (a *Authorizer) isPublic(access []api.Access) bool {
 	for _, want := range access {
 		if _, ok := a.permits(Identity{}, want); !ok {
@@ -303,7 +302,7 @@ func isForRepository(access []api.Access) bool {
 	return len(access) > 0 && access[0].Type == "repository"
 }
 
-// permits applies May to one access that a request needs.
+// permits uses May to check one of the accesses that a request needs.
 func (a *Authorizer) permits(id Identity, want api.Access) (rule string, ok bool) {
 	if want.Type == "repository" {
 		return a.May(id, cmp.Or(want.FullName, want.Name), policy.Action(want.Action))
@@ -348,13 +347,12 @@ var (
 	// errScheme refuses a request without credentials, or with an unsupported scheme.
 	errScheme = errors.New("authentication is required: log in with an account that has the required permission")
 	errScope  = errors.New("the token was requested for a different scope")
-	// errAnonymous refuses an anonymous token. Without a reason in the response,
-	// containerd would repeat the request.
+	// errAnonymous refuses a token that was issued to an anonymous client. The response must state a reason,
+	// because containerd would otherwise repeat the request.
 	errAnonymous = errors.New(errScheme.Error())
 )
 
-// refusal turns an error that is the client's fault into a response that says how
-// to log in.
+// refusal converts an error that the client has caused into a response that tells the client how to log in.
 func (a *Authorizer) refusal(r *http.Request, access []api.Access, err error) error {
 	var wait throttledError
 	reason := ""
@@ -391,8 +389,8 @@ func (a *Authorizer) challenge(r *http.Request, access []api.Access, reason stri
 	return c
 }
 
-// host returns the URL to which clients send their passwords. If none is configured, the
-// scheme is http only for a client that connected directly to this machine.
+// host returns the URL to which clients send their passwords. If no public address is configured, the URL is
+// derived from the request. Its scheme is then https, unless the client connected directly to this machine.
 func (a *Authorizer) host(r *http.Request) *url.URL {
 	if h := a.opt.Host; h != nil {
 		if strings.Trim(h.Path, "/") != "" {
@@ -401,10 +399,12 @@ func (a *Authorizer) host(r *http.Request) *url.URL {
 		return h.JoinPath(a.opt.Prefix)
 	}
 	u := &url.URL{Scheme: "https", Host: r.Host}
-	// Ignore "Connection: close". podman and skopeo always send it, and api.Direct would mistake them for a proxy.
+	// Ignore the header "Connection: close". podman and skopeo always send this header, and api.Direct would then
+	// mistake these clients for a proxy.
 	kept := r.Clone(r.Context())
 	kept.Close = false
-	// Through a tunnel, such as ssh -L, both ends are on loopback, with different ports.
+	// If the client connects through a tunnel, such as ssh -L, the requested host and the local address are both on
+	// loopback, but have different ports.
 	if local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr); ok && local.IP.IsLoopback() && isLoopback(r.Host) {
 		kept.Host = local.String()
 	}

@@ -244,7 +244,7 @@ func (expiring) Login(context.Context, string, string) (Identity, error) {
 }
 func (expiring) Check(context.Context, Identity) error { return nil }
 
-// Clients use a token for a minute, even if they are told that it expires earlier.
+// Clients use a token for at least a minute, even if the response says that it expires earlier.
 func TestTokensLastAMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, func(o *Options) { o.Sources = []Source{expiring{}} })
@@ -279,8 +279,8 @@ func testWithoutRules(t *testing.T) {
 	require.Error(t, none.SetRules(rules))
 }
 
-// The token realm is the configured address, an address of this machine, or an
-// HTTPS URL, so that clients do not send passwords over the network in clear.
+// The token realm is the configured address, an address of this machine, or an HTTPS URL. This keeps clients from
+// sending passwords over the network unencrypted.
 func TestRealm(t *testing.T) {
 	realm := func(host, prefix string, r *http.Request) string {
 		f := newFixture(t, func(o *Options) {
@@ -408,8 +408,8 @@ func BenchmarkAuthorize(b *testing.B) {
 	})
 }
 
-// Without rules, an external server's token applies to an image's full local
-// name. A token for team/app does not cover team/app of a mirrored registry.
+// Without rules, a token from an external token server is checked against the full local name of an image. A token
+// for the repository team/app therefore does not cover the repository team/app of a mirrored registry.
 func TestExternalTokenForMirroredImage(t *testing.T) {
 	var asked []string
 	f := newFixture(t, func(o *Options) {

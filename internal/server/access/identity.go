@@ -24,7 +24,7 @@ type Identity struct {
 	Expires time.Time
 }
 
-// PersonPrefix starts the Identity.Credential of a user who has signed in with an issuer.
+// PersonPrefix is the prefix of the Identity.Credential of a user who has signed in with an OIDC issuer.
 const PersonPrefix = "person:"
 
 // PersonOf returns the Identity.Credential of a user who has signed in with an OIDC issuer. The
@@ -41,7 +41,7 @@ type Limits struct {
 	Actions      []policy.Action // empty: all
 }
 
-// Allow reports whether an action is within the limits. nil allows everything.
+// Allow reports whether an action is within the limits. A nil *Limits allows everything.
 func (l *Limits) Allow(repository string, action policy.Action) bool {
 	if l == nil {
 		return true
@@ -51,12 +51,11 @@ func (l *Limits) Allow(repository string, action policy.Action) bool {
 }
 
 var (
-	// ErrUnknown is returned by a Source for a login of another kind: the next
-	// Source is tried.
+	// ErrUnknown is returned by a Source for a kind of login that the Source does not handle. The next Source is
+	// then tried.
 	ErrUnknown = errors.New("no such login")
-	// ErrRefused is returned, wrapped with a reason for the log, for a wrong,
-	// expired or revoked login: no other Source is tried. Any other error means
-	// that the login cannot be checked now.
+	// ErrRefused is returned for a wrong, expired, or revoked login, wrapped with a reason for the log. No other
+	// Source is tried after this error. Any other error means that the login cannot be checked at the moment.
 	ErrRefused = errors.New("wrong user or password")
 )
 

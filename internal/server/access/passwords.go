@@ -16,8 +16,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
 
-// Passwords is the Source for an htpasswd file, which it reloads after each change. It
-// must be the last Source, so that tokens are not throttled as wrong passwords.
+// Passwords is the Source for an htpasswd file, and reloads the file after each change. It must be the last Source
+// in Options.Sources, so that tokens are not throttled as wrong passwords.
 type Passwords struct {
 	file     string
 	log      *slog.Logger
@@ -28,13 +28,13 @@ type Passwords struct {
 	users credentials.Passwords
 }
 
-// fileVersion changes when a file is written or replaced.
+// fileVersion identifies one version of a file. It changes when the file is written or replaced.
 type fileVersion struct {
 	written time.Time
 	size    int64
 }
 
-// NewPasswords refuses a file without a valid line, unless it is empty.
+// NewPasswords returns the Source for an htpasswd file. It fails if the file is not empty but has no valid line.
 func NewPasswords(file string, log *slog.Logger) (*Passwords, error) {
 	users, ignored, err := credentials.ReadPasswords(file)
 	switch {
@@ -58,8 +58,8 @@ func (p *Passwords) current() (credentials.Passwords, error) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	// The version was taken before reading, so a concurrent change makes the next request
-	// read the file again.
+	// The version is taken before the file is read. If the file changes during the read, the next request therefore
+	// reads it again.
 	if version := (fileVersion{info.ModTime(), info.Size()}); p.users == nil || version != p.of {
 		users, ignored, err := credentials.ReadPasswords(p.file)
 		if err != nil {
@@ -101,8 +101,8 @@ func credentialOf(user string, hash []byte) string {
 	return passwordPrefix + hex.EncodeToString(s[:8])
 }
 
-// Credential returns the Identity.Credential of a user, which changes with the
-// password, or ErrUnknown.
+// Credential returns the Identity.Credential of a user, which changes whenever the password changes. It returns
+// ErrUnknown if there is no such user.
 func (p *Passwords) Credential(user string) (string, error) {
 	users, err := p.current()
 	if err != nil {

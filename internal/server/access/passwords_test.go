@@ -105,8 +105,8 @@ func testChangedPassword(t *testing.T) {
 	require.ErrorIs(t, p.Check(t.Context(), id), ErrUnknown)
 }
 
-// A user counts as permanently removed only if the password file is newer than
-// the user's token, and is no longer being written.
+// A user counts as permanently removed only if the password file is newer than the user's token, and the file is no
+// longer being written.
 func TestRemovedUsers(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "htpasswd")
 	const alice = "alice:$2a$04$33A816fFnBJuFEjnhWvs6uzyP42onmjjJsFk4qqCXtF7XhXuHDnYm\n"

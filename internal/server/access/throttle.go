@@ -16,8 +16,8 @@ import (
 	"golang.org/x/crypto/bcrypt"
 )
 
-// limit configures a leaky bucket: burst wrong passwords are allowed at once, and one more
-// after each interval.
+// limit configures a leaky bucket for wrong passwords. The field burst is the number of wrong passwords allowed at
+// once. One more is allowed after each interval.
 type limit struct {
 	burst    float64
 	interval time.Duration
@@ -29,19 +29,19 @@ var (
 )
 
 const (
-	// proxyFactor multiplies the limits for an untrusted address that claims to forward
-	// requests. It can invent any number of clients, so it needs a limit of its own.
+	// proxyFactor multiplies the limits for an untrusted address that claims to forward requests. Such an address
+	// can invent any number of client addresses, so the address itself needs a limit too.
 	proxyFactor = 10
-	// refusalDelay is longer than a bcrypt comparison, so that response times do not
-	// reveal which users exist.
+	// refusalDelay is how long the refusal of a login takes. It is longer than a bcrypt comparison, so that
+	// response times do not reveal which users exist.
 	refusalDelay = time.Second
 	// maxCheckWait limits how long a password waits to be checked.
 	maxCheckWait = 30 * time.Second
-	// proxyWarningInterval is how often the log mentions http.trustedproxies.
+	// proxyWarningInterval is the minimum time between two log messages that suggest setting http.trustedproxies.
 	proxyWarningInterval = time.Hour
 )
 
-// throttle verifies passwords and rate-limits wrong ones. Many people may share an
+// throttle verifies passwords and rate-limits wrong passwords. Many people may share an
 // address, so wrong passwords never block
 //
 //   - a password that was right before,
@@ -63,8 +63,8 @@ type throttle struct {
 // attempts tracks wrong passwords.
 type attempts struct {
 	counts counters
-	// wrong holds the wrong passwords seen so far. Each is counted only once, because programs
-	// retry an old password for days.
+	// wrong contains the wrong passwords that were seen so far. Each wrong password is counted only once, because
+	// programs retry an outdated password for days.
 	wrong *secretCache[struct{}]
 }
 
@@ -83,8 +83,8 @@ type attempt struct {
 	sum            sum    // HMAC of the other fields
 }
 
-// check returns nil for the correct password. Otherwise, the error wraps ErrRefused if the
-// password is wrong, and is a throttledError if the client must wait.
+// check returns nil for the correct password. If the password is wrong, the error wraps ErrRefused. If the client
+// must wait, the error is a throttledError.
 func (g *throttle) check(ctx context.Context, user, password string, hash []byte) error {
 	a := attempt{user, password, hash, g.accepted.sum(user, password, string(hash))}
 	if err, known := g.cachedResult(a); known {
@@ -193,8 +193,8 @@ func originOf(ctx context.Context) origin {
 	return from
 }
 
-// buckets returns the buckets that a wrong password from this origin fills. A client is
-// throttled if any of them is full.
+// buckets returns the leaky buckets that are charged for a wrong password from this origin. A client is throttled
+// if any of these buckets is full.
 func (o origin) buckets(purpose string, l limit) []bucket {
 	list := []bucket{{bucketKeyOf(network(o.address), network(o.forwarded), purpose), l}}
 	if o.forwarded != "" {
@@ -216,8 +216,8 @@ func bucketKeyOf(texts ...string) bucketKey {
 	return bucketKey(s[:])
 }
 
-// network returns the addresses that one subscriber controls: an IPv4 address, or an IPv6
-// /64.
+// network returns the range of addresses that a single subscriber controls: the address itself for IPv4, or its /64
+// network for IPv6.
 func network(address string) string {
 	a, err := netip.ParseAddr(address)
 	if err != nil || a.Unmap().Is4() {
@@ -233,8 +233,8 @@ const maxCounters = 20000
 // counters holds the levels of the buckets. The zero value is ready for use.
 type counters struct {
 	mu sync.Mutex
-	// The counters are kept in two generations. When the map recent is full, it replaces the map
-	// older, which drops the entries that were not used in the meantime.
+	// The counters are kept in two generations. When the map in the field recent is full, it replaces the map in
+	// the field older. This drops the entries that were not used in the meantime.
 	recent, older map[bucketKey]counter
 }
 
@@ -263,7 +263,7 @@ func (c *counters) wait(list []bucket) (wait time.Duration) {
 	return wait
 }
 
-// add counts a wrong password.
+// add adds one wrong password to each of the buckets.
 func (c *counters) add(list []bucket) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -102,8 +102,7 @@ func TestGuessesThroughProxy(t *testing.T) {
 		require.Contains(t, log.String(), proxy)
 		require.Equal(t, http.StatusOK, f.try(t, "bob:bob", proxy, "198.51.100.2"))
 
-		// Forging client addresses gains more guesses, but only a limited
-		// number.
+		// A client that forges its address gets more guesses, but only a limited number.
 		var checked atomic.Int64
 		var requests sync.WaitGroup
 		for i := range 500 {
@@ -118,8 +117,8 @@ func TestGuessesThroughProxy(t *testing.T) {
 	})
 }
 
-// Guesses for nonexistent users do not affect real users, even those who have
-// not logged in yet.
+// Guessing the passwords of nonexistent users does not affect real users, not even users who have not logged in
+// yet.
 func TestNonexistentUsers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, nil)
@@ -159,7 +158,7 @@ func TestOnePasswordForManyUsers(t *testing.T) {
 	})
 }
 
-// tokenSource accepts one token, and recognizes expired ones.
+// tokenSource is a Source that accepts one token, and recognizes expired tokens.
 type tokenSource struct{}
 
 func (tokenSource) Login(_ context.Context, _, password string) (Identity, error) {
@@ -179,8 +178,8 @@ func (tokenSource) Check(_ context.Context, id Identity) error {
 	return ErrUnknown
 }
 
-// A valid token works with any user name, even a throttled one. An invalid
-// token does not count as a wrong password for that user.
+// A valid token works with any user name, even with the name of a throttled user. An invalid token does not count
+// as a wrong password for that user.
 func TestTokensDoNotCountAsGuesses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, nil)

@@ -19,9 +19,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
-// tokenLifetime is how long a bearer token is valid, unless its identity expires earlier.
-// It is long because a client on a slow link may start its last layer late. Rules and
-// credentials are still checked on each request.
+// tokenLifetime is how long a bearer token is valid, unless its identity expires earlier. The lifetime is long
+// because a client on a slow link may request its final layer long after it got the token. Rules and credentials
+// are still checked on each request.
 const tokenLifetime = 15 * time.Minute
 
 // Scope is a resource with the requested actions.
@@ -94,7 +94,7 @@ func (t *tokens) signingKey(ctx context.Context) ([]byte, error) {
 	return key, nil
 }
 
-// issuerName distinguishes these tokens from any others that are signed with the same key.
+// issuerName distinguishes these tokens from any other tokens that are signed with the same key.
 const issuerName = "elliptics-registry"
 
 // issue returns a token for the API and its expiry.

@@ -15,16 +15,15 @@ import (
 // Proxies that forward /v2/ also forward this path.
 const TokenPath = "/v2/token"
 
-// minTokenLifetime comes from Docker's specification: clients use a token for this long
+// minTokenLifetime is the minimum lifetime of a token in Docker's specification. Clients use a token for this long
 // even if expires_in is shorter.
 const minTokenLifetime = time.Minute
 
 // maxForm limits the body of a token request.
 const maxForm = 64 << 10
 
-// tokenResponse has the fields of Docker's token authentication and those of
-// OAuth 2. There is no refresh token: Docker would store it instead of the
-// password, and Kubernetes could not use it.
+// tokenResponse has the fields of both Docker's token authentication and OAuth 2. It has no refresh token, because
+// Docker would store that token instead of the password, and Kubernetes could not use it.
 type tokenResponse struct {
 	Token       string    `json:"token"`
 	AccessToken string    `json:"access_token"`
@@ -106,8 +105,8 @@ func (a *Authorizer) refuseLogin(w http.ResponseWriter, r *http.Request, err err
 	refuseToken(w, refusal.Status, "invalid_grant", refusal.Message)
 }
 
-// refuseToken sends an error that is valid in both the OAuth 2 format and the registry format,
-// because each client shows the message of only one of them.
+// refuseToken sends an error that is valid in both the OAuth 2 format and the registry format, because each client
+// shows the message of only one of the two formats.
 func refuseToken(w http.ResponseWriter, status int, code, message string) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(status)

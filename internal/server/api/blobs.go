@@ -65,7 +65,7 @@ func (c *call) getBlob() error {
 	return err
 }
 
-// sendSpan sends one range. The status is sent with the first bytes, so that
+// sendSpan sends one range of a blob. It delays the status line until the first bytes have been read, so that
 // unreadable content still results in an error response.
 func (c *call) sendSpan(b *images.Blob, s span, status int, open bool) error {
 	c.w.Header().Set("Content-Length", strconv.FormatInt(s.length, 10))
@@ -109,7 +109,7 @@ func (c *call) sendSpans(b *images.Blob, spans []span) error {
 	return err
 }
 
-// copy sends a part of a blob without copying its buffers.
+// copy sends a part of a blob to the client. It writes directly from the storage's buffers, without copying them.
 func (c *call) copy(b *images.Blob, s span) error {
 	r := c.h.open(b, c.r.Context(), s.start, s.length)
 	defer r.Close()
@@ -181,8 +181,8 @@ func (c *call) mount() (done bool, err error) {
 		if c.query.Get("from") != "" {
 			return false, nil
 		}
-		// A mount without a source may use any repository, so it requires
-		// permission to pull from all of them.
+		// A mount that names no source may take the blob from any repository, so it requires permission to pull
+		// from all repositories.
 		if _, err := c.h.opt.Authorize(c.r, []Access{PullAny}); err != nil {
 			return false, nil
 		}

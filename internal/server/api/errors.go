@@ -13,7 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// Error codes of the specification, and UNAVAILABLE from Docker's API.
+// These are the error codes of the OCI distribution specification, plus UNAVAILABLE from Docker's API.
 const (
 	codeBlobUnknown         = "BLOB_UNKNOWN"
 	codeUploadInvalid       = "BLOB_UPLOAD_INVALID"
@@ -36,7 +36,7 @@ const (
 // retryAfter is the Retry-After for unavailable storage, in seconds.
 const retryAfter = "5"
 
-// maxMissing limits the missing digests listed in an error.
+// maxMissing limits how many missing digests an error response lists.
 const maxMissing = 100
 
 // statusClientGone is nginx's status for a client that has disconnected. It
@@ -201,7 +201,7 @@ func (c *call) brokenBody() *Problem {
 	return newProblem(http.StatusBadRequest, codeUploadInvalid, "the request ended before its body was complete", c.detail())
 }
 
-// refused converts a refusal by Authorize to a response.
+// refused converts an error from Options.Authorize to an error response.
 func (c *call) refused(err error) error {
 	var r *Refusal
 	if !errors.As(err, &r) {
@@ -221,8 +221,8 @@ func (c *call) refused(err error) error {
 	return p
 }
 
-// fail sends an error response. If the response has already begun, it aborts the
-// connection, since an error message could be taken for content.
+// fail sends an error response. If the response has already begun, it aborts the connection instead, because the
+// client could mistake an error message for content.
 func (c *call) fail(err error) {
 	reading := c.r.Method == http.MethodGet || c.r.Method == http.MethodHead
 	if c.w.err != nil || c.body.cut() || c.r.Context().Err() != nil && (reading || errors.Is(err, context.Canceled)) {

@@ -6,7 +6,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// Followable provides the extension endpoints that other registries poll to follow this one.
+// Followable provides the extension endpoints that followers poll. A follower is another registry that replicates
+// from this registry.
 type Followable interface {
 	Summarize(ctx context.Context, repositories []string, follower string) (images.Summary, error)
 	Inventory(ctx context.Context, repository string) (images.Inventory, error)
@@ -52,5 +53,6 @@ func (c *call) inventory() (err error) {
 	return c.json("application/json", response)
 }
 
-// fromFollower reports whether the client is a registry that follows this one.
+// fromFollower reports whether the client is a follower, that is, another registry that replicates from this
+// registry.
 func (c *call) fromFollower() bool { return c.r.Header.Get(images.FollowerHeader) != "" }

@@ -41,8 +41,8 @@ func forwarded(h http.Header) origin {
 			o.host += ":" + o.port
 		}
 	}
-	// With https, port 80 comes from a second proxy behind the one that
-	// terminates TLS, so the origin is uncertain.
+	// If the scheme is https, port 80 must have been reported by a second proxy, behind the proxy that terminates
+	// TLS. The origin is then uncertain.
 	if o.scheme == "https" && o.port == "80" {
 		o.scheme = ""
 	}
@@ -76,8 +76,8 @@ func parseForwarded(s string) map[string]string {
 	return pairs
 }
 
-// cutValue splits s after a token or quoted string (RFC 9110, 5.6.4). A token
-// ends before any character of ends.
+// cutValue splits s after a token or quoted string (RFC 9110, 5.6.4). A token ends at the first character that
+// occurs in the parameter ends.
 func cutValue(s, ends string) (value, rest string) {
 	if !strings.HasPrefix(s, `"`) {
 		i := strings.IndexAny(s, ends)
@@ -157,8 +157,8 @@ func defaultPort(scheme string) string {
 	return ""
 }
 
-// cleanPrefix returns a path without trailing slashes, or "" if it is malformed or
-// could lead to another host.
+// cleanPrefix returns a path prefix without its trailing slashes. It returns "" if the prefix is malformed, or if a
+// URL with this prefix could lead to another host.
 func cleanPrefix(s string) string {
 	s = strings.TrimRight(s, "/")
 	if !strings.HasPrefix(s, "/") || strings.Contains(s, "//") || strings.Contains(s, "..") || len(s) > 255 {

@@ -71,7 +71,7 @@ func (c *call) log() *slog.Logger {
 	return c.h.opt.Logger.With("method", c.r.Method, "path", c.r.URL.Path, "remote", c.r.RemoteAddr)
 }
 
-// ServeHTTP serves all paths below /v2/, and responds with 404 to others.
+// ServeHTTP serves all paths below /v2/, and responds with 404 to other paths.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c := &call{h: h, w: newResponse(w, r, h.opt.StallTimeout), r: r}
 	defer c.end()
@@ -85,7 +85,7 @@ func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// end completes a request, even one that panicked.
+// end finishes a request. It also runs if the request has panicked.
 func (c *call) end() {
 	p := recover()
 	if p == nil {
@@ -302,9 +302,8 @@ func (c *call) fullName(repository string) string {
 	return repository
 }
 
-// namespace passes the ns query parameter, which names an upstream registry, to
-// a store that is a Proxy ("Registry Proxying"). Other stores ignore the
-// parameter.
+// namespace passes the ns query parameter, which names an upstream registry, to the store if the store is a Proxy
+// (see "Registry Proxying" in the OCI specification). With other stores, the parameter is ignored.
 func (c *call) namespace() {
 	ns := c.query.Get("ns")
 	proxy, ok := c.h.store.(Proxy)
@@ -322,7 +321,7 @@ func (c *call) notAllowed(message string) error {
 	return newProblem(http.StatusMethodNotAllowed, codeUnsupported, message, c.detail()).with("Allow", c.allowed())
 }
 
-// whyRefused returns why the configuration forbids a method, or "".
+// whyRefused returns the reason why the configuration forbids an HTTP method, or "" if the method is allowed.
 func (c *call) whyRefused(method string) string {
 	switch {
 	case method == http.MethodGet || method == http.MethodHead:
@@ -335,8 +334,8 @@ func (c *call) whyRefused(method string) string {
 	return ""
 }
 
-// allowed returns the Allow header (RFC 9110, 10.2.1). It lists the methods that the path supports
-// with the current configuration, without the methods given as arguments.
+// allowed returns the Allow header (RFC 9110, 10.2.1). It lists the methods that the path supports with the current
+// configuration, except for the methods that are passed as arguments.
 func (c *call) allowed(except ...string) string {
 	list := slices.DeleteFunc(slices.Clone(methods[c.route.kind]), func(method string) bool {
 		return c.whyRefused(method) != "" || slices.Contains(except, method)
@@ -344,9 +343,9 @@ func (c *call) allowed(except ...string) string {
 	return strings.Join(append(list, http.MethodOptions), ", ")
 }
 
-// change returns the context for a write that must complete even if the client disconnects. Writes
-// of tags and manifests use the request's context instead, so that the store can decide whether to
-// complete them: the disconnected client may since have pushed something newer.
+// change returns the context for a write that must complete even if the client disconnects. Writes of tags and
+// manifests use the request's context instead, so that the store can decide whether to complete such a write. That
+// matters because the disconnected client may have pushed something newer in the meantime.
 func (c *call) change() context.Context { return context.WithoutCancel(c.r.Context()) }
 
 func (c *call) event(e Event) {

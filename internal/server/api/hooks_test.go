@@ -152,8 +152,7 @@ func TestEvents(t *testing.T) {
 	expect(manifest)
 	g.do("GET", "/v2/a/blobs/"+config.String(), nil)
 	expect(Event{Action: ActionPull, Digest: config, Size: 2, Blob: true, MediaType: blobType, Location: g.url + "/v2/a/blobs/" + config.String()})
-	// An event has an absolute URL, because its receiver cannot resolve a
-	// relative one.
+	// An event has an absolute URL, because its receiver cannot resolve a relative URL.
 	g.do("GET", "/v2/a/blobs/"+config.String(), nil, "Host", "registry.lan:5603")
 	expect(Event{Action: ActionPull, Digest: config, Size: 2, Blob: true, MediaType: blobType, Location: "http://registry.lan:5603/v2/a/blobs/" + config.String()})
 	g.do("GET", "/v2/a/manifests/none", nil)

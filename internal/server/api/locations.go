@@ -11,10 +11,9 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// location returns a URL for a client. It is absolute only if the scheme and host
-// are certain, since scripts use it unchanged. Otherwise it is relative, which
-// clients must support (RFC 9110, 10.2.2): a wrong scheme would break uploads
-// behind a proxy.
+// location returns a URL to send to a client. The URL is absolute if the scheme and host are known for certain,
+// because scripts use the URL unchanged. Otherwise the URL is relative, because a wrong scheme would break uploads
+// behind a proxy. Clients must support relative URLs (RFC 9110, 10.2.2).
 func (c *call) location(path string, query url.Values) string {
 	o := forwarded(c.r.Header)
 	u := url.URL{Path: c.base() + path, RawQuery: query.Encode()}
@@ -39,9 +38,9 @@ func (c *call) location(path string, query url.Values) string {
 
 func (c *call) base() string { return PublicPath(c.r, c.h.opt.Host, c.h.opt.Prefix) }
 
-// PublicPath returns the path before "/v2/" in the client's URL, without a trailing
-// slash. host (which may be nil) and prefix are the values of http.host and http.prefix.
-// A path in host takes precedence, as in Distribution.
+// PublicPath returns the path before "/v2/" in the client's URL, without a trailing slash. The parameters host
+// (which may be nil) and prefix are the values of http.host and http.prefix. A path in http.host takes precedence
+// over the prefix, as in Distribution.
 func PublicPath(r *http.Request, host *url.URL, prefix string) string {
 	if host != nil && strings.Trim(host.Path, "/") != "" {
 		return strings.TrimRight(host.Path, "/")
@@ -58,8 +57,8 @@ func (c *call) absolute(location string) string {
 	return origin.Scheme + "://" + origin.Host + location
 }
 
-// PublicOrigin returns the scheme and the host of the client's URL. The parameter configured is
-// the value of http.host. If it is nil, PublicOrigin guesses them from the request.
+// PublicOrigin returns the scheme and the host of the client's URL. The parameter configured is the value of
+// http.host. If that parameter is nil, PublicOrigin guesses the scheme and the host from the request.
 func PublicOrigin(r *http.Request, configured *url.URL) url.URL {
 	o := forwarded(r.Header)
 	switch {
@@ -92,9 +91,9 @@ func hostPreserved(r *http.Request, o origin) bool {
 	return !ok || port != strconv.Itoa(local.Port) || strings.Contains(host, ".") && net.ParseIP(host) == nil
 }
 
-// Direct returns the scheme of a request that did not pass through a proxy, or
-// "" if it may have. A direct connection is certain only if the registry
-// terminates TLS, or if Host is the connection's local address.
+// Direct returns the scheme of a request that did not pass through a proxy, or "" if the request may have passed
+// through a proxy. A direct connection is certain only if the registry terminates TLS, or if Host is the
+// connection's local address.
 func Direct(r *http.Request) string {
 	for key := range r.Header {
 		if strings.HasPrefix(key, "X-Forwarded-") || slices.Contains([]string{"Forwarded", "Front-End-Https", "Via", "X-Real-Ip", "X-Scheme"}, key) {
@@ -104,8 +103,8 @@ func Direct(r *http.Request) string {
 	if r.TLS != nil {
 		return "https"
 	}
-	// By default, nginx also sets Host to the local address, but it uses HTTP/1.0
-	// or "Connection: close".
+	// By default, nginx also sets Host to the local address. Such a request can be recognized because nginx uses
+	// HTTP/1.0 or sends "Connection: close".
 	if !r.ProtoAtLeast(1, 1) || r.Close {
 		return ""
 	}

@@ -32,7 +32,7 @@ func (c *call) getManifest() error {
 	}
 	if size := min(int64(len(m.Content)), c.h.largeLimit); size > smallManifest && !c.w.head {
 		if !c.h.large.TryAcquire(size) {
-			// Release the manifest while waiting, so that queued requests do not use the memory
+			// Drop the reference to the manifest while waiting. Otherwise queued requests would use up the memory
 			// that they are waiting for.
 			m = nil
 			if err := c.reserve(size); err != nil {
@@ -77,11 +77,10 @@ func (c *call) getManifest() error {
 	return nil
 }
 
-// selectManifest returns the manifest to send. It normally ignores Accept, as
-// RFC 9110, 12.5.1 allows, because clients check the type themselves and an
-// error would not help them. As in Docker's registry, there is one exception:
-// if a tag points to an index and the client accepts only image manifests, it
-// gets the image for linux/amd64.
+// selectManifest returns the manifest to send. It normally ignores Accept, as RFC 9110, 12.5.1 allows, because
+// clients check the type themselves and an error would not help them. As in Docker's registry, there is one
+// exception: if a tag points to an index and the client accepts only image manifests, the client gets the image for
+// linux/amd64.
 func (c *call) selectManifest() (*images.Manifest, error) {
 	m, err := c.lookup()
 	if err != nil || c.tag == "" || m.MediaType != v1.MediaTypeImageIndex && m.MediaType != typeManifestList {
@@ -110,8 +109,8 @@ func (c *call) selectManifest() (*images.Manifest, error) {
 	return m, nil
 }
 
-// safeType returns a media type that browsers neither run nor display, since
-// pushed content must not become a page or script of this host.
+// safeType returns a media type that browsers neither execute nor display. Pushed content must never become a web
+// page or a script on this host.
 func safeType(mediaType string) string {
 	t := strings.ToLower(mediaType)
 	if strings.HasPrefix(t, "application/vnd.") && (strings.HasSuffix(t, "json") || strings.HasSuffix(t, "+prettyjws")) || t == "application/json" {

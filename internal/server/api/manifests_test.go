@@ -328,7 +328,7 @@ func TestUserContentIsNeitherPageNorScript(t *testing.T) {
 	require.Equal(t, "nosniff", a.Header.Get("X-Content-Type-Options"))
 }
 
-// skopeo deletes a tag by deleting its digest, which an index may reference.
+// skopeo deletes a tag by deleting the manifest's digest. That is refused if an index references the manifest.
 func TestDeletionOfAPartOfAnIndexSaysWhatToDo(t *testing.T) {
 	g := newRegistry(t)
 	content := g.image("a")

@@ -14,7 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// counted counts the bytes that a server sends.
+// counted records the number of bytes that a server sends.
 type counted struct {
 	net.Listener
 	n atomic.Int64

@@ -156,8 +156,8 @@ type Access struct {
 	FullName string
 }
 
-// PullAny is the permission to pull blobs from all repositories. It does not name a repository, so
-// no repository pattern can grant it.
+// PullAny is the permission to pull blobs from all repositories. It does not name a repository, so a repository
+// pattern in a rule cannot grant this permission.
 var PullAny = Access{Type: "registry", Name: "blobs", Action: "pull"}
 
 // Grant is the result of an authorization.
@@ -181,7 +181,7 @@ type Refusal struct {
 
 func (r *Refusal) Error() string { return r.Message }
 
-// The actions of an Event.
+// These are the actions of an Event.
 const (
 	ActionPull   = "pull"
 	ActionPush   = "push"
@@ -189,7 +189,7 @@ const (
 	ActionDelete = "delete"
 )
 
-// Event is a pull or change. A HEAD counts as a pull.
+// Event describes a pull or a change. A HEAD request is reported as a pull.
 type Event struct {
 	Action     string
 	Repository string

@@ -10,19 +10,18 @@ import (
 )
 
 const (
-	// defaultListSize is the page size of a tag list if the client sends no n. It
-	// is large because many programs read only the first page. It is also the
-	// default maximum page size, because some programs request n=10000 and read
-	// only a few pages.
+	// defaultListSize is the page size of a tag list if the client sends no n. It is large because many programs
+	// read only the first page. The same value is the default maximum page size, because some programs request
+	// n=10000 and read only a few pages.
 	defaultListSize = 10000
-	// defaultCatalogSize is the page size of the catalog without n, as in
-	// Docker's registry.
+	// defaultCatalogSize is the page size of the catalog if the client sends no query parameter n, as in Docker's
+	// registry.
 	defaultCatalogSize = 100
 )
 
-// pageSize returns the query parameter n, limited to the argument most. If n is absent, it returns
-// byDefault. A large n is not an error, because a shortened page has a Link header ("Listing
-// Tags").
+// pageSize returns the value of the query parameter n. The first argument is the default if n is absent, and the
+// second argument is the maximum. A value above the maximum is reduced and is not an error, because the shortened
+// page has a Link header to the next page ("Listing Tags" in the OCI specification).
 func (c *call) pageSize(byDefault, most int) (int, error) {
 	s := c.query.Get("n")
 	if s == "" {
@@ -73,8 +72,8 @@ func (c *call) catalog() error {
 	return c.document("application/json", appendList([]byte("{"), `"repositories":[`, page))
 }
 
-// repositories returns the next n repositories visible to the user. Hidden names
-// must not leak, not even in the link to the next page.
+// repositories returns the next n repositories visible to the user. The names of other repositories must not leak,
+// not even in the link to the next page.
 func (c *call) repositories(n int) (page []string, more bool, err error) {
 	if n == 0 {
 		return nil, false, nil
@@ -101,7 +100,7 @@ func (c *call) repositories(n int) (page []string, more bool, err error) {
 	return page[:min(n, len(page))], len(page) > n, nil
 }
 
-// appendList appends a list of names as the last field of a JSON object.
+// appendList appends a list of names as the last field of a JSON object. It encodes the JSON directly, because
 // encoding/json takes several times as long.
 func appendList(b []byte, field string, names []string) []byte {
 	size := len(field) + len("]}")

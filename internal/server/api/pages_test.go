@@ -83,7 +83,7 @@ func TestPagesOfTags(t *testing.T) {
 	require.Equal(t, http.StatusOK, g.do("HEAD", "/v2/a/tags/list", nil).StatusCode)
 }
 
-// Some programs ask for many entries, and read only a few pages.
+// Some programs request many entries per page, but read only the first few pages.
 func TestPagesAreAsLongAsAskedFor(t *testing.T) {
 	g := newRegistry(t)
 	subject := digest.FromString("to come")
@@ -112,7 +112,7 @@ func TestPagesAreAsLongAsAskedFor(t *testing.T) {
 	require.Len(t, index.Manifests, 11)
 }
 
-// Distribution redirects paths with an extra slash.
+// A path with an extra slash is redirected, as in Distribution.
 func TestExtraSlash(t *testing.T) {
 	g := newRegistry(t, func(o *Options) { o.Prefix = "/registry/" })
 	d := digest.FromString("x").String()

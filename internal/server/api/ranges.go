@@ -14,8 +14,7 @@ func (s span) contentRange(size int64) string {
 	return fmt.Sprintf("bytes %d-%d/%d", s.start, s.start+s.length-1, size)
 }
 
-// maxSpans limits the parts of a response. A client that requests more gets the
-// whole blob.
+// maxSpans limits the number of ranges in one response. A client that requests more ranges gets the whole blob.
 const maxSpans = 2048
 
 var errRange = errors.New("range is not satisfiable")

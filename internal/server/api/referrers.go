@@ -12,9 +12,8 @@ import (
 const (
 	defaultReferrers  = 1000    // default page size
 	maxReferrersBytes = 4 << 20 // maximum size of a page in bytes
-	// firstReferrersBatch is the number of descriptors in the first read; each
-	// further read doubles it. It is small because a descriptor's annotations can
-	// be as large as a manifest.
+	// firstReferrersBatch is the number of descriptors that the first read fetches. Each further read fetches twice
+	// as many. The first batch is small because a descriptor's annotations can be as large as a manifest.
 	firstReferrersBatch = 16
 	// maxReferrersRead limits the descriptors that are read for one page when few of them match the filter.
 	maxReferrersRead = 10000
@@ -49,8 +48,8 @@ func (c *call) referrers() error {
 			break
 		}
 		for i, d := range page {
-			// Filter here too: an empty artifactType means any type to the store, but a client
-			// means manifests without a type.
+			// Apply the filter here too. The store takes an empty artifactType to mean any type, but a client that
+			// sends an empty artifactType asks for manifests without a type.
 			if !c.query.Has("artifactType") || d.ArtifactType == wanted {
 				text, err := json.Marshal(d)
 				if err != nil {

@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// piece is the number of bytes written between extensions of the write deadline. A client that
-// reads one piece per StallTimeout is slow, but not stalled. If a client reads a piece within
-// StallTimeout/fastShare, the write size grows to the constant largest, which is cheaper.
+// piece is the number of bytes that are written between two extensions of the write deadline. A client that reads
+// one piece per StallTimeout is slow, but not stalled. If a client reads a piece within StallTimeout/fastShare, the
+// size of each write grows to the constant named largest, because larger writes are cheaper.
 const (
 	piece     = 64 << 10
 	largest   = 4 * piece
@@ -72,8 +72,7 @@ func (w *response) Write(p []byte) (n int, err error) {
 	return n, w.err
 }
 
-// content writes an entire body, unless the request is a HEAD. A write error is
-// saved in w.err.
+// content writes an entire response body, unless the request is a HEAD. A write error is saved in w.err.
 func (w *response) content(p []byte) {
 	if !w.head {
 		_, _ = w.Write(p)
@@ -119,11 +118,11 @@ type body struct {
 	err     error         // the first error other than io.EOF
 }
 
-// maxPaused caps body.paused. It is the longest time that a push waits for
-// memory.
+// maxPaused caps body.paused. The value equals the longest time that a push waits for memory.
 const maxPaused = 30 * time.Second
 
-// read returns the request's body. size is its required length, or negative.
+// read returns the request's body. The parameter size is the required length of the body; a negative size allows
+// any length.
 func (c *call) read(size int64) *body {
 	c.body = &body{r: c.r.Body, control: c.w.control, stall: c.h.opt.StallTimeout, size: size}
 	if c.r.Body == nil {
@@ -148,10 +147,9 @@ func (b *body) Read(p []byte) (int, error) {
 	}
 	if now.Sub(b.set) > b.stall/8 {
 		b.set = now
-		// While the registry waits for memory, the TCP receive window is closed and
-		// the client's window probes back off exponentially. The client may
-		// therefore need as long again to resume, so the pause is added to the
-		// deadline.
+		// While the registry waits for memory, the TCP receive window is closed and the client's window probes back
+		// off exponentially. The client may therefore need as much time to resume sending as the pause itself took,
+		// so the pause is added to the deadline.
 		end := now.Add(b.stall + b.paused)
 		if !b.until.IsZero() && b.until.Before(end) {
 			end = b.until
@@ -180,7 +178,7 @@ func (b *body) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// end sets a final deadline for the rest of the body, which net/http reads.
+// end sets a final deadline for the unread rest of the body, which net/http reads after the handler has returned.
 func (b *body) end() {
 	if !b.set.IsZero() {
 		_ = b.control.SetReadDeadline(time.Now().Add(b.stall))

@@ -19,8 +19,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// memory connects clients and a server in memory, because real connections
-// would stop synctest's clock from advancing.
+// memory is an in-memory network between clients and a server. Real connections would stop synctest's clock from
+// advancing.
 type memory struct {
 	accepted chan net.Conn
 	open     context.Context
@@ -224,7 +224,7 @@ func TestWhatArrivedOfAnUploadIsStored(t *testing.T) {
 	require.Equal(t, http.StatusCreated, a.StatusCode, string(a.body))
 }
 
-// deadlines records the read deadline.
+// deadlines records the read deadline that the code under test sets.
 type deadlines struct {
 	http.ResponseWriter
 	read time.Time
@@ -232,8 +232,7 @@ type deadlines struct {
 
 func (d *deadlines) SetReadDeadline(t time.Time) error { d.read = t; return nil }
 
-// Time that the registry makes a client wait does not count towards the
-// client's stall timeout.
+// If the registry makes a client wait, that time does not count towards the client's stall timeout.
 func TestServerDelayIsNotAStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := new(deadlines)

@@ -48,8 +48,7 @@ type Proxy interface {
 	Namespace(ctx context.Context, ns string) (_ context.Context, has bool)
 }
 
-// Renamer is a Proxy that stores images of other registries under longer names
-// than clients use.
+// Renamer is a Proxy that stores images of other registries under longer names than the names that clients use.
 type Renamer interface {
 	Proxy
 	// FullName returns the stored name of a repository. ctx must be the context

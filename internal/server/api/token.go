@@ -13,10 +13,9 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// An upload URL carries a token that proves that this registry issued the
-// upload ID, so starting an upload stores nothing. The token contains the
-// expiry time, the digest algorithm that the client announced, and an
-// HMAC-SHA256 of both values, the repository, and the ID.
+// An upload URL contains a token, which proves that this registry has issued the upload ID. Starting an upload
+// therefore need not store anything. The token contains the expiry time, the digest algorithm that the client
+// announced, and an HMAC-SHA256. The HMAC covers these two values, the repository, and the upload ID.
 
 const (
 	stateKey   = "_state"
@@ -58,8 +57,8 @@ func sealState(key []byte, repository, id string, ends time.Time, a digest.Algor
 	return base64.RawURLEncoding.EncodeToString(append(state, stateCode(key, repository, id, state)...))
 }
 
-// openState returns the expiry time and the algorithm of a token. ok is false if
-// the token belongs to another upload, or was signed with another key.
+// openState returns the expiry time and the algorithm of a token. The result ok is false if the token belongs to
+// another upload, or was signed with another key.
 func openState(key []byte, repository, id, token string) (ends time.Time, a digest.Algorithm, ok bool) {
 	if len(token) > stateLimit {
 		return ends, "", false

@@ -27,8 +27,8 @@ func (c *call) startUpload() error {
 		if err := c.setDigest(c.query.Get("digest")); err != nil {
 			return err
 		}
-		// Without a body, the client will send the blob with a PUT, unless it is
-		// empty.
+		// If the request has no body, the client will send the blob later with a PUT. The exception is the empty
+		// blob, which is complete already.
 		if c.r.ContentLength != 0 || c.digest == c.digest.Algorithm().FromBytes(nil) {
 			b, err := c.h.store.PutBlob(c.change(), c.route.name, c.read(-1), c.digest, c.grant.author())
 			if err != nil {
@@ -63,8 +63,8 @@ func (c *call) uploadState(status int, id string, a digest.Algorithm, size int64
 	return c.empty(status)
 }
 
-// uploadRange returns the stored range of an upload. By convention, it is "0-0"
-// for an empty upload, too.
+// uploadRange returns the value of the Range header for an upload of the given size. By convention, the value for
+// an empty upload is "0-0", the same as for one byte.
 func uploadRange(size int64) string { return fmt.Sprintf("0-%d", max(size, 1)-1) }
 
 // upload handles requests for an existing upload.
@@ -125,8 +125,8 @@ func (c *call) checkUploadID(id string) (digest.Algorithm, error) {
 	return algorithm, err
 }
 
-// part returns the offset and length of the chunk in the request. Without
-// Content-Range both are -1, which means appending any number of bytes.
+// part returns the offset and length of the chunk in the request. If the request has no Content-Range, both results
+// are -1, which means that any number of bytes is appended.
 func (c *call) part() (offset, length int64, err error) {
 	values := c.r.Header.Values("Content-Range")
 	if len(values) == 0 {

@@ -8,24 +8,23 @@ import (
 )
 
 const (
-	// allowance is the number of buffered bytes below which a connection is never paused,
-	// so that every connection makes progress. It must exceed the 4 KiB that net/http
-	// consumes without reporting them in a WINDOW_UPDATE frame.
+	// allowance is the number of buffered bytes below which a connection is never paused, so that every connection
+	// makes progress. The value must exceed 4 KiB, because net/http can consume that many bytes without reporting
+	// them in a WINDOW_UPDATE frame.
 	allowance = 32 << 10
-	// recheckInterval is how often a paused connection checks whether other connections
-	// have freed memory. Progress of its own handlers resumes it immediately.
+	// recheckInterval is how often a paused connection checks whether other connections have freed memory. If the
+	// connection's own handlers free memory, the connection resumes immediately.
 	recheckInterval = 250 * time.Millisecond
 
-	// net/http sends WINDOW_UPDATE frames after every read of a body, and each write wakes
-	// the client. They are therefore held back until they add up to maxHeldCredit bytes of
-	// window or to maxHeldBytes bytes of frames, until another frame is sent, or for
-	// maxHeldTime.
+	// net/http sends WINDOW_UPDATE frames after every read of a body, and each write wakes the client. These frames
+	// are therefore delayed and sent in a batch. The batch is sent when it grants maxHeldCredit bytes of window,
+	// when it is maxHeldBytes long, when another frame is sent, or after maxHeldTime.
 	maxHeldTime   = 10 * time.Millisecond
 	maxHeldCredit = window / 16
 	maxHeldBytes  = 1 << 10
 )
 
-// budget counts the bytes of request bodies that all connections have buffered.
+// budget tracks the total bytes of request bodies that all connections have buffered.
 type budget struct {
 	limit int64
 	used  atomic.Int64
@@ -46,7 +45,7 @@ type conn struct {
 	writing    sync.Mutex  // guards the fields below, and is held during writes
 	flushTimer *time.Timer // created on first use
 	out        frameScanner
-	opening    int    // remaining credit that opens the window, instead of reporting consumed bytes
+	opening    int    // credit still expected for opening the window, not for consumed bytes
 	held       []byte // WINDOW_UPDATE frames that have not been sent yet
 	heldCredit int
 
@@ -59,9 +58,8 @@ func newConn(c net.Conn, b *budget) *conn {
 	return &conn{Conn: c, budget: b, resume: make(chan struct{}, 1), opening: window - initialWindow}
 }
 
-// Read pauses between the header and the payload of a DATA frame while there is no memory
-// for the payload. The timeouts of the handlers limit the pause, because the end of a
-// request frees its buffer.
+// Read pauses between the header and the payload of a DATA frame for as long as no memory is available for the
+// payload. The pause cannot last forever: the handlers have timeouts, and a request frees its buffer when it ends.
 func (c *conn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p[:min(len(p), c.in.want())])
 	if n == 0 {
@@ -78,7 +76,7 @@ func (c *conn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// reserve counts n more bytes as buffered, and reports whether reading may continue.
+// reserve adds n to the number of buffered bytes, and reports whether reading may continue.
 func (c *conn) reserve(n int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -93,7 +91,7 @@ func (c *conn) reserve(n int) bool {
 	return true
 }
 
-// release counts up to n bytes as no longer buffered.
+// release subtracts up to n from the number of buffered bytes.
 func (c *conn) release(n int) {
 	c.mu.Lock()
 	n = min(n, c.buffered)
@@ -124,7 +122,7 @@ func (c *conn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// hold delays the outgoing bytes p. c.writing must be held.
+// hold adds the outgoing bytes p to the frames that are sent later. The caller must have locked c.writing.
 func (c *conn) hold(p []byte) {
 	switch {
 	case c.flushTimer == nil:
@@ -139,7 +137,7 @@ func (c *conn) hold(p []byte) {
 	c.held = append(c.held, p...)
 }
 
-// flush sends the held frames. c.writing must be held.
+// flush sends the frames that were delayed. The caller must have locked c.writing.
 func (c *conn) flush() (err error) {
 	if len(c.held) > 0 {
 		_, err = c.Conn.Write(c.held)
@@ -148,8 +146,8 @@ func (c *conn) flush() (err error) {
 	return err
 }
 
-// scan returns the credit for the connection's window in the outgoing bytes p, and
-// whether p consists only of WINDOW_UPDATE frames.
+// scan examines the outgoing bytes p. It returns the number of bytes by which their frames increase the
+// connection's window, and reports whether p consists only of WINDOW_UPDATE frames.
 func (c *conn) scan(p []byte) (credit int, onlyUpdates bool) {
 	onlyUpdates = true
 	for len(p) > 0 {
@@ -163,7 +161,7 @@ func (c *conn) scan(p []byte) (credit int, onlyUpdates bool) {
 	return credit, onlyUpdates && c.out.complete()
 }
 
-// Close returns the connection's share of the budget, and ends a pause.
+// Close gives the connection's buffered bytes back to the budget, and wakes a Read that is paused.
 func (c *conn) Close() error {
 	c.mu.Lock()
 	c.closed = true

@@ -33,8 +33,8 @@ const (
 	// bufferLimit is the total of buffered bytes above which connections are paused.
 	bufferLimit = 32 << 20
 
-	// Large frames need less CPU time, but each connection keeps a buffer for the largest
-	// frame that it has read. So only largeFrameConnections connections may use them.
+	// Large frames need less CPU time, but each connection keeps a buffer for the largest frame that it has read.
+	// The number of connections that may use large frames is therefore limited to largeFrameConnections.
 	largeFrame            = 256 << 10
 	smallFrame            = 16 << 10
 	largeFrameConnections = 64
@@ -43,7 +43,7 @@ const (
 	prefaceTimeout = 10 * time.Second
 )
 
-// The keys of http.Server.TLSNextProto for HTTP/2 with and without TLS.
+// These are the keys in http.Server.TLSNextProto for HTTP/2 with TLS and without TLS.
 const (
 	protocolTLS   = "h2"
 	protocolPlain = "unencrypted_http2"
@@ -51,14 +51,15 @@ const (
 
 type protocolHandler = func(*http.Server, *tls.Conn, http.Handler)
 
-// Serve is server.Serve with large, bounded HTTP/2 windows. It sets server.BaseContext.
+// Serve is like server.Serve, but gives HTTP/2 connections large windows with bounded memory. It sets
+// server.BaseContext.
 func Serve(server *http.Server, listener net.Listener) error {
 	return serve(server, listener, &budget{limit: bufferLimit})
 }
 
 func serve(server *http.Server, listener net.Listener, buffers *budget) error {
-	// Serve installs the HTTP/2 handlers before it calls BaseContext and accepts the first
-	// connection. Without these handlers, connections keep the default window.
+	// BaseContext is used as a hook: http.Server.Serve installs the HTTP/2 handlers before it calls BaseContext and
+	// accepts the first connection. If these handlers are missing, connections keep the default window.
 	server.BaseContext = func(net.Listener) context.Context {
 		if next := server.TLSNextProto[protocolPlain]; next != nil {
 			h := &handler{next: next, buffers: buffers, largeFrames: semaphore.NewWeighted(largeFrameConnections)}
@@ -69,16 +70,16 @@ func serve(server *http.Server, listener net.Listener, buffers *budget) error {
 	return server.Serve(listener)
 }
 
-// handler passes connections to net/http's handler for unencrypted HTTP/2, which is the
-// only one that accepts a wrapped connection.
+// handler passes connections to net/http's handler for unencrypted HTTP/2, because only that handler accepts a
+// wrapped connection.
 type handler struct {
 	next        protocolHandler
 	buffers     *budget
 	largeFrames *semaphore.Weighted
 }
 
-// carrier passes any connection through the *tls.Conn parameter of a protocolHandler.
-// This is the convention between net/http and golang.org/x/net/http2.
+// carrier wraps any connection so that it can be passed as the *tls.Conn parameter of a protocolHandler. net/http
+// and golang.org/x/net/http2 use the same convention between each other.
 type carrier struct{ net.Conn }
 
 func (c carrier) UnencryptedNetConn() net.Conn { return c.Conn }
@@ -93,7 +94,7 @@ func (h *handler) servePlain(server *http.Server, c *tls.Conn, requests http.Han
 }
 
 func (h *handler) serveTLS(server *http.Server, c *tls.Conn, requests http.Handler) {
-	// The next handler expects that the preface has been read.
+	// Read the HTTP/2 client preface here, because the next handler expects that it has already been read.
 	var preface [len(clientPreface)]byte
 	_ = c.SetReadDeadline(time.Now().Add(prefaceTimeout))
 	if _, err := io.ReadFull(c, preface[:]); err != nil || string(preface[:]) != clientPreface {
@@ -118,8 +119,8 @@ func (h *handler) serveFrames(server *http.Server, c net.Conn, requests http.Han
 		defer h.largeFrames.Release(1)
 		frame = largeFrame
 	}
-	// net/http has no settings per connection, but its handler reads them from the server
-	// that it is passed.
+	// net/http has no per-connection settings, but its handler reads the settings from the http.Server that is
+	// passed to it. So pass a separate http.Server for this connection.
 	h.next(&http.Server{
 		ReadTimeout:       server.ReadTimeout,
 		ReadHeaderTimeout: server.ReadHeaderTimeout,

@@ -93,8 +93,7 @@ type Metrics struct {
 	distribution            *distribution
 }
 
-// New returns Metrics with separate series for the given number of most used
-// repositories.
+// New returns a new Metrics. The argument says how many of the most used repositories get their own time series.
 func New(s Sources, repositories int) *Metrics {
 	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
 		return prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: namespace, Name: name, Help: help}, labels)
@@ -134,13 +133,13 @@ func (m *Metrics) Handler() http.Handler {
 // scrapeTimeout matches the default scrape timeout of Prometheus.
 const scrapeTimeout = 10 * time.Second
 
-// Begin counts a request as in flight until Done is called.
+// Begin adds a request to the number of requests in flight. Done removes it again.
 func (m *Metrics) Begin(route string) {
 	m.inFlight.Inc()
 	m.distribution.begin(route)
 }
 
-// Done counts a completed request.
+// Done records a completed request in the metrics.
 func (m *Metrics) Done(r Request) {
 	m.inFlight.Dec()
 	m.distribution.done(&r)

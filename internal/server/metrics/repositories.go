@@ -12,8 +12,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
 
-// maxKnown limits the repositories that have counters in memory, whether or not they are exported.
-// The least used repositories are dropped.
+// maxKnown limits the number of repositories that have counters in memory, whether or not these counters are
+// exported. The least used repositories are dropped.
 const maxKnown = 10_000
 
 // repositories counts the pulls and pushes of each repository, and exports the counts of the most
@@ -89,8 +89,7 @@ func (r *repositories) count(repository string, pulls, pushes uint64) {
 	u.pulls, u.pushes = u.pulls+pulls, u.pushes+pushes
 }
 
-// most lists the n most used repositories, ordered by use and then by name.
-// Called with r.mu held.
+// most returns the n most used repositories, ordered by use and then by name. Called with r.mu held.
 func (r *repositories) most(n int) []string {
 	names := slices.SortedFunc(maps.Keys(r.known), func(a, b string) int {
 		ua, ub := r.known[a], r.known[b]

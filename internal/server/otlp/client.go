@@ -70,8 +70,8 @@ func (c *client) MarshalLog() any { return c.url.Redacted() }
 // UploadTraces sends spans. It retries with exponential backoff if the
 // collector is unreachable or requests a retry.
 func (c *client) UploadTraces(ctx context.Context, spans []*tracepb.ResourceSpans) error {
-	// Use TracesData, which has the same wire format as ExportTraceServiceRequest. The package of
-	// the latter imports gRPC.
+	// Use TracesData, which has the same wire format as ExportTraceServiceRequest. ExportTraceServiceRequest is
+	// avoided because its package imports gRPC.
 	body, err := proto.Marshal(&tracepb.TracesData{ResourceSpans: spans})
 	if err != nil {
 		return err
@@ -155,7 +155,7 @@ func (c *client) retryAfter(err error, d time.Duration) error {
 	return fmt.Errorf("%w (%w)", err, &backoff.RetryAfterError{Duration: max(d, c.pause)})
 }
 
-// parseRetryAfter returns 0 for a header that is missing or in the past.
+// parseRetryAfter parses a Retry-After header. It returns 0 if the header is missing or names a time in the past.
 func parseRetryAfter(v string) time.Duration {
 	if seconds, err := strconv.ParseUint(v, 10, 31); err == nil {
 		return time.Duration(seconds) * time.Second

@@ -27,7 +27,7 @@ type collector struct {
 
 	mu       sync.Mutex
 	requests []request
-	// answers are given to the first requests, in order; later ones succeed.
+	// answers are the responses to the first requests, in order. All later requests succeed.
 	answers []answer
 }
 
@@ -37,8 +37,8 @@ type request struct {
 	spans  *tracepb.TracesData
 }
 
-// answer is the collector's response: an HTTP status, or a gRPC status with
-// details. message is the HTTP body or the gRPC message.
+// answer is the collector's response: an HTTP status, or a gRPC status with details. The field message is the HTTP
+// body or the gRPC message.
 type answer struct {
 	http         int
 	code, detail string
@@ -124,8 +124,8 @@ func (c *collector) received() []request {
 	return c.requests
 }
 
-// use sets the environment variables that point the exporter to c, with c's
-// certificate for both client and server.
+// use sets the environment variables that point the exporter to the collector c. The collector's certificate serves
+// as both the client and the server certificate.
 func (c *collector) use(t *testing.T) {
 	t.Helper()
 	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", c.URL)

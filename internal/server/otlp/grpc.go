@@ -36,8 +36,8 @@ func setGRPC(t *http.Transport, header http.Header, s settings) {
 	}
 }
 
-// frame prepends gRPC's five-byte prefix, the compression flag and the length,
-// to a message.
+// frame prepends gRPC's five-byte prefix to a message. The prefix consists of the compression flag and the
+// message's length.
 func frame(message []byte, compressed bool) []byte {
 	b := make([]byte, 5, 5+len(message))
 	if compressed {
@@ -109,8 +109,8 @@ func (c *client) exportGRPC(ctx context.Context, body []byte) error {
 	return backoff.Permanent(err)
 }
 
-// retryDelay returns the delay of the google.rpc.RetryInfo among the details of
-// a google.rpc.Status, or 0.
+// retryDelay looks for a google.rpc.RetryInfo among the details of a google.rpc.Status, and returns its delay. It
+// returns 0 if there is no RetryInfo.
 func retryDelay(details string) (delay time.Duration) {
 	status, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(details, "="))
 	if err != nil {

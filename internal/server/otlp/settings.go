@@ -35,9 +35,8 @@ type settings struct {
 	timeout time.Duration // per attempt; 0 means no timeout
 }
 
-// readSettings reads the environment. As in the official exporters, an invalid
-// value is reported and ignored. It is an error only if the protocol or the use
-// of TLS would be ambiguous.
+// readSettings reads the environment. As in the official exporters, an invalid value is reported and ignored. An
+// invalid value is an error only if it leaves the protocol or the use of TLS ambiguous.
 func readSettings() (settings, error) {
 	s := settings{url: url.URL{Scheme: "https", Host: "localhost:4318", Path: "/v1/traces"}, timeout: 10 * time.Second}
 	for _, name := range []string{forTraces + "PROTOCOL", general + "PROTOCOL"} {
@@ -93,8 +92,8 @@ func readSettings() (settings, error) {
 	return s, nil
 }
 
-// lookup calls set with the value of the trace-specific variable. If that is
-// unset or invalid, it uses the variable for all signals.
+// lookup passes the value of the trace-specific environment variable to the function set. If that variable is unset
+// or invalid, lookup uses the general variable that applies to all signals.
 func lookup(name string, set func(prefix, value string) error) {
 	for _, prefix := range []string{forTraces, general} {
 		v := strings.TrimSpace(os.Getenv(prefix + name))

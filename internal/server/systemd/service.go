@@ -13,10 +13,9 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 )
 
-// Listener returns the listening socket passed by the service manager (socket
-// activation), or nil if there is none. Only the first call returns it, because
-// the call removes the sockets from the environment. More than one socket is an
-// error, because they could not be told apart.
+// Listener returns the listening socket passed by the service manager (socket activation), or nil if there is none.
+// Only the first call returns the socket, because that call removes the sockets from the environment. It is an
+// error if several sockets are passed, because the registry could not tell them apart.
 func Listener() (net.Listener, error) {
 	var found []net.Listener
 	files := activation.Files(true)

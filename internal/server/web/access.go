@@ -75,12 +75,12 @@ type Event struct {
 // Tokens manages tokens and reads the audit log.
 type Tokens interface {
 	List(ctx context.Context) ([]Token, error)
-	// Create stores a new token. The request and the creator's name, by, are recorded in the audit log.
+	// Create stores a new token. The request and the creator's name (the parameter by) are recorded in the audit
+	// log.
 	Create(r *http.Request, t Token, by string) (NewToken, error)
 	Revoke(r *http.Request, id, by string) error
-	// Events calls the function each for the audit events before the given time, newest first,
-	// until it returns false. Events behaves like access.Audit.Backward, and returns the same
-	// errors.
+	// Events passes each audit event from before the given time to a callback, newest first, until the callback
+	// returns false. Events behaves like access.Audit.Backward, and returns the same errors.
 	Events(before time.Time, each func(Event) bool) error
 }
 
@@ -177,8 +177,8 @@ func (h *Handler) readAudit(v *Access) error {
 	return nil
 }
 
-// isLocalName reports whether a user is in the htpasswd file. Users of an OIDC issuer
-// get their token when they sign in.
+// isLocalName reports whether a user is in the htpasswd file. Other users, who come from an OIDC issuer, get their
+// token when they sign in.
 func isLocalName(name string) bool { return !strings.Contains(name, ":") }
 
 func (h *Handler) createToken(r *request) (*page, error) {

@@ -9,7 +9,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// clerk is a fake with two tokens and an audit log.
+// clerk is a fake implementation of Tokens, with two tokens and an audit log.
 type clerk struct{ revoked []string }
 
 func (*clerk) List(context.Context) ([]Token, error) {

@@ -70,7 +70,7 @@ func newRestoreResult(repository string, restored ...images.Undeleted) *RestoreR
 	return v
 }
 
-// maxSelected bounds the images that are deleted at a time.
+// maxSelected limits the number of images that one request can delete.
 const maxSelected = 2 * pageSize
 
 // removal is one selected tag or image.
@@ -128,7 +128,7 @@ func (h *Handler) denied(r *request, action string, err error) {
 	}
 }
 
-// confirmDelete shows the effect of a deletion with a dry run.
+// confirmDelete runs a deletion as a dry run, and shows the user what the deletion would do.
 func (h *Handler) confirmDelete(r *request) (*page, error) {
 	repository, list, err := selection(r, r.URL.Query())
 	if err != nil {
@@ -149,7 +149,7 @@ func (h *Handler) confirmDelete(r *request) (*page, error) {
 			continue
 		}
 		entry.Digest, entry.Tags, entry.Stays, v.Until = plan.Digest, plan.Tags, plan.User, plan.Until
-		// The image stays for another tag only if that tag is not selected for deletion too.
+		// Another tag keeps the image from being deleted only if that other tag is not also selected for deletion.
 		if slices.ContainsFunc(list, func(o removal) bool { return o.Tag != "" && o.Tag == plan.User }) {
 			entry.Stays = ""
 		}
@@ -174,8 +174,8 @@ func (h *Handler) deleteImages(r *request) (*page, error) {
 			continue
 		}
 		if err != nil && len(v.Tags)+len(v.Digests) > 0 {
-			// Log the error instead of returning it: the earlier images are already deleted, so
-			// the response must list them.
+			// Log the error instead of returning it. The earlier images in the selection are already deleted, so
+			// the response must still list them.
 			h.opt.Logger.Error("not all selected images could be deleted", "repository", repository, "tag", one.Tag, "error", err)
 			problem := h.explain(r.Request, err)
 			status, v.Error, v.Left = problem.Status, problem.Message, len(list)-i
@@ -287,8 +287,8 @@ func (h *Handler) undelete(r *request) (*page, error) {
 	return h.restored(r, target, repository, restored, len(skipped) > 0).withResult(result), nil
 }
 
-// restoration returns the images and tags that a form selects for restoring. A form that selects
-// none restores the entire repository.
+// restoration returns the images and tags that a form selects for restoring. A form that selects no image and no
+// tag restores the entire repository.
 func restoration(repository string, form url.Values) (list []images.Undelete, err error) {
 	for _, d := range form["digest"] {
 		list = append(list, images.Undelete{Repository: repository, Digest: digest.Digest(d)})

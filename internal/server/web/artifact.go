@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
-// These are the kinds of artifacts, as the pages name them.
+// These are the kinds of artifacts, with the names that the pages show.
 const (
 	kindImage       = "image"
 	kindChart       = "Helm chart"
@@ -73,7 +73,8 @@ func (h *Handler) readManifest(ctx context.Context, repository string, d digest.
 
 func parse(m *images.Manifest) *manifest {
 	parsed := &manifest{isIndex: db.IsIndex(m.MediaType)}
-	// This call only checks the limit.
+	// The result of this decoding is discarded. The call only checks that the manifest is within the limit on JSON
+	// values.
 	if parsed.problem = decodeJSON(m.Content, new(struct{}), maxManifestEntries); parsed.problem != nil {
 		return parsed
 	}
@@ -151,7 +152,7 @@ func (a *artifact) weight() int {
 	return n
 }
 
-// artifacts caches artifacts by repository and digest. It is cleared when it is full.
+// artifacts caches artifacts by repository and digest. When the cache is full, it is cleared completely.
 type artifacts struct {
 	mu     sync.Mutex
 	known  map[string]artifact
@@ -178,7 +179,7 @@ func (a *artifacts) put(key string, value artifact) {
 	a.weight += value.weight()
 }
 
-// maxChildren bounds the images of an index that are read for its summary.
+// maxChildren limits how many images of an index are read to summarize the index.
 const maxChildren = 32
 
 // artifact returns the summary of a manifest, from the cache if possible.
@@ -196,8 +197,8 @@ func (h *Handler) artifact(ctx context.Context, repository string, d digest.Dige
 	})
 }
 
-// summarize reads a manifest and the blobs that describe it. final is false if a blob was
-// unavailable, so that a later call may return more.
+// summarize reads a manifest and the blobs that describe it. The result final is false if a blob was unavailable,
+// in which case a later call may return a more complete summary.
 func (h *Handler) summarize(ctx context.Context, repository string, d digest.Digest) (a artifact, final bool, err error) {
 	m, parsed, err := h.readManifest(ctx, repository, d)
 	if err != nil {
@@ -243,7 +244,7 @@ func (h *Handler) summarize(ctx context.Context, repository string, d digest.Dig
 	return a, final, nil
 }
 
-// unreadManifest is the format of the notice for manifest.problem.
+// unreadManifest is the format string of the notice that a page shows if the field manifest.problem is set.
 const unreadManifest = "The manifest %s was not read completely, because %s."
 
 // classify returns the kind of a manifest. A manifest is classified as a signature only if it
@@ -262,7 +263,8 @@ func classify(artifactType string, m *manifest, claimsSignature bool, signatures
 	case isOllamaModel(m):
 		return kindModel
 	}
-	// cosign's legacy SBOMs and attestations have the configuration type of an image.
+	// Also check the type of the first layer, because cosign's legacy SBOMs and attestations have the same
+	// configuration type as an image.
 	if inner := kindOf(m.Layers[0].MediaType); inner == kindSBOM || inner == kindAttestation {
 		return inner
 	}

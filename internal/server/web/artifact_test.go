@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// An image's platform comes from its configuration. An index gives platforms in
-// its entries, which may omit them.
+// An image's platform comes from its configuration. In an index, each entry states the platform of its image, but
+// an entry may also omit the platform.
 func TestPlatforms(t *testing.T) {
 	s := newSite(t)
 	armv7 := v1.Platform{OS: "linux", Architecture: "arm", Variant: "v7"}
@@ -126,8 +126,7 @@ func TestKinds(t *testing.T) {
 	}
 }
 
-// A model's page shows what is needed to run it, in the same place for both
-// model formats.
+// The page of an AI model shows what is needed to run the model, in the same place for both model formats.
 func TestModel(t *testing.T) {
 	s := newSite(t)
 	for config, content := range map[string]string{

@@ -33,11 +33,11 @@ type Attached struct {
 	location location
 }
 
-// maxAttached bounds the referrers of one manifest that are read.
+// maxAttached limits how many referrers of one manifest are read.
 const maxAttached = 100
 
-// attachments reads the artifacts that are attached to the target, newest first. For an
-// index, it includes those of the selected image.
+// attachments reads the artifacts that are attached to the target, newest first. For an index, it also includes the
+// artifacts that are attached to the selected image.
 func (h *Handler) attachments(ctx context.Context, t *target) ([]Attached, Notices, error) {
 	list, notices, err := h.findAttachments(ctx, t)
 	if err != nil {

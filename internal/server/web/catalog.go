@@ -11,9 +11,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// catalog caches one row (a line) per repository, so that a page can sort by time and show sizes
-// without reading every repository. Changes made by this process appear immediately, and changes
-// made by other registries appear within catalogAge.
+// catalog caches one row per repository (see type line), so that a page can sort by time and show sizes without
+// reading every repository. Changes made by this process appear immediately, and changes made by other registries
+// appear within catalogAge.
 type catalog struct {
 	images Images
 	names  *snapshot[[]string]
@@ -32,9 +32,10 @@ type line struct {
 
 const (
 	catalogAge = time.Minute
-	// maxLines limits the lines in memory. Further repositories are listed with only their names.
+	// maxLines limits the number of rows that are cached in memory. Further repositories are shown with only their
+	// names.
 	maxLines = 200_000
-	// maxSized bounds the manifests of a repository whose sizes are read.
+	// maxSized limits how many manifests of a repository are read to compute its size.
 	maxSized = 2000
 	// readsAtOnce is how many repositories are read at the same time.
 	readsAtOnce = 8
@@ -48,7 +49,7 @@ func newCatalog(store Images, now func() time.Time) *catalog {
 
 func (c *catalog) close() { c.names.close() }
 
-// changed marks a repository's line to be read again before it is shown.
+// changed marks the cached row of a repository as outdated, so that the row is read again before it is shown.
 func (c *catalog) changed(repository string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -57,7 +58,7 @@ func (c *catalog) changed(repository string) {
 	}
 }
 
-// all lists the names of all repositories.
+// all returns the names of all repositories.
 func (c *catalog) all(ctx context.Context) (names []string, err error) {
 	const page = 10_000
 	for after, more := "", true; more; after = names[len(names)-1] {
@@ -137,7 +138,7 @@ func (c *catalog) line(name string) (line, bool) {
 	return line{bytes: -1}, false
 }
 
-// current returns the lines of a few repositories, up to date.
+// current returns the up-to-date rows of the given repositories. It is meant for only a few repositories at a time.
 func (c *catalog) current(ctx context.Context, names []string) ([]line, error) {
 	lines := make([]line, len(names))
 	g, gctx := errgroup.WithContext(ctx)

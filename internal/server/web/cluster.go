@@ -25,7 +25,7 @@ type Cluster struct {
 	Following []follow.Status `json:"following,omitempty"` // registries that this one follows
 }
 
-// Machine is a member of a cluster, as cluster status shows it.
+// Machine is a member of a cluster, as the command "cluster status" shows it.
 type Machine struct {
 	Name     string    `json:"name"`
 	Role     string    `json:"role"` // leader, voter, or learner
@@ -39,7 +39,7 @@ type Machine struct {
 	Compared time.Time `json:"compared,omitzero"`   // when it last compared its data with the other members
 }
 
-// Replica is a group of nodes that holds one copy of everything.
+// Replica is a group of nodes that stores one complete copy of the registry's data.
 type Replica struct {
 	Group uint32 `json:"group"`
 	State string `json:"state"` // as in /readyz: up, backfilling, partial, full, read-only, or away
@@ -69,7 +69,7 @@ type Check struct {
 	Left     int64     `json:"left"` // problems that the command could not repair
 }
 
-// up counts the replicas that can answer every read.
+// up returns the number of replicas that can answer every read.
 func (c *Cluster) up() (n int) {
 	for _, r := range c.Replicas {
 		if r.State != "away" && r.State != "backfilling" && r.State != "partial" {

@@ -35,8 +35,8 @@ type DeletedImage struct {
 
 const (
 	deletedAge = time.Minute
-	// maxDeleted bounds the deleted images in the cache, and shownDeleted those on the
-	// page.
+	// maxDeleted limits the number of deleted images in the cache. shownDeleted limits the number of deleted images
+	// on the page.
 	maxDeleted   = 5000
 	shownDeleted = 200
 )

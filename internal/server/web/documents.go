@@ -22,8 +22,8 @@ type Document struct {
 	Format string        `json:"format,omitempty"` // "SPDX" or "CycloneDX", if the media types declare it
 }
 
-// maxDocuments bounds the documents that are listed for one artifact, and the provenance
-// documents that are tried for one page.
+// maxDocuments limits the number of documents that are listed for one artifact. It also limits the number of
+// provenance documents that one page tries to read.
 const maxDocuments = 8
 
 // predicateType returns the declared type of an attestation, or "". BuildKit and the two
@@ -80,7 +80,8 @@ func documentsIn(attached []Attached, kind string) []Document {
 	return list
 }
 
-// Provenance is the origin of an image as it was pushed. It is not verified.
+// Provenance describes the origin of an image, according to a provenance document that a client has pushed. The
+// information is not verified.
 type Provenance struct {
 	sbom.Provenance
 	// Link and BuilderLink report whether the source and the builder are web URLs.
@@ -121,8 +122,8 @@ func (h *Handler) readDocument(ctx context.Context, repository string, d digest.
 	})
 }
 
-// readSBOM returns an SBOM, or the reason why this document cannot be read. An error is a
-// failure of the registry.
+// readSBOM returns an SBOM, or the reason why the document cannot be read. A non-nil error means that the registry
+// itself has failed, not that the document is invalid.
 func (h *Handler) readSBOM(ctx context.Context, repository string, d digest.Digest) (doc *sbom.Document, problem string, err error) {
 	switch doc, err = h.readDocument(ctx, repository, d); {
 	case isPermanent(err), errors.Is(err, images.ErrBlobUnknown):
@@ -161,7 +162,8 @@ func (p *Packages) Reference() string {
 	return (&target{repository: p.Repository, tag: p.Tag, digest: p.Digest}).reference()
 }
 
-// Shown returns the packages for the HTML page. The JSON document has all of them.
+// Shown returns the packages for the HTML page. The HTML page shows a limited number, whereas the JSON document has
+// all packages.
 func (p *Packages) Shown() []sbom.Package { return p.Packages[:min(len(p.Packages), maxRows)] }
 
 func (h *Handler) packages(r *request) (*page, error) {
@@ -203,7 +205,7 @@ func (h *Handler) packages(r *request) (*page, error) {
 	return &page{Title: "Packages of " + t.reference(), Section: "repositories", template: "packages.html", view: v}, nil
 }
 
-// sboms lists the SBOMs of an image, newest first. If the target is an SBOM, it comes first.
+// sboms returns the SBOMs of an image, newest first. If the target itself is an SBOM, the target comes first.
 func (h *Handler) sboms(ctx context.Context, t *target, notices *Notices) ([]Document, error) {
 	attached, omissions, err := h.attachments(ctx, t)
 	if err != nil {

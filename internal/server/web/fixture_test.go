@@ -204,7 +204,7 @@ func (s *site) fill(repositories int) {
 	authors := []string{"ci-shop", "ci-platform", "alice", "bob"}
 	const versions = 5
 	for n := range versions * repositories {
-		// Spread the pushes over the last 90 days, with increasing frequency.
+		// Spread the pushes over the last 90 days, so that they become more frequent towards the present.
 		left := 1 - float64(n)/float64(versions*repositories)
 		s.ago.Store(int64(left * left * 90 * 24 * float64(time.Hour)))
 		i, version := n*7%repositories, n/repositories

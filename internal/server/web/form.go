@@ -74,9 +74,9 @@ func (r *request) parseBody(accepted parameters) error {
 	return nil
 }
 
-// decode converts a JSON object into form values. It rejects unknown and empty parameters, because
-// ignoring one would widen the action: a token would get no restriction, and an undelete would
-// restore the entire repository.
+// decode converts a JSON object into form values. It rejects unknown and empty parameters, because ignoring such a
+// parameter would widen the action: a token would get no restriction, and an undelete would restore the entire
+// repository.
 func (p parameters) decode(body []byte) (url.Values, error) {
 	var object map[string]json.RawMessage
 	if err := json.Unmarshal(body, &object); err != nil || object == nil {
@@ -114,7 +114,7 @@ func (t fieldType) decode(value json.RawMessage) (list []string, err error) {
 	return list, err
 }
 
-// isBlank reports whether a value has only the characters that separate names in a form.
+// isBlank reports whether a value consists only of the separator characters that a form uses between names.
 func isBlank(s string) bool {
 	return strings.TrimFunc(s, func(r rune) bool { return r == ',' || unicode.IsSpace(r) }) == ""
 }

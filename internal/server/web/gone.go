@@ -23,8 +23,8 @@ func gonePage(title string, deleted *DeletedImage, mayRestore bool) *page {
 	return &page{Title: title, Section: "repositories", template: "gone.html", view: v, status: http.StatusNotFound}
 }
 
-// goneTag returns the page that shows when a tag was deleted. If the tag never existed, it returns
-// the error that was passed as unknown.
+// goneTag returns the page that shows when a tag was deleted. If the tag never existed, it returns the error in the
+// parameter unknown.
 func (h *Handler) goneTag(r *request, repository, tag string, unknown error) (*page, error) {
 	versions, err := h.opt.Images.History(r.Context(), repository, tag)
 	if errors.Is(err, images.ErrTagUnknown) {
@@ -46,8 +46,8 @@ func (h *Handler) goneTag(r *request, repository, tag string, unknown error) (*p
 	return gonePage(repository+":"+tag, deleted, mayRestore), nil
 }
 
-// goneImage returns the page that shows when an image was deleted. If the image never existed, it
-// returns the error that was passed as unknown.
+// goneImage returns the page that shows when an image was deleted. If the image never existed, it returns the error
+// in the parameter unknown.
 func (h *Handler) goneImage(r *request, repository string, d digest.Digest, unknown error) (*page, error) {
 	deleted := &DeletedImage{Repository: repository, Digest: d, Images: 1}
 	plan, err := h.opt.Images.Undelete(r.Context(), images.Undelete{Repository: repository, Digest: d, DryRun: true})
@@ -59,7 +59,8 @@ func (h *Handler) goneImage(r *request, repository string, d digest.Digest, unkn
 		return nil, unknown
 	}
 	deleted.Until = plan.Until
-	// Look up the deleting user in the tag history, which is up to date, unlike the cached list of deletions.
+	// Look up the user who deleted the image in the tag history. The history is up to date, whereas the cached list
+	// of deletions may not be.
 	if tags := slices.DeleteFunc(plan.Tags, func(tag string) bool { return images.AttachedTo(tag) != "" }); len(tags) > 0 {
 		versions, err := h.opt.Images.History(r.Context(), repository, tags[0])
 		if err != nil {

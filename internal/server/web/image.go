@@ -113,7 +113,7 @@ type TagVersion struct {
 	There      bool          `json:"-"` // the image exists and differs from the current one
 }
 
-// maxSharing bounds the repositories that are listed for a layer.
+// maxSharing limits how many other repositories the page lists for a shared layer.
 const maxSharing = 20
 
 func (h *Handler) image(r *request) (*page, error) {
@@ -145,7 +145,8 @@ func (h *Handler) image(r *request) (*page, error) {
 	if subject := images.AttachedTo(t.tag); v.Subject == "" && subject != t.digest {
 		v.Subject = subject
 	}
-	// If a legacy cosign signature is opened without its tag, only its payload names the subject.
+	// If the user opens a legacy cosign signature by digest instead of by its tag, the signed image is named only
+	// in the signature's payload.
 	if v.Subject == "" && len(a.signatures) > 0 && len(a.signatures[0].Images) > 0 {
 		v.Subject = a.signatures[0].Images[0]
 	}
@@ -247,8 +248,8 @@ func (m *manifest) hasImageConfig() bool {
 	return m.Config != nil && kindOf(m.Config.MediaType) == kindImage && !isOllamaModel(m)
 }
 
-// readConfig reads the configuration of a container image. The result is never nil: it
-// is empty for other artifacts, and empty or partial after an error.
+// readConfig reads the configuration of a container image. The result is never nil. It is empty if the manifest is
+// not a container image, and it is empty or only partly filled after an error.
 func (h *Handler) readConfig(ctx context.Context, repository string, m *manifest) (*v1.Image, error) {
 	config := new(v1.Image)
 	if !m.hasImageConfig() {
@@ -354,7 +355,7 @@ func quoted(args []string) []string {
 	return list
 }
 
-// annotate merges annotations and labels, sorted by name. The first value wins.
+// annotate merges annotations and labels, sorted by name. If a name occurs more than once, its first value is used.
 func annotate(maps ...map[string]string) (list []Field) {
 	seen := make(map[string]bool)
 	for _, m := range maps {
@@ -369,8 +370,8 @@ func annotate(maps ...map[string]string) (list []Field) {
 	return list
 }
 
-// pageLink returns the value of an annotation if the specification defines it as a URL
-// and it is a web URL. Otherwise it returns "".
+// pageLink returns the value of an annotation as a link target. It returns "" unless the OCI specification defines
+// the annotation as a URL and the value is a web URL.
 func pageLink(name, value string) string {
 	switch name {
 	case v1.AnnotationSource, v1.AnnotationURL, v1.AnnotationDocumentation:

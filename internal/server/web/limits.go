@@ -19,15 +19,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// Anyone with push access controls the content that the pages read, so its size, the
-// number of its entries, and the number of concurrent readers are all bounded.
+// Anyone with push access controls the content that the pages read. These constants therefore limit the size of
+// that content, the number of its entries, and the number of concurrent readers.
 const (
 	// maxBlob bounds a configuration or a signature in bytes.
 	maxBlob = 4 << 20
 	// maxConfigEntries and maxManifestEntries bound the JSON values of one document.
 	maxConfigEntries   = 20_000
 	maxManifestEntries = 100_000
-	// maxRows bounds each list on a page.
+	// maxRows limits the number of rows in each list on a page.
 	maxRows = 1000
 )
 
@@ -60,7 +60,7 @@ func withReader[T any](ctx context.Context, s *semaphore.Weighted, weight int64,
 	return read()
 }
 
-// limited bounds the concurrent requests for a page.
+// limited wraps a page's handler so that the number of concurrent requests for the page is limited.
 func limited(s *semaphore.Weighted, serve func(*request) (*page, error)) func(*request) (*page, error) {
 	return func(r *request) (*page, error) {
 		return withReader(r.Context(), s, 1, func() (*page, error) { return serve(r) })
@@ -80,7 +80,7 @@ func (n *Notices) merge(other Notices) {
 	}
 }
 
-// firstRows returns at most limit items, and adds a notice if it drops any.
+// firstRows returns the first items of a list, up to the given limit. It adds a notice if it drops any items.
 func firstRows[T any](items []T, limit int, noun string, notices *Notices) []T {
 	if len(items) <= limit {
 		return items
@@ -89,7 +89,8 @@ func firstRows[T any](items []T, limit int, noun string, notices *Notices) []T {
 	return items[:limit]
 }
 
-// searchWords splits a query into words. It limits them, because each word is compared with every row.
+// searchWords splits a query into words. It limits the number of words, because each word is compared with every
+// row.
 func searchWords(query string) ([]string, error) {
 	const maxWords = 20
 	words := strings.Fields(strings.ToLower(query))
@@ -112,7 +113,7 @@ func isPermanent(err error) bool {
 	return errors.As(err, &content) || errors.Is(err, sbom.ErrInvalid) || errors.Is(err, sbom.ErrTooLarge) || errors.Is(err, sbom.ErrUnsupported)
 }
 
-// whyUnreadable turns the error of reading a blob into a clause for the viewer.
+// whyUnreadable turns the error of reading a blob into a clause that can be shown to the viewer.
 func whyUnreadable(err error) string {
 	switch {
 	case isPermanent(err):

@@ -65,7 +65,7 @@ func TestUnreadableConfigIsReported(t *testing.T) {
 	}
 }
 
-// brokenBlobs is a storage that cannot read blobs while it is broken.
+// brokenBlobs is a storage whose blob reads fail while the test has marked it as broken.
 type brokenBlobs struct {
 	Images
 	broken bool
@@ -171,7 +171,8 @@ func TestCompareDoesNotCallUnreadImagesTheSame(t *testing.T) {
 	require.False(t, v.LayersCompared || v.ConfigCompared || v.PackagesCompared)
 	require.NotContains(t, s.requireNotice("/ui/compare?from=app:image&to=app:nested", "is another index"), "Both have the same")
 
-	// An empty value differs from none, and an annotation does not hide a label of its name.
+	// The comparison distinguishes an empty value from a missing value. An annotation does not hide a label that
+	// has the same name.
 	for i, config := range []string{`{"config":{"Env":["A="],"Labels":{"l":"1"}}}`, `{"config":{"Labels":{"l":"2"}}}`} {
 		m := s.manifestWith(config)
 		m.Annotations = map[string]string{"l": "0"}

@@ -9,8 +9,8 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// ollamaLayer is the prefix of Ollama's layer types. Its configuration has the media type
-// of a Docker image, so only the layers identify a model.
+// ollamaLayer is the prefix of Ollama's layer types. The configuration of an Ollama model has the media type of a
+// Docker image, so only the layers identify a model.
 const ollamaLayer = "application/vnd.ollama.image."
 
 func isOllamaModel(m *manifest) bool {

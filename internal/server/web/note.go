@@ -22,7 +22,7 @@ type note struct {
 	UndoPath string
 }
 
-// The values of the parameter "done".
+// These are the values of the query parameter "done".
 const (
 	doneDeleted  = "deleted"
 	doneRestored = "restored"
@@ -55,7 +55,8 @@ func (h *Handler) seal(ctx context.Context, q url.Values) (string, error) {
 	return base64.RawURLEncoding.EncodeToString(mac.Sum(nil)), nil
 }
 
-// note reads the note that redirect wrote. It is empty if there is no valid one.
+// note reads the note that the method redirect put into the query. The result is empty if the query has no valid
+// note.
 func (h *Handler) note(ctx context.Context, q url.Values) (n note) {
 	seal := q.Get("seal")
 	if seal == "" {
@@ -125,9 +126,8 @@ func (h *Handler) restored(r *request, path, repository string, results []images
 	return h.redirect(r.Context(), path, query)
 }
 
-// undoRestore returns the form that deletes the restored images again, or nil if it
-// would be too large. Its tags are pinned to digests, so that later pushes are not
-// deleted.
+// undoRestore returns the form that deletes the restored images again, or nil if the form would be too large. The
+// tags in the form are pinned to digests, so that the form does not delete images that are pushed later.
 func (h *Handler) undoRestore(ctx context.Context, repository string, restored []images.Undeleted) (url.Values, error) {
 	undo := make(url.Values)
 	came := make(map[digest.Digest]bool)

@@ -63,8 +63,8 @@ func newAPIClient(t *testing.T, change ...func(*Options)) *apiClient {
 	require.NoError(t, yaml.Unmarshal([]byte(text), &c.file))
 	var document map[string]any
 	require.NoError(t, yaml.Unmarshal([]byte(text), &document))
-	// The file allows additional fields for the sake of later versions, but this version
-	// must not send any.
+	// The OpenAPI file allows additional fields, so that later versions can add some. This version must not send
+	// any undocumented field, so the test forbids them.
 	for _, schema := range document["components"].(map[string]any)["schemas"].(map[string]any) {
 		schema.(map[string]any)["additionalProperties"] = false
 	}

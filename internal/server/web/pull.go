@@ -16,8 +16,8 @@ type PullCommand struct {
 	Command string `json:"command"`
 }
 
-// pullCommands lists the commands for a kind of artifact, with the most common one
-// first. name is the repository with its host, and tag may be "".
+// pullCommands lists the commands for a kind of artifact, with the most common command first. The parameter name is
+// the repository including its host. The parameter tag may be "".
 func pullCommands(kind string, m *manifest, name, tag string, d digest.Digest) (list []PullCommand) {
 	add := func(get, rest string) {
 		client, _, _ := strings.Cut(get, " ")

@@ -21,7 +21,8 @@ type Quota struct {
 	MayFree bool `json:"may_free"`
 }
 
-// FreePlan lists the repositories of a quota in which the viewer can free space.
+// FreePlan contains the repositories of a quota in which the viewer can reclaim space by permanently removing
+// deleted images.
 type FreePlan struct {
 	Scope        string           `json:"scope"`
 	Repositories []FreeRepository `json:"repositories"`   // sorted by number of deletions, highest first
@@ -34,7 +35,7 @@ type FreeRepository struct {
 	Deleted int    `json:"deleted"` // the deletions that freeing would make permanent
 }
 
-// Freed is the result of freeing space.
+// Freed is the result of permanently removing deleted images to reclaim space.
 type Freed struct {
 	Manifests int     `json:"manifests"`
 	Blobs     int     `json:"blobs"`
@@ -69,8 +70,8 @@ func visibleQuotas(all []gc.QuotaUsage, viewer *Viewer) (list []Quota) {
 	return list
 }
 
-// confirmFree shows which deletions would become permanent. It bypasses the cached lists,
-// because the viewer relies on it for a step that cannot be undone.
+// confirmFree shows which deletions would become permanent. It bypasses the cached lists, because the viewer relies
+// on this page for a step that cannot be undone.
 func (h *Handler) confirmFree(r *request) (*page, error) {
 	v := &FreePlan{Scope: r.query("scope")}
 	unknown := notFound("There is no such quota, or you may not free space in it.")

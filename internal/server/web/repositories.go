@@ -45,7 +45,7 @@ type Paging struct {
 	Last     string `json:"-"`
 }
 
-// Letter links to the first name with an initial letter.
+// Letter is a link to the first repository whose name starts with a certain letter.
 type Letter struct {
 	Letter string
 	Query  string
@@ -149,8 +149,8 @@ func (h *Handler) sort(names []string, by string) {
 	})
 }
 
-// letters returns a link to the first of the sorted names for each initial
-// letter. namespace is the length of the prefix to skip.
+// letters returns one link for each initial letter of the sorted names. Each link leads to the first name with that
+// letter. The parameter namespace is the length of the common prefix, which is skipped.
 func letters(query url.Values, names []string, namespace, rows int) (list []Letter) {
 	for i, name := range names {
 		letter := name[namespace : namespace+1]
@@ -163,8 +163,8 @@ func letters(query url.Values, names []string, namespace, rows int) (list []Lett
 	return list
 }
 
-// namespaces counts the repositories in each folder under a namespace. It omits a folder that
-// contains all of the repositories.
+// namespaces returns the folders under a namespace, with the number of repositories in each folder. It omits a
+// folder that contains all of the repositories.
 func namespaces(names []string, within string) (list []Namespace) {
 	counts := make(map[string]int)
 	for _, name := range names {
@@ -192,7 +192,7 @@ func pageNumber(s string) int {
 	return n - 1
 }
 
-// pageQuery returns the address of another page of a list, relative to this one.
+// pageQuery returns the address of another page of a list, relative to the current page.
 func pageQuery(query url.Values, n int) string {
 	q := url.Values{}
 	for _, key := range []string{"q", "in", "sort", "n"} {
@@ -206,7 +206,7 @@ func pageQuery(query url.Values, n int) string {
 	return "?" + q.Encode()
 }
 
-// pages returns the Paging for the page that begins with the row at index from.
+// pages returns the Paging for the page that begins with the row at the index in the parameter from.
 func pages(query url.Values, from, total, size int) Paging {
 	p := Paging{Page: from/size + 1, Pages: max((total+size-1)/size, 1)}
 	if p.Page > 1 {

@@ -26,7 +26,7 @@ func TestPaging(t *testing.T) {
 	}
 }
 
-// A link for each letter leads to the page with the names that start with it.
+// Each initial letter has a link, which leads to the page with the names that start with that letter.
 func TestLetters(t *testing.T) {
 	s := newSite(t)
 	for i := range pageSize + 10 {

@@ -180,8 +180,8 @@ func (i *Image) Merged() map[string]string {
 	return all
 }
 
-// Unpack applies a layer, or the archive of a container, to files, which have
-// the form that Merged returns.
+// Unpack applies a layer, or the archive of a container's file system, to the map in the parameter files. The map
+// has the form that Merged returns.
 func Unpack(t testing.TB, r io.Reader, files map[string]string) {
 	t.Helper()
 	archive := tar.NewReader(r)
@@ -233,7 +233,7 @@ func Push(ctx context.Context, t testing.TB, s *v1.Store, repo, tag string, i *I
 	}
 }
 
-// Tag points a tag to an image, whether that exists or not.
+// Tag points a tag to an image, whether or not the image exists.
 func Tag(ctx context.Context, t testing.TB, s *v1.Store, repo, tag, id string) {
 	t.Helper()
 	require.NoError(t, s.Put(ctx, "repositories/"+repo+"/tag_"+tag, []byte(id)))

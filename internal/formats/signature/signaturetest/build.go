@@ -45,7 +45,7 @@ type Signed struct {
 	Hash                crypto.Hash // the signature's hash algorithm
 }
 
-// recipe describes a signature. A case changes the recipe of a valid one.
+// recipe describes how to build a signature. Each test case modifies the recipe of a valid signature.
 type recipe struct {
 	t      testing.TB
 	now    time.Time
@@ -113,7 +113,7 @@ func (c Case) Sign(t testing.TB, target v1.Descriptor) Signed {
 
 func (r *recipe) newPKI() *pki { return newPKI(r.t, r.now.AddDate(-5, 0, 0), r.now.AddDate(5, 0, 0)) }
 
-// dated returns the signature that the log entry or the timestamp is about.
+// dated returns the signature that the log entry or the timestamp should refer to.
 func (r *recipe) dated(signature []byte) []byte {
 	if r.datesOther {
 		return sign(r.t, r.key, []byte("something else"), r.opts)

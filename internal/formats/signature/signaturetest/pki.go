@@ -23,7 +23,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// The signer whom every case trusts.
+// These constants identify the signer that every test case trusts.
 const (
 	Issuer   = "https://login.example.com"
 	Identity = "https://git.example.com/shop/app/release.yml@refs/heads/main"
@@ -63,7 +63,7 @@ func newPKI(t testing.TB, start, end time.Time) *pki {
 	return p
 }
 
-// issue signs a certificate. The first one is the self-signed root.
+// issue signs a certificate. The first certificate that it issues is the self-signed root.
 func (p *pki) issue(template *x509.Certificate, key crypto.PublicKey) *x509.Certificate {
 	serial, err := rand.Int(rand.Reader, big.NewInt(1<<62))
 	require.NoError(p.t, err)
@@ -126,7 +126,7 @@ func sign(t testing.TB, key crypto.Signer, message []byte, opts crypto.SignerOpt
 
 func (p *pki) logID() []byte { return sum(publicDER(p.t, p.logKey)) }
 
-// The position of every log entry: the last leaf of a tree with three leaves.
+// These constants give the position of every log entry: it is the last leaf of a tree with three leaves.
 const (
 	logIndex = 2
 	treeSize = 3
@@ -149,8 +149,8 @@ func (p *pki) inclusionProof(body []byte) object {
 	}
 }
 
-// trustedRoot returns a Sigstore trusted root. validFor overrides the validity period of
-// the entry in a section.
+// trustedRoot returns a Sigstore trusted root. The parameter validFor maps the name of a section to the validity
+// period that the section's entry gets instead of the default.
 func (p *pki) trustedRoot(validFor map[string]object) []byte {
 	period := func(section string) object {
 		if v := validFor[section]; v != nil {

@@ -32,8 +32,8 @@ type saved struct {
 	Keys     json.RawMessage     `json:"keys"` // JSON Web Key Set
 }
 
-// save caches the metadata of an issuer if it has changed or is old. Errors are
-// only logged.
+// save caches the metadata of an issuer if the metadata has changed, or if the cached copy is old. Errors are only
+// logged.
 func (p *provider) save(ctx context.Context, d *metadata) {
 	m := p.cache()
 	// Do not cache keys from Issuer.JWKS: other entries for the same issuer may use different keys.

@@ -12,8 +12,8 @@ import (
 // claims are the claims of a token, by name.
 type claims map[string]json.RawMessage
 
-// texts returns the values of a claim, which may be a list. A name with dots may
-// also be a path: realm_access.roles.
+// texts returns the values of a claim, which may be a single value or a list. A name with dots can also be a path
+// to a nested claim, such as realm_access.roles.
 func (c claims) texts(name string) (list []string) {
 	value, ok := c[name]
 	for i := 0; !ok && i < len(name); i++ {
@@ -54,8 +54,8 @@ func scalar(value json.RawMessage) (string, bool) {
 // maxName limits the name of a user or a group, in bytes.
 const maxName = 400
 
-// isName reports whether a user or a group can have this name, which logs and
-// pages show.
+// isName reports whether s is acceptable as the name of a user or a group. Such names appear in logs and on web
+// pages.
 func isName(s string) bool {
 	return s != "" && len(s) <= maxName && utf8.ValidString(s) && strings.TrimSpace(s) == s &&
 		!strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) })
@@ -64,8 +64,8 @@ func isName(s string) bool {
 // maxToken limits a token, in bytes.
 const maxToken = 32 << 10
 
-// issuerOf returns the issuer and the key ID of a password that looks like a
-// token. Neither is verified.
+// issuerOf returns the issuer and the key ID from a password that looks like an OIDC token. It does not verify
+// either value.
 func issuerOf(password string) (issuer, keyID string, ok bool) {
 	parts := strings.Split(password, ".")
 	if len(parts) != 3 || len(password) > maxToken {

@@ -23,7 +23,7 @@ func newClient(cas *x509.CertPool, dial func(ctx context.Context, network, addre
 	return &http.Client{Timeout: requestTimeout, Transport: limited{t}, CheckRedirect: keepTLS}
 }
 
-// keepTLS follows redirects, but not from https to http.
+// keepTLS is a redirect policy that follows redirects, except from https to http.
 func keepTLS(next *http.Request, via []*http.Request) error {
 	if next.URL.Scheme != "https" && via[0].URL.Scheme == "https" {
 		return errors.New("the issuer redirects from https to http")

@@ -55,7 +55,8 @@ func (i *Issuer) identity(c claims) (id access.Identity, err error) {
 	if len(user) != 1 || !isName(user[0]) {
 		return refused("claim %s is %q, which is not a valid user name", claim, user)
 	}
-	// Some issuers let users enter any email address, so it counts only if it is verified.
+	// Some issuers let users enter any email address, so accept an email address only if the issuer has verified
+	// it.
 	if verified := c.texts("email_verified"); claim == "email" && !slices.Equal(verified, []string{"true"}) {
 		return refused("claim email is not verified; if the issuer does not verify addresses, use another claim for the user name")
 	}
@@ -72,7 +73,7 @@ func (i *Issuer) identity(c claims) (id access.Identity, err error) {
 
 func (i *Issuer) userClaim() string { return cmp.Or(i.User, "sub") }
 
-// needs returns the claims that identity reads.
+// needs returns the names of the claims that the method identity reads.
 func (i *Issuer) needs() []string {
 	names := append(slices.Collect(maps.Keys(i.Claims)), i.userClaim())
 	if i.Groups != "" {

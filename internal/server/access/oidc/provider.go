@@ -24,10 +24,11 @@ const (
 	requestTimeout = 10 * time.Second
 	// maxResponse limits a response of an issuer, in bytes.
 	maxResponse = 1 << 20
-	// keysLifetime is how long keys are used before they are read again. If that
-	// fails, they stay in use.
+	// keysLifetime is how long an issuer's keys are used before they are fetched again. If fetching fails, the old
+	// keys stay in use.
 	keysLifetime = time.Hour
-	// minRequestInterval protects the issuer from clients that name unknown keys.
+	// minRequestInterval is the minimum time between two requests for an issuer's keys. It protects the issuer from
+	// a flood of requests when clients send tokens with unknown key IDs.
 	minRequestInterval = 5 * time.Second
 )
 
@@ -163,7 +164,7 @@ func discover(ctx context.Context, client *http.Client, url, jwks string) (*meta
 	return readKeys(ctx, client, found, more.Keys)
 }
 
-// readKeys reads the keys of an issuer from an address or, for Issuer.JWKS, a file.
+// readKeys reads the keys of an issuer from a URL. If the location comes from Issuer.JWKS, it may also be a file.
 func readKeys(ctx context.Context, client *http.Client, of *oidc.Provider, from string) (*metadata, error) {
 	var text []byte
 	var err error
@@ -198,14 +199,14 @@ func get(ctx context.Context, client *http.Client, url string) ([]byte, error) {
 	return io.ReadAll(resp.Body)
 }
 
-// CheckKeys checks a file for Issuer.JWKS.
+// CheckKeys returns an error unless a file is valid as the key set in Issuer.JWKS.
 func CheckKeys(file string) error {
 	_, err := readKeys(context.Background(), nil, nil, file)
 	return err
 }
 
-// newMetadata parses a JSON Web Key Set. It skips keys of unknown types (RFC
-// 7517, 5), and those that are not for signatures.
+// newMetadata parses a JSON Web Key Set. It skips keys of unknown types (RFC 7517, 5), and keys that are not meant
+// for signatures.
 func newMetadata(of *oidc.Provider, text []byte) (*metadata, error) {
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`

@@ -24,8 +24,7 @@ func (s *Source) SignIns() (names []string) {
 	return names
 }
 
-// Flow is the state of a sign-in in progress. It is a secret between the browser
-// and the registry.
+// Flow is the state of a sign-in in progress. Only the browser and the registry may know this state.
 type Flow struct {
 	Issuer   string `json:"issuer"`
 	State    string `json:"state"`
@@ -33,7 +32,7 @@ type Flow struct {
 	Verifier string `json:"verifier"` // RFC 7636
 }
 
-// ErrNoIssuer is returned for an unknown issuer, or one without sign-in.
+// ErrNoIssuer is returned for an unknown issuer, or for an issuer that does not allow browser sign-in.
 var ErrNoIssuer = errors.New("no sign-in with this issuer")
 
 // Start begins a sign-in, and returns the issuer's URL to which the browser must be redirected.
@@ -88,8 +87,8 @@ func (s *Source) Finish(ctx context.Context, flow Flow, callback, code, state st
 	return id, err
 }
 
-// addUserInfo requests the claims that the token lacks: some issuers put only the
-// subject there (OpenID Connect Core, 5.4).
+// addUserInfo requests the claims that the token lacks from the user info endpoint. Some issuers put only the
+// subject into the token (OpenID Connect Core, 5.4).
 func (i *issuer) addUserInfo(ctx context.Context, token *oidc.IDToken, c claims, with oauth2.TokenSource) error {
 	known, err := i.provider.get(ctx, "")
 	if err != nil {

@@ -81,17 +81,16 @@ func (s *Source) Close() {
 	}
 }
 
-// Login implements access.Source. The token identifies the user, whatever the
-// user name.
+// Login implements access.Source. The token itself identifies the user, so the user name is ignored.
 func (s *Source) Login(ctx context.Context, _, password string) (access.Identity, error) {
-	// Basic authentication splits at the first colon, so the rest of a user name such as
-	// github:acme/app ends up in the password. Remove it.
+	// Basic authentication splits at the first colon, so the rest of a user name such as github:acme/app ends up in
+	// the password. Remove that part from the password.
 	password = password[strings.LastIndexByte(password, ':')+1:]
 	url, keyID, ok := issuerOf(password)
 	if !ok {
 		return access.Identity{}, access.ErrUnknown
 	}
-	// Several entries may have the same issuer, with different claims.
+	// Try all matching entries, because several entries may have the same issuer with different claims.
 	err := fmt.Errorf("%w: issuer %q is not in auth.oidc", access.ErrRefused, clip(url))
 	for _, i := range s.issuers {
 		if i.URL != url {
@@ -101,7 +100,8 @@ func (s *Source) Login(ctx context.Context, _, password string) (access.Identity
 		if ierr == nil {
 			return id, nil
 		}
-		// Never overwrite a temporary error, because that entry might accept the token later.
+		// Replace only a refusal, never a temporary error. The entry that failed temporarily might accept the token
+		// later.
 		if errors.Is(err, access.ErrRefused) {
 			err = ierr
 		}
@@ -157,8 +157,8 @@ func (s *Source) Check(_ context.Context, id access.Identity) error {
 	return nil
 }
 
-// Issued reports whether an identity comes from an issuer's own token, not from a
-// password or a token of the registry.
+// Issued reports whether an identity comes from an issuer's own token, rather than from a password or from a token
+// that the registry has issued.
 func (s *Source) Issued(id access.Identity) bool {
 	return id.Credential == "" && s.Check(context.Background(), id) == nil
 }

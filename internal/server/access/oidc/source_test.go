@@ -159,8 +159,8 @@ func TestIdentity(t *testing.T) {
 	}
 }
 
-// Two entries for the same issuer admit the jobs of two repository owners under
-// different names.
+// Two configuration entries for the same issuer can admit the CI jobs of two repository owners, each under a
+// different name.
 func TestSameIssuerTwice(t *testing.T) {
 	server, now := oidctest.Start(t, github), new(clock)
 	partner := acme
@@ -214,7 +214,7 @@ func TestRotationAndOutage(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// memory is an in-memory implementation of Memory.
+// memory is an in-memory implementation of Cache.
 type memory struct {
 	mu    sync.Mutex
 	texts map[string][]byte
@@ -264,8 +264,8 @@ func TestStartDuringOutage(t *testing.T) {
 	require.Error(t, login(), "that belongs to another issuer")
 }
 
-// A key that the issuer has withdrawn soon stops being trusted, even if no
-// token with a new key triggers a refresh.
+// The registry soon stops trusting a key that the issuer has withdrawn, even if no token with a new key arrives to
+// trigger a refresh.
 func TestWithdrawnKey(t *testing.T) {
 	server, now := oidctest.Start(t, github), new(clock)
 	s := source(t, server, now, acme)

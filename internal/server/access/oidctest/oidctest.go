@@ -1,5 +1,5 @@
-// Package oidctest runs OpenID Connect issuers on loopback for tests, even under
-// the name of a public service.
+// Package oidctest runs OpenID Connect issuers on loopback for tests. An issuer can even use the name of a public
+// service.
 package oidctest
 
 import (
@@ -58,8 +58,8 @@ type Issuer struct {
 	codes    map[string]url.Values // authorization requests by code
 }
 
-// Start runs an issuer until the end of the test. address is its https URL, and
-// defaults to the address that it listens on.
+// Start runs an issuer until the end of the test. The parameter address is the issuer's https URL. It defaults to
+// the address that the issuer listens on.
 func Start(t testing.TB, address string) *Issuer {
 	t.Helper()
 	i := &Issuer{t: t, CAs: x509.NewCertPool()}
@@ -166,8 +166,8 @@ func (i *Issuer) redeem(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(map[string]any{"access_token": accessToken, "token_type": "Bearer", "id_token": token})
 }
 
-// Dial connects to the issuer, whatever the address. It is for clients that would
-// otherwise reach the public service of that name.
+// Dial connects to the test issuer, whichever address is requested. It is for clients that would otherwise connect
+// to the public service whose name the issuer uses.
 func (i *Issuer) Dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	return new(net.Dialer).DialContext(ctx, "tcp", i.server.Listener.Addr().String())
 }

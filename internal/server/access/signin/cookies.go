@@ -12,18 +12,18 @@ import (
 // flowLifetime limits the time for signing in with the issuer.
 const flowLifetime = 10 * time.Minute
 
-// pending is a sign-in in progress.
+// pending is the state of a sign-in that has not finished yet.
 type pending struct {
 	oidc.Flow
 	Pages bool   `json:"pages,omitempty"` // for the web pages: no token is needed
 	Next  string `json:"next,omitempty"`  // the path of the web page to return to
 }
 
-// cookies store a sign-in in progress in the browser.
+// cookies stores the state of an unfinished sign-in in a browser cookie.
 type cookies struct{ secure bool }
 
-// name returns the name of the cookie. With HTTPS, it has a prefix that makes browsers accept the
-// cookie only from this exact host, not from other hosts of its domain.
+// name returns the name of the cookie. With HTTPS, the name has a prefix that makes browsers accept the cookie only
+// from this exact host, not from other hosts of its domain.
 func (c cookies) name() string {
 	if c.secure {
 		return "__Host-elliptics-login"
@@ -46,8 +46,8 @@ func (c cookies) set(w http.ResponseWriter, flow pending) {
 	http.SetCookie(w, c.cookie(base64.RawURLEncoding.EncodeToString(value), flowLifetime))
 }
 
-// take returns the pending sign-in, or the zero value if there is none. It removes the cookie,
-// which is valid only once.
+// take returns the pending sign-in, or the zero value if there is none. It also removes the cookie, because the
+// cookie may be used only once.
 func (c cookies) take(w http.ResponseWriter, r *http.Request) (flow pending) {
 	http.SetCookie(w, c.cookie("", -time.Second))
 	found, err := r.Cookie(c.name())

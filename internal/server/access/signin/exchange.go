@@ -15,23 +15,22 @@ import (
 )
 
 const (
-	// exchangedLifetime is the lifetime of a token that is exchanged for a CI job's token.
+	// exchangedLifetime is the lifetime of the token that a CI job receives in exchange for its own token.
 	exchangedLifetime = time.Hour
 	// maxJobToken limits a job's token, in bytes.
 	maxJobToken = 32 << 10
 )
 
-// exchange reads a job's token from the body. The response is plain text for
-// docker login --password-stdin, or JSON on request.
+// exchange reads a CI job's token from the request body, and responds with a token of the registry. The response is
+// plain text for docker login --password-stdin, or JSON if the client asks for JSON.
 func (h *Handler) exchange(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxJobToken))
 	if err != nil {
 		refuse(w, http.StatusRequestEntityTooLarge, "the token is too long")
 		return
 	}
-	// The token is checked as a password, with the same throttling. Its hash is
-	// the user name, so that the failures of one job do not slow down others with
-	// the same address.
+	// Check the token like a password, with the same throttling. Use the token's hash as the user name, so that the
+	// failures of one job do not slow down other jobs with the same address.
 	login, password := r.Clone(r.Context()), strings.TrimSpace(string(body))
 	sum := sha256.Sum256([]byte(password))
 	login.SetBasicAuth(hex.EncodeToString(sum[:8]), password)

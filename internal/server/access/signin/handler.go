@@ -14,7 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
-// Options configure a Handler. All but Session and OnToken are required.
+// Options configure a Handler. All fields except Session and OnToken are required.
 type Options struct {
 	Issuers *oidc.Source
 	Tokens  *tokens.Store
@@ -42,8 +42,8 @@ type Handler struct {
 	finishing chan struct{} // semaphore for requests to issuers
 }
 
-// maxFinishing limits concurrent requests to issuers, because any client can cause such a request
-// with an invented code.
+// maxFinishing limits the number of concurrent requests to issuers. The limit is needed because any client can
+// trigger such a request by sending a made-up authorization code.
 const maxFinishing = 16
 
 // New returns a Handler.
@@ -96,8 +96,8 @@ const (
 // maxNext limits the length, in bytes, of the path to return to, because the path is stored in a cookie.
 const maxNext = 1000
 
-// page returns the URL of the web page at path, or of the start page if path is not a
-// page.
+// page returns the URL of the web page with the given path. If the path does not belong to a web page, it returns
+// the URL of the start page.
 func (h *Handler) page(path string) string {
 	first := h.opt.Host.JoinPath("ui/")
 	to, err := url.Parse(path)
@@ -108,14 +108,14 @@ func (h *Handler) page(path string) string {
 	return to.String()
 }
 
-// PagesLink returns the path of a sign-in with an issuer for the web pages,
-// relative to the registry's address.
+// PagesLink returns the path that starts a sign-in to the web pages with the given issuer. The path is relative to
+// the registry's address.
 func PagesLink(issuer string) string { return Path + "/with/" + issuer + "?" + forPages }
 
 // start redirects the browser to an issuer.
 func (h *Handler) start(w http.ResponseWriter, r *http.Request) {
-	// Many issuers do not prompt a user who is already signed in, so another site must not
-	// be able to start a sign-in.
+	// Do not let another site start a sign-in. Many issuers do not prompt a user who is already signed in, so the
+	// user would not notice.
 	if from := r.Header.Get("Sec-Fetch-Site"); from != "" && from != "none" && from != "same-origin" {
 		h.choose(w, r)
 		return

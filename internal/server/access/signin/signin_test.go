@@ -163,7 +163,7 @@ func TestUserInfo(t *testing.T) {
 	require.Empty(t, secret.FindString(body))
 }
 
-// A sign-in started by another browser, page, or issuer cannot be completed.
+// A sign-in cannot be completed if it was started in another browser, from another page, or with another issuer.
 func TestForeignSignIns(t *testing.T) {
 	s := newSite(t)
 	stop := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
@@ -234,8 +234,7 @@ func TestForeignSignIns(t *testing.T) {
 	require.Equal(t, http.StatusFound, status, "its addresses are known")
 }
 
-// A job exchanges its token for one that lasts an hour and cannot be exchanged
-// again.
+// A CI job exchanges its token for a registry token, which lasts an hour and cannot be exchanged again.
 func TestExchange(t *testing.T) {
 	s := newSite(t)
 	post := func(body, accept string) (*http.Response, string) {

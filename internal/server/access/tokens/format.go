@@ -11,8 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// These names cannot collide with those of package images, which uses other prefixes, or
-// with repository names, which have no colon.
+// These key names cannot collide with the keys of package images, which uses other prefixes. They cannot collide
+// with repository names either, which have no colon.
 const (
 	tokenPrefix   = "token:"
 	signInPrefix  = "signin:"
@@ -21,8 +21,8 @@ const (
 	usesList      = "token-uses:"
 )
 
-// version is the format version of stored tokens. Older programs ignore unknown fields, so
-// a new field that restricts a token needs a new version, which they refuse.
+// version is the format version of stored tokens. Older programs ignore unknown fields, but refuse unknown
+// versions. A new field that restricts a token therefore needs a new version.
 const version = 1
 
 // storedToken is the content of a token's record, in JSON.
@@ -64,7 +64,7 @@ var errUnreadable = errors.New("a stored token cannot be used")
 // committed reports whether a record exists and is not a tombstone.
 func committed(rec *format.Record) bool { return rec != nil && rec.State == format.StateFile }
 
-// known is a stored token.
+// known is a token as it was read from the storage.
 type known struct {
 	Token
 	hash string

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// cacheLifetime is how long a cached token is trusted, since another registry
-	// may have revoked it.
+	// cacheLifetime is how long a cached token is trusted. The time is limited because another registry may have
+	// revoked the token.
 	cacheLifetime = 5 * time.Second
 	// maxCached limits the cached tokens.
 	maxCached = 10_000
@@ -35,14 +35,13 @@ func IsRobot(name string) bool { return robotName.MatchString(name) }
 // CredentialPrefix starts the access.Identity.Credential of a login with a token.
 const CredentialPrefix = "token:"
 
-// Credential returns the name of the token in access.Identity and the audit log.
+// Credential returns the string that identifies the token in access.Identity and in the audit log.
 func (t *Token) Credential() string { return CredentialPrefix + t.ID }
 
-// Login implements access.Source. The secret identifies the user, whatever the
-// user name.
+// Login implements access.Source. The secret itself identifies the user, so the user name is ignored.
 func (s *Store) Login(ctx context.Context, _, password string) (access.Identity, error) {
-	// Basic authentication splits at the first colon, so the rest of a user name such as
-	// robot:shop-ci ends up in the password. Remove it.
+	// Basic authentication splits at the first colon, so the rest of a user name such as robot:shop-ci ends up in
+	// the password. Remove that part from the password.
 	secret := password[strings.LastIndexByte(password, ':')+1:]
 	if !isSecret(secret) {
 		return access.Identity{}, access.ErrUnknown
@@ -123,7 +122,7 @@ func (s *Store) revokeIfOwnerRemoved(ctx context.Context, id, user string, creat
 	s.opt.Logger.Info("revoked the token of a removed user", "token", id, "user", user)
 }
 
-// recordUse stores the day of a token's last use, once a day.
+// recordUse stores the day on which a token was last used. It writes at most once a day.
 func (s *Store) recordUse(c *cachedToken, now time.Time) {
 	id, day := c.token.ID, dayOf(now)
 	if s.opt.ReadOnly || c.usedToday.Load() {
@@ -158,7 +157,7 @@ func (s *Store) read(ctx context.Context, id string) (*known, error) {
 	return t, s.addSignIn(ctx, &t.Token)
 }
 
-// cachedToken is a token, or its absence, in the cache.
+// cachedToken is a cache entry. It contains either a token or the fact that the token does not exist.
 type cachedToken struct {
 	token     *known // nil: no such token
 	at        time.Time

@@ -42,8 +42,8 @@ func isSecret(s string) bool {
 // idLength is the length of an ID: 64 bits of the hash.
 const idLength = 16
 
-// hashOf returns the ID and the hash of a secret, which is random enough to need
-// neither a salt nor a slow hash.
+// hashOf returns the ID and the hash of a secret. Secrets are random enough that the hash needs no salt and need
+// not be slow.
 func hashOf(secret string) (id, hash string) {
 	sum := sha256.Sum256([]byte(secret))
 	hash = hex.EncodeToString(sum[:])

@@ -10,9 +10,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// SignedIn records that a person (see access.PersonOf) has just signed in with an issuer.
-// All of the person's tokens with SignIn get the given groups, and stay valid for another
-// SignInLifetime. Tokens of a previous owner of this user name are no longer valid.
+// SignedIn records that a person (see access.PersonOf) has just signed in with an issuer. All of the person's
+// tokens that have Token.SignIn set get the given groups, and stay valid for another SignInLifetime. Tokens of a
+// previous owner of this user name are no longer valid.
 func (s *Store) SignedIn(ctx context.Context, who access.Identity) error {
 	ctx, cancel := s.records.Detach(ctx)
 	defer cancel()
@@ -45,7 +45,7 @@ func (s *Store) SignedIn(ctx context.Context, who access.Identity) error {
 	})
 }
 
-// lastSignIn returns the last sign-in under a user name, or nil if there is none.
+// lastSignIn returns the most recent sign-in under a user name, or nil if there is none.
 func (s *Store) lastSignIn(ctx context.Context, name string) (*storedSignIn, error) {
 	rec, err := s.records.Read(ctx, signInPrefix+name)
 	if err != nil || !committed(rec) {
@@ -87,7 +87,7 @@ func (s *Store) addSignIn(ctx context.Context, t *Token) error {
 // maxPersonal limits the personal tokens of a user.
 const maxPersonal = 50
 
-// limitPersonal revokes the oldest tokens of a user with too many.
+// limitPersonal revokes the oldest personal tokens of a user who has more than maxPersonal of them.
 func (s *Store) limitPersonal(ctx context.Context, name string) error {
 	list, err := s.records.List(ctx, tokensList)
 	if err != nil {

@@ -146,8 +146,8 @@ func (t *Token) check(now time.Time) error {
 // Actions are the possible values of Limits.Actions.
 var Actions = []policy.Action{policy.Pull, policy.Push, policy.Delete, policy.Admin}
 
-// Create creates a token and returns it with its secret, which cannot be
-// recovered later. It sets ID and Created. It fails with ErrInvalid.
+// Create creates a token and returns it with its secret, which cannot be recovered later. It sets the fields ID and
+// Created. It fails with ErrInvalid if the requested token is invalid.
 func (s *Store) Create(ctx context.Context, t Token) (Token, string, error) {
 	now := s.opt.Now()
 	if err := t.check(now); err != nil {
@@ -189,11 +189,11 @@ func (s *Store) Create(ctx context.Context, t Token) (Token, string, error) {
 	return t, secret, err
 }
 
-// maxConcurrentReads limits the reads of List.
+// maxConcurrentReads limits how many tokens List reads concurrently.
 const maxConcurrentReads = 16
 
-// List returns all tokens, sorted by owner and age, without those that expired more than a
-// week ago. If some cannot be read, it returns the others and an error.
+// List returns all tokens, sorted by owner and age. It omits tokens that expired more than a week ago. If some
+// tokens cannot be read, it returns the remaining tokens and an error.
 func (s *Store) List(ctx context.Context) ([]Token, error) {
 	list, err := s.records.List(ctx, tokensList)
 	if err != nil {
@@ -246,8 +246,8 @@ func (s *Store) List(ctx context.Context) ([]Token, error) {
 	return tokens, errors.Join(unreadable...)
 }
 
-// Revoke revokes a token, given by its ID or its secret, and returns it. All
-// registries refuse it within seconds. It fails with ErrTokenUnknown.
+// Revoke revokes the token with the given ID or secret, and returns the token. All registries refuse the token
+// within seconds. Revoke fails with ErrTokenUnknown if there is no such token.
 func (s *Store) Revoke(ctx context.Context, idOrSecret string) (Token, error) {
 	id := idOrSecret
 	if isSecret(id) {
@@ -289,8 +289,7 @@ func (s *Store) remove(ctx context.Context, id string) (removed *Token, err erro
 	if err != nil || removed == nil {
 		return nil, err
 	}
-	// The token is revoked. The rest is cleanup, which removeExpired repeats if
-	// it fails.
+	// The token is now revoked. The remaining steps are only cleanup. If they fail, removeExpired repeats them.
 	if err := errors.Join(s.records.Append(ctx, tokensList, format.Drop(id, s.records.Now())), s.records.Forget(ctx, name)); err != nil {
 		s.opt.Logger.Warn("cannot remove a revoked token from the list yet", "token", id, "error", err)
 	}

@@ -173,7 +173,7 @@ func TestTokenLifecycle(t *testing.T) {
 	require.Empty(t, all)
 }
 
-// A token revoked on one registry is refused by the other within ten seconds.
+// A token that is revoked on one registry is refused by the other registry within ten seconds.
 func TestRevokedEverywhere(t *testing.T) {
 	list, now := registries(t, kvtest.NewMem(1, 2, 3), 2, Options{})
 	a, b := list[0], list[1]
@@ -332,8 +332,8 @@ func TestOwnerIsGone(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// A new user does not inherit the tokens of a removed user with the same name.
-// They are revoked once a registry notices the removal.
+// A new user does not inherit the tokens of a removed user with the same name. The old tokens are revoked once a
+// registry notices the removal.
 func TestNextUserWithTheName(t *testing.T) {
 	users, removed := map[string]string{"bob": "password:1"}, false
 	list, now := registries(t, kvtest.NewMem(1, 2, 3), 2, Options{
@@ -522,7 +522,7 @@ func TestStorageUnavailable(t *testing.T) {
 	require.NotErrorIs(t, err, access.ErrUnknown)
 }
 
-// A revoked token stays revoked, despite lost writes and concurrent use.
+// A revoked token stays revoked, even if writes are lost and clients use the token concurrently.
 func TestRevokedStaysRevoked(t *testing.T) {
 	for seed := range uint64(60) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
