@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -42,6 +43,7 @@ type followRequest struct {
 }
 
 func followCommand() *cobra.Command {
+	const noneFollows = `no selected repository follows the source %q; "follow status" lists the sources`
 	cmd := &cobra.Command{
 		Use:   "follow",
 		Short: "Show and control the following of other registries",
@@ -54,14 +56,14 @@ func followCommand() *cobra.Command {
 are held if the source has changed an unusual share of the tags within a day, or has gone
 back to an older state. "undelete" can revert each of them for a day.`,
 		Args: cobra.ExactArgs(1),
-	}, "confirmed", "holds no changes", func(ctx context.Context, r followRequest) ([]string, error) {
+	}, "confirmed", "the source %q holds no changes", func(ctx context.Context, r followRequest) ([]string, error) {
 		return follow.Confirm(ctx, r.store, r.source, r.DryRun)
 	})
 	resume := followChangeCommand(&cobra.Command{
 		Use:   "resume SOURCE [REPOSITORY ...]",
 		Short: "Follow tags again that were paused by an undelete",
 		Long:  `Let the next pass overwrite the tags that were changed here, as by "undelete".`,
-	}, "resumed", "is not followed by such a repository", func(ctx context.Context, r followRequest) ([]string, error) {
+	}, "resumed", noneFollows, func(ctx context.Context, r followRequest) ([]string, error) {
 		return follow.Resume(ctx, r.store, r.source, r.Selection)
 	})
 	promote := followChangeCommand(&cobra.Command{
@@ -69,7 +71,7 @@ back to an older state. "undelete" can revert each of them for a day.`,
 		Short: "Fail over: stop following, and accept pushes",
 		Long: `Turn followed repositories into ordinary ones, which accept pushes and deletions at once.
 The source need not be reachable, or still be in the configuration.`,
-	}, "promoted", "is not followed by such a repository", func(ctx context.Context, r followRequest) ([]string, error) {
+	}, "promoted", noneFollows, func(ctx context.Context, r followRequest) ([]string, error) {
 		return follow.Promote(ctx, r.store, r.source, r.Selection)
 	})
 	failback := followChangeCommand(&cobra.Command{
@@ -79,7 +81,7 @@ The source need not be reachable, or still be in the configuration.`,
 or were promoted. They refuse pushes from then on, and the source's tags replace theirs.
 If the source is also an elliptics-registry, tags that are newer here are held for
 confirmation.`,
-	}, "now following:", `offers no such repository that is not followed yet; run "follow promote" there first`, followBack)
+	}, "now following:", `the source %q offers no such repository that is not followed yet; run "follow promote" there first`, followBack)
 	cmd.AddCommand(followStatusCommand(), confirm, resume, promote, failback)
 	return cmd
 }
@@ -102,7 +104,7 @@ func followBack(ctx context.Context, r followRequest) ([]string, error) {
 }
 
 // followChangeCommand completes a command that changes how a source is followed. done precedes
-// each changed name in the output, and nothing says of the source why there is none.
+// each changed name in the output, and nothing is the error if there is none, with %q for the source.
 func followChangeCommand(cmd *cobra.Command, done, nothing string, change func(context.Context, followRequest) ([]string, error)) *cobra.Command {
 	var flags settingsFlags
 	var report cli.ReportFlags
@@ -127,7 +129,7 @@ func followChangeCommand(cmd *cobra.Command, done, nothing string, change func(c
 			err := withAudit(settings, dry, &access.Record{Action: "follow " + cmd.Name(), Source: args[0]}, func() error {
 				names, err := change(cmd.Context(), followRequest{follow.Selection{Repositories: args[1:], DryRun: dry}, args[0], settings.Config, store})
 				if result.Names = append(result.Names, names...); err == nil && len(names) == 0 {
-					return cli.ProblemsError{Err: fmt.Errorf("the source %q %s", args[0], nothing)}
+					return cli.ProblemsError{Err: fmt.Errorf(nothing, args[0])}
 				}
 				return err
 			})
@@ -171,7 +173,7 @@ that copied everything. A source that is not in sync counts as a problem.` + cli
 					if err != nil {
 						return err
 					}
-					if s.URL = source.URL; s.State != follow.StateInSync {
+					if s.URL = cmp.Or(s.URL, source.URL); s.State != follow.StateInSync {
 						problem = cli.ProblemsError{Err: fmt.Errorf("the source %q is not in sync", s.Name)}
 					}
 					result.Sources = append(result.Sources, s)
@@ -196,11 +198,11 @@ func printFollowStatus(w io.Writer, sources []follow.Status) {
 	}
 	_ = t.Flush()
 	for _, s := range sources {
+		for _, d := range s.Details {
+			fmt.Fprintf(w, "%s: %s: %s\n", s.Name, d.Name, d.Message)
+		}
 		for _, advice := range s.Advice() {
 			fmt.Fprintf(w, "%s: %s\n", s.Name, advice)
-		}
-		for _, d := range s.Details {
-			fmt.Fprintf(w, "  %s: %s\n", d.Name, d.Message)
 		}
 	}
 }

@@ -15,24 +15,58 @@ import (
 type change struct {
 	local *db.Tag         // read before to
 	to    images.TagState // its Digest is "" if the source does not have the tag
-	// regression is set if the source's state is older than the local one, as after the source
-	// was restored from a backup.
-	regression bool
-	held       bool // it waits for confirmation
+	// suspicion is the reason for holding the change even if it is the only one, or "".
+	suspicion string
+	held      bool // it waits for confirmation
+	confirmed bool
 }
+
+// The reasons for which a single change is held.
+const (
+	olderImage   = "the source has gone back to an older image"
+	lostTag      = "the source has lost it"
+	newID        = "the source's registry ID has changed, as after a restore"
+	unreplicated = "the source does not have the image that was pushed here"
+	withRollback = "the source has deleted it, and moved another tag back to an older image"
+)
 
 func (c *change) describe(deletions bool) string {
 	switch {
-	case c.to.Digest != "" && c.regression:
-		return "the source has gone back to an older image, " + string(c.to.Digest)
-	case c.to.Digest != "":
+	case c.suspicion == "" && c.to.Digest != "":
 		return "the source has moved it to " + string(c.to.Digest)
-	case c.regression && !deletions:
-		return "the source has lost it; confirming keeps it here"
-	case c.regression:
-		return "the source has lost it; confirming deletes it here"
+	case c.suspicion == "":
+		return "the source has deleted it"
+	case c.to.Digest != "":
+		return c.suspicion + "; confirming moves it to " + string(c.to.Digest)
+	case deletions:
+		return c.suspicion + "; confirming deletes it here"
 	}
-	return "the source has deleted it"
+	return c.suspicion + "; confirming keeps it here"
+}
+
+// suspect returns the reason for holding a change of an existing tag, or "".
+func (c *comparison) suspect(ctx context.Context, local *db.Tag, remote images.TagState) (string, error) {
+	moved, extended := remote.Digest != "", c.source.extended
+	switch {
+	case local.Undeleted && slices.ContainsFunc(local.History, func(h db.TagChange) bool { return h.By == c.actor }):
+		return "", nil // the tag was paused, and an operator has resumed it
+	case extended && remote.Changed.Before(c.pushed[local.Name]):
+		if moved {
+			return olderImage, nil
+		}
+		return lostTag, nil
+	case !moved && !c.opt.Deletions:
+		return "", nil
+	case c.replaced:
+		return newID, nil
+	case !extended && moved && slices.ContainsFunc(local.History, func(h db.TagChange) bool { return h.Digest == remote.Digest }):
+		return olderImage, nil // without an ID, a restore looks like a deliberate rollback
+	case local.By != c.actor && (moved || remote.Changed.Before(c.owner.Since)): // the tag predates a failback
+		if missing, err := c.source.isDeleted(ctx, c.r.offered.Name, string(local.Digest)); err != nil || missing {
+			return unreplicated, err
+		}
+	}
+	return "", nil
 }
 
 // apply applies the changes of a repository that are not held. Attached tags come last, so
@@ -68,6 +102,9 @@ func (f *Follower) setTag(ctx context.Context, r *repository, c *change) error {
 		Content: m.Content, MediaType: m.MediaType, Digest: m.Digest, Imported: true,
 		Tags: []string{c.local.Name}, IfUnchanged: c.local, Pushed: c.to.Changed, By: f.actor,
 	})
+	if err == nil && c.local.Digest != "" {
+		f.opt.Logger.Info("moved a tag", "name", r.name+":"+c.local.Name, "from", c.local.Digest, "to", m.Digest)
+	}
 	if err == nil && f.opt.Changed != nil {
 		f.opt.Changed(r.name, c.local.Name, m.Digest)
 	}
@@ -88,6 +125,7 @@ func (f *Follower) deleteTag(ctx context.Context, r *repository, c *change) erro
 	if err := f.store.DeleteUnchangedTag(ctx, r.name, c.local, f.actor); err != nil && !errors.Is(err, images.ErrTagUnknown) {
 		return err
 	}
+	f.opt.Logger.Info("deleted a tag", "name", r.name+":"+c.local.Name, "from", d)
 	if r.tags--; f.opt.Changed != nil {
 		f.opt.Changed(r.name, c.local.Name, "")
 	}

@@ -30,12 +30,15 @@ const (
 
 // result is the outcome of the last comparison of a repository.
 type result struct {
-	tags    int                       // the selected tags that exist locally
-	paused  []string                  // tags that were changed locally
-	kept    map[string]bool           // local tags that the source has deleted, or that are not selected
-	changes []*change                 // moves and deletions that were not applied yet
-	failed  map[digest.Digest]failure // images that could not be copied
-	err     error                     // the first error
+	replaced bool                        // the source has a new registry ID, and the local tags do not match it yet
+	tags     int                         // the selected tags that exist locally
+	arrived  []time.Time                 // when those tags first appeared that are newer than guardWindow
+	copying  map[digest.Digest]*download // images that are being copied
+	paused   []string                    // tags that were changed locally
+	kept     map[string]bool             // local tags that the source has deleted, or that are not selected
+	changes  []*change                   // moves and deletions that were not applied yet
+	failed   map[digest.Digest]failure   // images that could not be copied
+	err      error                       // the first error
 }
 
 // failure is an image that the source could not deliver. The delay until the next attempt
@@ -68,9 +71,8 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 	if err != nil {
 		return err
 	}
-	r.followed.Store(owner.FollowedBy(f.opt.Name))
-	if owner.Promoted && owner.Source == f.opt.Name {
-		r.compared, r.result = start, result{}
+	if r.noteOwner(&owner, f.opt.Name); r.promoted {
+		r.setResult(start, result{})
 		return nil
 	}
 	if err := f.checkFollowable(ctx, r, &owner); err != nil {
@@ -85,47 +87,68 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 		} else if r.followed.Load() {
 			return errVanished
 		} else if slices.Contains(f.opt.Repositories, r.offered.Name) {
-			return unfollowable("the source has no tags in this repository, or does not show them to this login")
+			return errors.New("the source has no tags in this repository, or does not show them to this login")
 		}
 		return nil
 	}
-	if err := f.claim(ctx, r, &owner, start); err != nil {
+	if !r.followed.Load() && !slices.ContainsFunc(inventory.Tags, func(t images.TagState) bool { return matches(f.opt.Tags, t.Name) }) {
+		return nil // a claim is permanent, so it needs something to copy
+	}
+	// The owner keeps a replaced source's ID in the last place, so that a restart still holds its changes.
+	via := r.offered.Via
+	replaced := r.followed.Load() && len(via) > 0 && len(owner.Via) > 0 && via[len(via)-1] != owner.Via[len(owner.Via)-1]
+	if replaced {
+		via = append(slices.Clone(via), owner.Via[len(owner.Via)-1])
+	}
+	if err := f.claim(ctx, r, &owner, via, start); err != nil {
 		return err
 	}
 	c := &comparison{
 		Follower: f, r: r, owner: owner, copies: f.copier.Repository(r.offered.Name, r.name), search: start.Sub(r.searched) >= searchInterval,
-		result: result{kept: make(map[string]bool), failed: make(map[digest.Digest]failure)},
+		result: result{replaced: replaced, kept: make(map[string]bool), failed: make(map[digest.Digest]failure), copying: make(map[digest.Digest]*download)},
 	}
 	err = c.run(ctx, inventory, start)
-	if r.compared, r.result = start, c.result; c.search && !errors.Is(err, mirror.ErrUnavailable) {
+	// A tag that the source has lost stays planned after its confirmation, if deletions are not followed.
+	matched := replaced && err == nil && slices.EqualFunc(c.changes, r.changes, func(now, before *change) bool {
+		return before.confirmed && now.local.Name == before.local.Name && now.to.Digest == "" && !f.opt.Deletions
+	})
+	if r.setResult(start, c.result); c.search && !errors.Is(err, mirror.ErrUnavailable) && !errors.Is(err, errCopying) {
 		r.searched = start
 	}
-	return err
+	if !matched {
+		return err
+	}
+	if owner, err = f.store.Owner(ctx, r.name); err != nil || !owner.FollowedBy(f.opt.Name) {
+		return err
+	}
+	return f.claim(ctx, r, &owner, r.offered.Via, start)
 }
 
-// checkFollowable returns an unfollowable error if a repository has another writer.
+// checkFollowable returns an error if a repository has another writer.
 func (f *Follower) checkFollowable(ctx context.Context, r *repository, owner *images.Owner) error {
 	switch err := images.CheckRepository(r.name); {
 	case err != nil:
-		return unfollowable(err.Error())
+		return err
 	case f.opt.Mirrored != nil && f.opt.Mirrored(r.name):
-		return unfollowable("the name belongs to a registry in mirror.registries; set into, or do not select it")
+		return errors.New("the name belongs to a registry in mirror.registries; set into, or do not select it")
 	case r.followed.Load() && owner.Repository == r.offered.Name:
 		return nil
 	case owner.Followed():
-		return unfollowable(fmt.Sprintf("it already follows %s of the source %q", owner.Repository, owner.Source))
+		return fmt.Errorf("it already follows %s of the source %q", owner.Repository, owner.Source)
+	case len(f.repositories) > maxRepositories:
+		return fmt.Errorf("it is not followed, because the limit is %d repositories", maxRepositories)
 	}
 	manifests, err := manifestsOf(ctx, f.store, r.name)
 	if err == nil && manifests.Len() > 0 {
-		return unfollowable(`it has local images, so it is not followed; set into, remove them, or run "follow failback"`)
+		return errors.New(`it has local images, so it is not followed; set into, remove them, or run "follow failback"`)
 	}
 	return err
 }
 
 // claim makes the follower the owner of a repository, or updates the source's details. start
 // precedes the check for local images, so that a push that the check has missed pauses its tag.
-func (f *Follower) claim(ctx context.Context, r *repository, owner *images.Owner, start time.Time) (err error) {
-	if r.followed.Load() && owner.URL == f.opt.Client.URL && (r.offered.Via == nil || slices.Equal(owner.Via, r.offered.Via)) {
+func (f *Follower) claim(ctx context.Context, r *repository, owner *images.Owner, via []string, start time.Time) (err error) {
+	if r.followed.Load() && owner.URL == f.opt.Client.URL && (via == nil || slices.Equal(owner.Via, via)) {
 		return nil
 	}
 	if !r.followed.Load() {
@@ -134,7 +157,7 @@ func (f *Follower) claim(ctx context.Context, r *repository, owner *images.Owner
 		}
 		owner.Since = start
 	}
-	f.assign(owner, r.offered)
+	f.assign(owner, images.RepositorySummary{Name: r.offered.Name, Via: via})
 	if err := f.store.SetOwner(ctx, r.name, *owner); err != nil {
 		return err
 	}
@@ -173,6 +196,13 @@ func (c *comparison) run(ctx context.Context, inventory images.Inventory, start 
 	}
 	if err = runAll(ordinary); !errors.Is(err, mirror.ErrUnavailable) {
 		err = cmp.Or(err, runAll(attached))
+	}
+	if !c.source.extended && slices.ContainsFunc(c.changes, func(ch *change) bool { return ch.suspicion == olderImage }) {
+		for _, ch := range c.changes {
+			if ch.to.Digest == "" {
+				ch.suspicion = withRollback
+			}
+		}
 	}
 	slices.Sort(c.paused)
 	slices.SortFunc(c.changes, func(a, b *change) int { return cmp.Compare(a.local.Name, b.local.Name) })
@@ -250,7 +280,11 @@ func (c *comparison) syncTag(ctx context.Context, local *db.Tag) error {
 		needed = manifests.Has(db.PackDigest(subject))
 	}
 	if local.Digest != "" {
-		c.record(func() { c.tags++ })
+		arrived := local.Set
+		if n := len(local.History); n > 0 {
+			arrived = local.History[n-1].Set
+		}
+		c.record(func() { c.count(arrived) })
 	}
 	switch {
 	case local.Digest == "" && (!isListed || !needed && (!matches(c.opt.Tags, name) || c.wasRemoved(local, listed))):
@@ -277,7 +311,7 @@ func (c *comparison) syncTag(ctx context.Context, local *db.Tag) error {
 	case remote.Digest == local.Digest, !needed && c.wasRemoved(local, remote):
 		return nil
 	}
-	ch := &change{local: local, to: remote, regression: c.source.extended && local.Digest != "" && remote.Changed.Before(c.pushed[name])}
+	ch := &change{local: local, to: remote}
 	if remote.Digest != "" {
 		if ch.to.Changed.IsZero() || ch.to.Changed.After(c.now().Add(time.Hour)) {
 			ch.to.Changed = slices.MinFunc([]time.Time{cmp.Or(listed.Changed, c.now()), c.now()}, time.Time.Compare)
@@ -287,21 +321,31 @@ func (c *comparison) syncTag(ctx context.Context, local *db.Tag) error {
 		}
 	}
 	if local.Digest == "" {
-		if err := c.setTag(ctx, c.r, ch); err != nil {
-			return err
-		}
+		err = c.setTag(ctx, c.r, ch)
+	} else {
+		ch.suspicion, err = c.suspect(ctx, local, remote)
+	}
+	if err != nil {
+		return err
 	}
 	c.record(func() {
 		switch {
 		case local.Digest == "":
-			c.tags++
-		case remote.Digest == "" && !c.opt.Deletions && !ch.regression:
+			c.count(c.now())
+		case remote.Digest == "" && !c.opt.Deletions && ch.suspicion == "":
 			c.kept[name] = true
 		default:
 			c.changes = append(c.changes, ch)
 		}
 	})
 	return nil
+}
+
+// count counts a local tag that first appeared at the given time. c.mu must be held.
+func (c *comparison) count(arrived time.Time) {
+	if c.tags++; c.now().Sub(arrived) < guardWindow {
+		c.arrived = append(c.arrived, arrived)
+	}
 }
 
 // changedLocally reports whether the last change of a tag was not the follower's.
@@ -357,7 +401,7 @@ func (c *comparison) copy(ctx context.Context, d digest.Digest) error {
 	now := c.now()
 	last, failed := c.r.failed[d]
 	if !failed || now.Sub(last.last) >= min(last.last.Sub(last.first), maxRetryDelay) {
-		err := c.copies.Copy(ctx, d, "")
+		err := c.download(ctx, d)
 		if err == nil || !transfer.IsRefusal(err) || errors.Is(err, mirror.ErrUnavailable) {
 			return err
 		}

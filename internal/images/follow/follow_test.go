@@ -1,7 +1,6 @@
 package follow_test
 
 import (
-	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -246,6 +245,8 @@ func TestRegressionNeedsConfirmation(t *testing.T) {
 	source, local := twoSites(t)
 	ctx := t.Context()
 	source.pushMany("app", 20)
+	_, err := source.ID(ctx) // the backup includes the ID
+	require.NoError(t, err)
 	backup := source.backup()
 	moved, lost := source.push("app", "v0"), source.push("app", "lost")
 	f := local.follow(source, func(o *follow.Options) { o.Deletions = false })
@@ -258,8 +259,7 @@ func TestRegressionNeedsConfirmation(t *testing.T) {
 	require.Equal(t, moved.Digest, local.tags()["app:v0"])
 	require.Equal(t, forward.Digest, local.tags()["app:v1"])
 
-	_, err := follow.Confirm(ctx, local.Store, "hq", false)
-	require.NoError(t, err)
+	local.confirm()
 	want := source.tags()
 	want["app:lost"] = lost.Digest
 	for _, f := range []*follow.Follower{f, f, local.follow(source, func(o *follow.Options) { o.Deletions = false })} {
@@ -314,7 +314,7 @@ func TestSitesFollowEachOtherWithoutLoop(t *testing.T) {
 	m := a.push("app", "v1")
 	for range 3 {
 		for _, f := range followers {
-			pass(t, f)
+			require.Empty(t, f.Pass(t.Context()).Error)
 		}
 	}
 	require.Equal(t, map[string]digest.Digest{"app:v1": m.Digest}, a.tags())
@@ -414,6 +414,8 @@ func TestPausedFollowerDoesNotMoveTagBackward(t *testing.T) {
 				f.Pass(t.Context())
 				_, _ = source.PutManifest(t.Context(), "app", images.PutManifest{Content: a.Content, Tags: []string{"latest"}})
 				f.Pass(t.Context())
+				local.confirm() // a plain source's rollback is held
+				f.Pass(t.Context())
 			}
 			registry.ServeHTTP(w, r)
 		})
@@ -462,12 +464,7 @@ func TestOneProcessFollowsAndAnotherTakesOver(t *testing.T) {
 			o.Interval = 5 * time.Millisecond
 			o.Changed = func(string, string, digest.Digest) { mu.Lock(); writers = append(writers, name); mu.Unlock() }
 		})
-		ctx, cancel := context.WithCancel(t.Context())
-		var wg sync.WaitGroup
-		wg.Go(func() { f.Run(ctx) })
-		stop := func() { cancel(); wg.Wait() }
-		t.Cleanup(stop)
-		return f, stop
+		return f, run(t, f)
 	}
 	pushAndWait := func(want ...string) {
 		source.push("app", fmt.Sprint("v", len(want)))

@@ -6,8 +6,10 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -56,7 +58,10 @@ type Follower struct {
 	copier *transfer.Copier
 	actor  string // the user in tag histories
 
-	repositories map[string]*repository // by local name; changed only at the start of a pass
+	// repositories is keyed by local name. It changes only at the start of a pass, and under mu,
+	// because downloads read it.
+	repositories map[string]*repository
+	downloads    atomic.Int64 // the number that are running
 
 	mu     sync.Mutex
 	status Status
@@ -78,6 +83,8 @@ func New(store *images.Store, opt Options) (*Follower, error) {
 // owns reports whether a repository follows this source. Blobs are mounted only from these, so
 // that a source cannot expose a private layer by naming its digest.
 func (f *Follower) owns(repository string) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	r := f.repositories[repository]
 	return r != nil && r.followed.Load()
 }
@@ -155,6 +162,9 @@ func (f *Follower) startPasses(ctx context.Context, passed chan<- struct{}) (sto
 			}
 			_ = sleep.For(ctx, time.Until(next))
 		}
+		for _, r := range f.repositories {
+			r.setResult(time.Time{}, result{})
+		}
 	})
 	return func() { cancel(); wg.Wait() }
 }
@@ -182,11 +192,18 @@ func (f *Follower) renew(ctx context.Context, l *lease, holder string) error {
 	if stored.Holder != l.holder && stored.Holder != "" && !expired && !f.opt.Exclusive {
 		return errLeaseHeld
 	}
+	settings := digest.FromString(fmt.Sprint(f.opt.Client.URL, f.opt.Repositories, f.opt.Tags, f.opt.Into, f.opt.Deletions))
+	if rec != nil && stored.Settings != settings { // the earlier passes checked something else
+		status = Status{Name: f.opt.Name, Started: f.now()}
+		f.mu.Lock()
+		f.status = status
+		f.mu.Unlock()
+	}
 	status.URL, status.Interval, status.Renewed, status.Bytes = f.opt.Client.URL, f.opt.Interval.Seconds(), f.now(), f.copier.Bytes()
 	if holder == "" {
 		status.Renewed = time.Time{}
 	}
-	value, err := json.Marshal(storedStatus{status, holder})
+	value, err := json.Marshal(storedStatus{status, holder, settings})
 	if err != nil {
 		return err
 	}

@@ -16,9 +16,9 @@ import (
 // restart. An entry's name is REPOSITORY:TAG, its value is the new digest, and its size is one
 // of these states.
 const (
-	admitted      = iota // counts towards the limit for guardWindow
-	heldByLimit          // holds all other changes too
-	heldRegressed        // holds only this change
+	admitted         = iota // counts towards the limit for guardWindow
+	heldByLimit             // holds all other changes too
+	heldAsSuspicious        // holds only this change
 	confirmed
 )
 
@@ -43,6 +43,9 @@ func (f *Follower) admit(ctx context.Context, all []*repository) error {
 			planned[r.name+":"+c.local.Name] = c
 		}
 	}
+	if len(planned) > 0 {
+		tags -= f.newTags(all)
+	}
 	ts := records.Now()
 	var updates []format.ListEntry
 	counted, stopped := make(map[string]bool), false
@@ -58,7 +61,7 @@ func (f *Follower) admit(ctx context.Context, all []*repository) error {
 		case e.Size == heldByLimit:
 			stopped = true
 		case e.Size == confirmed:
-			c.held = false
+			c.held, c.confirmed = false, true
 			delete(planned, e.Name)
 		}
 	}
@@ -73,8 +76,8 @@ func (f *Follower) admit(ctx context.Context, all []*repository) error {
 		e := format.Add(name, ts)
 		if e.Value = []byte(c.to.Digest); stopped {
 			e.Size = heldByLimit
-		} else if c.regression {
-			e.Size = heldRegressed
+		} else if c.suspicion != "" {
+			e.Size = heldAsSuspicious
 		}
 		c.held = e.Size != admitted
 		if old, _ := list.Get(name); c.held && (old.Size != e.Size || string(old.Value) != string(e.Value)) || !c.held && !counted[name] {
@@ -82,6 +85,20 @@ func (f *Follower) admit(ctx context.Context, all []*repository) error {
 		}
 	}
 	return appendChanges(ctx, records, f.opt.Name, updates)
+}
+
+// newTags counts the tags that have arrived within guardWindow, except in the first copy. They do
+// not raise the limit, or a source could add tags in order to delete all others.
+func (f *Follower) newTags(all []*repository) (n int) {
+	copied, now := f.Status().FirstCopied, f.now()
+	for _, r := range all {
+		for _, arrived := range r.arrived {
+			if !copied.IsZero() && arrived.After(copied) && now.Sub(arrived) < guardWindow {
+				n++
+			}
+		}
+	}
+	return n
 }
 
 // Confirm allows the follower to apply the changes that it holds, and restarts the count of
@@ -99,7 +116,7 @@ func Confirm(ctx context.Context, s *images.Store, source string, dryRun bool) (
 		switch e.Size {
 		case admitted:
 			updates = append(updates, format.Drop(e.Name, ts))
-		case heldByLimit, heldRegressed:
+		case heldByLimit, heldAsSuspicious:
 			e.Timestamp, e.Size = ts, confirmed
 			tags, updates = append(tags, e.Name), append(updates, e)
 		}

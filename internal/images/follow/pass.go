@@ -1,12 +1,14 @@
 package follow
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"path"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -37,6 +39,7 @@ type repository struct {
 	name     string                   // the local name
 	offered  images.RepositorySummary // the source's last summary
 	followed atomic.Bool              // the follower is its owner
+	promoted bool                     // it followed this source until a failover
 	recheck  format.Timestamp         // its last seen entry in db.FollowedList
 	changed  time.Time                // when the fingerprint last changed
 	compared time.Time                // when the last comparison began; zero to force the next
@@ -44,29 +47,28 @@ type repository struct {
 	result
 }
 
+func (r *repository) noteOwner(owner *images.Owner, source string) {
+	r.followed.Store(owner.FollowedBy(source))
+	r.promoted = owner.Promoted && owner.Source == source
+}
+
 // isDue reports whether a repository must be compared. Rechecks follow a change at doubling
 // intervals, and the last one is at the end of recheckWindow.
 func (r *repository) isDue(now time.Time) bool {
-	if r.compared.IsZero() || r.offered.Fingerprint == "" || r.err != nil {
+	if r.compared.IsZero() || r.offered.Fingerprint == "" || r.err != nil || r.replaced {
 		return true
 	}
 	age := r.compared.Sub(r.changed)
 	return age < recheckWindow && now.Sub(r.changed) >= min(2*age, recheckWindow)
 }
 
-// unfollowable is the reason for which a repository cannot be followed at all. It is reported,
-// but unlike a failure it does not count as lag.
-type unfollowable string
-
-func (u unfollowable) Error() string { return string(u) }
-
-const errVanished unfollowable = `the source no longer offers it, or it is no longer selected; nothing was deleted; "follow promote" makes it an ordinary repository`
+var errVanished = errors.New(`the source no longer offers it, or it is no longer selected; nothing was deleted; "follow promote" makes it an ordinary repository`)
 
 // Pass compares the repositories that may have changed, applies the differences, and returns
 // the new status. Run calls it; calls must not overlap.
 func (f *Follower) Pass(ctx context.Context) Status {
 	start := f.now()
-	report, complete, err := f.pass(ctx, start)
+	report, err := f.pass(ctx, start)
 	if ctx.Err() != nil {
 		return f.Status()
 	}
@@ -77,8 +79,11 @@ func (f *Follower) Pass(ctx context.Context) Status {
 	} else {
 		f.status.Error, f.status.Report = "", report
 	}
-	if complete {
+	if err == nil && report.Problems+report.Held+report.Copying == 0 {
 		f.status.Synced = start
+	}
+	if f.status.FirstCopied.IsZero() && report.Tags > 0 && report.Copying == 0 {
+		f.status.FirstCopied = f.now()
 	}
 	s := f.status
 	f.mu.Unlock()
@@ -96,35 +101,40 @@ func (f *Follower) Pass(ctx context.Context) Status {
 	return f.Status()
 }
 
-// pass does the work of Pass. complete reports whether nothing failed and nothing was held.
-func (f *Follower) pass(ctx context.Context, start time.Time) (report Report, complete bool, err error) {
+// pass does the work of Pass.
+func (f *Follower) pass(ctx context.Context, start time.Time) (report Report, err error) {
 	offered, err := f.offered(ctx)
 	if err != nil {
-		return report, false, err
+		return report, err
 	}
 	due, err := f.plan(ctx, offered, start)
 	if err != nil {
-		return report, false, err
+		return report, err
 	}
 	if err := f.each(ctx, due, f.compare); err != nil {
-		return report, false, err
+		return report, err
 	}
 	all := make([]*repository, 0, len(f.repositories))
 	for _, name := range slices.Sorted(maps.Keys(f.repositories)) {
 		all = append(all, f.repositories[name])
 	}
 	if err := f.admit(ctx, all); err != nil {
-		return report, false, err
+		return report, err
 	}
 	if err := f.each(ctx, slices.DeleteFunc(slices.Clone(all), func(r *repository) bool { return len(r.changes) == 0 }), f.apply); err != nil {
-		return report, false, err
+		return report, err
 	}
-	complete = true
 	for _, r := range all {
 		f.describe(r, &report)
-		complete = complete && (r.err == nil || errors.As(r.err, new(unfollowable)))
 	}
-	return report, complete && report.Held == 0, nil
+	if report.Repositories == 0 { // after a failback, the source no longer offers the promoted repositories
+		report.Promoted = len(slices.DeleteFunc(all, func(r *repository) bool { return !r.promoted }))
+	}
+	if report.Repositories+report.Promoted+report.Problems == 0 {
+		report.add(&report.Problems, clip(cmp.Or(strings.Join(f.opt.Repositories, ", "), "**")),
+			"the source offers no selected images; check repositories, tags, and the permissions of the login")
+	}
+	return report, nil
 }
 
 // each calls work for several repositories at a time, and records the errors. It stops early
@@ -176,11 +186,14 @@ func (f *Follower) plan(ctx context.Context, offered map[string]images.Repositor
 		if _, ok := offered[name]; ok {
 			continue
 		}
-		r.offered, r.compared, r.result = images.RepositorySummary{}, time.Time{}, result{tags: r.tags}
+		r.offered = images.RepositorySummary{}
+		r.setResult(time.Time{}, result{tags: r.tags, arrived: r.arrived})
 		if r.followed.Load() {
 			r.err = errVanished
 		} else if r.recheck == 0 {
+			f.mu.Lock()
 			delete(f.repositories, name)
+			f.mu.Unlock()
 		}
 	}
 	var overdue []*repository
@@ -204,6 +217,8 @@ func (f *Follower) plan(ctx context.Context, offered map[string]images.Repositor
 
 func (f *Follower) repository(name string) *repository {
 	if f.repositories[name] == nil {
+		f.mu.Lock()
+		defer f.mu.Unlock()
 		f.repositories[name] = &repository{name: name}
 	}
 	return f.repositories[name]
@@ -222,7 +237,7 @@ func (f *Follower) readOwners(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			r.followed.Store(owner.FollowedBy(f.opt.Name))
+			r.noteOwner(&owner, f.opt.Name)
 			r.recheck, r.compared = e.Timestamp, time.Time{}
 		}
 	}
@@ -231,8 +246,13 @@ func (f *Follower) readOwners(ctx context.Context) error {
 
 // describe adds a repository to a report.
 func (f *Follower) describe(r *repository, report *Report) {
-	if r.err != nil {
+	switch {
+	case errors.Is(r.err, errCopying):
+		report.add(&report.Copying, r.name, r.err.Error())
+	case r.err != nil:
 		report.add(&report.Problems, r.name, r.err.Error())
+	case r.promoted && r.offered.Name != "":
+		report.Promoted++
 	}
 	if !r.followed.Load() {
 		return

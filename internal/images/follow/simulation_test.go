@@ -287,11 +287,15 @@ func (s *simulation) run() []string {
 		default:
 			p.Pass(p.ctx)
 		}
+		s.confirmRollbacks()
 		s.local.clock.advance(time.Minute)
 	}
 	s.converge(p)
 	return s.violations
 }
+
+// confirmRollbacks confirms the changes of a plain source, and reports whether there were any.
+func (s *simulation) confirmRollbacks() bool { return s.source.plain && len(s.local.confirm()) > 0 }
 
 // converge checks that every tag arrives within the recheck window, and that the safety net
 // finds the deletions that a killed source has left in its lists.
@@ -300,7 +304,9 @@ func (s *simulation) converge(p *process) {
 	p.Pass(p.ctx)
 	s.deliverLateWrites()
 	s.local.clock.advance(70 * time.Minute)
-	p.Pass(p.ctx)
+	if p.Pass(p.ctx); s.confirmRollbacks() {
+		p.Pass(p.ctx)
+	}
 	want, got := s.source.tags(), s.local.tags()
 	for name, d := range want {
 		if got[name] != d {

@@ -49,7 +49,10 @@ func (s *source) list(ctx context.Context, follower string, patterns []string) (
 	}
 	names := patterns
 	if len(names) == 0 || strings.ContainsAny(strings.Join(names, ""), `*?[{\`) {
-		if names, err = s.Repositories(ctx); errors.Is(err, mirror.ErrNoCatalog) {
+		var refusal *mirror.Error
+		if names, err = s.Repositories(ctx); errors.As(err, &refusal) && refusal.Status == http.StatusUnauthorized {
+			return nil, fmt.Errorf("the source refuses the login: %w; check the username and the password, and if they are right, list repositories without wildcards", refusal)
+		} else if errors.Is(err, mirror.ErrNoCatalog) {
 			return nil, fmt.Errorf("%w; check the login, or list repositories without wildcards", err)
 		} else if err != nil {
 			return nil, err

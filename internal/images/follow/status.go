@@ -8,6 +8,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -23,6 +25,7 @@ const (
 	StateHeld      State = "waiting for confirmation"
 	StateAttention State = "needs attention"
 	StateCopying   State = "catching up"
+	StatePromoted  State = "promoted"
 	StateInSync    State = "in sync"
 )
 
@@ -36,10 +39,12 @@ type Status struct {
 	Interval float64   `json:"interval_seconds"`
 	Started  time.Time `json:"started,omitzero"` // when the source was first followed
 	Renewed  time.Time `json:"renewed,omitzero"` // when the following process last renewed its lease
-	// Synced is the start of the last pass in which nothing failed and nothing was held.
+	// Synced is the start of the last pass in which everything was copied and nothing was held.
 	Synced time.Time `json:"synced,omitzero"`
-	Bytes  int64     `json:"received_bytes"`  // since the following process started
-	Error  string    `json:"error,omitempty"` // why the last pass failed as a whole
+	// FirstCopied is the end of the first pass that copied tags and left no download running.
+	FirstCopied time.Time `json:"first_copied,omitzero"`
+	Bytes       int64     `json:"received_bytes"`  // since the following process started
+	Error       string    `json:"error,omitempty"` // why the last pass failed as a whole
 	Report
 }
 
@@ -52,7 +57,9 @@ type Report struct {
 	Held         int `json:"held"`     // changes that wait for confirmation
 	Problems     int `json:"problems"` // repositories that are not followed completely
 	Public       int `json:"public"`   // repositories that need a login only at the source
-	// Details has up to maxDetails examples each of problems, held changes, and paused tags.
+	Copying      int `json:"copying"`  // repositories with downloads that have outlasted a pass
+	Promoted     int `json:"promoted"` // selected repositories that are not followed since a failover
+	// Details has up to maxDetails examples each of problems, downloads, held changes, and paused tags.
 	Details []Detail `json:"details,omitempty"`
 }
 
@@ -97,8 +104,10 @@ func (s Status) at(now time.Time) Status {
 		s.State = StateHeld
 	case s.Problems > 0:
 		s.State = StateAttention
-	case s.Synced.IsZero() || s.Lag > 2*s.Interval+leaseDuration.Seconds():
+	case s.Copying > 0 || s.Synced.IsZero() || s.Lag > 2*s.Interval+leaseDuration.Seconds():
 		s.State = StateCopying
+	case s.Promoted > 0:
+		s.State = StatePromoted
 	default:
 		s.State = StateInSync
 	}
@@ -125,6 +134,7 @@ func (s Status) Advice() (advice []string) {
 	add(s.Held > 0, `Changes that wait for confirmation: %d. If the source is right, run "follow confirm %[2]s". `+
 		`If it has lost data, repair it or run "follow promote %[2]s".`, s.Held, s.Name)
 	add(s.Problems > 0, "Repositories with problems: %d.", s.Problems)
+	add(s.Promoted > 0, `Repositories that were promoted, and are not compared with the source: %d. To follow them again, run "follow failback %s".`, s.Promoted, s.Name)
 	add(s.Paused > 0, `Tags that are paused because they were changed here: %d. To follow them again, run "follow resume %s".`, s.Paused, s.Name)
 	add(s.Kept > 0, "Tags that are kept although the source no longer has them, or they are not selected: %d.", s.Kept)
 	add(s.Public > 0, "Repositories that are copied with a login, but can be pulled here without one: %d. See policy.access.", s.Public)
@@ -135,6 +145,8 @@ func (s Status) Advice() (advice []string) {
 type storedStatus struct {
 	Status
 	Holder string `json:"holder"` // "" if the lease was released
+	// Settings is a hash of the options that determine what is copied.
+	Settings digest.Digest `json:"settings"`
 }
 
 func readStatus(ctx context.Context, store *images.Store, source string) (storedStatus, *format.Record, error) {

@@ -1,0 +1,83 @@
+package follow
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+)
+
+// Limits on the images that are copied at once, including those from earlier passes.
+const (
+	maxRepositoryDownloads = 2 * maxConcurrentTags
+	maxDownloads           = 2 * maxConcurrentRepositories * maxRepositoryDownloads
+)
+
+var errCopying = errors.New("the image is still being copied")
+
+// download is the copy of an image, which can outlast a pass.
+type download struct {
+	deadline time.Time // no pass waits for it beyond this time
+	cancel   context.CancelFunc
+	done     chan struct{}
+	err      error // valid once done is closed
+}
+
+func (d *download) stop() { d.cancel(); <-d.done }
+
+// download copies an image. If that takes longer than the polling interval, it returns errCopying,
+// so that the pass can end. The copy continues, and a later pass collects its result.
+func (c *comparison) download(ctx context.Context, image digest.Digest) error {
+	d := c.startDownload(ctx, image)
+	if d == nil {
+		return errCopying
+	}
+	select {
+	case <-d.done:
+	case <-ctx.Done():
+		d.stop()
+	case <-time.After(time.Until(d.deadline)):
+	}
+	select {
+	case <-d.done:
+		c.record(func() { delete(c.copying, image) })
+		return d.err
+	default:
+		return errCopying
+	}
+}
+
+// startDownload returns the download of an image, or nil if too many others are running.
+func (c *comparison) startDownload(ctx context.Context, image digest.Digest) *download {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	d := cmp.Or(c.copying[image], c.r.copying[image])
+	if d == nil {
+		if len(c.copying) >= maxRepositoryDownloads || c.downloads.Load() >= maxDownloads {
+			return nil
+		}
+		ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+		d = &download{deadline: time.Now().Add(cmp.Or(c.opt.Interval, time.Minute)), cancel: cancel, done: make(chan struct{})}
+		c.downloads.Add(1)
+		go func() {
+			defer cancel()
+			d.err = c.copies.Copy(ctx, image, "")
+			c.downloads.Add(-1)
+			close(d.done)
+		}()
+	}
+	c.copying[image] = d
+	return d
+}
+
+// setResult replaces the result of a repository, and stops the downloads that it no longer needs.
+func (r *repository) setResult(compared time.Time, next result) {
+	for image, d := range r.copying {
+		if next.copying[image] != d {
+			d.stop()
+		}
+	}
+	r.compared, r.result = compared, next
+}

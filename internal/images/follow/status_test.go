@@ -1,0 +1,132 @@
+package follow_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/follow"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+)
+
+// run runs a follower until stop is called, or the test ends.
+func run(t *testing.T, f *follow.Follower) (stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var wg sync.WaitGroup
+	wg.Go(func() { f.Run(ctx) })
+	stop = func() { cancel(); wg.Wait() }
+	t.Cleanup(stop)
+	return stop
+}
+
+func await(t *testing.T, condition func() bool) {
+	t.Helper()
+	require.Eventually(t, condition, 10*time.Second, time.Millisecond)
+}
+
+func awaitState(t *testing.T, f *follow.Follower, state follow.State) {
+	t.Helper()
+	await(t, func() bool { return f.Status().State == state })
+}
+
+func TestChangedSettingsResetStatus(t *testing.T) {
+	for name, change := range map[string]func(*follow.Options){
+		"url":  func(o *follow.Options) { o.Client.URL += "/" },
+		"tags": func(o *follow.Options) { o.Tags = []string{"v*"} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			source, local := twoSites(t)
+			source.push("app", "v1")
+			f := local.follow(source)
+			stop := run(t, f)
+			awaitState(t, f, follow.StateInSync)
+			stop()
+			source.intercept(func(_ http.ResponseWriter, r *http.Request, _ http.Handler) { <-r.Context().Done() })
+			f = local.follow(source, change)
+			run(t, f)
+			awaitState(t, f, follow.StateCopying)
+		})
+	}
+}
+
+func TestNothingCopiedIsNotInSync(t *testing.T) {
+	eachSource(t, func(t *testing.T, source, local *site) {
+		source.push("shop/app", "v1")
+		status := local.follow(source, func(o *follow.Options) { o.Repositories = []string{"shpo/**"} }).Pass(t.Context())
+		require.Contains(t, told(status), "shpo/** the source offers no selected images")
+		require.Zero(t, status.Synced)
+
+		f := local.follow(source)
+		synced := pass(t, f).Synced
+		source.mount(imagestest.NewMemStore(1))
+		require.Equal(t, synced, f.Pass(t.Context()).Synced)
+	})
+}
+
+func TestPromotedIsNotInSync(t *testing.T) {
+	source, local := twoSites(t)
+	source.push("a", "v1")
+	source.push("b", "v1")
+	f := local.follow(source)
+	pass(t, f)
+	_, err := follow.Promote(t.Context(), local.Store, "hq", follow.Selection{Repositories: []string{"a"}})
+	require.NoError(t, err)
+	run(t, f)
+	awaitState(t, f, "promoted")
+	require.Contains(t, told(f.Status()), "follow failback hq")
+}
+
+func TestSlowTransferStallsNoOtherImage(t *testing.T) {
+	source, local := twoSites(t)
+	source.push("slow", "v1")
+	release := make(chan struct{})
+	source.intercept(func(w http.ResponseWriter, r *http.Request, registry http.Handler) {
+		if strings.Contains(r.URL.Path, "/slow/blobs/") {
+			select {
+			case <-release:
+			case <-r.Context().Done():
+			}
+		}
+		registry.ServeHTTP(w, r)
+	})
+	f := local.follow(source, func(o *follow.Options) { o.Interval = 10 * time.Millisecond })
+	run(t, f)
+	await(t, func() bool { return strings.Contains(told(f.Status()), "slow tag v1: the image is still being copied") })
+	for range 2 {
+		content := imagestest.PutIndex(t, source.Store, "good", "latest", source.push("good"))
+		await(t, func() bool { return readTag(local.Store, "good:latest") == content.Digest })
+	}
+	require.Equal(t, follow.StateCopying, f.Status().State)
+	close(release)
+	awaitState(t, f, follow.StateInSync)
+	require.Equal(t, source.tags(), local.tags())
+}
+
+func TestRepositoryWithoutTagsIsNotClaimed(t *testing.T) {
+	source, local := twoSites(t)
+	source.push("app", "v1")
+	source.intercept(func(w http.ResponseWriter, r *http.Request, registry http.Handler) {
+		if strings.HasSuffix(r.URL.Path, "/inventory") {
+			fmt.Fprint(w, `{"tags":[]}`)
+		} else {
+			registry.ServeHTTP(w, r)
+		}
+	})
+	require.Zero(t, local.follow(source).Pass(t.Context()).Repositories)
+	local.push("app", "v1")
+}
+
+func TestWrongPasswordIsNamed(t *testing.T) {
+	source, local := twoSites(t)
+	source.restart(source.disk, api.Options{Authorize: func(*http.Request, []api.Access) (api.Grant, error) {
+		return api.Grant{}, &api.Refusal{Status: http.StatusUnauthorized, Message: "wrong password"}
+	}})
+	require.Regexp(t, "^the source refuses the login", local.follow(source).Pass(t.Context()).Error)
+}
