@@ -139,7 +139,7 @@ func TestVerified(t *testing.T) {
 	s.refer("app", other, bundleType, `{"messageSignature":{"signature":"MEUCIQ=="}}`)
 	v = Image{}
 	s.view("/ui/image/app:2", &v)
-	require.Contains(t, v.Signatures, Signature{Problem: "it is a blob signature, which cosign does not accept for an image"})
+	require.Contains(t, v.Signatures, Signature{Problem: "the bundle holds a blob signature, which cosign does not accept for an image"})
 	_, body := s.get("/ui/image/app:1")
 	require.Contains(t, body, "Verified</b> with release.pub")
 	_, body = s.get("/ui/image/app@" + string(attached.Digest))
