@@ -28,7 +28,7 @@ func TestDiskIsReplacedDuringWrites(t *testing.T) {
 	open := func() {
 		// Retry, because the previous node may still be closing.
 		require.EventuallyWithT(t, func(t *assert.CollectT) {
-			n, err := node.OpenDir(dir, []uint32{1}, node.Config{Listen: address, Sync: node.SyncNone, Logger: slog.New(slog.DiscardHandler)})
+			n, err := node.OpenDir(dir, []uint32{1}, node.Config{Listen: address, Sync: node.SyncNone, MinFree: 1 << 20, Logger: slog.New(slog.DiscardHandler)})
 			if assert.NoError(t, err) {
 				server, address = n, n.Addr().String()
 			}
