@@ -35,6 +35,9 @@ func (m *memory) Erase(k Key) error {
 	return m.disk.Erase(k)
 }
 
+// twoParts is a number of records whose snapshot needs two parts.
+const twoParts = maxPartRecords + 44
+
 // filled returns a disk with n records that predate the log, like the records of a bootstrap member.
 func filled(n int) *memory {
 	m := &memory{disk: newDisk()}
@@ -100,7 +103,7 @@ func TestSingleVoterWaitsForResponsiveLearner(t *testing.T) {
 func TestSnapshotPartFromDeposedLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &network{runners: map[uint64]*Runner{}}
-		records := map[uint64]*memory{1: filled(300), 2: filled(300), 3: filled(300), 4: filled(0)}
+		records := map[uint64]*memory{1: filled(twoParts), 2: filled(twoParts), 3: filled(twoParts), 4: filled(0)}
 		runners := map[uint64]*Runner{}
 		var suspended atomic.Bool
 		wake := make(chan struct{})
@@ -129,7 +132,7 @@ func TestSnapshotPartFromDeposedLeader(t *testing.T) {
 		time.Sleep(20 * time.Second) // A new leader sends the snapshot.
 		require.NoError(t, runners[4].ReadBarrier(t.Context()))
 
-		removed := numbered(299)
+		removed := numbered(twoParts - 1)
 		_, err := runners[4].Change(t.Context(), Change{Key: removed, Remove: true})
 		require.NoError(t, err)
 		for range 10 {
@@ -161,7 +164,7 @@ func TestSnapshotConvergesUnderLoad(t *testing.T) {
 				copies.Add(1)
 			}
 		}}
-		leader, err := Run(Config{ID: 1, Records: filled(300), Voters: []uint64{1}, LogCapacity: 64}, slow)
+		leader, err := Run(Config{ID: 1, Records: filled(twoParts), Voters: []uint64{1}, LogCapacity: 64}, slow)
 		require.NoError(t, err)
 		defer leader.Close()
 		n.set(1, leader)
