@@ -9,17 +9,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 )
 
-// removedReason is the prefix of errRemoved's text. It is the same in every version of the program.
+// removedReason is the prefix of errRemoved's text. A member recognizes that it was removed by this prefix, which is
+// the same in every release.
 const removedReason = "has removed this machine from its cluster"
 
-// These errors are sent to a member that is refused. It prints them after the name of the refusing member,
-// as in "reg1: has removed this machine from its cluster; ...".
+// These errors are sent to a member whose request is refused. That member prints the error after the name of the
+// refusing member, as in "reg1: has removed this machine from its cluster; ...".
 var (
 	errRemoved = errors.New(removedReason + "; switch it off, or run \"cluster rejoin\" to add it again")
 	errClone   = errors.New("reports that this member is already running elsewhere, so this data directory is a clone; stop one of the two")
 )
 
-// greeting identifies this process in each request and response.
+// greeting returns the IDs with which this process identifies itself in each request and response.
 func (c *Cluster) greeting() peers.Greeting {
 	id := c.identity()
 	return peers.Greeting{Format: peers.CurrentFormat, Cluster: uint64(id.Cluster), Member: uint64(id.Member), Start: id.Starts, Process: c.process}
@@ -33,7 +34,7 @@ func (c *Cluster) admit(g peers.Greeting) error {
 		return errors.New("belongs to a cluster that was recovered from this machine's cluster; run \"cluster rejoin\" to save this machine's images and join that cluster")
 	case own.Cluster != 0 && g.Cluster != 0 && ID(g.Cluster) != own.Cluster:
 		return fmt.Errorf("belongs to the cluster %s, and this machine belongs to %s; to merge the clusters, export the images of one, restart its machines with empty data directories, and import the images", own.Cluster, ID(g.Cluster))
-	case caller == 0, g.Process == c.process: // a command, a probe, or this process
+	case caller == 0, g.Process == c.process: // the caller is a CLI command, a probe, or this process
 		return nil
 	case caller == own.Member:
 		return errClone
@@ -47,7 +48,8 @@ func (c *Cluster) admit(g peers.Greeting) error {
 	case admitted == g.Process, address == "":
 		return nil
 	}
-	// A new process is either a restart or a clone. It is a clone if another process answers at the member's address.
+	// The caller's process is new to this member, so the caller has either restarted or is a clone. It is a clone if
+	// a different process with the same member ID answers at the caller's known address.
 	if a := c.probe(c.ctx, address); a.err == nil && a.hello.Member == caller && a.process != g.Process {
 		return errClone
 	}
@@ -57,10 +59,12 @@ func (c *Cluster) admit(g peers.Greeting) error {
 	return nil
 }
 
-// checkAdmitted returns an error if this member must not start: it is a clone of a running member, or every machine
-// that answers refuses it. Unreachable machines do not prevent the start. checkAdmitted also returns the highest log
-// index that another machine knows this member to have stored. If the local log ends before that index, the data
-// directory was rolled back.
+// checkAdmitted asks the other machines whether this member is allowed to start. It returns an error if this member
+// is a clone of a running member, or if every machine that answers refuses it. Unreachable machines do not prevent
+// the start.
+//
+// checkAdmitted also returns the highest log index that another machine knows this member to have stored. If the
+// local log ends before that index, the data directory was rolled back.
 func (c *Cluster) checkAdmitted(ctx context.Context) (witnessed uint64, refusal error) {
 	own := c.identity()
 	// The probes do not carry this member's ID. If this member were a clone and sent its ID, a peer that runs an
@@ -88,7 +92,8 @@ func (c *Cluster) checkAdmitted(ctx context.Context) (witnessed uint64, refusal 
 	return 0, refusal
 }
 
-// witness records that the member id has stored the committed log up to the given index.
+// witness notes in c.witnessed that the member with the given ID has stored the committed log up to index. When that
+// member restarts, it asks for the index to detect that its data directory was rolled back.
 func (c *Cluster) witness(id ID, index uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

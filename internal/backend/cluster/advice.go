@@ -15,11 +15,11 @@ const (
 	ActionNone         Action = "none"          // the cluster is healthy
 	ActionWait         Action = "wait"          // the cluster is working on a change
 	ActionStart        Action = "start"         // start the machine, or replace it if it is gone permanently
-	ActionCheckNetwork Action = "check-network" // the machine runs, but cannot reach others
+	ActionCheckNetwork Action = "check-network" // the machine is running, but cannot reach other machines
 	ActionRepairDisk   Action = "repair-disk"
 	ActionFreeSpace    Action = "free-space"
-	ActionRejoin       Action = "rejoin"  // run cluster rejoin --export on the machine, and restart it
-	ActionRecover      Action = "recover" // stop all machines, and run cluster recover on this one
+	ActionRejoin       Action = "rejoin"  // run "cluster rejoin --export" on the machine, and restart it
+	ActionRecover      Action = "recover" // stop all machines, and run "cluster recover" on Step.Machine
 	ActionSwitchOff    Action = "switch-off"
 	ActionSetClock     Action = "set-clock"
 	ActionCopyConfig   Action = "copy-configuration"
@@ -107,8 +107,8 @@ func rejoinAdvice(where string) string {
 	return where + ", run elliptics-registry cluster rejoin --export DIRECTORY to save its images, and restart its registry."
 }
 
-// problem describes something that can be wrong with a member, and the remedy. In the field text, the placeholder
-// NAMES stands for all affected members, and NAME stands for the first of them.
+// problem describes something that can be wrong with a member, and the remedy. In problem.text, the placeholder NAMES
+// stands for all affected members, and NAME stands for the first of them.
 type problem struct {
 	affects func(*State) bool
 	action  Action

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// retryInterval is how often a starting member asks the other machines again.
+	// retryInterval is the time between a starting member's attempts to reach the other machines and join them.
 	retryInterval = 300 * time.Millisecond
 	// If startup is blocked, the reason is first logged after logWaitAfter, and then at most once every
 	// logWaitAgain.
@@ -20,7 +20,7 @@ const (
 	logWaitAgain = 30 * time.Second
 )
 
-// bootstrap forms or joins a cluster with a data directory that has never belonged to one.
+// bootstrap forms or joins a cluster. It is used when the data directory has never belonged to a cluster.
 func (c *Cluster) bootstrap(ctx context.Context) error {
 	for {
 		_ = c.secrets.Reload() // the operator may have corrected the secret in the meantime
@@ -57,7 +57,7 @@ type decision struct {
 
 // decide chooses how a machine gets into a cluster. The machine that already stores images becomes the bootstrap
 // member. If no machine has images, the machine with the lowest ID is chosen. All machines with the same seeds agree
-// on that choice, because their answers do not change until one of them forms a cluster.
+// on that choice, because their answers to the probes do not change until one of them forms a cluster.
 func decide(own hello, answers []answer) decision {
 	var clusters, withImages, awaited []string
 	var cluster ID
@@ -115,10 +115,11 @@ func (c *Cluster) requestJoin(ctx context.Context, address, name string) (r join
 	return r, err
 }
 
-// adopt records that a cluster has accepted this member.
+// adopt stores the cluster ID and the membership from the response with which a cluster has accepted this member.
 func (c *Cluster) adopt(r joinResponse) error {
 	c.mu.Lock()
-	// Reset the version, because a version from a discarded history cannot be compared with the cluster's version.
+	// Reset the known membership version, so that setMembership takes the cluster's membership. After a rejoin, the
+	// old version belongs to a discarded history, and cannot be compared with the cluster's version.
 	c.members.Version = 0
 	c.mu.Unlock()
 	c.setMembership(r.Membership)
@@ -143,7 +144,7 @@ func (c *Cluster) missingSeeds() []string {
 	return slices.DeleteFunc(slices.Clone(c.seeds), func(seed string) bool { return ms.named(seed) != nil })
 }
 
-// waiting describes the machines that the start is blocked on.
+// waiting describes the machines that startup is blocked on.
 type waiting struct {
 	current, logged string
 	nextLog         time.Time
@@ -159,7 +160,7 @@ func (c *Cluster) setWaiting(awaited string) {
 		return
 	}
 	w.nextLog = time.Now().Add(logWaitAgain)
-	// Watched is nil as long as Open has not returned.
+	// Call Config.Waits only while Open is still running. During that time, c.Watched returns nil.
 	if c.cfg.Waits != nil && c.Watched() == nil {
 		c.cfg.Waits()
 	}

@@ -10,8 +10,8 @@ import (
 // tag timestamps, retention, and garbage collection depend on the clocks.
 const maxSkew = time.Minute
 
-// checkClock returns an error if the clock of this member disagrees with a majority of the voters. The parameter
-// requested is the time at which the status was requested. Collecting a status can take a few seconds, which is
+// checkClock returns an error if the clock of this member disagrees with a majority of the voters. The caller passes
+// the status s, and the time at which it requested that status. Collecting a status can take a few seconds, which is
 // negligible compared with maxSkew.
 func (c *Cluster) checkClock(s *Status, requested time.Time) (refusal error) {
 	now := requested.Add(c.cfg.now().Sub(requested) / 2)

@@ -51,7 +51,8 @@ type Config struct {
 	dial      func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// Cluster is this machine's member of a cluster.
+// Cluster represents this machine's membership in a cluster. It runs the replicated store and talks to the other
+// members.
 type Cluster struct {
 	cfg   Config
 	log   *slog.Logger
@@ -70,7 +71,7 @@ type Cluster struct {
 	network *peers.Network
 	server  *peers.Server
 	store   *replicated.KV
-	ready   chan struct{} // closed when store has started
+	ready   chan struct{} // closed when c.store has started
 
 	ctx    context.Context // canceled by Close
 	cancel context.CancelFunc
@@ -81,17 +82,20 @@ type Cluster struct {
 	settings atomic.Pointer[map[string]string]
 	watched  atomic.Pointer[Status]
 
-	mu        sync.Mutex
-	members   membership    // the newest membership that this member knows
-	processes map[ID]uint64 // for each member, the ID of its admitted process
-	witnessed map[ID]uint64 // the highest committed index that each member is known to have stored
+	mu      sync.Mutex
+	members membership // the newest membership that this member knows
+	// processes holds, for each member, the random ID (Cluster.process) of the process that was last accepted as that
+	// member. Cluster.admit uses it to detect clones.
+	processes map[ID]uint64
+	// witnessed maps each member to the highest committed log index that it is known to have stored.
+	witnessed map[ID]uint64
 	found     discovered
 	latency   map[ID]*latency
 	waiting   waiting
 	// clockSkew is how far the local clock is ahead of the majority. It is 0 if the difference is within maxSkew.
 	clockSkew time.Duration
 
-	reconnected time.Time // when reconnect last closed the idle connections
+	reconnected time.Time // when Cluster.reconnect last closed the idle connections
 }
 
 var errStarting = errors.New("the registry is still starting")
@@ -155,8 +159,8 @@ func newCluster(ctx context.Context, n *node.Node, cfg Config) (c *Cluster, err 
 		return nil, fmt.Errorf("\"cluster recover\" was interrupted on %s; run it again", cfg.Dir)
 	}
 	c.own.Store(&id)
-	// Let the replicated store take over the group right away. Otherwise a command could still write to the group
-	// directly, and joining the cluster would discard that write.
+	// Let the replicated store take over the Elliptics group right away. Otherwise a command could still write to the
+	// group directly, and joining the cluster would discard that write.
 	if c.store, err = replicated.New(n, cfg.Group, cfg.Local); err != nil {
 		return nil, err
 	}
@@ -217,17 +221,19 @@ func (c *Cluster) start(ctx context.Context) error {
 	if err := c.store.Start(cfg); err != nil {
 		return err
 	}
-	// The error can be ignored. If the log lacks the witnessed entry, the Raft member stops before it can vote, and
-	// then rejoins the cluster.
+	// RequireEntry checks that the local log has the entry that other members know this member to have stored. The
+	// error can be ignored: if the entry is missing, the Raft member stops before it can vote, and then rejoins the
+	// cluster.
 	_ = c.store.Member().RequireEntry(ctx, witnessed)
 	renamed := make(chan struct{})
 	c.tasks.Go(func() {
 		defer close(renamed)
 		c.registerName()
 	})
-	// If this member is the only voter, wait until it has registered its current name before accepting joins.
-	// Otherwise, after its directory has moved, a new machine with the previous name would replace this member. If
-	// there are other voters, do not wait, because startup must not depend on them.
+	// If this member is the only voter, accept no join requests until registerName has stored this member's current
+	// address in the membership. The data directory may have moved to another machine, and a new machine that joins
+	// under the old address would otherwise replace this member. If there are other voters, do not wait, because
+	// startup must not depend on them.
 	for c.isOnlyVoter() && !isClosed(renamed) {
 		if err := sleep.For(ctx, 20*time.Millisecond); err != nil {
 			return err
@@ -244,8 +250,9 @@ func (c *Cluster) start(ctx context.Context) error {
 	return nil
 }
 
-// enter waits until the stored identity says that this member belongs to a cluster, so that Raft may be started. It
-// returns the highest log index that another member knows this member to have stored.
+// enter prepares this member for starting Raft. Depending on the stored identity, it forms or joins a cluster,
+// rejoins the cluster, or checks that the other members still accept this member. It returns the highest log index
+// that another member knows this member to have stored.
 func (c *Cluster) enter(ctx context.Context) (witnessed uint64, err error) {
 	switch id := c.identity(); {
 	case id.Cluster == 0:
@@ -261,7 +268,7 @@ func (c *Cluster) isOnlyVoter() bool {
 	return m.Err() == nil && slices.Equal(m.Status().Voters, []uint64{uint64(c.identity().Member)})
 }
 
-// Store returns the replicated store. Close closes it.
+// Store returns the replicated store. Cluster.Close closes the store.
 func (c *Cluster) Store() *replicated.KV { return c.store }
 
 // Reload reads the cluster's secret file again.

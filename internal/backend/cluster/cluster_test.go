@@ -13,7 +13,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// The same command on three empty machines forms a cluster, and replaces a machine that has lost its disk.
+// Three empty machines that are started with the same configuration form a cluster. A machine that has lost its disk
+// is replaced by starting it with that configuration again.
 func TestThreeMachines(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.startAll(s.names...)
@@ -33,7 +34,7 @@ func TestThreeMachines(t *testing.T) {
 	})
 }
 
-// The bootstrap member can restart even if its stored configuration dates from before the other members joined.
+// The bootstrap member can restart even if its stored Raft configuration dates from before the other members joined.
 func TestBootstrapMemberRestarts(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
@@ -123,7 +124,8 @@ func TestWrongClockRefusesWrites(t *testing.T) {
 	})
 }
 
-// A registry that has run alone without images, as after the installation of a package, can join a cluster.
+// A registry that has run standalone can join a cluster as long as it has no images. This happens, for example, when
+// installing the package has started the registry.
 func TestRegistriesThatRanAlone(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *site) {
 		for _, name := range s.names {

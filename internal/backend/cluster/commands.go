@@ -47,8 +47,8 @@ func (c *Cluster) CancelRemoval(ctx context.Context, name string) error {
 	})
 }
 
-// changeMember changes the membership entry of the machine that an operator has named. Status.lookup explains the
-// parameter prefer.
+// changeMember changes the membership entry of the machine that an operator has named. If several members have that
+// name, changeMember picks the one for which prefer returns true; see Status.lookup.
 func (c *Cluster) changeMember(ctx context.Context, name string, prefer func(*State) bool, change func(*membership, *member) error) error {
 	s := c.Status(ctx)
 	// Fail at once without a quorum, because the change would only wait until it times out.
@@ -89,7 +89,7 @@ type Control struct {
 	Secret string
 }
 
-// Status returns the result of Cluster.Status.
+// Status calls Cluster.Status in the running registry.
 func (c Control) Status(ctx context.Context) (s Status, err error) {
 	err = c.send(ctx, statusPath, nil, &s)
 	for i := range s.Machines {
@@ -99,12 +99,12 @@ func (c Control) Status(ctx context.Context) (s Status, err error) {
 	return s, err
 }
 
-// Remove calls Cluster.Remove.
+// Remove calls Cluster.Remove in the running registry.
 func (c Control) Remove(ctx context.Context, name string) error {
 	return c.send(ctx, removePath+"?name="+url.QueryEscape(name), struct{}{}, &struct{}{})
 }
 
-// CancelRemoval calls Cluster.CancelRemoval.
+// CancelRemoval calls Cluster.CancelRemoval in the running registry.
 func (c Control) CancelRemoval(ctx context.Context, name string) error {
 	return c.send(ctx, cancelPath+"?name="+url.QueryEscape(name), struct{}{}, &struct{}{})
 }

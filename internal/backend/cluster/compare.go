@@ -27,21 +27,24 @@ var ErrCannotCompare = errors.New("the running registry is too old to compare re
 type Comparison struct {
 	Finished time.Time `json:"finished"`
 	Records  int       `json:"records"` // number of records that were compared with at least one other member
-	// NotCompared names the members that were unreachable, were receiving a snapshot, or run an earlier version.
+	// NotCompared names the members that were skipped because they were unreachable, were receiving a snapshot, or
+	// run an older release.
 	NotCompared []string `json:"notCompared,omitempty"`
 	// Differing names the members whose records differ from this member's.
 	Differing []string `json:"differing,omitempty"`
-	// Diverged names the members, possibly including this one, that differ from a majority of the voters.
+	// Diverged names the members, possibly including this one, whose records differ from those of a majority of the
+	// voters.
 	Diverged []string `json:"diverged,omitempty"`
 }
 
-// coversAnother reports whether at least one other member was compared completely. The parameter others is the number
-// of other members.
+// coversAnother reports whether at least one other member was compared completely. The argument is the number of
+// other members.
 func (c *Comparison) coversAnother(others int) bool {
 	return others == 0 || len(c.NotCompared) < others
 }
 
-// undecided returns the members whose records differ, but that no majority of the voters has found to be wrong.
+// undecided returns the names of the members whose records differ from this member's records, except for the members
+// that a majority of the voters has found to be wrong.
 func (c *Comparison) undecided() []string {
 	return slices.DeleteFunc(slices.Clone(c.Differing), func(name string) bool { return slices.Contains(c.Diverged, name) })
 }
@@ -73,8 +76,8 @@ func (c *Cluster) describeComparison(pass *replicated.Comparison) Comparison {
 	return Comparison{pass.Finished, pass.Records, names(pass.NotCompared), names(pass.Differing), names(pass.Diverged)}
 }
 
-// compareStep is the request and the response of compareStepPath. The CLI command sends one request for each range
-// of records, so that each call is short and an interrupted command leaves nothing running.
+// compareStep is the request and the response at compareStepPath. The CLI command sends one request for each range of
+// records, so that each call is short and an interrupted command leaves nothing running.
 type compareStep struct {
 	Enforce bool
 	Pass    replicated.Comparison

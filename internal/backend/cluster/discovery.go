@@ -11,24 +11,25 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
-// Addresses change when machines are renamed or directories move. Raft cannot replicate a new address before a
-// quorum is connected, so members also find each other outside the log: each member probes all addresses that it
-// knows, and announces its own address. The membership record is corrected afterwards (registerName).
+// Addresses change when machines are renamed or directories move. Raft cannot replicate a new address before a quorum
+// is connected, so members also find each other outside the log: each member probes all addresses that it knows, and
+// announces its own address. Once a quorum is connected, registerName corrects the membership record.
 
 const (
 	// discoveryInterval is how often a member searches for other members that it cannot reach.
 	discoveryInterval = time.Second
-	// maxAnnounced bounds the announced addresses that a member remembers.
+	// maxAnnounced is the number of addresses, announced by other machines, that a member remembers.
 	maxAnnounced = 16
 )
 
-// discovered is what a member has learned outside the log.
+// discovered holds the addresses that a member has learned from probes and announcements instead of from the Raft
+// log.
 type discovered struct {
 	// addresses holds the discovered address of each member that is missing from the membership, or that does not
 	// answer at the address recorded there.
 	addresses map[ID]string
-	// announced contains the latest addresses that other machines have announced. The field unprobed is set if one
-	// of these addresses has not been probed yet.
+	// announced contains the latest addresses that other machines have announced as their own. unprobed is true if
+	// one of these addresses has not been probed yet.
 	announced []string
 	unprobed  bool
 	// predecessors are the running machines of the cluster from which this cluster was recovered. successors are the
@@ -81,13 +82,14 @@ func (c *Cluster) needsDiscovery() bool {
 		return true
 	}
 	if own.Predecessor != 0 && slices.ContainsFunc(c.seeds, func(seed string) bool { return c.members.named(seed) == nil }) {
-		// A seed is not a member yet. A machine of the predecessor cluster may come back under that name.
+		// This cluster was created by "cluster recover", and one of its seeds is not a member yet. Keep probing,
+		// because a machine of the old cluster may come back under that name.
 		return true
 	}
 	return slices.ContainsFunc(c.members.Members, func(m member) bool { return m.ID != own.Member && c.network.Err(uint64(m.ID)) != nil })
 }
 
-// discover probes all candidates, and exchanges addresses and memberships with the machines that answer.
+// discover probes every known address, and exchanges addresses and memberships with the machines that answer.
 func (c *Cluster) discover(ctx context.Context) {
 	c.mu.Lock()
 	c.found.unprobed = false
@@ -112,8 +114,9 @@ func (c *Cluster) discover(ctx context.Context) {
 	}
 }
 
-// recordAnswers updates what this member has discovered. It returns one address for each other member that has
-// answered, and the addresses of predecessors and successors.
+// recordAnswers updates c.found with the answers to the probes. It returns one address for each other member that has
+// answered. It also returns the addresses of the machines that belong to a related cluster: the cluster from which
+// this one was recovered, or a cluster that was recovered from this one.
 func (c *Cluster) recordAnswers(answers []answer) (members, relatives []string) {
 	own := c.identity()
 	var predecessors, successors []string
@@ -151,8 +154,9 @@ func (c *Cluster) recordAnswers(answers []answer) (members, relatives []string) 
 	return members, slices.Concat(predecessors, successors)
 }
 
-// recordPeerMembership takes the addresses from another member's membership. The other member may have diverged, so
-// apart from the addresses, its membership is used only while this member cannot read its own membership record.
+// recordPeerMembership queues the addresses in another member's membership for probing. It adopts that membership
+// only if this member has not been able to read its own membership record, because the other member may have
+// diverged.
 func (c *Cluster) recordPeerMembership(ms membership) {
 	if c.membership().Version == 0 && ms.find(c.identity().Member) != nil {
 		c.setMembership(membership{Version: provisionalVersion, Formed: ms.Formed, Members: ms.Members})
@@ -162,8 +166,8 @@ func (c *Cluster) recordPeerMembership(ms membership) {
 	}
 }
 
-// recordAnnouncement stores an announced address that this member does not use yet, so that the next discovery round
-// probes it.
+// recordAnnouncement remembers an address that another machine has announced. If this member does not use the address
+// yet, the next discovery round probes it.
 func (c *Cluster) recordAnnouncement(address string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

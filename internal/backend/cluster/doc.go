@@ -1,17 +1,18 @@
-// Package cluster manages the membership of a Raft cluster whose machines are configured with nothing but
-// some names and a shared secret.
+// Package cluster manages the membership of a Raft cluster whose machines are configured with nothing but a list of
+// host names and a shared secret.
 //
-// Bootstrap (bootstrap.go): a new cluster forms only after every listed machine has answered. All of them then
-// choose the same bootstrap member, so a partition delays the cluster but never creates two.
+// Bootstrap (bootstrap.go): a new cluster forms only after every listed machine has answered. All of them then choose
+// the same bootstrap member, so a network partition can delay the bootstrap but never creates two clusters.
 //
-// Reconfiguration (leader.go, plan.go): the desired membership is a replicated record. The leader reconciles
-// Raft's configuration with it. A new member starts as a learner, and the voters change by joint consensus
-// after the future voters have proved that they hold every chunk.
+// Reconfiguration (leader.go, plan.go): the desired membership is a replicated record. The leader reconciles Raft's
+// configuration with that record. A new member starts as a learner, and the voters change by joint consensus after
+// the future voters have proved that they hold every chunk.
 //
-// Identity (identity.go, admission.go, discovery.go, rejoin.go): a member is its random ID, which is stored in
-// its data directory. The directory can move to any disk or address. Of two processes with the same ID, the one
-// that answers at the member's address wins. A member whose log cannot be trusted rejoins under a new ID.
+// Identity (identity.go, admission.go, discovery.go, rejoin.go): a member is identified by a random ID, which is
+// stored in its data directory. The directory can move to any disk or address. If two processes have the same ID, the
+// cluster accepts the process that answers at the member's address. A member whose log cannot be trusted rejoins
+// under a new ID.
 //
-// Status (state.go, status.go, advice.go): a member counts toward the fault tolerance only if it has just
-// completed a read barrier, reaches all other voters, and is in sync.
+// Status (state.go, status.go, advice.go): a member counts toward the fault tolerance only if it has just completed a
+// read barrier, reaches all other voters, and is in sync.
 package cluster

@@ -41,24 +41,24 @@ func (id *ID) UnmarshalText(b []byte) error {
 type identity struct {
 	Member  ID `json:"member"`
 	Cluster ID `json:"cluster,omitempty"` // 0 until the member has formed or joined a cluster
-	// Bootstrap means that the cluster began with this member and its records.
+	// Bootstrap means that this member formed the cluster, so the cluster started with this member's records.
 	Bootstrap bool `json:"founder,omitempty"`
 	// Replaces is the previous ID of a member that has not finished rejoining. The log and the records in the
 	// directory still belong to that ID.
 	Replaces ID `json:"replaces,omitempty"`
-	// Predecessor is the cluster from which this one was recovered.
+	// Predecessor is the ID of the cluster from which "cluster recover" created this cluster, or 0.
 	Predecessor ID `json:"predecessor,omitempty"`
-	// Recovering means that cluster recover has begun to rewrite the directory, and has not finished.
+	// Recovering means that the command "cluster recover" has begun to rewrite the directory, and has not finished.
 	Recovering bool `json:"recovering,omitempty"`
 	// Starts is the number of times that the process has been started. Older releases refuse a restarted peer unless
 	// this number has increased.
 	Starts uint64 `json:"starts"`
 
-	// Commands use the following fields to connect to the running process.
+	// CLI commands use the following fields to connect to the running process.
 	Address string `json:"address,omitempty"` // where the process listens for members
 	Secret  string `json:"secret,omitempty"`  // path of the file with the cluster secret
 
-	// The following fields hold the addresses from the latest known membership.
+	// Name is this member's address, and Others are the other members' addresses, from the latest known membership.
 	Name   string   `json:"name,omitempty"`
 	Others []string `json:"others,omitempty"`
 }
@@ -102,7 +102,8 @@ func Alone(dir string) error {
 // identity returns the current identity of this member. The caller must not change it.
 func (c *Cluster) identity() *identity { return c.own.Load() }
 
-// updateIdentity changes the identity and stores it durably. Nothing changes if that fails.
+// updateIdentity changes the identity and stores it durably. If storing fails, the identity in memory stays
+// unchanged.
 func (c *Cluster) updateIdentity(change func(*identity)) error {
 	c.saving.Lock()
 	defer c.saving.Unlock()
@@ -134,7 +135,7 @@ func (id *identity) save(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// hasImages reports whether a group has images. It ignores the few records that every start writes.
+// hasImages reports whether an Elliptics group has images. It ignores the few records that every start writes.
 func hasImages(ctx context.Context, n *node.Node, group uint32) (found bool, err error) {
 	errFound := errors.New("found")
 	err = n.Scan(ctx, group, wire.ID{}, wire.ID(slices.Repeat([]byte{0xff}, wire.IDSize)), func(r *wire.IOAttr) error {

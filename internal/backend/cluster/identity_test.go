@@ -46,7 +46,8 @@ func TestDirectoriesMove(t *testing.T) {
 	}
 }
 
-// A clone is refused, both if it can reach the original member and if it can reach only the other members.
+// A clone is a second process that runs on a copy of a member's data directory. It is refused, whether it can reach
+// the original member or only the other members.
 func TestCloneIsRefused(t *testing.T) {
 	simulate(t, 4, func(t *testing.T, s *site) {
 		names, original, clone := s.names[:3], s.names[1], s.names[3]
@@ -125,8 +126,9 @@ func TestRolledBackMemberRejoinsWithItsChunks(t *testing.T) {
 	})
 }
 
-// A member stops before any status request has seen its last write, and is restored after an election. The previous
-// leader still knows what the member had acknowledged.
+// A member acknowledges a write, and stops before any status request has reported that write. The leader then
+// changes, and the member's disk is rolled back. The rollback is detected, because the previous leader still knows
+// what the member had acknowledged.
 func TestPreviousLeaderWitnessesRollback(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
@@ -149,8 +151,8 @@ func TestPreviousLeaderWitnessesRollback(t *testing.T) {
 	})
 }
 
-// flip changes one byte of the last occurrence of a text in the data of a stopped machine. It returns false if
-// there is no such text.
+// flip damages the segment files of a stopped machine: it changes one byte in the last occurrence of the given text.
+// It returns false if the text does not occur.
 func (s *site) flip(name, text string) bool {
 	segments, err := filepath.Glob(filepath.Join(s.dirs[name], "group-1", "*.seg"))
 	require.NoError(s.t, err)
@@ -188,8 +190,9 @@ func TestDamagedMembershipIsRepaired(t *testing.T) {
 	}
 }
 
-// A member that replays its log stops at a damaged record. At that point its Raft configuration does not include the
-// current members yet, but the member must still repair the record from them.
+// A member that replays its log stops at a damaged record. At that point in the log, its Raft configuration does not
+// include the current members yet. The member must nevertheless fetch an intact copy of the record from those
+// members.
 func TestRecordIsRepairedDuringReplay(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
@@ -202,8 +205,9 @@ func TestRecordIsRepairedDuringReplay(t *testing.T) {
 	})
 }
 
-// A diverged member has removed another member, in the part of the history that the majority has rolled back. The
-// majority ignores that removal.
+// The cluster removes reg3. Then reg2 and reg3 are rolled back to a time before the removal, and continue as a
+// majority. When reg1 returns, it has diverged, and its membership still says that reg3 was removed. The majority
+// must ignore that removal.
 func TestDivergedMembershipDoesNotSpread(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)

@@ -63,7 +63,7 @@ func (w *world) cutLinks() {
 // linkFailureDetection is how long a member may take to notice that its messages no longer reach another member.
 const linkFailureDetection = 6 * time.Second
 
-// growTo adds machines until the inventory has n machines.
+// growTo adds machines until w.inventory has n machines.
 func (w *world) growTo(n int) {
 	for len(w.inventory) < n {
 		name := w.addMachine()
@@ -96,8 +96,8 @@ func (w *world) destroy(name string) {
 	w.dirs[name] = w.newDir()
 }
 
-// loseWriterAndShrink partitions two machines, so that the second machine misses the chunks that the first machine
-// writes. It then destroys the writer, and removes every machine except the second machine.
+// loseWriterAndShrink cuts the link between two machines, so that the second machine misses the chunks that the first
+// machine writes. It then destroys the first machine, and removes every machine except the second from the cluster.
 func (w *world) loseWriterAndShrink() {
 	w.atLeast(3)
 	pair := w.pick(2, w.inventory)
@@ -134,7 +134,8 @@ func (w *world) migrate() {
 	}
 }
 
-// replaceDisks empties the disks of a minority of the voters, or of all but one machine that is in sync.
+// replaceDisks empties the disks of some machines. Usually it picks no more machines than a minority of the voters.
+// Otherwise it empties every disk but one, and the images that the surviving machine lacks are allowed to be lost.
 func (w *world) replaceDisks() {
 	w.atLeast(3)
 	if w.rng.IntN(3) > 0 {
@@ -161,8 +162,9 @@ func (w *world) snapshot(name string) string {
 	return w.copyDir(name)
 }
 
-// restore replaces the data directories of some machines with snapshots, and stops the machines in the parameter
-// stopped. Images that exist only on the restored machines are lost.
+// restore stops the machines that have an entry in snapshots, and replaces their data directories with those
+// snapshots. It also stops the machines that the last argument lists. Images that exist only on the restored machines
+// are lost.
 func (w *world) restore(snapshots map[string]string, stopped []string) {
 	w.withoutClients(func() {
 		intact := slices.DeleteFunc(w.running(), func(name string) bool { return snapshots[name] != "" })
@@ -195,8 +197,8 @@ func (w *world) restoreSnapshots() {
 	}
 }
 
-// restoreStaleMajority rolls back a majority of the machines and lets them continue. Then the remaining machine
-// returns, which still has the pushes that the majority has lost.
+// restoreStaleMajority rolls back all machines but one, and lets them continue without it. That machine then returns,
+// and still has the pushes that the others have lost.
 func (w *world) restoreStaleMajority() {
 	w.atLeast(3)
 	witness := w.pick(1, slices.Concat(w.withRole(RoleLeader), w.withRole(RoleVoter)))[0]
@@ -245,7 +247,8 @@ func (w *world) clone() {
 	w.halt(clone)
 }
 
-// recoverBesideMajority recovers a machine whose peers were only cut off. Both sides then accept pushes.
+// recoverBesideMajority runs Recover on a machine although the other machines are still running and were only
+// unreachable. The old cluster and the recovered cluster then both accept pushes.
 func (w *world) recoverBesideMajority() {
 	w.atLeast(3)
 	name := w.anyMachine()
@@ -256,8 +259,8 @@ func (w *world) recoverBesideMajority() {
 		w.launch(name)
 		w.net.heal()
 		w.await(name, "the split is reported", (*Status).IsSplit)
-		// Send each push entirely to one side of the partition. There are no guarantees for a push whose chunk and
-		// record go to different sides.
+		// Send each push entirely to one of the two clusters. There are no guarantees for a push whose chunk and
+		// record go to different clusters.
 		for _, side := range w.pick(2, w.inventory) {
 			i := w.beginPush()
 			store := w.at(side).Store()

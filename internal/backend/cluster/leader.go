@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// The leader calls step every stepInterval while a membership change is in progress, and every idleInterval
-	// otherwise.
+	// The leader calls leadership.step every stepInterval while a membership change is in progress, and every
+	// idleInterval otherwise.
 	stepInterval = 200 * time.Millisecond
 	idleInterval = time.Second
 	// drainTime is how long a leaving member keeps serving after its health check has begun to fail. It is longer
@@ -27,17 +27,19 @@ const (
 	transferInterval = 15 * time.Second
 )
 
-// leadership is the state that this member keeps for one term as the leader. A new leader starts over.
+// leadership is the state that this member keeps for one term as the leader. The state is not replicated, so a new
+// leader starts with an empty state.
 type leadership struct {
 	*Cluster
 	term         uint64
 	unusable     map[ID]time.Time // the time at which each unusable member became unusable
 	draining     map[ID]time.Time // the time at which each draining member began to drain
 	lastTransfer time.Time
-	proof        *chunkProof // nil unless a change of the voters has been announced
+	proof        *chunkProof // nil unless the future voters have been announced; see proveChunks
 }
 
-// chunkProof tracks the chunk comparisons that must precede a change of the voters. See
+// chunkProof tracks the check that must precede a change of the voters. The leader announces the future voters in the
+// log, and each remaining member then compares its chunks with the other members to show that it has them all. See
 // replicated.KV.AnnounceVoters.
 type chunkProof struct {
 	voters, leaving []ID
@@ -73,8 +75,7 @@ func (c *Cluster) lead() {
 	}
 }
 
-// step makes at most one change to the cluster. The result idle is true if there is nothing to do and nothing to
-// wait for.
+// step makes at most one change to the cluster. It returns true if there is nothing to do and nothing to wait for.
 func (l *leadership) step(ctx context.Context) (idle bool, err error) {
 	ms, _, err := l.readMembership(ctx)
 	if err != nil {
@@ -102,7 +103,8 @@ func (l *leadership) step(ctx context.Context) (idle bool, err error) {
 		return ms.Formed && ms.staying() == len(ms.Members), err
 	}
 	for _, id := range p.remove {
-		// This member is out of the cluster, so it serves no clients and cannot provide any chunks.
+		// The leaving member is unreachable or has stopped, so it serves no clients and cannot provide any chunks.
+		// Remove it at once.
 		if states[id].Error != "" {
 			return false, l.do(ctx, func(m *consensus.Member) error { return m.Remove(uint64(id)) })
 		}
@@ -117,7 +119,7 @@ func (l *leadership) step(ctx context.Context) (idle bool, err error) {
 	return false, l.drain(ctx, &ms, p.remove)
 }
 
-// do calls f on the Raft member, unless the term of this leadership has ended.
+// do calls f on the Raft member, unless the term l.term has ended.
 func (l *leadership) do(ctx context.Context, f func(*consensus.Member) error) error {
 	r := l.store.Member()
 	return r.Do(ctx, func(m *consensus.Member) error {
@@ -128,8 +130,8 @@ func (l *leadership) do(ctx context.Context, f func(*consensus.Member) error) er
 	})
 }
 
-// updateMembers makes the changes that affect neither the voters nor the stored data: it adds learners, deletes from
-// the membership record the members that Raft has removed, and marks the cluster as formed.
+// updateMembers makes the changes that affect neither the voters nor the stored data. It adds learners, and marks the
+// cluster as formed. When Raft has removed a member, it also deletes that member's entry in the membership record.
 func (l *leadership) updateMembers(ctx context.Context, ms *membership, status *consensus.Status) (changed bool, err error) {
 	own := l.identity()
 	if own.Bootstrap && len(ms.Members) == 0 {
@@ -142,9 +144,9 @@ func (l *leadership) updateMembers(ctx context.Context, ms *membership, status *
 			return nil
 		})
 	}
-	// Mark the cluster as formed once all seeds have joined. If it grew from a standalone registry, do so at once,
-	// so that it keeps serving requests. If it is empty, also wait until all voters are promoted. That takes only a
-	// moment, and ensures that even the first push is replicated.
+	// Mark the cluster as formed once all seeds have joined. A cluster that grew from a standalone registry waits for
+	// nothing else, so that it keeps serving requests. An empty cluster also waits until all voters are promoted. The
+	// promotion takes only a moment, and ensures that even the first push is replicated.
 	if !ms.Formed && len(l.missingSeeds()) == 0 && (l.hadImages || len(status.Voters) == voterCount(ms.staying())) {
 		l.log.Info("the cluster has formed", "machines", ms.staying())
 		return true, l.changeMembership(ctx, func(ms *membership) error { ms.Formed = true; return nil })
@@ -193,9 +195,10 @@ func (l *leadership) candidatesOf(ms *membership, status *consensus.Status, stat
 	return members
 }
 
-// proveChunks announces the future voters, and reports whether every usable member that is not leaving has finished
-// a chunk comparison since the announcement. The parameter states must have been collected after the previous call
-// of proveChunks.
+// proveChunks checks that no chunk is lost by a change of the voters. It announces the future voters in the log, and
+// asks each usable member that is not leaving to compare its chunks with the other members. It returns true once all
+// of these members have finished a comparison since the announcement, and they include a majority of the future
+// voters. The caller must collect the members' states anew before each call.
 func (l *leadership) proveChunks(ctx context.Context, voters []ID, members []candidate, states map[ID]*State) (proven bool, err error) {
 	leaving := idsOf(slices.DeleteFunc(slices.Clone(members), func(m candidate) bool { return !m.leaving }))
 	if p := l.proof; p == nil || !slices.Equal(p.voters, voters) || slices.ContainsFunc(leaving, func(id ID) bool { return !slices.Contains(p.leaving, id) }) {
@@ -214,9 +217,10 @@ func (l *leadership) proveChunks(ctx context.Context, voters []ID, members []can
 		case !l.proof.requested[m.id]:
 			l.proof.requested[m.id] = l.store.RequestBackfill(ctx, uint64(m.id)) == nil
 			proven = false
-		// Either condition is a proof. A member that cannot keep up with steady pushes is never in sync, but its
-		// ComparedIndex advances. An older release reports no ComparedIndex, but it reports Complete only after a
-		// comparison that began after the request.
+		// Either condition shows that the member has finished a comparison since the announcement. Both are needed. A
+		// member that cannot keep up with steady pushes never reports Complete, but its ComparedIndex advances. An
+		// older release reports no ComparedIndex, but it reports Complete only after a comparison that began after
+		// RequestBackfill.
 		case s.ComparedIndex >= l.proof.index || s.Complete:
 			proofs = append(proofs, m.id)
 		default:

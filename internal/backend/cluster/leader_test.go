@@ -84,7 +84,7 @@ func TestRemovalsKeepChunksThatAMemberMissed(t *testing.T) {
 	})
 }
 
-// All three voters are replaced, in one step.
+// All three voters are removed at once, and are replaced by one new machine or by three.
 func TestMigrateToNewMachines(t *testing.T) {
 	for name, count := range map[string]int{"one": 1, "three": 3} {
 		t.Run(name, func(t *testing.T) {

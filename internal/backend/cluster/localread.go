@@ -15,8 +15,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Tools normally read through the node's socket, where every read waits for a read barrier. To export
-// from a member that has no quorum or has diverged, a tool uses the calls in this file instead.
+// CLI commands normally read through the node's socket, where every read waits for a read barrier. That fails on a
+// member that has no quorum or has diverged. To export images from such a member, a command uses the calls in this
+// file instead.
 const (
 	localQuorumPath = "/local/quorum"
 	localValuePath  = "/local/value"
@@ -29,8 +30,8 @@ const (
 	maxLocalValue = 1 << 30
 )
 
-// localStatuses maps HTTP statuses to the results of a read. A plain 404 would be ambiguous, because a
-// server also sends it for a path that it does not know.
+// localStatuses maps the HTTP statuses of localValuePath to the errors of a read. A missing key is reported as 410,
+// because a server also sends 404 for a path that it does not know.
 var localStatuses = map[int]wire.Status{
 	http.StatusGone:                         wire.ErrNotFound,
 	http.StatusUnprocessableEntity:          wire.ErrChecksum,
@@ -76,7 +77,7 @@ func (c *Cluster) serveLocalValue(w http.ResponseWriter, r *http.Request) {
 	defer v.Release()
 	w.Header().Set(valueSizeHeader, strconv.FormatUint(v.Size, 10))
 	w.Header().Set("Content-Length", strconv.Itoa(len(v.Data)))
-	_, _ = w.Write(v.Data) // The reader notices a short response.
+	_, _ = w.Write(v.Data) // The error can be ignored, because the client notices a short response.
 }
 
 // LocalReader is a kv.Store that reads the local state of the member that runs on this machine,

@@ -40,8 +40,8 @@ func TestRoundTripsOfRequests(t *testing.T) {
 		for _, name := range s.names {
 			store := s.at(name).Store()
 			write, read, chunk := math.Inf(1), math.Inf(1), math.Inf(1)
-			// Measure several times, because a single attempt may wait for a new connection or for a read barrier of
-			// the background work.
+			// Measure several times, because a single attempt may wait for a new connection or for a read barrier
+			// that a background task has started.
 			for range 5 {
 				image++
 				chunk = min(chunk, roundTrips(func() { require.NoError(t, writeChunk(t.Context(), store, image)) }))

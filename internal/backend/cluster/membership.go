@@ -18,7 +18,7 @@ import (
 const (
 	// membershipKey is the name of the metadata record that holds the membership.
 	membershipKey = "cluster:members"
-	// maxRemoved bounds the removed members that a membership remembers.
+	// maxRemoved is the maximum number of IDs in membership.Removed.
 	maxRemoved = 1000
 	// provisionalVersion is the version of a membership that was copied from another member instead of read from the
 	// log. A membership from the log has a higher version as soon as it contains any member besides the bootstrap
@@ -33,7 +33,8 @@ const (
 // errUnchanged cancels a change of the membership that is not needed.
 var errUnchanged = errors.New("the membership needs no change")
 
-// membership is the desired set of members, with their addresses. Raft's configuration follows it.
+// membership is the desired set of members, with their addresses. The leader changes Raft's configuration to match
+// it.
 type membership struct {
 	Version uint64 `json:"version"` // increases with each change
 	// Formed means that all seeds of the bootstrap member have joined, so the cluster accepts requests.
@@ -47,7 +48,8 @@ type member struct {
 	Name string `json:"name"` // host:port
 	// Leaving means that the removal of the member was requested.
 	Leaving bool `json:"leaving,omitempty"`
-	// Draining means that the cluster no longer needs the leaving member, whose health check now fails.
+	// Draining means that the member is leaving and that the cluster no longer needs it. The member's health check
+	// fails, so that load balancers stop sending requests to it.
 	Draining bool `json:"draining,omitempty"`
 }
 
@@ -116,12 +118,12 @@ func (c *Cluster) memberIDs() (ids []uint64) {
 	return ids
 }
 
-// followMembership applies changes of the membership record. While the record is unreadable, discovery provides the
-// addresses that are needed to repair the record.
+// followMembership periodically reads the local membership record, and adopts newer versions. While the record is
+// unreadable, runDiscovery provides the addresses that are needed to repair the record.
 func (c *Cluster) followMembership() {
 	for sleep.For(c.ctx, followInterval) == nil {
 		if c.identity().Replaces != 0 {
-			continue // the record belongs to a discarded history
+			continue // this member is rejoining, so its local record belongs to a discarded history
 		}
 		ctx, cancel := context.WithTimeout(c.ctx, changeTimeout)
 		b, err := c.store.Metadata(ctx, membershipKey)
@@ -195,7 +197,7 @@ func (c *Cluster) swapMembership(ms membership, own ID) (old membership, newer b
 }
 
 // readMembership returns the committed membership and its stored form. If the record is damaged on every member,
-// it is rewritten first.
+// readMembership first rewrites it.
 func (c *Cluster) readMembership(ctx context.Context) (ms membership, stored []byte, err error) {
 	if err := c.store.Member().ReadBarrier(ctx); err != nil {
 		return ms, nil, err
@@ -233,7 +235,8 @@ func (c *Cluster) rewriteMembership(ctx context.Context, lost error) ([]byte, er
 	return b, c.store.OverwriteMetadata(ctx, membershipKey, b)
 }
 
-// changeMembership changes the membership by compare-and-swap. It calls the function change again after a conflict.
+// changeMembership changes the membership by compare-and-swap. After a conflict, it reads the membership again, and
+// calls the caller's function again.
 func (c *Cluster) changeMembership(ctx context.Context, change func(*membership) error) error {
 	for {
 		ms, old, err := c.readMembership(ctx)
@@ -244,7 +247,8 @@ func (c *Cluster) changeMembership(ctx context.Context, change func(*membership)
 		if err := change(&ms); err != nil {
 			return err
 		}
-		// Refuse the change, because rewriting the record would drop the unknown fields.
+		// A newer release has written the record. Refuse the change, because rewriting the record would drop the
+		// fields that this release does not know.
 		if hasUnknownFields(old) {
 			return fmt.Errorf("the membership was %w", consensus.ErrUnknownFormat)
 		}
@@ -262,8 +266,8 @@ func (c *Cluster) changeMembership(ctx context.Context, change func(*membership)
 	}
 }
 
-// add adds a member. The new entry replaces the entry with the member's previous ID, or the entry of a stopped member
-// with the same name.
+// add handles a join request by adding the sender to the membership. If the sender had a previous ID, the member with
+// that ID is marked as leaving. So is a stopped member that has the sender's name.
 func (c *Cluster) add(ctx context.Context, j joinRequest) error {
 	ms := c.membership()
 	switch {

@@ -17,13 +17,14 @@ import (
 // link is restored.
 type memNet struct {
 	mu        sync.Mutex
-	listeners map[string]*memListener // by address
+	listeners map[string]*memListener // keyed by address
 	conns     map[*memConn]bool
 	cut       map[link]bool
 	delay     map[link]time.Duration
 }
 
-// minDelay makes the clock advance even if two members exchange messages endlessly.
+// minDelay is the minimum delay of a link. It makes the simulated clock advance even if two members exchange messages
+// endlessly.
 const minDelay = time.Millisecond
 
 // link is the path of the connections that one host opens to another.
@@ -33,7 +34,7 @@ func newMemNet() *memNet {
 	return &memNet{listeners: map[string]*memListener{}, conns: map[*memConn]bool{}, cut: map[link]bool{}, delay: map[link]time.Duration{}}
 }
 
-// change calls f, which may modify the fields cut and delay, and then wakes all readers.
+// change calls f, which may modify n.cut and n.delay, and then wakes all readers.
 func (n *memNet) change(f func()) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

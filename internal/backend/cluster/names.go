@@ -28,7 +28,7 @@ func addresses(names []string) (list []string, err error) {
 		if badPort != nil || notIP != nil && !hostName.MatchString(host) {
 			return nil, fmt.Errorf("%q is not a valid machine name; expected HOST or HOST:PORT, as in reg1 or reg1.example.org:%s", name, DefaultPort)
 		}
-		if notIP != nil { // the zone of an IPv6 address is case-sensitive
+		if notIP != nil { // lowercase only host names, because the zone of an IPv6 address is case-sensitive
 			host = strings.ToLower(host)
 		}
 		list = append(list, net.JoinHostPort(host, port))

@@ -8,18 +8,18 @@ import (
 
 // The functions in this file are pure, so that a test can check them for every small cluster.
 
-// candidate is what the leader knows of a member when it plans a change.
+// candidate is what the leader knows about a member when it plans a change.
 type candidate struct {
 	id      ID
 	voter   bool
 	leader  bool
 	leaving bool
-	// running means that the member takes part in Raft.
+	// running means that the member takes part in Raft; see State.participates.
 	running bool
-	// usable means that the member is running, can store chunks, and is not a learner that is still doing its first
-	// backfill.
+	// usable means that the member is running and can store chunks. A learner is usable only after it has finished
+	// its first backfill of chunks.
 	usable bool
-	// failed means that the member has not been usable for takeoverAfter.
+	// failed means that the member has been unusable for at least takeoverAfter.
 	failed bool
 	// quorumRTT is the member's round-trip time to the nearest majority of the voters, or 0 if that is unknown.
 	quorumRTT time.Duration
@@ -73,7 +73,8 @@ func planChange(members []candidate) plan {
 	return p
 }
 
-// rank orders the candidates for becoming voters, best first. A voter remains a voter during a short outage.
+// rank orders the candidates for becoming voters; a lower rank is better. A voter that has been unusable only for a
+// short time ranks before a usable learner, so that a short outage does not change the voters.
 func (m candidate) rank() int {
 	switch {
 	case m.leader && m.usable:
@@ -98,7 +99,7 @@ const minLatencyGain = 10 * time.Millisecond
 
 // betterLeader returns the voter that should lead instead of the current leader, or 0 if there is none. A leader
 // hands over if it is leaving, or if it is much farther from the majority than another voter. If all voters are
-// leaving, the leader stays and replaces them.
+// leaving, the leader stays in office, and promotes other members to replace them.
 func betterLeader(members []candidate) ID {
 	var leader, best candidate
 	for _, m := range members {

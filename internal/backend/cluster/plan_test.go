@@ -8,11 +8,11 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// conditions are all states in which the leader can see a member. They leave out whether the member is a voter and
-// whether it is leaving.
+// conditions lists every combination of running, usable, and failed that the leader can see in a member. The function
+// eachCluster adds whether the member is a voter and whether it is leaving.
 var conditions = []candidate{
 	{running: true, usable: true},
-	{running: true},               // in its first backfill, or with a full disk
+	{running: true},               // a learner that is still fetching its chunks, or a member with a full disk
 	{running: true, failed: true}, // running, but unusable for a long time
 	{},                            // briefly unreachable
 	{failed: true},

@@ -19,8 +19,8 @@ var simPlanted = flag.Bool("sim.planted", false, "build each planted bug, and re
 // the replaced text. The placeholder BUG stands for a condition that is true while the bug is enabled.
 type edit struct{ file, old, new string }
 
-// plantedBugs are faults that TestSimulation must find. They are compiled in through an overlay, so the product
-// needs no switches for them.
+// plantedBugs are deliberate bugs that TestSimulation must find. They are compiled in with the -overlay flag of the
+// go command, so the product code needs no switches for them.
 var plantedBugs = []struct {
 	name, incident string
 	edits          []edit

@@ -22,8 +22,8 @@ type Recovery = replicated.Recovery
 // DamageAdvice tells the operator what to do about a damaged member of a cluster with several members.
 const DamageAdvice = replicated.DamageAdvice
 
-// CheckRecover returns the report or the error that Recover would return. It writes nothing, so the node
-// may be read-only.
+// CheckRecover returns the report or the error that Recover would return. It writes nothing, so it also works with a
+// read-only node.
 func CheckRecover(ctx context.Context, n *node.Node, dir string, group uint32) (Recovery, error) {
 	if _, err := recoverable(ctx, dir); err != nil {
 		return Recovery{}, err
@@ -35,15 +35,16 @@ func CheckRecover(ctx context.Context, n *node.Node, dir string, group uint32) (
 	return replica.Check()
 }
 
-// Recover turns the stopped member in a data directory into a new cluster of one, after its cluster has
-// permanently lost the quorum. It fails if another member answers. If it is interrupted, it can be run again.
+// Recover turns the stopped member in a data directory into a new cluster of one, after its cluster has permanently
+// lost the quorum. Recover fails if another member of the old cluster answers. An interrupted Recover can be run
+// again.
 func Recover(ctx context.Context, n *node.Node, dir string, group uint32) (Recovery, error) {
 	id, err := recoverable(ctx, dir)
 	if err != nil {
 		return Recovery{}, err
 	}
 	next := identity{Member: newID(), Cluster: newID(), Bootstrap: true, Predecessor: id.Cluster, Address: id.Address, Secret: id.Secret, Name: id.Name}
-	if id.Predecessor != 0 && len(id.Others) == 0 { // no machine has joined since the last recovery
+	if id.Predecessor != 0 && len(id.Others) == 0 { // keep the predecessor if no machine has joined since the last recovery
 		next.Predecessor = id.Predecessor
 	}
 	id.Recovering = true
@@ -105,7 +106,8 @@ func Salvage(ctx context.Context, n *node.Node, dir string, group uint32) error 
 	return err
 }
 
-// restartAlone starts a new log and a new membership record, in which id is the only member.
+// restartAlone starts a new log and a new membership record, in which the member with the given identity is the only
+// member.
 func restartAlone(ctx context.Context, n *node.Node, group uint32, id *identity) (Recovery, error) {
 	members, err := json.Marshal(membership{Version: uint64(time.Now().UnixNano()), Formed: true, Members: []member{{ID: id.Member, Name: id.Name}}})
 	if err != nil {

@@ -12,7 +12,8 @@ import (
 
 // recover runs Recover on a stopped machine.
 func (s *site) recover(name string) error {
-	// On a simulated network, Recover would look for the other machines on the real network.
+	// Clear the addresses of the other machines. Recover does not use the simulated network, so it would look for
+	// them on the real network.
 	if s.net != nil {
 		id, err := loadIdentity(s.dirs[name])
 		require.NoError(s.t, err)
@@ -26,7 +27,8 @@ func (s *site) recover(name string) error {
 	return err
 }
 
-// After two of three machines were lost, the third one becomes a cluster that others join.
+// After two of three machines were lost, Recover turns the third machine into a new cluster, which other machines can
+// join.
 func TestRecover(t *testing.T) {
 	s := newSite(t, 3)
 	s.startAll(s.names...)
@@ -75,8 +77,8 @@ func TestRecoveredElsewhere(t *testing.T) {
 	})
 }
 
-// If the lost majority was only cut off, both clusters keep running and report the split, until the operator
-// makes the old machines rejoin.
+// A machine is recovered although the majority is still running and was only unreachable. Both clusters then keep
+// running and report the split, until the operator makes the machines of the old cluster rejoin.
 func TestRecoverBesideAHiddenMajority(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)

@@ -13,15 +13,16 @@ import (
 )
 
 // A member rejoins when its log cannot be trusted. It takes a new ID, because Raft assumes that a member never
-// forgets a vote or an entry. It then joins as a learner, and replaces its log and records with a snapshot. Its
-// chunks stay. Nothing is erased before a cluster with a quorum has accepted the new ID, so the directory can
-// still be exported or recovered if no such cluster exists.
+// forgets a vote or an entry. It then joins as a learner, and replaces its log and records with a snapshot. It keeps
+// its chunks. Nothing is erased before a cluster with a quorum has accepted the new ID, so the directory can still be
+// exported or recovered if no such cluster exists.
 
-// rejoinFile exists in a data directory whose member must rejoin at its next start.
+// rejoinFile is the name of a marker file. If the file exists in a data directory, the member must rejoin at its next
+// start.
 const rejoinFile = "rejoin"
 
 // CheckRejoin returns an error if the member has no cluster that it could rejoin. It also returns an error if the
-// member still accepts pushes, because an export would miss these pushes.
+// member still accepts pushes, because the export that precedes a rejoin would miss these pushes.
 func (c Control) CheckRejoin(ctx context.Context) error {
 	id, err := loadIdentity(c.Dir)
 	switch {
@@ -51,8 +52,9 @@ func rejoinRequested(dir string) bool {
 	return err == nil
 }
 
-// dropRejoinRequest withdraws a request to rejoin if this member takes part in its cluster again. Rejoining later
-// would lose data, because the export that preceded the request lacks the pushes that the member accepts from now on.
+// dropRejoinRequest withdraws a request to rejoin if this member takes part in its cluster again. The operator
+// exported the member's images before requesting the rejoin. That export lacks the pushes that the member accepts
+// from now on, so a later rejoin could lose them.
 func (c *Cluster) dropRejoinRequest(s *Status) {
 	if self := s.find(s.Self); self != nil && self.participates() && os.Remove(filepath.Join(c.cfg.Dir, rejoinFile)) == nil {
 		c.log.Warn("this machine takes part in its cluster again, so it will not rejoin at its next start")
@@ -99,8 +101,9 @@ func (c *Cluster) joinAgain(ctx context.Context) (joinResponse, error) {
 	for {
 		own, answers := c.identity(), c.probeAll(ctx, c.candidates())
 		name := c.ownAddress(answers)
-		// If a recovered successor of the cluster answers, ask only its machines. The remaining machines of the old
-		// cluster must not take this member back.
+		// If "cluster recover" has created a new cluster from this member's cluster, and a machine of the new cluster
+		// answers, ask only the new cluster. The remaining machines of the old cluster must not take this member
+		// back.
 		related := func(a answer) bool { return a.hello.Predecessor == own.Cluster }
 		if !slices.ContainsFunc(answers, related) {
 			related = func(a answer) bool { return a.hello.Cluster == own.Cluster }

@@ -26,7 +26,7 @@ const (
 
 	// callTimeout bounds a call to another member.
 	callTimeout = 3 * time.Second
-	maxJSON     = 1 << 20 // bytes
+	maxJSON     = 1 << 20 // maximum size of a JSON request or response, in bytes
 )
 
 // hello is a machine's answer to a probe.
@@ -47,7 +47,7 @@ type joinRequest struct {
 	Replaces ID     `json:"replaces,omitempty"` // the previous ID of a member that rejoins
 }
 
-// joinResponse describes a cluster.
+// joinResponse describes a cluster and its membership. It is the response at joinPath and at membershipPath.
 type joinResponse struct {
 	Cluster     ID         `json:"cluster"`
 	Predecessor ID         `json:"predecessor,omitempty"`
@@ -118,8 +118,8 @@ func (c *Cluster) whenReady(handler http.HandlerFunc) http.HandlerFunc {
 			return
 		}
 		message := errStarting.Error()
-		// Add what this member is waiting for, except in the answer to a join request. A joining machine quotes that
-		// answer in its own reason for waiting, so the quotations would nest.
+		// Add what this member is waiting for, except in the answer to a join request. A joining machine includes
+		// that answer in its own description of what it is waiting for, so the descriptions would nest.
 		if awaited := c.Self().Waits; awaited != "" && r.URL.Path != joinPath {
 			message += "; it waits for " + awaited
 		}
@@ -155,8 +155,8 @@ func callJSON(ctx context.Context, client *peers.Client, address, path string, r
 	return exchangeJSON(ctx, client, address, path, request, response)
 }
 
-// exchangeJSON sends a request as a POST, or a GET if request is nil. It returns the greeting of the process
-// that has answered.
+// exchangeJSON sends the request as JSON in a POST, or sends a GET if the request is nil. It decodes the JSON
+// response, and returns the IDs of the process that has answered.
 func exchangeJSON(ctx context.Context, client *peers.Client, address, path string, request, response any) (g peers.Greeting, err error) {
 	var body io.Reader
 	if request != nil {

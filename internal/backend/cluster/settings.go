@@ -8,12 +8,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
-// settingsInterval is how often a member reads its settings again.
+// settingsInterval is how often a member recomputes the digests of its configuration; see CompareSettings.
 const settingsInterval = 30 * time.Second
 
-// CompareSettings makes the status report settings that differ between members. Such differences would give a client
-// different permissions on different members. The function in the parameter read returns a digest for each named
-// part of the configuration.
+// CompareSettings starts comparing this member's configuration with that of the other members, so that State.Differs
+// lists the differences. Such differences would give a client different permissions on different members. The
+// function that the caller passes must return a digest for each named part of the configuration. It is called every
+// settingsInterval.
 func (c *Cluster) CompareSettings(read func() map[string]string) {
 	c.tasks.Go(func() {
 		for {

@@ -24,7 +24,7 @@ var (
 )
 
 // TestSimulation runs real members, with their TLS connections and storage engines, while clients push and an
-// operator does everything that operators do. After each incident, a script that knows nothing but the status's
+// operator adds, removes, moves, and restores machines. After each incident, a script that only follows the status's
 // next step must restore a healthy cluster. The test checks four properties:
 //
 //  1. The members of a healthy cluster agree, and each of them has every chunk on its own disk.
@@ -70,7 +70,7 @@ func TestSimulation(t *testing.T) {
 
 const incidentsPerSeed = 3
 
-// world is a site with clients and an operator.
+// world is a simulated set of machines (a site), together with clients that push images and an operator.
 type world struct {
 	*site
 	rng *rand.Rand
@@ -82,9 +82,10 @@ type world struct {
 
 	pushes sync.Mutex
 	next   int
-	paused int // number of active calls of withoutClients, which can nest
-	// promised are the images that must stay readable. An image leaves this set when a rollback has destroyed it
-	// on all machines, or when the operator has exported it.
+	paused int // number of calls of withoutClients in progress; the calls can nest
+	// promised is true for each image whose push was acknowledged, and which must therefore stay readable. It is
+	// false for a push that is in progress or has failed. An image is deleted from the map when a rollback has
+	// destroyed it on all machines, or when the operator has exported it.
 	promised map[int]bool
 	writing  int // number of clients that are waiting for the result of a record write
 }
@@ -148,8 +149,8 @@ func (w *world) beginPush() int {
 	return w.next
 }
 
-// finishPush writes the record of an image, unless the push was aborted. If the write succeeds, it adds the image to
-// w.promised.
+// finishPush writes the record of an image, unless the push was aborted. If the write succeeds, it marks the image as
+// acknowledged in w.promised.
 func (w *world) finishPush(i int, write func() error) {
 	w.pushes.Lock()
 	_, alive := w.promised[i]
@@ -185,7 +186,7 @@ func (w *world) withoutClients(f func()) {
 	w.paused--
 }
 
-// acknowledged returns the images in w.promised, which must stay readable.
+// acknowledged returns the images whose pushes were acknowledged and that must stay readable; see w.promised.
 func (w *world) acknowledged() (images []int) {
 	w.pushes.Lock()
 	defer w.pushes.Unlock()
@@ -214,7 +215,8 @@ func (w *world) holds(name string, i int) bool {
 	return readImage(w.t.Context(), w.disk(name), i) == nil
 }
 
-// launch starts a machine unless it is running. It returns once the machine runs, has failed, or waits for others.
+// launch starts a machine unless it is running. It returns once the machine is running, has failed to start, or is
+// waiting for other machines.
 func (w *world) launch(name string) {
 	if w.at(name) != nil {
 		return
@@ -256,8 +258,8 @@ func (w *world) pick(n int, names []string) []string {
 
 func (w *world) anyMachine() string { return w.pick(1, w.inventory)[0] }
 
-// followAdvice is the scripted operator. It asks a random machine for the status, and takes the next step, until
-// all machines agree that nothing is left to do.
+// followAdvice simulates an operator. It repeatedly asks a random machine for the status, and does what Status.Next
+// advises, until all machines agree that nothing is left to do.
 func (w *world) followAdvice() {
 	w.net.heal()
 	var last Status
@@ -265,7 +267,7 @@ func (w *world) followAdvice() {
 	for deadline := time.Now().Add(15 * time.Minute); len(without(w.inventory, slices.Collect(maps.Keys(healthy))...)) > 0; w.sleep(2 * time.Second) {
 		require.True(w.t, time.Now().Before(deadline), "the advice does not lead to a healthy cluster: %s", describe(&last))
 		asked := w.anyMachine()
-		if w.at(asked) == nil { // there is no status to follow
+		if w.at(asked) == nil { // the machine is not running, so it cannot report a status
 			clear(healthy)
 			w.launch(asked)
 			continue
@@ -278,7 +280,7 @@ func (w *world) followAdvice() {
 	}
 }
 
-// take carries out one step of the advice.
+// take does what one Step of the status advises the operator to do.
 func (w *world) take(step Step, status *Status) {
 	name := step.Machine + ":" + DefaultPort
 	if step.Action != ActionWait && step.Action != ActionNone && step.Action != ActionCheckNetwork {
@@ -326,8 +328,8 @@ func (w *world) take(step Step, status *Status) {
 	}
 }
 
-// export simulates the command "cluster rejoin --export". The images that only this machine has count as saved from
-// now on.
+// export simulates the command "cluster rejoin --export". If this machine has an image that some other running
+// machine lacks, the image counts as saved by the export, and no longer has to be readable.
 func (w *world) export(name string) {
 	if w.at(name) == nil {
 		return

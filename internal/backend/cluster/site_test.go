@@ -122,7 +122,7 @@ func (s *site) copyDir(name string) string {
 	return dir
 }
 
-// noReserve is a minimal size for the reserved disk space. It spares the tests the allocation of 128 MiB for each
+// noReserve is the smallest value for node.Config.MinFree. It keeps the tests from reserving at least 128 MiB in each
 // data directory.
 const noReserve = 1
 
@@ -207,8 +207,7 @@ func (s *site) restart(name string, seeds ...string) {
 	require.NoError(s.t, s.start(ctx, name, seeds...))
 }
 
-// stop shuts a machine down cleanly. In contrast, the method kill stops a machine without transferring the
-// leadership.
+// stop shuts a machine down cleanly. In contrast, site.kill stops a machine without transferring the leadership.
 func (s *site) stop(name string) { s.end(name, (*Cluster).Close) }
 func (s *site) kill(name string) { s.end(name, (*Cluster).stop) }
 
@@ -253,7 +252,7 @@ func without(names []string, drop ...string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(drop, name) })
 }
 
-// An image in these tests is one chunk, and a record that is written after it.
+// An image in these tests consists of one chunk and one record. The record is written after the chunk.
 func recordKey(i int) string { return fmt.Sprint("file:", i) }
 func chunkKey(i int) string  { return format.ChunkKey(format.ContentID{byte(i), 1, byte(i >> 8)}, 0) }
 func chunkData(i int) string { return fmt.Sprintf("<chunk %d>", i) }
@@ -268,7 +267,7 @@ func writeRecord(ctx context.Context, to kv.Store, i int) error {
 
 func timestamp() format.Timestamp { return format.Timestamp(time.Now().UnixNano()) }
 
-// readImage returns an error unless both parts of an image have the right content.
+// readImage returns an error unless both the record and the chunk of an image have the right content.
 func readImage(ctx context.Context, from kv.Store, i int) error {
 	for _, part := range [][2]string{{recordKey(i), fmt.Sprint(i)}, {chunkKey(i), chunkData(i)}} {
 		v, err := from.Read(ctx, 1, part[0], 0, 0)
@@ -305,7 +304,7 @@ func (s *site) requireWritten(at string, n int) {
 	}
 }
 
-// await waits until the status of a machine meets a condition, and returns it.
+// await waits until the status of a machine meets a condition, and returns that status.
 func (s *site) await(at, what string, condition func(*Status) bool) Status {
 	s.t.Helper()
 	deadline := time.Now().Add(5 * time.Minute)
@@ -329,7 +328,7 @@ func describe(s *Status) string {
 	return b.String() + "\n  " + s.Advice()
 }
 
-// requireComplete waits until exactly these machines are a healthy cluster.
+// requireComplete waits until each of the given machines reports a healthy cluster with exactly that many members.
 func (s *site) requireComplete(names ...string) {
 	s.t.Helper()
 	for _, name := range names {
@@ -337,7 +336,7 @@ func (s *site) requireComplete(names ...string) {
 	}
 }
 
-// withRole returns the running machines that have a role.
+// withRole returns the running machines that have the given role.
 func (s *site) withRole(role Role) []string {
 	return slices.DeleteFunc(s.running(), func(name string) bool { return s.at(name).Self().Role != role })
 }

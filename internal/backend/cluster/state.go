@@ -28,15 +28,15 @@ const (
 	RoleLearner Role = "learner"
 )
 
-// State describes one member. Members send it to each other, and cluster status prints it as JSON, so the
-// JSON names must not change.
+// State describes one member. Members send it to each other as JSON, and the command "cluster status" can print that
+// JSON, so the JSON names must not change.
 type State struct {
 	ID    ID        `json:"id"`
 	Name  string    `json:"name"`
 	Role  Role      `json:"role,omitempty"`
 	Leads bool      `json:"leads,omitempty"`
 	Votes bool      `json:"votes,omitempty"`
-	Time  time.Time `json:"time"` // by the member's clock
+	Time  time.Time `json:"time"` // the current time on the member's clock
 
 	// Error says why the member is out of the cluster. If Error is set and none of the following fields gives
 	// another cause, the member is unreachable.
@@ -46,7 +46,7 @@ type State struct {
 	Outdated bool   `json:"outdated,omitempty"` // the member has received data that needs a newer release
 	Replaced bool   `json:"replaced,omitempty"` // a machine with another data directory answers at the member's address
 	Replaces ID     `json:"replaces,omitempty"` // the previous ID of a member that is rejoining
-	// Waits names the machines that the member's start is blocked on.
+	// Waits describes the machines that the member is waiting for before it can finish starting.
 	Waits string `json:"waits,omitempty"`
 	// Isolated means that the member runs, but has not been able to complete a read barrier.
 	Isolated bool `json:"isolated,omitempty"`
@@ -55,7 +55,7 @@ type State struct {
 	Unreachable []ID     `json:"unreachable,omitempty"`
 	CannotReach []string `json:"cannotReach,omitempty"`
 	// Conflicts are the members whose logs contradict this member's log. A leader with a quorum decides which side
-	// has diverged; without such a leader, the conflict stays.
+	// has diverged; without such a leader, the conflict remains unresolved.
 	Conflicts []ID `json:"conflicts,omitempty"`
 	// QuorumRTT is the round-trip time to the nearest majority of the voters, in seconds; 0 if it is unknown.
 	QuorumRTT float64 `json:"quorumRTT,omitempty"`
@@ -64,21 +64,22 @@ type State struct {
 	Applied uint64 `json:"applied"` // index of the last applied log entry
 	Lag     uint64 `json:"lag"`     // number of entries by which the member is behind the most advanced member
 
-	// Complete means that the member is in sync: it participates in Raft, and its last chunk comparison is still
-	// valid. The other fields in this block are copied from replicated.Progress.
+	// Complete means that the member is in sync: it participates in Raft, and its last comparison of chunks with the
+	// other members is still valid. The other fields in this block are copied from replicated.Progress.
 	Complete       bool      `json:"complete"`
 	Done           float64   `json:"done"`
 	Left           float64   `json:"secondsLeft,omitempty"`
 	MissingChunks  uint64    `json:"missingChunks,omitempty"`
 	LostChunks     uint64    `json:"lostChunks,omitempty"`
-	Backfilled     uint64    `json:"backfilledBytes,omitempty"` // since the process started
+	Backfilled     uint64    `json:"backfilledBytes,omitempty"` // bytes fetched since the process started
 	ChunksCompared time.Time `json:"chunksCompared,omitzero"`
 	ComparedIndex  uint64    `json:"comparedIndex,omitempty"`
-	// Comparison is the result of the member's latest comparison of records. RecordsCompared is the time of that
-	// comparison, or zero if the comparison covered no other member.
+	// Comparison is the result of the member's latest comparison of its records with the other members.
+	// RecordsCompared is the time of that comparison, or zero if the comparison covered no other member.
 	Comparison      *Comparison `json:"comparison,omitempty"`
 	RecordsCompared time.Time   `json:"recordsCompared,omitzero"`
-	// Missed lists the members that have missed a chunk that this member wrote, and have not been notified yet.
+	// Missed lists the members that did not receive a chunk that this member wrote, and that this member has not yet
+	// told about the missing chunk.
 	Missed []ID `json:"missed,omitempty"`
 
 	Full       bool   `json:"full,omitempty"`       // the member's disk has refused a write
@@ -91,7 +92,7 @@ type State struct {
 
 	Clock    string            `json:"clock,omitempty"`    // the offset of the member's clock, if it exceeds maxSkew
 	Secrets  int               `json:"secrets,omitempty"`  // number of cluster secrets that the member has loaded
-	Settings map[string]string `json:"settings,omitempty"` // see CompareSettings
+	Settings map[string]string `json:"settings,omitempty"` // digests of the parts of the configuration; see CompareSettings
 	Differs  []string          `json:"differs,omitempty"`  // names of the settings that differ from the majority's
 }
 
@@ -116,7 +117,7 @@ func (s *State) participates() bool { return s.Error == "" && !s.Isolated && s.W
 // diskFails reports whether the member cannot store changes, or cannot read much of what it has stored.
 func (s *State) diskFails() bool { return s.Failed || s.ReadErrors >= replicated.FailingDisk }
 
-// isLost reports whether the member can never vote again under its ID.
+// isLost reports whether the member can never vote again under its current ID.
 func (s *State) isLost() bool { return s.Diverged || s.Replaced || s.Replaces != 0 }
 
 // isUnreachable reports whether the member does not answer, or refuses the request.
@@ -183,8 +184,8 @@ func (s *State) condition() string {
 	return fmt.Sprintf("catching up: %.0f%% compared", 100*s.Done)
 }
 
-// Self returns the state of this member without sending any request. It runs no read barrier, so the field Isolated
-// is never set.
+// Self returns the state of this member without sending any request. It runs no read barrier, so State.Isolated is
+// never set.
 func (c *Cluster) Self() State {
 	own := c.identity()
 	s := State{ID: own.Member, Role: RoleLearner, Time: c.cfg.now(), Secrets: c.secrets.Len(), Replaces: own.Replaces}
@@ -293,7 +294,7 @@ func (c *Cluster) survey(ctx context.Context, ms *membership) map[ID]*State {
 	return states
 }
 
-// stateOf asks a member for its state. A failure is reported in the state.
+// stateOf asks a member for its state. If the request fails, State.Error says why.
 func (c *Cluster) stateOf(ctx context.Context, id ID) State {
 	if own := c.identity(); id == own.Member || id == own.Replaces {
 		return c.checkSelf(ctx)
@@ -309,15 +310,16 @@ func (c *Cluster) stateOf(ctx context.Context, id ID) State {
 		return State{Error: reason(err)}
 	case r.ID != id && r.Replaces != id:
 		c.reconnect()
-		// A different member has answered at this address. If the membership knows that member under another
-		// address, it has merely moved here. The queried member may have moved too, so do not report it as replaced.
+		// A different member has answered at this address. If the membership lists the answering member under another
+		// address, that member has merely moved here. The queried member may have moved too, so do not report the
+		// queried member as replaced.
 		if ms := c.membership(); ms.find(r.ID) != nil && ms.find(r.ID).Name != address {
 			return State{Error: "another member answers at its address"}
 		}
 		return State{Error: "replaced: a machine with another data directory answers at its address", Replaced: true}
 	case r.Role == "":
-		// A member with an older release runs no read barrier. It is assumed to participate if it keeps up with the
-		// log.
+		// The member reports no role, so it runs an older release, which performs no read barrier for its state.
+		// Assume that the member participates in Raft if it keeps up with the log.
 		if r.Isolated = r.Error == "" && r.Applied < c.appliedEarlier(); r.Isolated {
 			r.Complete = false
 		}
@@ -332,7 +334,8 @@ func (c *Cluster) stateOf(ctx context.Context, id ID) State {
 // TLS handshake.
 const reconnectInterval = 10 * time.Second
 
-// reconnect closes the idle connections, because a name may resolve to the right machine by the next call.
+// reconnect closes the idle connections after the wrong machine has answered. The next call then resolves the name
+// again, and may reach the right machine.
 func (c *Cluster) reconnect() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -342,7 +345,8 @@ func (c *Cluster) reconnect() {
 	}
 }
 
-// appliedEarlier returns the index that this member had applied in its last status, about watchInterval ago.
+// appliedEarlier returns this member's applied index from the status that Watched returns, which was collected about
+// watchInterval ago.
 func (c *Cluster) appliedEarlier() uint64 {
 	if s := c.Watched(); s != nil {
 		if own := s.find(c.identity().Member); own != nil {

@@ -16,8 +16,8 @@ type Status struct {
 	Machines []State `json:"machines"`
 	// Self is the ID of the member that collected this status.
 	Self ID `json:"self,omitempty"`
-	// Removed means that the other members have removed the member that collected this status. Clone means that they
-	// refuse that member as a clone.
+	// Removed means that the other members have removed the member Status.Self from the cluster. Clone means that
+	// they refuse that member because it is a clone of a running member.
 	Removed bool `json:"removed,omitempty"`
 	Clone   bool `json:"clone,omitempty"`
 	// Predecessors are the running machines of the cluster from which this cluster was recovered. Successors are the
@@ -63,7 +63,8 @@ func (s *Status) evaluate(voters, outgoing []uint64) {
 		s.Clone = s.Clone || m.Error == errClone.Error()
 	}
 	if self := s.find(s.Self); self != nil && self.participates() && s.hasOtherParticipant() {
-		// This member takes part in a quorum, so ignore the refusal. It came from a member outside that quorum.
+		// This member takes part in a quorum, so the cluster accepts it. If another member has refused it as removed
+		// or as a clone, that member is outside the quorum, so ignore the refusal.
 		s.Removed, s.Clone = false, false
 	}
 	for i := range s.Machines {
@@ -90,14 +91,15 @@ func (s *Status) evaluate(voters, outgoing []uint64) {
 	s.Next = s.nextStep()
 }
 
-// hasOtherParticipant reports whether a member other than Self has accepted the status request, and takes part in
+// hasOtherParticipant reports whether a member other than s.Self has accepted the status request, and takes part in
 // Raft.
 func (s *Status) hasOtherParticipant() bool {
 	return slices.ContainsFunc(s.Machines, func(m State) bool { return m.ID != s.Self && m.participates() })
 }
 
-// tolerance returns how many more of the voters can fail, in the worst case. Any majority of reliable voters can
-// elect a leader, because they all reach each other.
+// tolerance returns how many more of the voters can fail, in the worst case. It counts the voters for which
+// State.isReliable is true. These voters all reach each other, so they can elect a leader as long as they are a
+// majority.
 func (s *Status) tolerance(voters []uint64) int {
 	running, reliable := 0, 0
 	for _, m := range s.Machines {
@@ -151,7 +153,7 @@ func (s *Status) names(match func(*State) bool) (names []string) {
 }
 
 // lookup returns the member that an operator means by an address, a host name, a short host name, or an ID. If
-// several members have the same name, the function prefer selects one of them.
+// several members have the same name, lookup picks the member for which prefer returns true.
 func (s *Status) lookup(name string, prefer func(*State) bool) (*State, error) {
 	var exact, partial []*State
 	for i := range s.Machines {

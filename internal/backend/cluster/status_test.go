@@ -8,8 +8,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// statusOf evaluates the states of the machines reg1, reg2, and so on. The parameter voters says how many of the
-// machines, starting with reg1, are voters.
+// statusOf returns the evaluated Status of a cluster whose machines reg1, reg2, and so on have the given states. The
+// first argument says how many of the machines, starting with reg1, are voters.
 func statusOf(voters int, states ...State) *Status {
 	s := &Status{Formed: true, Self: 1, Machines: states}
 	var ids []uint64

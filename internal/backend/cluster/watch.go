@@ -10,8 +10,8 @@ import (
 // watchInterval is how often a member asks all members for their state.
 const watchInterval = 2 * time.Second
 
-// Watched returns a status that is a few seconds old, without any request. It returns nil until the first status has
-// been collected.
+// Watched returns the status that this member has last collected in the background, which is a few seconds old. It
+// sends no request. It returns nil until the first status has been collected.
 func (c *Cluster) Watched() *Status { return c.watched.Load() }
 
 // watch periodically collects the status that Watched returns, and reacts to changes in that status.
@@ -25,7 +25,8 @@ func (c *Cluster) watch() {
 		}
 		c.watched.Store(&now)
 		refusal := c.checkClock(&now, requested)
-		// A clone must refuse writes explicitly, because the clone of a sole voter has a quorum by itself.
+		// A clone must refuse writes explicitly. Raft would not stop the clone of a sole voter, because that clone is
+		// a quorum by itself.
 		if now.Clone {
 			refusal = errors.New("this machine refuses writes because it is a clone of a running member; switch it off")
 		}

@@ -32,7 +32,7 @@ func apply(records Records, index uint64, changes []Change) ([]Outcome, error) {
 		if err != nil {
 			return nil, &RecordError{c.Key, err}
 		}
-		// The outcome Missing does not skip the change. Removing a missing record also writes a tombstone, so that a
+		// A change with the outcome Missing is still written: removing a missing record leaves a tombstone, so that a
 		// chunk with that key is not fetched later.
 		if outcomes[i] = c.decide(index, &old); outcomes[i] != Done && outcomes[i] != Missing {
 			continue
@@ -48,8 +48,8 @@ func apply(records Records, index uint64, changes []Change) ([]Outcome, error) {
 	return outcomes, nil
 }
 
-// decide returns the outcome of applying the change to the existing record old. The index is that of the log entry
-// that contains the change.
+// decide returns the outcome of applying the change to old, the current version of the record. The parameter index is
+// the index of the log entry that contains the change.
 func (c *Change) decide(index uint64, old *Record) Outcome {
 	missing := old.Index == 0 || old.Removed
 	switch {

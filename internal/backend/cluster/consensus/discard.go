@@ -16,8 +16,9 @@ func (r *Runner) DiscardEntries(ctx context.Context, upTo uint64) error {
 	return nil
 }
 
-// discard drops the applied entries up to the index upTo from the log. On disk, it erases the dropped entries in the
-// slots [firstSlot, endSlot). In these slots it also erases entries that a truncation or a snapshot has left behind.
+// discard drops the applied entries up to the index upTo from the in-memory log. On disk, it visits only the slots
+// [firstSlot, endSlot), and erases the dropped entries that it finds there. It also erases stale entries up to that
+// index, which a truncation or a snapshot has left in those slots.
 func (l *log) discard(upTo, firstSlot, endSlot uint64) error {
 	upTo = min(upTo, l.applied.index)
 	if upTo >= l.first {

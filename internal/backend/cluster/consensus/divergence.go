@@ -7,37 +7,38 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// Every message carries a summary of its sender's log. Members whose logs contradict each other drop each other's
-// messages, so they share no entries, snapshots, votes, or quorums.
+// Every message carries a summary of its sender's log (the type summary). Members whose logs contradict each other
+// drop each other's messages, so they share no entries, snapshots, votes, or quorums.
 //
 // A conflict does not show which side is in the minority: the sender may be a leader that was suspended while the
-// rest of the group was rolled back. So neither side stops at first. A leader that keeps its quorum without the
-// other member adds the verdict flag to its summaries. A member stops only when it receives that flag.
+// rest of the group was rolled back. So neither side stops at first. If a leader keeps its quorum without the
+// conflicting member, the leader sets the verdict flag in its messages to that member. A member stops only when it
+// receives that flag.
 
-// verdictTicks is how long a leader must stay in office after noticing a conflict before it issues a verdict.
-// Staying that long proves that the leader has a quorum, because a leader without a quorum steps down within two
-// election timeouts (CheckQuorum; thesis, section 6.2).
+// verdictTicks is how long a leader must stay in office after it notices that another member's log contradicts its
+// own. Only then does the leader set the verdict flag, which tells that member to stop. Staying in office that long
+// proves that the leader has a quorum, because a leader without a quorum steps down within two election timeouts
+// (CheckQuorum; thesis, section 6.2).
 const verdictTicks = 2*electionTicks + 1
 
-// conflictTicks is how long the status keeps reporting a conflict after the other member has stopped sending
-// messages.
+// conflictTicks is how long Status.Conflicts keeps listing a member after that member has stopped sending messages.
 const conflictTicks = 5 * electionTicks
 
-// msgSummary is the type of a message that carries nothing but a summary. Raft ignores messages of this type when
-// they come from the network.
+// msgSummary is the type of a message that carries nothing but a summary of its sender's log. It reuses a local
+// message type, which Raft ignores when such a message comes from the network.
 const msgSummary = pb.MsgUnreachable
 
 // peer holds what this member knows about another member.
 type peer struct {
 	activeUntil int   // the tick until which the peer counts as recently active
-	lastEpoch   epoch // the newest epoch in the peer's latest summary
-	legacy      bool  // the peer's last message had no summary
+	lastEpoch   epoch // the newest epoch in the peer's log, according to its last message
+	legacy      bool  // the peer runs an older release: its last message had no log summary
 
-	comparedAt  int  // the tick at which the peer's last summary was compared
-	contradicts bool // the peer's last summary contradicted this member's log
-	objects     bool // the peer's last summary had the objection flag
-	// disputeTerm and disputeSince are the term and the tick at which this member, as the leader, learned of the
-	// conflict.
+	comparedAt  int  // the tick at which the peer's log was last compared with this member's log
+	contradicts bool // the last comparison showed that the two logs contradict each other
+	objects     bool // the peer's last message reported such a contradiction (the objection flag)
+	// disputeTerm and disputeSince are the term and the tick at which this member, as the leader, learned that the
+	// peer's log conflicts with its own.
 	disputeTerm  uint64
 	disputeSince int
 }
@@ -51,7 +52,7 @@ func (m *Member) peer(id uint64) *peer {
 	return p
 }
 
-// summary describes this member's log.
+// summary returns the description of this member's log that is attached to outgoing messages.
 func (m *Member) summary() summary {
 	l := m.log
 	s := summary{
@@ -64,7 +65,7 @@ func (m *Member) summary() summary {
 	return s
 }
 
-// attachSummaries adds a summary to each message that originates at this member.
+// attachSummaries adds a summary of this member's log to each message that originates at this member.
 func (m *Member) attachSummaries(messages []*pb.Message) {
 	if len(messages) == 0 {
 		return
@@ -72,7 +73,7 @@ func (m *Member) attachSummaries(messages []*pb.Message) {
 	own := m.summary()
 	for _, msg := range messages {
 		if msg.GetFrom() != m.id {
-			continue // A forwarded message keeps the summary of its author.
+			continue // A forwarded message keeps the log summary of its original sender.
 		}
 		s, p := own, m.peer(msg.GetTo())
 		if n := len(s.epochs); n > 1 && msg.GetType() != msgSummary && (p.legacy || p.lastEpoch == s.epochs.last()) {
@@ -88,7 +89,8 @@ func (m *Member) attachSummaries(messages []*pb.Message) {
 	}
 }
 
-// admit reports whether a message may be passed to Raft. An error stops the member.
+// admit checks an incoming message against this member's log, and reports whether the message may be passed to Raft.
+// An error stops the member.
 func (m *Member) admit(msg *pb.Message) (bool, error) {
 	theirs, ok, err := summaryOf(msg)
 	if err != nil {
@@ -116,15 +118,17 @@ func (m *Member) admit(msg *pb.Message) (bool, error) {
 			return false, m.diverge(fmt.Sprintf("the leader has a different entry at the committed index %d", index))
 		}
 	case pb.MsgAppResp:
-		// A diverged follower that runs a release without summaries acknowledges its own commit index, which can be
-		// beyond the end of this member's log. Drop such an acknowledgement.
+		// This check is for a diverged follower that runs an older release, which does not compare logs. Such a
+		// follower acknowledges its own commit index, which can be beyond the end of this member's log. Drop that
+		// acknowledgement.
 		return msg.GetReject() || msg.GetIndex() <= m.log.last() || msg.GetTerm() > m.log.state.hard.GetTerm(), nil
 	}
 	return true, nil
 }
 
-// compare reports whether the summary of a message agrees with this member's log. If it does not, compare replies
-// with this member's own summary. If the received summary is abridged, compare fills in the omitted epochs.
+// compare reports whether the sender's log, as described by the summary theirs, agrees with this member's log. If the
+// logs disagree, compare replies with a summary of this member's log. If theirs contains only the newest epoch (the
+// abridged flag), compare fills in the older epochs from this member's history.
 func (m *Member) compare(msg *pb.Message, p *peer, theirs *summary) (agree bool, err error) {
 	own := m.summary()
 	p.lastEpoch = theirs.epochs.last()
@@ -152,9 +156,9 @@ func (m *Member) compare(msg *pb.Message, p *peer, theirs *summary) (agree bool,
 	if !p.contradicts {
 		return msg.GetType() != msgSummary, nil
 	}
-	// A member that was rolled back to an earlier configuration can have a quorum of its own, so both sides can
-	// issue verdicts. In that case the side with fewer voters stops. If both sides have a leader and the same number
-	// of voters, neither side stops.
+	// The verdict flag tells this member to stop. However, a member that was rolled back to an earlier configuration
+	// can have a quorum of its own, so both sides can send that flag. In that case the side with fewer voters stops.
+	// If both sides have a leader and the same number of voters, neither side stops.
 	if theirs.has(verdict) && (theirs.voters > own.voters || theirs.voters == own.voters && !m.hasLeader()) {
 		return false, m.diverge(fmt.Sprintf("its log, committed up to entry %d, contradicts the log of the leader of term %d", own.commit, theirs.term))
 	}
@@ -162,14 +166,16 @@ func (m *Member) compare(msg *pb.Message, p *peer, theirs *summary) (agree bool,
 	return false, nil
 }
 
-// contradictsHorizon reports whether a leader lacks entries whose effects this member has received in a snapshot.
+// contradictsHorizon reports whether this member has received records in a snapshot that were written by entries
+// which the given leader's log lacks. See the type horizon.
 func (m *Member) contradictsHorizon(leader *summary) bool {
 	h := m.log.horizon
 	return h.index > m.log.committed() && leader.leads(m.log.state.hard.GetTerm()) && leader.epochs.at(min(h.index, leader.last)).differs(h.epoch)
 }
 
-// checkOwnLeadership stops this member if it is the leader although its log lacks entries whose effects it has
-// received in a snapshot. Such a member can be elected only by voters that were rolled back.
+// checkOwnLeadership stops this member if it has become the leader with an incomplete log: a snapshot gave it records
+// that were written by entries which its log lacks. Such a member can be elected only by voters that were rolled
+// back.
 func (m *Member) checkOwnLeadership() error {
 	if own := m.summary(); m.contradictsHorizon(&own) {
 		return m.diverge(fmt.Sprintf("it has records up to entry %d from a snapshot, and the cluster has lost those entries", m.log.horizon.index))
@@ -177,9 +183,9 @@ func (m *Member) checkOwnLeadership() error {
 	return nil
 }
 
-// replacesCommitted returns the index of a committed entry that a MsgApp contradicts, or 0. This check needs no
-// summary, so it also works when the leader runs an older release. However, it cannot detect that two leaders have
-// used the same term.
+// replacesCommitted returns the index of a committed entry that a MsgApp contradicts, or 0 if there is none. This
+// check uses only Raft's own message fields, so it also works when the leader runs an older release that sends no log
+// summaries. However, the check cannot detect that two leaders have used the same term.
 func (m *Member) replacesCommitted(msg *pb.Message) uint64 {
 	index, term, entries := msg.GetIndex(), msg.GetLogTerm(), msg.GetEntries()
 	for index <= m.log.committed() {
@@ -210,9 +216,9 @@ func (m *Member) conflicts() (ids []uint64) {
 	return ids
 }
 
-// diverge stores the divergence mark, a record that keeps this member stopped across restarts. It returns the error
-// with which the member stops. The mark contains the member's ID, so it does not apply to a directory that has been
-// given a new ID.
+// diverge writes a record under divergedKey that keeps this member stopped across restarts. It returns the error with
+// which the member stops. The record contains the member's ID, so the record has no effect once the directory has
+// been given a new ID.
 func (m *Member) diverge(reason string) error {
 	var err error
 	if m.divergenceSync, err = m.log.records.Put(divergedKey, Record{Index: 1, Data: append(appendNumbers(nil, m.id), reason...)}); err != nil {
@@ -221,7 +227,8 @@ func (m *Member) diverge(reason string) error {
 	return fmt.Errorf("%w: %s", ErrDiverged, reason)
 }
 
-// storedDivergence returns the error of an earlier call of diverge, or nil if there was none.
+// storedDivergence returns the error that Member.diverge has stored in the record mark for the member with the given
+// ID. It returns nil if there is no such error.
 func storedDivergence(mark Record, id uint64) error {
 	var marked uint64
 	if reason, err := parseNumbers(mark.Data, &marked); err == nil && marked == id {

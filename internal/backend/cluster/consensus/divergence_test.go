@@ -27,7 +27,8 @@ func (g *group) serves(id uint64) bool {
 
 func (g *group) value(id uint64) string { return string(g.disks[id].now[keys[0]].Data) }
 
-// image saves the disks of some members, and returns a function that restarts them from the saved state.
+// image saves a copy of the disks of the given members. It returns a function that rolls the disks back to that copy
+// and restarts the members.
 func (g *group) image(ids ...uint64) (restore func()) {
 	saved := map[uint64]map[Key]Record{}
 	for _, id := range ids {
@@ -106,8 +107,8 @@ func TestDivergedMemberStops(t *testing.T) {
 	}
 }
 
-// Two members whose logs contradict each other do not form a quorum. Neither member stops, because neither can tell
-// which log is wrong.
+// Two members whose logs contradict each other do not form a quorum. Neither member stops, because without the third
+// member neither can tell which log is wrong.
 func TestDivergedMemberCountsTowardNoQuorum(t *testing.T) {
 	g := split(t, true, 0)
 	g.connect([]uint64{1, 2})
@@ -129,8 +130,8 @@ func TestDivergenceWithoutSummaries(t *testing.T) {
 	require.Len(t, g.stopped, 1)
 }
 
-// A follower is rolled back to a log that reaches the leader's commit index, but contains different entries. The
-// follower must stop instead of committing these entries.
+// A follower's disk is rolled back. Its log is still long enough to reach the leader's commit index, but contains
+// different entries than the leader's log. The follower must stop instead of committing these entries.
 func TestRolledBackFollowerCommitsNoStaleEntries(t *testing.T) {
 	g := newGroup(t, 1, 2, 3)
 	g.elect(1)
@@ -153,8 +154,9 @@ func TestRolledBackFollowerCommitsNoStaleEntries(t *testing.T) {
 	require.Empty(t, g.value(1))
 }
 
-// A member has received part of a snapshot when the other members are rolled back. Its log is still a prefix of
-// their logs, but its records contain changes that the other members have lost.
+// A member receives part of a snapshot, and then the other members are rolled back. The member's log is still a
+// prefix of their logs, but its records contain changes that the other members have lost. The member must stop with
+// ErrDiverged.
 func TestSnapshotPartFromLostHistory(t *testing.T) {
 	g := newGroup(t)
 	g.capacity = 16
@@ -180,9 +182,9 @@ func TestSnapshotPartFromLostHistory(t *testing.T) {
 	require.ErrorIs(t, g.stopped[3], ErrDiverged)
 }
 
-// An older release moves the checkpoint without updating the stored history of epochs. After the next upgrade, the
-// history must be rebuilt from the log. Otherwise the member would attribute the entries of a later leader to the
-// last epoch that it has stored.
+// A member is downgraded to an older release, which moves the checkpoint without updating the stored history of
+// epochs. When the member is upgraded again, it must rebuild the history from the log. Otherwise it would attribute
+// the entries of a later leader to the last epoch that it has stored.
 func TestHistoryAfterDowngrade(t *testing.T) {
 	g := newGroup(t)
 	g.capacity = 16

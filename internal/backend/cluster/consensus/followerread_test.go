@@ -16,10 +16,11 @@ func TestFollowerReadNeedsNoHeartbeats(t *testing.T) {
 	require.True(t, g.results[7])
 }
 
-// A leader has been replaced without noticing. It must not answer a read request from a member that can still reach
-// it.
+// A leader has been replaced, but has not noticed that yet. It must not answer a read request from a member that can
+// still reach it.
 func TestDeposedLeaderAnswersNoRead(t *testing.T) {
-	// depose cuts member 1 off. The given majority then elects its first listed member and acknowledges a change.
+	// depose disconnects member 1, the leader. The given majority then elects a new leader, and commits a change that
+	// its first member proposes.
 	depose := func(g *group, majority ...uint64) {
 		g.connect(majority)
 		g.tick(30*electionTicks, majority...)

@@ -20,14 +20,15 @@ type epoch struct {
 	id    uint64 // random; 0 if the leader ran a release that assigns no epoch IDs
 }
 
-// epochIDSize is the length of the data of an epoch's first entry. Versions without epochs read such an entry as a
-// proposal without changes.
+// epochIDSize is the length of the data of an epoch's first entry. Older releases, which do not know about epochs,
+// read such an entry as a proposal without changes.
 const epochIDSize = 8
 
 // epochStartedBy returns the epoch whose first entry is e, or false if e does not begin an epoch.
 func epochStartedBy(e *pb.Entry, previousTerm uint64) (epoch, bool) {
 	// A new term normally begins an epoch. The first entry of a group is an exception: it begins an epoch even if it
-	// has the same term as the bootstrap position, because no leader wrote that position.
+	// has the same term as the bootstrap position, because no leader wrote an entry at that position (see
+	// bootstrapIndex).
 	if e.GetTerm() == previousTerm && e.GetIndex() != bootstrapIndex+1 {
 		return epoch{}, false
 	}
@@ -130,15 +131,16 @@ func parseNumbers(b []byte, numbers ...*uint64) ([]byte, error) {
 	return b, nil
 }
 
-// horizon is the newest entry whose effects a snapshot may have stored in a member's records. While the horizon is
-// ahead of the applied index, the records depend on entries that are not in the member's log.
+// horizon identifies the newest log entry whose changes may have reached a member's records through a snapshot. While
+// the horizon is ahead of the applied index, the records depend on entries that are not in the member's log.
 type horizon struct {
 	index uint64
 	epoch epoch // zero if unknown
 }
 
-// saveHistory stores the horizon and the history up to the checkpoint; later epochs are found in the log. The record
-// is stamped with the checkpoint's index, and must be written before the state that contains the checkpoint.
+// saveHistory stores l.horizon and the epochs up to the checkpoint in one record. Later epochs need not be stored,
+// because they can be rebuilt from the log. The record includes the checkpoint's index, and must be written before
+// the state record that contains this checkpoint.
 func (l *log) saveHistory() error {
 	stamp, h := l.state.applied.index, l.horizon
 	b := appendNumbers(nil, stamp, h.index, h.epoch.term, h.epoch.first, h.epoch.id)
@@ -150,7 +152,8 @@ func (l *log) saveHistory() error {
 }
 
 // loadHistory reads the record that saveHistory has written. It returns false if the record is missing, damaged, or
-// older than the checkpoint. An older record means that a release without epochs has run in the meantime.
+// older than the checkpoint. An older record means that an older release, which does not store epochs, has run in the
+// meantime.
 func (l *log) loadHistory() bool {
 	r, err := l.records.Get(historyKey)
 	if err != nil {

@@ -29,7 +29,7 @@ type log struct {
 	lastChange uint64      // upper bound for the index of the newest membership change in the log
 	recent     []*pb.Entry // cache of the newest entries
 	recentSize int         // bytes of data in recent
-	failure    error       // the error that the method Entries has returned; Raft panics on such an error
+	failure    error       // the error that Entries has returned, if any; Raft panics on such an error
 
 	history      history // epochs up to the last entry
 	horizon      horizon
@@ -60,7 +60,7 @@ func positionOf(m *pb.SnapshotMetadata) position {
 // maxRecent bounds the data in the cache of entries, in bytes.
 const maxRecent = 4 << 20
 
-// reserved provides the common prefix of the keys of the log and the state.
+// reserved provides the common key prefix of the records that store the Raft log and the Raft state.
 var reserved = sha512.Sum512([]byte("consensus"))
 
 const reservedSize = len(Key{}) - 8
@@ -84,8 +84,8 @@ var (
 // bootstrapIndex is the index at which the log of a new group starts. No entry has this index.
 const bootstrapIndex = 1
 
-// openLog reads a member's log, or creates it. A new log starts at bootstrapIndex with the given voters. Without
-// voters, it starts at index 0 and waits for a snapshot.
+// openLog reads a member's log, or creates it. A new log starts at bootstrapIndex with the given voters. If no voters
+// are given, the log starts at index 0, and the member waits for a snapshot.
 func openLog(records Records, capacity uint64, voters []uint64) (*log, error) {
 	l := &log{records: records, capacity: capacity}
 	r, err := records.Get(stateKey)
@@ -114,7 +114,8 @@ func (l *log) reset() {
 	l.recent, l.recentSize, l.lastChange = nil, 0, 0
 }
 
-// scan rebuilds the in-memory state from the slots whose entries form an unbroken sequence with the checkpoint.
+// scan rebuilds the in-memory log from the slots on disk. It reads forwards and then backwards from the checkpoint,
+// as long as the entries form an unbroken sequence.
 func (l *log) scan() error {
 	l.reset()
 	hasHistory := l.loadHistory()
@@ -234,7 +235,8 @@ func (l *log) truncate(from uint64) {
 		l.terms = l.terms[:len(l.terms)-1]
 		if n := len(l.recent); n > 0 {
 			l.recentSize -= len(l.recent[n-1].GetData())
-			// Limit the capacity, so that a later append does not overwrite elements that Raft may still reference.
+			// Limit the slice's capacity, so that a later append does not overwrite elements that Raft may still
+			// reference.
 			l.recent = l.recent[: n-1 : n-1]
 		}
 	}
@@ -339,15 +341,18 @@ func (l *log) Entries(lo, hi, maxSize uint64) (entries []*pb.Entry, err error) {
 	return entries, nil
 }
 
-// Snapshot implements raft.Storage. Raft only uses the result to ask for a transfer; see startPass.
+// Snapshot implements raft.Storage. The result contains no records. Raft puts it into a MsgSnap, which Member.handle
+// takes as a request to start a snapshot transfer; see startPass.
 func (l *log) Snapshot() (*pb.Snapshot, error) {
 	return &pb.Snapshot{Metadata: l.applied.metadata()}, nil
 }
 
-// snapshotFormat is the first number in the data of a MsgSnap's snapshot. The history follows it.
+// snapshotFormat is the format version at the start of the snapshot data in a MsgSnap. The encoded history of epochs
+// follows the version.
 const snapshotFormat = 1
 
-// snapshot describes the applied position for a MsgSnap.
+// snapshot returns the snapshot to send in a MsgSnap. It contains the applied position and the epochs up to that
+// position, but no records.
 func (l *log) snapshot() *pb.Snapshot {
 	return &pb.Snapshot{Metadata: l.applied.metadata(), Data: l.history.upTo(l.applied.index).appendTo(appendNumbers(nil, snapshotFormat))}
 }

@@ -38,7 +38,8 @@ func TestLogIgnoresTruncatedTail(t *testing.T) {
 	require.Equal(t, uint64(3), term)
 }
 
-// A slot is reused only when its entry is before the checkpoint. Older entries stay readable until then.
+// A slot of the log is reused only when the checkpoint covers the entry in that slot. Until the slot is reused, the
+// entry stays readable.
 func TestLogReusesSlots(t *testing.T) {
 	d := newDisk()
 	l, err := openLog(d, 8, []uint64{1})

@@ -37,9 +37,9 @@ type Member struct {
 	requests  requests
 	peers     map[uint64]*peer
 	transfers map[uint64]*transfer // outgoing snapshots, by recipient
-	received  transferPosition     // how much of an incoming snapshot is installed
+	received  transferPosition     // how many parts of the incoming snapshot have been installed
 	random    func() uint64
-	work      Work // accumulates until Advance returns it
+	work      Work // output that accumulates until Advance returns it
 	syncing   int  // number of writes that wait for the disk
 	lastAck   ack  // the latest acknowledgement that was sent; see repeatsAck
 
@@ -47,9 +47,10 @@ type Member struct {
 	leaderContact int // the latest tick at which this member was the leader or heard from a leader
 
 	failed         error // why the member has stopped
-	divergenceSync Sync  // makes the divergence mark durable, if one was written
+	divergenceSync Sync  // syncs the record that Member.diverge has written; nil if there is none
 
-	// ahead is the highest log index that may be reflected in records copied from other members.
+	// ahead is the highest log index whose changes may be contained in records that were copied from other members,
+	// by a snapshot or a repair. It can be ahead of the applied index; see inOrder.
 	ahead atomic.Uint64
 }
 
@@ -59,12 +60,12 @@ type Work struct {
 	Send []*pb.Message
 	// Snapshots holds the parts of snapshots to send.
 	Snapshots []*SnapshotTask
-	// Writes are the pending disk writes. The caller must pass them to Member.Written in this order, each after its
-	// Sync.Wait has returned nil.
+	// Writes are the pending disk writes. For each write, in this order, the caller must wait until Sync.Wait returns
+	// nil, and then pass the write to Member.Written.
 	Writes []Write
 	// Results holds the outcomes of this member's proposals.
 	Results []Result
-	// Lost holds the IDs of this member's proposals whose outcome is unknown. They may have been applied.
+	// Lost holds the IDs of this member's proposals whose outcome is unknown. These proposals may have been applied.
 	Lost []uint64
 	// Reads holds the IDs of the reads that can now be served from the local records.
 	Reads []uint64
@@ -90,8 +91,8 @@ const (
 	defaultLogCapacity = 8192     // entries
 )
 
-// Open opens a member. The following calls of Advance replay the entries whose effects a crash may have undone. A
-// member that has diverged is opened in the stopped state, so that Advance returns ErrDiverged.
+// Open opens a member. Subsequent calls of Advance replay the entries whose effects a crash may have undone. A member
+// that has diverged is opened in the stopped state, so that Advance returns ErrDiverged.
 func Open(cfg Config) (*Member, error) {
 	l, err := openLog(cfg.Records, cmp.Or(cfg.LogCapacity, defaultLogCapacity), cfg.Voters)
 	if err != nil {
@@ -158,17 +159,20 @@ func (m *Member) Receive(msg *pb.Message) {
 	})
 }
 
-// step passes an admitted message to Raft, unless this package handles it.
+// step passes a message that Member.admit has accepted to Raft, except for the messages that this package handles
+// itself.
 func (m *Member) step(msg *pb.Message) error {
 	switch msg.GetType() {
 	case pb.MsgProp:
 		if msg.Index != nil && !m.requests.remembers(msg.GetTerm(), msg.GetIndex()) {
-			// Drop the proposal. Its sender repeats it after catching up, unless the sender finds it in the log.
+			// The leader may have forgotten that it has already accepted this proposal, so drop it. The proposer
+			// catches up with the log, and repeats the proposal only if it is not in the log.
 			return nil
 		}
 		for _, e := range msg.GetEntries() {
 			if m.peer(msg.GetFrom()).legacy && len(e.GetData()) > MaxPortableEntrySize {
-				// Skip the proposal, because its sender might not be able to receive the resulting entry.
+				// Skip the proposal. Its sender runs an older release, which might not be able to receive an entry of
+				// this size.
 				continue
 			}
 			if err := m.accept(msg.GetTerm(), e.GetData()); err != nil {
@@ -180,7 +184,7 @@ func (m *Member) step(msg *pb.Message) error {
 		m.lastAck = ack{}
 	case pb.MsgReadIndex:
 		if !m.knowsCommitted() {
-			// Drop the request; its sender will retry.
+			// This leader's commit index may still be too low. Drop the request; its sender will retry.
 			return nil
 		}
 		if m.answerConfirmedRead(msg) {
@@ -222,9 +226,10 @@ func (m *Member) Written(w Write) {
 // IsLeader reports whether the member believes that it is the leader.
 func (m *Member) IsLeader() bool { return m.raft.BasicStatus().RaftState == raft.StateLeader }
 
-// learnerIndex returns the highest log index up to which proposals can be acknowledged as far as the learners are
-// concerned. A single voter commits entries alone. To have a second copy, it delays each acknowledgement until every
-// responsive learner has stored the entry. With several voters, acknowledgements never wait for learners.
+// learnerIndex returns the highest log index that all responsive learners have stored. Proposals are acknowledged
+// only up to this index. The reason is that a single voter commits entries alone, and waiting for the learners
+// ensures a second copy. With several voters, or on a member that is not the leader, there is no limit, and the
+// result is math.MaxUint64.
 func (m *Member) learnerIndex() uint64 {
 	index := uint64(math.MaxUint64)
 	if c := m.log.applied.members; len(c.GetVoters()) != 1 || len(c.GetLearners()) == 0 || !m.IsLeader() {
@@ -248,7 +253,7 @@ func (m *Member) Advance() (Work, error) {
 				return err
 			}
 		}
-		// From here on, log.lastChange shows that the membership change is pending.
+		// Any proposed membership change is in the log by now, so log.lastChange tracks it instead of this flag.
 		m.requests.changing = false
 		m.requests.expire(m.ticks, m.log.last())
 		m.advanceTransfers()
@@ -338,7 +343,8 @@ func (m *Member) write(msg *pb.Message) (err error) {
 	if err := m.log.storeCommit(msg.GetCommit()); err != nil {
 		return err
 	}
-	// Respond at once if there is no sync to wait for, for example because only the commit index has changed.
+	// Respond at once if there is no sync to wait for. That happens, for example, when only the commit index has
+	// changed.
 	if w.Sync == nil && m.syncing == 0 {
 		return m.respond(w.responses)
 	}
@@ -347,7 +353,8 @@ func (m *Member) write(msg *pb.Message) (err error) {
 	return nil
 }
 
-// apply applies committed entries. It takes a checkpoint whenever it has applied an eighth of the log's capacity.
+// apply applies committed entries. It takes a checkpoint whenever the entries applied since the last checkpoint fill
+// an eighth of the log's capacity.
 func (m *Member) apply(msg *pb.Message) error {
 	at := &m.log.applied
 	again := false
@@ -389,7 +396,7 @@ func (m *Member) apply(msg *pb.Message) error {
 // applyChanges applies an entry that changes records.
 func (m *Member) applyChanges(e *pb.Entry) error {
 	if len(e.GetData()) == 0 {
-		// The entry has no changes: it begins an epoch that has no ID.
+		// This is the empty first entry of a leader that runs an older release, which assigns no epoch IDs.
 		return nil
 	}
 	id, changes, err := decode(e.GetData())
@@ -418,7 +425,8 @@ type confChange interface {
 	pb.ConfChangeI
 }
 
-// applyMembership decodes a membership entry into the parameter change, and applies the change.
+// applyMembership applies a membership entry. The parameter change is an empty message of the entry's type, into
+// which the entry is decoded.
 func (m *Member) applyMembership(e *pb.Entry, change confChange) error {
 	if err := proto.Unmarshal(e.GetData(), change); err != nil {
 		return fmt.Errorf("log entry %d: %w", e.GetIndex(), err)

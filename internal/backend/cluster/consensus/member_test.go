@@ -25,7 +25,8 @@ func drive(t *testing.T, m *Member, d *disk, done func(Work) bool) {
 	t.Fatal("the member makes no progress")
 }
 
-// After a crash, an acknowledged entry may have to be replayed. A single voter must not serve reads before that.
+// After a crash, an acknowledged entry may have to be replayed. A single voter must not serve reads until it has
+// replayed the entry.
 func TestSingleVoterReadAfterRestart(t *testing.T) {
 	d := newDisk()
 	m, err := Open(Config{ID: 1, Records: d, Voters: []uint64{1}})

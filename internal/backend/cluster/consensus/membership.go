@@ -8,8 +8,8 @@ import (
 )
 
 // Only the leader changes the membership, and only one change can be pending at a time (thesis, chapter 4). The
-// methods in this file propose a change and return without waiting. The method Members shows when the change has
-// been applied.
+// methods in this file propose a change and return without waiting. The result of Member.Members reflects the change
+// once it has been applied.
 
 // Errors of membership changes. Each text is meant to be printed after a member's name, as in
 // "reg2 is still catching up".
@@ -27,8 +27,8 @@ var (
 	ErrChangePending = errors.New("has not finished the previous membership change")
 )
 
-// Members returns the applied configuration. In a joint configuration, the result voters contains the new voters,
-// and the result learners includes the old voters that are being demoted.
+// Members returns the voters and learners of the applied configuration. In a joint configuration, it returns the new
+// voters, and counts the old voters that are being demoted as learners.
 func (m *Member) Members() (voters, learners []uint64) {
 	c := m.log.applied.members
 	if next := c.GetLearnersNext(); len(next) > 0 {
@@ -44,7 +44,8 @@ func (m *Member) AddLearner(id uint64) error {
 
 // SetVoters promotes the listed learners and demotes every unlisted voter, including the leader, to a learner. If
 // more than one member changes, the group passes through a joint configuration (thesis, section 4.3) and leaves it
-// automatically. SetVoters fails with ErrCatchingUp unless each new voter is responsive and receives the log.
+// automatically. SetVoters fails with ErrCatchingUp unless each new voter is responsive and is receiving new log
+// entries as they are appended.
 func (m *Member) SetVoters(voters []uint64) error {
 	switch {
 	case !m.IsLeader():

@@ -23,12 +23,13 @@ type Records interface {
 	Info(Key) (Record, error)
 	// Put replaces a record and starts a sync, without waiting for it. It must not retain the data.
 	Put(Key, Record) (Sync, error)
-	// Apply is like Put, but starts no sync. If the parameter more is set, it appends the data to the existing data.
+	// Apply is like Put, but starts no sync. If the boolean argument is true, Apply appends r.Data to the record's
+	// existing data.
 	Apply(key Key, r Record, more bool) error
 	// Erase deletes a record without leaving a tombstone. It starts no sync.
 	Erase(Key) error
-	// Scan calls f for each record whose key is at or after the given key, in key order, until f returns false. It
-	// may skip reserved records. The callback may retain the data.
+	// Scan calls f for each record whose key is at or after the given key, in key order, until f returns false. Scan
+	// is allowed to skip the records for which IsReserved is true. f is allowed to retain the data.
 	Scan(from Key, f func(Key, Record) bool) error
 }
 

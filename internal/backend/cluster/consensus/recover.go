@@ -22,15 +22,15 @@ type Recovery struct {
 	// may not have been applied. It also includes conditional changes that could not be applied because their record
 	// is damaged.
 	LostChanges int
-	// Incomplete is set if some records are newer than the log, as during a snapshot. Other records
-	// can then be much older.
+	// Incomplete is set if some records are newer than the end of the log, as happens while a snapshot is being
+	// installed. The records that the snapshot has not reached yet can then be much older.
 	Incomplete bool
 }
 
 // Recover makes cfg.ID the only voter of a new group that starts from a member's records. It applies all entries of
-// the old log, committed or not, and starts a new log. If reading a log entry, a record, or the Raft state fails
-// with an error for which isDamage returns true, Recover skips that item. Any other error stops Recover. It never
-// uses the data that cfg.Records.Scan returns.
+// the old log, committed or not, and starts a new log. If reading a log entry, a record, or the Raft state fails with
+// an error for which isDamage returns true, Recover skips that item. Any other error stops Recover. Recover never
+// reads Record.Data in the results of cfg.Records.Scan, so Scan can omit it.
 //
 // The caller must make sure that no other member of the old group will talk to this member again.
 func Recover(cfg Config, isDamage func(error) bool) (Recovery, error) {
@@ -98,7 +98,8 @@ func planRecovery(cfg Config, isDamage func(error) bool) (*recovery, error) {
 	return r, nil
 }
 
-// readCheckpoint returns a position up to which the log is applied. Its term is 0 if it is unknown.
+// readCheckpoint returns a position up to which the log is known to be applied. The term of the position is 0 if the
+// term is unknown.
 func (r *recovery) readCheckpoint() (position, error) {
 	stored, err := r.log.records.Get(stateKey)
 	switch {
@@ -141,8 +142,8 @@ func (r *recovery) readLog(checkpoint position) (last uint64, err error) {
 	last = checkpoint.index
 	previous := checkpoint // the last readable entry
 	lose := func(upTo uint64) {
-		// Count only the entries from the highest record index on as lost. Earlier entries have already been
-		// applied.
+		// Entries before r.highest, the highest index of any record, have already been applied. Count only the
+		// entries from that index on as lost.
 		if from := max(last+1, r.highest); from <= upTo {
 			r.LostChanges += int(upTo - from + 1)
 		}

@@ -28,7 +28,7 @@ func (d badSectors) Get(k Key) (Record, error) {
 func (d badSectors) Put(k Key, r Record) (Sync, error) {
 	delete(d.bad, k)
 	_, err := d.disk.Put(k, r)
-	// Return no Sync to wait for, because the tests decide when the disk syncs.
+	// Return no Sync to wait for, because the test itself decides when the disk syncs.
 	return nil, err
 }
 
@@ -70,8 +70,8 @@ func TestRecoverRefusesNewLearner(t *testing.T) {
 	require.ErrorIs(t, err, ErrNeverSynced)
 }
 
-// The test damages each log entry in turn, and also the Raft state. In every case all other changes survive, and the
-// report counts the lost change.
+// The test damages each log entry in turn, and also the Raft state. In every case all other changes survive, and
+// Recovery.LostChanges counts the change that may be lost.
 func TestRecoverPastDamage(t *testing.T) {
 	const changes, applied, capacity = 6, 3, 128
 	for damaged := range changes + 1 {
@@ -88,7 +88,7 @@ func TestRecoverPastDamage(t *testing.T) {
 					bad = reservedKey(d.now[key].Index % capacity)
 				}
 			}
-			// Simulate a power failure that has undone the effects of these changes.
+			// Simulate a power failure that has undone the effects of the last changes. Their log entries remain.
 			for i := applied; i < changes; i++ {
 				require.NoError(t, d.Erase(Key{byte(i + 1)}))
 			}

@@ -9,8 +9,8 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// A member retries its proposals and reads, because messages and leaders get lost. Each proposal must nevertheless
-// be applied at most once (compare client sessions; thesis, section 6.3).
+// A member retries its proposals and reads, because messages can be lost and leaders can fail. Each proposal must
+// nevertheless be applied at most once (compare client sessions; thesis, section 6.3).
 //
 // Each proposal carries a term. Only the leader of that term accepts the proposal, and it does so at most once. If
 // the proposer applies an entry of a later term without having seen its proposal, the proposal can never be
@@ -48,13 +48,13 @@ type requests struct {
 	inFlight  bool   // whether the latest round is still unanswered
 	changing  bool   // whether a membership change has been proposed and is not yet in the log
 
-	// The leader keeps the IDs of accepted proposals in two sets: accepted has the recent IDs, and old has the IDs
-	// from the period before.
-	term          uint64 // the term in which these proposals were accepted
+	// The leader keeps the IDs of accepted proposals in two sets. New IDs go into r.accepted. Every rememberTicks,
+	// that set replaces r.old, whose IDs expire.
+	term          uint64 // the term in which the proposals in the two sets were accepted
 	accepted, old map[uint64]struct{}
-	rotated       int    // the latest tick at which the IDs were moved from accepted to old
-	oldEnd        uint64 // upper bound for the log indexes of the proposals in the set old
-	forgotten     uint64 // upper bound for the log indexes of the expired proposals
+	rotated       int    // the latest tick at which r.accepted became r.old
+	oldEnd        uint64 // upper bound for the log indexes of the proposals in r.old
+	forgotten     uint64 // upper bound for the log indexes of the proposals whose IDs have expired
 	uncommitted   int64  // bytes of the accepted proposals that are not applied yet
 }
 
@@ -85,7 +85,7 @@ func (m *Member) Cancel(id uint64) {
 	r.reads = slices.DeleteFunc(r.reads, func(r *read) bool { return r.id == id })
 }
 
-// forward sends a proposal to the leader, unless the proposal could then be applied twice.
+// forward sends a proposal to the leader, unless sending it now could cause it to be applied twice.
 func (m *Member) forward(p *proposal) error {
 	s := m.raft.BasicStatus()
 	if p.term == 0 || p.term < m.log.applied.term {
@@ -93,9 +93,9 @@ func (m *Member) forward(p *proposal) error {
 	}
 	switch {
 	case p.term != s.GetTerm() || s.Lead == raft.None:
-		return nil // The method retry sends the proposal later.
+		return nil // Member.retry sends the proposal later.
 	case s.Lead == m.id && !m.requests.remembers(p.term, m.log.applied.index):
-		return nil // The method retry sends the proposal later.
+		return nil // Member.retry sends the proposal later.
 	case s.Lead == m.id:
 		return m.accept(p.term, p.data)
 	}
@@ -113,9 +113,10 @@ func (m *Member) accept(term uint64, data []byte) error {
 	if s.RaftState != raft.StateLeader || s.GetTerm() != term || m.log.last()-m.log.applied.index > m.log.capacity/2 {
 		return nil
 	}
-	// Accept no proposal while a membership change is waiting to be applied. Otherwise an election could deadlock: a
-	// promoted learner that does not know of its promotion yet could have a longer log than a leader that has lost
-	// its last entries in a crash. Neither of the two could then be elected.
+	// Accept no proposal while a membership change is waiting to be applied. Otherwise an election could deadlock.
+	// Suppose that the leader promotes a learner, sends it more entries, and then loses those entries in a crash. The
+	// learner has the longer log, so it does not vote for the former leader. But the learner does not know of its
+	// promotion yet, so it does not campaign either.
 	if r.changing || m.log.lastChange > m.log.applied.index || m.log.applied.term != term {
 		return nil
 	}
@@ -143,7 +144,7 @@ func (m *Member) accept(term uint64, data []byte) error {
 	return ignoreBenign(err)
 }
 
-// expire drops the IDs of old accepted proposals, to bound the leader's memory use. The parameter last is the index
+// expire drops the IDs of old accepted proposals, to bound the leader's memory use. The second argument is the index
 // of the last entry in the log.
 func (r *requests) expire(tick int, last uint64) {
 	if tick-r.rotated < rememberTicks {
@@ -154,9 +155,9 @@ func (r *requests) expire(tick int, last uint64) {
 	r.oldEnd, r.forgotten = last, r.oldEnd
 }
 
-// remembers reports whether the leader of the given term would recognize a repeated proposal as a duplicate. The
-// parameter applied is the applied index of the proposer. A member never repeats a proposal that it has applied, so
-// the leader only has to remember the proposals after that index.
+// remembers reports whether the leader of the given term would recognize a repeated proposal as a duplicate. The last
+// argument is the proposer's applied index. A member never repeats a proposal that it has applied, so the leader only
+// has to remember the proposals after that index.
 func (r *requests) remembers(term, applied uint64) bool {
 	return r.term != term || applied >= r.forgotten
 }

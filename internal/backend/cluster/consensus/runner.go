@@ -30,7 +30,7 @@ type Runner struct {
 	events     chan func(*Member) // functions for the member's goroutine to run
 	writes     chan Write         // writes that are waiting for their sync
 	written    chan Write         // writes that have been synced
-	installing ctxlock.Mutex      // admits one incoming snapshot part at a time
+	installing ctxlock.Mutex      // ensures that only one incoming snapshot part is installed at a time
 	ctx        context.Context    // canceled when the member stops
 	cancel     context.CancelCauseFunc
 	goroutines sync.WaitGroup
@@ -45,8 +45,8 @@ type Runner struct {
 	held    []held                   // delayed answers, in the order of their log indexes
 }
 
-// held is a delayed answer to a proposal. The answer is delivered once the learners have stored the log up to the
-// proposal's index; see learnerIndex.
+// held is a delayed answer to a proposal. The answer is delivered once the learners have stored the log up to
+// held.index; see learnerIndex.
 type held struct {
 	index uint64
 	id    uint64
@@ -79,7 +79,7 @@ const (
 	// installStep is the number of snapshot records that the member's goroutine stores before it handles messages
 	// again.
 	installStep = 256
-	// markTimeout bounds the wait for the sync of the divergence mark.
+	// markTimeout bounds the wait for the sync of the record that Member.diverge writes.
 	markTimeout = 10 * time.Second
 )
 
@@ -113,7 +113,7 @@ func (r *Runner) stop(cause error) { r.cancel(fmt.Errorf("%w: %w", ErrStopped, c
 // member's records differ from the records of the majority. It returns an error if the member has already stopped
 // for another reason.
 func (r *Runner) Diverged(reason string) error {
-	// The error of post can be ignored, because Runner.Err reports any failure.
+	// The error from r.post can be ignored, because Runner.Err reports any failure.
 	_ = r.post(r.ctx, func(m *Member) { m.do(func() error { return m.diverge(reason) }) })
 	r.goroutines.Wait()
 	if err := r.Err(); !errors.Is(err, ErrDiverged) {
@@ -122,9 +122,9 @@ func (r *Runner) Diverged(reason string) error {
 	return nil
 }
 
-// RequireEntry stops the member with ErrLostEntries if its log ends before index. The index comes from other
-// members, which know that this member once applied that entry. Call RequireEntry before the member receives any
-// message.
+// RequireEntry stops the member with ErrLostEntries if its log ends before index. The caller gets the index from
+// other members, which remember that this member once applied the entry with that index. Call RequireEntry before the
+// member receives any message.
 func (r *Runner) RequireEntry(ctx context.Context, index uint64) error {
 	return r.Do(ctx, func(m *Member) error {
 		m.do(func() error {
@@ -149,9 +149,9 @@ func (r *Runner) Done() <-chan struct{} { return r.ctx.Done() }
 // Err returns nil while the member runs, and then an error that wraps ErrStopped and the cause.
 func (r *Runner) Err() error { return context.Cause(r.ctx) }
 
-// Change commits changes to different records as one entry, and returns the outcome of each. After ErrTooLarge nothing
-// has changed. After ErrUnknownOutcome, ErrStopped, or the end of ctx, the changes may have been applied or may still
-// be.
+// Change commits changes to different records as one entry, and returns the outcome of each. If it returns
+// ErrTooLarge, nothing has changed. If it returns ErrUnknownOutcome or ErrStopped, or if ctx ends, the changes may
+// have been applied already, or may be applied later.
 func (r *Runner) Change(ctx context.Context, changes ...Change) ([]Outcome, error) {
 	a := r.call(ctx, func(m *Member, id uint64) error { return m.Propose(id, changes...) })
 	for _, o := range a.outcomes {
@@ -168,8 +168,8 @@ func (r *Runner) ReadBarrier(ctx context.Context) error {
 }
 
 // ReadBarrierAsOf waits until the local records include every change that was acknowledged before t, and until reads
-// of these records are monotonic. It skips the round trip if a Change or ReadBarrier that started after t has
-// succeeded. This is not a lease: the clock only orders events within this process.
+// of these records are monotonic. It skips the round trip to the leader if a call of Change or ReadBarrier started
+// after t and has succeeded. This is not a lease: the clock only orders events within this process.
 func (r *Runner) ReadBarrierAsOf(ctx context.Context, t time.Time) error {
 	if c := r.confirmed.Load(); c != nil && c.After(t) && r.member.inOrder(r.Status().Applied) && r.ctx.Err() == nil {
 		return nil
@@ -238,7 +238,8 @@ func (r *Runner) InstallSnapshotPart(ctx context.Context, p SnapshotPart) error 
 		return err
 	}
 	return r.Do(ctx, func(m *Member) error {
-		// Log entries have changed the records during the scan, so install the whole part again with a new scan.
+		// If log entries were applied during the scan, the list of obsolete keys may be out of date. In that case,
+		// install the whole part again with a new scan.
 		if m.log.applied.index != applied {
 			return m.InstallSnapshotPart(p)
 		}
@@ -342,7 +343,7 @@ func (r *Runner) run() {
 	}
 }
 
-// syncDivergenceMark waits until the divergence mark is durable, after the member has diverged. If the sync fails,
+// syncDivergenceMark waits until the record that Member.diverge has written, if any, is durable. If the sync fails,
 // the member detects the conflict again after its next start.
 func (r *Runner) syncDivergenceMark() {
 	if sync := r.member.divergenceSync; sync != nil {
@@ -434,6 +435,6 @@ func (r *Runner) sendPart(task *SnapshotTask) {
 	if err == nil {
 		err = r.network.SendSnapshotPart(r.ctx, task.To, part)
 	}
-	// The error can be ignored, because post fails only after the member has stopped.
+	// The error can be ignored, because r.post fails only after the member has stopped.
 	_ = r.post(r.ctx, func(m *Member) { m.ReportSnapshot(task, err) })
 }

@@ -155,8 +155,8 @@ func TestRunner(t *testing.T) {
 	require.ErrorIs(t, err, context.Canceled)
 }
 
-// After a successful call, a read barrier for an earlier time needs no quorum. A barrier for a later time needs a
-// quorum, and so does any barrier while a snapshot is being installed.
+// After a successful call, ReadBarrierAsOf needs no quorum for a time before that call. It does need a quorum for a
+// later time, and for any time while a snapshot is being installed.
 func TestReadBarrierAsOf(t *testing.T) {
 	n := &network{runners: map[uint64]*Runner{}}
 	for id := range uint64(2) {

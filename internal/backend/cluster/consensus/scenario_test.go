@@ -9,8 +9,8 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// group runs members through a scripted scenario. Disks sync immediately, and a message is delivered if the function
-// in the field pass returns true for it.
+// group runs members through a scripted scenario. Disks sync immediately, and a message is delivered only if
+// group.pass returns true for it.
 type group struct {
 	t        *testing.T
 	disks    map[uint64]*disk
@@ -172,8 +172,9 @@ func TestTwoMembershipChangesInOneMessage(t *testing.T) {
 	}
 }
 
-// A leader accepts no proposals while a membership change is pending. If another leader has overwritten the change,
-// the change must not count as pending when the member that proposed it becomes the leader again.
+// A leader accepts no proposals while a membership change is pending. Here a leader proposes a change, a second
+// leader overwrites that log entry, and then the first leader is elected again. The overwritten change must no longer
+// count as pending.
 func TestReplacedMembershipChangeDoesNotBlockProposals(t *testing.T) {
 	g := newGroup(t, 1, 2, 3)
 	g.elect(1)
@@ -200,8 +201,9 @@ func TestReplacedMembershipChangeDoesNotBlockProposals(t *testing.T) {
 	require.True(t, g.results[77], "no change in five minutes; the leader waits for entry %d, and its log ends at %d", old.log.lastChange, old.log.last())
 }
 
-// A ReadIndex response that was addressed to the previous run of a member must not release a read. Rounds start at
-// a random number, so the scenario is repeated to cover both higher and lower rounds.
+// A member restarts, and then receives the response to a ReadIndex request that it sent before the restart. That
+// response must not complete a new read. The numbering of ReadIndex requests starts at a random value, so the
+// scenario is repeated to cover old numbers both above and below the new ones.
 func TestReadIndexResponseFromBeforeRestart(t *testing.T) {
 	stale := 0
 	for range 40 {
@@ -239,8 +241,8 @@ func TestReadIndexResponseFromBeforeRestart(t *testing.T) {
 	require.Zero(t, stale, "of 40 reads missed a change that was acknowledged before they began")
 }
 
-// A member is suspended after sending a proposal, and repeats the proposal when the leader no longer remembers the
-// proposal's ID. The proposal must still be applied only once.
+// A member sends a proposal and is then suspended. By the time it resumes and repeats the proposal, the leader has
+// forgotten the proposal's ID. The proposal must still be applied only once.
 func TestProposalOfSuspendedMemberIsAppliedOnce(t *testing.T) {
 	g := newGroup(t, 1, 2, 3)
 	g.elect(1)

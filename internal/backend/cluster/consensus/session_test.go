@@ -10,8 +10,8 @@ import (
 )
 
 // session is a client that keeps reading a member's records after one successful request, as Runner.ReadBarrierAsOf
-// allows. Each read must see the state after some entry. That entry must be at least as new as every entry that was
-// applied when the request began, and at least as new as the state that the session's previous read saw.
+// allows. Each read must see the records as they were at some log index. That index must not be below any index that
+// was applied when the request began, and must not decrease from one read to the next.
 type session struct {
 	member *Member
 	at     uint64 // the lowest log index that is consistent with the session's reads so far
@@ -19,7 +19,8 @@ type session struct {
 
 func (s *session) begin(r *request) { *s = session{r.member, r.known} }
 
-// replay computes the expected state after each entry that m has applied before any other member.
+// replay extends w.states, the expected records after each log index, with the entries that m is the first member to
+// apply.
 func (w *world) replay(m *Member) {
 	for index := uint64(len(w.states)); index <= m.log.applied.index && w.violation == ""; index++ {
 		// Look the entry up in the cache, because its slot on disk may already have been reused.

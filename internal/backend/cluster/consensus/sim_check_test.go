@@ -40,7 +40,8 @@ func (w *world) round() {
 	}
 }
 
-// settle ends all faults, and waits until the members agree and have answered all requests.
+// settle ends all faults, and runs the simulation until the members have applied the same log and have answered all
+// requests. It returns false if that takes too long.
 func (w *world) settle() bool {
 	w.heal()
 	for range 2000 {

@@ -95,7 +95,7 @@ func (d *disk) crash(n int) {
 	d.now, d.changes = maps.Clone(d.stable), nil
 }
 
-// synced is the Sync for the first upTo writes of a disk.
+// synced is a Sync that is done once the first upTo writes of a disk are durable.
 type synced struct {
 	disk *disk
 	upTo int

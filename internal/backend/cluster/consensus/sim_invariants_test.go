@@ -8,8 +8,9 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
-// Clients see a violation of these invariants only after a long chain of further faults, which random events rarely
-// produce. The tests in scenario_test.go script such chains.
+// A violation of the invariants in this file becomes visible to clients only after a long chain of further faults,
+// which random events rarely produce. The simulation therefore checks the invariants directly. The tests in
+// scenario_test.go script such chains of faults.
 
 // checkConfigurationLag checks a member that has just started. The member must know that every membership change in
 // its log is committed, except for the newest change. A member that is two configurations behind could form a second

@@ -10,10 +10,11 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// A planted bug disables one safeguard without changing the product code. The simulation must find every planted
-// bug. That shows that its faults and checks are strong enough to notice when the safeguard is missing.
+// A planted bug is a deliberate fault that disables one safeguard, without changing the product code. The simulation
+// must find every planted bug. That shows that the simulation's faults and checks are strong enough to notice when a
+// safeguard is missing.
 
-// Bugs that ordinary faults reveal.
+// plantedBugs names the deliberate bugs that the simulation must find without rolling back disks.
 var plantedBugs = []string{
 	"lying disk", "restored backup", "no index", "reads without a majority", "session during a snapshot", "session without an answer",
 	"leader accepts duplicates", "proposals ignore the term",
@@ -22,7 +23,7 @@ var plantedBugs = []string{
 	"replaced membership change stays pending", "leader forgets proposals",
 }
 
-// Bugs that only rolled-back disks reveal.
+// plantedRollbackBugs names the deliberate bugs that the simulation can find only by rolling back disks.
 var plantedRollbackBugs = []string{"no summaries", "epochs without IDs", "history is not stored"}
 
 func TestSimulationFindsPlantedBugs(t *testing.T) {

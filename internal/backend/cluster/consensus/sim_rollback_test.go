@@ -13,8 +13,8 @@ import (
 // Rolling back disks breaks Raft's assumptions, so acknowledged writes can be lost and histories are not
 // linearizable. The remaining guarantee is that members which serve reads together have the same records.
 
-// rollBack sometimes saves an image of a server's disk, and sometimes restores a random subset of the servers from
-// their images. During a restore, the other servers may have an outage.
+// rollBack randomly does one of two things, or nothing. It saves a copy of the given server's disk, or it restores a
+// random subset of all servers from their saved copies. During a restore, the other servers may have an outage.
 func (w *world) rollBack(s *server) {
 	switch n := w.rng.IntN(5000); {
 	case n < 10:

@@ -21,13 +21,13 @@ type server struct {
 	member      *Member  // nil while the server is down
 	writes      []Write
 	session     session
-	image       map[Key]Record // an earlier state of the disk
+	image       map[Key]Record // a saved copy of the disk, for rollBack
 	partitioned bool
-	// legacy simulates an older release by removing the summaries and histories from the server's messages.
+	// legacy simulates an older release: the log summaries and the epochs are removed from the server's messages.
 	legacy     bool
 	stopped    error  // why the member has stopped after a rollback
-	served     bool   // whether the member has answered finalRead
-	lastChange uint64 // used only by a planted bug
+	served     bool   // whether the member has completed the read with the ID finalRead
+	lastChange uint64 // used only by the planted bug "replaced membership change stays pending"
 }
 
 // flight is a snapshot part on its way to another server.
@@ -51,11 +51,11 @@ type request struct {
 type world struct {
 	t               *testing.T
 	rng             *rand.Rand
-	plant           string // name of the planted bug, if any
-	rollbacks       bool   // whether disks are restored from earlier images
+	plant           string // name of the deliberate bug that is enabled, if any; see plantedBugs
+	rollbacks       bool   // whether disks are rolled back to earlier copies
 	fixedMembership bool
 	churn           bool // whether the membership changes often
-	faulty          bool // whether faults are injected; false after the method heal
+	faulty          bool // whether faults are injected; world.heal clears it
 
 	now      int64
 	servers  []*server
@@ -67,11 +67,11 @@ type world struct {
 	// abandoned holds the writes whose clients got no answer.
 	abandoned []*request
 
-	states    []map[Key]value  // the expected records after each index
-	inputs    map[uint64]input // by request ID
+	states    []map[Key]value  // the expected records after each log index
+	inputs    map[uint64]input // the input of each request, by request ID
 	applied   map[uint64]bool  // IDs of the proposals in the committed log
 	history   []porcupine.Operation
-	members   []*server // the final configuration
+	members   []*server // the servers in the final Raft configuration
 	violation string    // the first violation found
 
 	// These counters show that a run has exercised the code under test.
@@ -161,8 +161,8 @@ func (w *world) crash(s *server) {
 }
 
 // restart replaces a member with a new instance at once, as happens after the repair of a record. The connections
-// survive, so the new instance can receive delayed messages for the old instance while it handles a client's first
-// request.
+// survive the restart. The new instance can therefore receive delayed messages that were meant for the old instance,
+// even while it handles a client's first request.
 func (w *world) restart(s *server, client int) {
 	if s.member == nil {
 		return
@@ -182,8 +182,8 @@ func (w *world) restart(s *server, client int) {
 	}
 }
 
-// failed handles the error of a member, and reports whether there was one. If the disk is broken, the server
-// crashes, and the disk works again afterwards.
+// failed handles an error that a member has returned, and reports whether err is not nil. If the cause is a broken
+// disk, the server crashes, and the disk works again afterwards.
 func (w *world) failed(s *server, err error) bool {
 	if errors.Is(err, errBroken) {
 		w.crash(s)
@@ -202,7 +202,7 @@ func (w *world) failed(s *server, err error) bool {
 	return err != nil
 }
 
-// advance advances a member and performs its work.
+// advance calls Member.Advance on a server's member, and performs the returned work.
 func (w *world) advance(s *server) {
 	if s.member == nil {
 		return
@@ -329,7 +329,8 @@ func (w *world) deliver(n int) {
 // maxEchoes limits how many delivered messages are kept in order to be delivered again later.
 const maxEchoes = 64
 
-// advanceFlight moves a snapshot part one stage further: it is read, sealed, and then delivered or lost.
+// advanceFlight moves a snapshot part to its next stage. The stages are SnapshotTask.Read, Member.SealSnapshotPart,
+// and finally the delivery or loss of the part.
 func (w *world) advanceFlight(n int) {
 	f := w.flights[n]
 	from, to := w.servers[f.from.id-1], w.servers[f.task.To-1]
@@ -438,7 +439,7 @@ func (w *world) step() {
 			w.advanceFlight(w.rng.IntN(len(w.flights)))
 		}
 	case n < 9935:
-		// Simulate a pause of minutes between two messages.
+		// Simulate a pause of minutes, during which the member forgets the IDs of old proposals.
 		if s.member != nil {
 			s.member.requests.expire(s.member.requests.rotated+rememberTicks, s.member.log.last())
 		}

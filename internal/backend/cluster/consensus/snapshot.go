@@ -14,7 +14,8 @@ import (
 // entries that it already reflects.
 //
 // The parts of a snapshot go straight into the recipient's records. The MsgSnap that follows them carries only the
-// index, the configuration, and the history. This file has the recipient's side, and transfer.go the leader's.
+// index, the configuration, and the history of epochs. This file implements the recipient's side; transfer.go
+// implements the leader's side.
 
 // SnapshotPart holds records of the leader, in the order of their keys.
 type SnapshotPart struct {
@@ -23,8 +24,8 @@ type SnapshotPart struct {
 	From, To Key
 	Last     bool
 	// Index is the leader's applied index before it read the records. The recipient removes each local record in the
-	// key range that is older than Index and is not included in the part. An incremental part has the Index 0, so it
-	// removes nothing.
+	// key range that is older than Index and is not included in the part. A part that contains only recently changed
+	// records has an Index of 0, so it removes nothing.
 	Index   uint64
 	Keys    []Key
 	Records []Record
@@ -98,8 +99,8 @@ func obsoleteKeys(records Records, p *SnapshotPart) (obsolete []Key, err error) 
 
 func compareKeys(a, b Key) int { return bytes.Compare(a[:], b[:]) }
 
-// installPart stores the records of a part, starting at the position in the parameter first, and replaces the
-// obsolete local records with tombstones. The caller has already stored the preceding records with storeRecords.
+// installPart stores p.Records[first:], and replaces the obsolete local records with tombstones. The caller has
+// already stored p.Records[:first] with storeRecords.
 func (m *Member) installPart(p *SnapshotPart, first int, obsolete []Key) error {
 	c, err := m.storeRecords(p, first, len(p.Keys))
 	if err != nil {
@@ -114,8 +115,7 @@ func (m *Member) installPart(p *SnapshotPart, first int, obsolete []Key) error {
 	return nil
 }
 
-// storeRecords stores the records of a part whose positions are in the range [first, end). It returns the part's
-// context.
+// storeRecords stores p.Records[first:end], and returns the decoded p.Context.
 func (m *Member) storeRecords(p *SnapshotPart, first, end int) (partContext, error) {
 	c, err := m.checkPart(p)
 	if err != nil {
@@ -149,7 +149,7 @@ func (m *Member) storeIfNewer(k Key, r Record) error {
 	return m.log.records.Apply(k, r, false)
 }
 
-// checkPart returns the context of a part, or the reason why the part must not be installed.
+// checkPart returns the decoded p.Context, or an error that says why the part must not be installed.
 func (m *Member) checkPart(p *SnapshotPart) (c partContext, err error) {
 	refuse := func(reason string) (partContext, error) { return c, fmt.Errorf("%w: %s", errPartRefused, reason) }
 	if m.failed != nil {
@@ -169,8 +169,8 @@ func (m *Member) checkPart(p *SnapshotPart) (c partContext, err error) {
 		return refuse("it is older than this member's checkpoint")
 	case len(p.Context) == 0:
 	case c.leader != s.Lead || c.term != s.GetTerm() || c.term != m.log.state.hard.GetTerm() || m.peer(c.leader).contradicts:
-		// Accept parts only from the current leader, because this member has compared its history with that leader's
-		// history.
+		// Accept parts only from the current leader, because this member has checked that the current leader's log
+		// agrees with its own.
 		return refuse("its sender is not this member's leader")
 	case c.parts > 0 && c.transferPosition != m.received, c.base > m.log.applied.index:
 		// Installed parts are not synced to disk, so parts that arrived before a restart may have been lost.
@@ -181,8 +181,8 @@ func (m *Member) checkPart(p *SnapshotPart) (c partContext, err error) {
 
 // hasAllParts reports whether every part that a MsgSnap relies on has been installed since this member started.
 func (m *Member) hasAllParts(msg *pb.Message) bool {
-	// An empty context means that the leader runs an older release, which does not count parts. There is nothing to
-	// check in that case.
+	// An empty msg.Context means that the leader runs an older release, which does not count parts. There is nothing
+	// to check in that case.
 	return len(msg.GetContext()) == 0 || bytes.Equal(msg.GetContext(), m.received.encode())
 }
 

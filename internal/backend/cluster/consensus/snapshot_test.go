@@ -18,7 +18,7 @@ func numbered(i int) (k Key) {
 	return k
 }
 
-// hooked is a network that calls the function in its field before whenever a snapshot part is about to be sent.
+// hooked is a network that calls hooked.before whenever a snapshot part is about to be sent.
 type hooked struct {
 	*network
 	before func(SnapshotPart)
@@ -51,7 +51,7 @@ func filled(n int) *memory {
 type slowSync struct {
 	*memory
 	takes  *atomic.Int64
-	synced *atomic.Uint64 // index of the last entry
+	synced *atomic.Uint64 // the highest log index that has been synced
 }
 
 type syncFunc func(context.Context) error
@@ -98,8 +98,8 @@ func TestSingleVoterWaitsForResponsiveLearner(t *testing.T) {
 	})
 }
 
-// A leader is suspended between two snapshot parts and resumes hours later. The remaining part must not restore a
-// record that was removed in the meantime.
+// A leader is suspended just before it sends the last part of a snapshot, and resumes after another leader has taken
+// over. The delayed part must not restore a record that was removed in the meantime.
 func TestSnapshotPartFromDeposedLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &network{runners: map[uint64]*Runner{}}
@@ -152,8 +152,9 @@ func TestSnapshotPartFromDeposedLeader(t *testing.T) {
 	})
 }
 
-// A snapshot transfer finishes even if more entries are appended during the transfer than fit into the log. Here the
-// log has room for 64 entries, a snapshot takes two seconds, and 50 entries arrive in each second.
+// A snapshot transfer finishes, and sends every record only once, even if entries keep being appended during the
+// transfer. Here the log has room for 64 entries, each snapshot part takes one second, and 50 entries arrive in each
+// second.
 func TestSnapshotConvergesUnderLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &network{runners: map[uint64]*Runner{}}

@@ -18,7 +18,8 @@ type Status struct {
 	AppliedTerm uint64 // term of the last applied entry
 
 	// InstallingSnapshot reports whether the member has stored parts of a snapshot, and has not yet applied the log
-	// up to their index. Until then, its records are a mix of older and newer states. The flag survives a restart.
+	// up to the newest entry that those parts may reflect. Until then, its records are a mix of older and newer
+	// states. The flag survives a restart.
 	InstallingSnapshot bool
 
 	// Conflicts lists the members whose logs have contradicted this member's in the last five seconds. Their
@@ -26,13 +27,13 @@ type Status struct {
 	Conflicts []uint64
 
 	// Voters and Learners are the applied configuration. In a joint configuration, Voters are the new voters,
-	// Outgoing are the old ones, and Learners includes the old voters that are being demoted. Otherwise Outgoing
-	// is empty.
+	// Outgoing are the old ones, and Learners includes the old voters that are being demoted. Outside a joint
+	// configuration, Outgoing is empty.
 	Voters, Outgoing, Learners []uint64
 
-	// SinceLeaderContact is the time since this member last accepted a message from a leader. If the member has
-	// never accepted such a message, it is the time since the member started. It is 0 on the leader. Unlike
-	// Runner.Leaderless, it does not advance while the member is blocked on its disk.
+	// SinceLeaderContact is the time since this member last accepted a message from a leader. If the member has never
+	// accepted such a message, it is the time since the member started. The value is 0 on the leader. Unlike
+	// Runner.Leaderless, the value does not advance while the member is blocked on its disk.
 	SinceLeaderContact time.Duration
 
 	// Progress has an element for each member, including the leader, in the order of their IDs. It is nil unless

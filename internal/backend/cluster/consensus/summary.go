@@ -5,8 +5,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// summary describes the log of a message's sender. It travels in a protobuf field that Raft's schema does not
-// define, so versions without summaries ignore it.
+// summary describes the log of a message's sender, so that the recipient can detect that their logs have diverged. It
+// travels in a protobuf field that Raft's schema does not define, so older releases ignore it.
 type summary struct {
 	flags  summaryFlags
 	term   uint64
@@ -24,27 +24,29 @@ const (
 	// abridged means that the summary contains only the newest epoch, because the sender believes that the
 	// recipient's log has that epoch too.
 	abridged
-	// objection means that the recipient's previous message contradicted the sender's log.
+	// objection means that the sender has found a contradiction between its own log and the log summary in the
+	// recipient's previous message.
 	objection
-	// verdict means that the sender is a leader and has kept a quorum without the recipient since their logs were
-	// found to conflict.
+	// verdict tells the recipient to stop. It means that the sender is a leader, and has kept a quorum without the
+	// recipient since their logs were found to conflict.
 	verdict
 )
 
-// summaryField is the number of the protobuf field. An incompatible encoding must use another number.
+// summaryField is the number of the protobuf field that carries the log summary in a Raft message. An incompatible
+// encoding must use another number.
 const summaryField protowire.Number = 1000
 
 func (s *summary) has(f summaryFlags) bool { return s.flags&f != 0 }
 
-// attachTo adds the summary to a message.
+// attachTo adds the log summary to a message, as an unknown protobuf field.
 func (s *summary) attachTo(msg *pb.Message) {
-	var buffer [64]byte // enough for an abridged summary
+	var buffer [64]byte // large enough for a summary with a single epoch
 	b := s.epochs.appendTo(appendNumbers(buffer[:0], uint64(s.flags), s.term, s.commit, s.last, s.voters))
 	field := protowire.AppendTag(make([]byte, 0, len(b)+8), summaryField, protowire.BytesType)
 	msg.ProtoReflect().SetUnknown(protowire.AppendBytes(field, b))
 }
 
-// summaryOf returns the summary of a message, and whether it has one.
+// summaryOf returns the log summary that is attached to a message, and whether the message has one.
 func summaryOf(msg *pb.Message) (s summary, ok bool, err error) {
 	for b := []byte(msg.ProtoReflect().GetUnknown()); len(b) > 0; {
 		number, kind, size := protowire.ConsumeField(b)
@@ -69,9 +71,9 @@ func (s *summary) contradicts(other *summary) bool {
 	return s.epochs.at(index).differs(other.epochs.at(index)) || s.epochs.reusesTerm(other.epochs)
 }
 
-// bindingIndex returns the index up to which this log must agree with the committed entries of the other log. If
-// this log belongs to a leader, the index covers the entire log, unless that leader is out of date (Leader
-// Completeness; thesis, section 3.6.1).
+// bindingIndex returns the index up to which the log that s describes must agree with the committed entries of the
+// other log. That is normally the commit index of s. If s comes from a leader whose term is not older than
+// other.term, it is the last index of s (Leader Completeness; thesis, section 3.6.1).
 func (s *summary) bindingIndex(other *summary) uint64 {
 	if s.leads(other.term) {
 		return s.last

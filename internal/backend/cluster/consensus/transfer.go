@@ -15,27 +15,29 @@ import (
 // only the records that changed during the pass before, until the recipient can continue from the log.
 
 const (
-	// partSize and maxPartRecords bound a part. A record that is larger than partSize is sent in a separate part.
-	// One part is in flight at a time, so a transfer advances by one part per round trip.
+	// partSize and maxPartRecords bound the size of a SnapshotPart. A record that is larger than partSize is sent in
+	// a separate part. One part is in flight at a time, so a transfer advances by one part per round trip.
 	partSize       = 4 << 20 // bytes
 	maxPartRecords = 4096
 	// maxChangedKeys bounds the memory of a transfer. If more records change during a pass, the next pass sends
 	// every record again.
 	maxChangedKeys = 1 << 18
-	// transferTicks is how long the leader waits for the recipient to catch up after a pass.
+	// transferTicks is how long the leader waits for the recipient to catch up after all parts of a snapshot pass
+	// have been delivered.
 	transferTicks = 30 * electionTicks
 )
 
-// transfer is the leader's state for one pass of a snapshot.
+// transfer is the leader's state for one pass of a snapshot. The first pass sends every record, and later passes send
+// the records that have changed in the meantime.
 type transfer struct {
 	transferPosition
 	to, term  uint64
-	startedAt uint64       // applied index when the first pass began
-	snapshot  *pb.Snapshot // applied position when this pass began
+	startedAt uint64       // the leader's applied index when the first pass began
+	snapshot  *pb.Snapshot // the leader's applied position when this pass began
 	base      uint64       // index of the previous pass's snapshot; 0 if this pass sends every record
 
 	next    Key              // the first unsent key; used only if this pass sends every record
-	pending []Key            // the unsent keys in order; used only if this pass is incremental
+	pending []Key            // the unsent keys, in order; used only if this pass sends just the changed records
 	changed map[Key]struct{} // keys that have changed since this pass began; nil if there are too many
 
 	sent     bool // whether all parts have been delivered
@@ -60,8 +62,8 @@ type SnapshotTask struct {
 	part     SnapshotPart
 }
 
-// Read reads about size bytes of records for the part. It may run concurrently with the member, so that a slow disk
-// does not delay heartbeats.
+// Read reads about size bytes of records into the snapshot part that the task sends. It may run concurrently with the
+// member, so that a slow disk does not delay heartbeats.
 func (t *SnapshotTask) Read(size int) error {
 	p := &t.part
 	*p = SnapshotPart{Last: true}
@@ -98,7 +100,8 @@ func (t *SnapshotTask) Read(size int) error {
 
 var errTransferEnded = errors.New("the snapshot is no longer needed")
 
-// SealSnapshotPart returns the part that a task has read. It fails if the transfer has ended in the meantime.
+// SealSnapshotPart returns the part that a task has read, after filling in SnapshotPart.Context. It fails if the
+// transfer has ended in the meantime.
 func (m *Member) SealSnapshotPart(task *SnapshotTask) (SnapshotPart, error) {
 	t := task.transfer
 	if !m.isCurrent(t) {
@@ -113,7 +116,7 @@ func (m *Member) SealSnapshotPart(task *SnapshotTask) (SnapshotPart, error) {
 	return task.part, nil
 }
 
-// ReportSnapshot ends a task. The error err is nil if the recipient has installed the part.
+// ReportSnapshot reports the result of a task. The caller passes a nil error if the recipient has installed the part.
 func (m *Member) ReportSnapshot(task *SnapshotTask, err error) {
 	m.do(func() error {
 		t := task.transfer
@@ -135,18 +138,19 @@ func (m *Member) ReportSnapshot(task *SnapshotTask, err error) {
 	})
 }
 
-// isCurrent reports whether the pass t was started in this member's current term as leader, and has not been
-// replaced by a newer pass.
+// isCurrent reports whether the transfer t is still valid: this member has started it as the leader of the current
+// term, and has not replaced it with a newer transfer.
 func (m *Member) isCurrent(t *transfer) bool {
 	return m.failed == nil && m.transfers[t.to] == t && m.IsLeader() && m.raft.BasicStatus().GetTerm() == t.term
 }
 
-// startPass begins a pass of a snapshot. It is incremental if the recipient has acknowledged the previous pass.
+// startPass begins a pass of a snapshot for the given recipient. If the recipient has acknowledged the previous pass,
+// the new pass sends only the records that have changed since then. Otherwise it sends every record.
 func (m *Member) startPass(to uint64) {
 	p, ok := m.progressOf(to)
 	if !ok || p.State != tracker.StateSnapshot {
-		// No snapshot is needed any more: since Raft asked for it, this member has stepped down or the recipient has
-		// caught up.
+		// The snapshot is no longer needed. After Raft asked for it, either this member has stepped down or the
+		// recipient has caught up.
 		return
 	}
 	t := &transfer{
@@ -168,7 +172,7 @@ func (m *Member) requestPart(t *transfer) {
 	})
 }
 
-// sendSnapshot sends the MsgSnap that ends a pass.
+// sendSnapshot sends the MsgSnap that tells the recipient that all parts of the transfer t have been sent.
 func (m *Member) sendSnapshot(t *transfer) {
 	t.resendAt = m.ticks + electionTicks
 	m.work.Send = append(m.work.Send, &pb.Message{
@@ -177,13 +181,15 @@ func (m *Member) sendSnapshot(t *transfer) {
 	})
 }
 
-// abortTransfer makes Raft probe the recipient again, and ask for a new snapshot if it still needs one.
+// abortTransfer drops the snapshot transfer to a member. Raft then probes that member again, and asks for a new
+// snapshot if the member still needs one.
 func (m *Member) abortTransfer(to uint64) {
 	delete(m.transfers, to)
 	m.raft.ReportSnapshot(to, raft.SnapshotFailure)
 }
 
-// markChanged records that an entry has changed a record.
+// markChanged notes that a log entry has changed the record with the key k, so that each snapshot transfer in
+// progress sends that record again in its next pass.
 func (m *Member) markChanged(k Key) {
 	for _, t := range m.transfers {
 		if len(t.changed) == maxChangedKeys {

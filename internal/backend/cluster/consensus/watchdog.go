@@ -26,7 +26,7 @@ func (w *watchdog) run(done <-chan struct{}) {
 		w.leaderless.Add(1)
 		w.busy.Add(1)
 		if n := w.syncing.Load(); n > 0 {
-			// The swap fails if the sync has just ended, which leaves the counter alone.
+			// If the sync has just ended, the swap fails and the counter stays at 0.
 			w.syncing.CompareAndSwap(n, n+1)
 		}
 	}

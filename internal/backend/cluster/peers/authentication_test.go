@@ -32,8 +32,8 @@ func sign(t *testing.T, template, parent *x509.Certificate, by ed25519.PrivateKe
 	return der, key
 }
 
-// invalidCertificates returns certificates that a peer could build without the secret, including certificates that
-// are derived from those that a member presents.
+// invalidCertificates returns certificates that a peer could build without the secret. Some of them are derived from
+// a real member's certificate.
 func invalidCertificates(t *testing.T, keys *Secrets) map[string]tls.Certificate {
 	t.Helper()
 	member := keys.creds.Load().config.Certificates[0]

@@ -15,14 +15,14 @@ import (
 )
 
 const (
-	// connectTimeout bounds the TLS handshake. Resolving and connecting get twice as long, because the first name
-	// server may be unreachable.
+	// connectTimeout bounds the TLS handshake. Resolving the name and opening the TCP connection get twice that time,
+	// because the first name server may be unreachable.
 	connectTimeout = 5 * time.Second
-	// clientIdle is shorter than stallTimeout and idleTimeout, so that the server never closes a connection that the
-	// client is about to reuse.
+	// clientIdle is how long a client keeps an idle connection. It is shorter than stallTimeout and idleTimeout, so
+	// that the server never closes a connection that the client is about to reuse.
 	clientIdle   = 30 * time.Second
 	maxPerMember = 32       // maximum connections to one member; further calls wait
-	writeBuffer  = 64 << 10 // maximum bytes of messages that are sent together
+	writeBuffer  = 64 << 10 // size of a connection's write buffer, which bounds a batch of messages, in bytes
 	maxReason    = 500      // maximum bytes that are read from an error response
 )
 
@@ -38,11 +38,12 @@ type Client struct {
 	self    func() Greeting
 
 	mu    sync.Mutex
-	creds *tlsCredentials // the credentials that were used to create the field http
+	creds *tlsCredentials // the credentials with which c.http was created
 	http  *http.Transport
 }
 
-// NewClient returns a client. It calls the function self to get the greeting of each request.
+// NewClient returns a client. For each request, the client calls the given function to get the Greeting that
+// identifies this process.
 func NewClient(secrets *Secrets, self func() Greeting) *Client {
 	return &Client{secrets: secrets, self: self}
 }
@@ -63,8 +64,9 @@ type SizedBody struct {
 }
 
 // Call sends a request to an address: a POST if there is a body, and otherwise a GET. The path may include a query.
-// The caller must close the body of the response. Errors name the address, and are a *ResponseError if the status is
-// not 2xx. The call fails if the peer stalls for a minute; ctx bounds the whole call, including the response body.
+// The caller must close the body of the response. Every error includes the address. If the status is not 2xx, the
+// error is a *ResponseError. The call fails if the peer stalls for a minute; ctx bounds the whole call, including the
+// response body.
 func (c *Client) Call(ctx context.Context, address, path string, body io.Reader) (*http.Response, error) {
 	return c.call(ctx, 0, address, path, body)
 }
@@ -86,9 +88,9 @@ func (c *Client) call(ctx context.Context, to uint64, address, path string, body
 	if to != 0 {
 		r.Header.Set(toHeader, strconv.FormatUint(to, 16))
 	}
-	// The Expect header lets a refusal arrive before the body is sent, but it costs a round trip. Omit the header
-	// for chunks and snapshot parts. They go to a known member, and a refusal by that member already shows on the
-	// stream of Raft messages.
+	// The Expect header lets the server refuse a request before the body is sent, but it costs a round trip. Omit the
+	// header for chunks and snapshot parts. They go to a known member, and if that member refuses this process, the
+	// stream of Raft messages to it fails too and reveals the refusal.
 	if isTransfer := to != 0 && r.ContentLength > 0; body != nil && body != http.NoBody && !isTransfer {
 		r.Header.Set("Expect", "100-continue")
 	}

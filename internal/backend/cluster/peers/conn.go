@@ -5,8 +5,7 @@ import (
 	"time"
 )
 
-// conn is a connection whose writes fail after stallTimeout. If the boolean field named reads is true, read calls
-// have the same timeout.
+// conn is a connection whose writes fail after stallTimeout. If conn.reads is true, Read has the same timeout.
 type conn struct {
 	net.Conn
 	reads bool

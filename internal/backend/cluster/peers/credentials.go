@@ -23,8 +23,8 @@ type tlsCredentials struct {
 	replaced    chan struct{} // closed when the secrets change
 }
 
-// newCredentials derives a certificate authority from each secret, and signs a new key of this process with each of
-// them.
+// newCredentials derives a certificate authority from each secret. It generates a key for this process, and has each
+// authority sign a certificate for that key.
 func newCredentials(secrets []string) (*tlsCredentials, error) {
 	public, private, err := ed25519.GenerateKey(nil)
 	if err != nil {
@@ -72,8 +72,8 @@ func (r *tlsCredentials) equals(other *tlsCredentials) bool {
 func (r *tlsCredentials) verify(state tls.ConnectionState) error {
 	certs := state.PeerCertificates
 	for _, c := range certs[:min(len(certs), maxSecrets)] {
-		// Consider only certificates for the same key as the first certificate. TLS proves that the peer owns only
-		// that key, and certificates for other keys could have been copied.
+		// Consider only certificates that have the same key as the first certificate. The TLS handshake proves that
+		// the peer owns that key, but not any other key, so the other certificates could have been copied.
 		if !bytes.Equal(c.RawSubjectPublicKeyInfo, certs[0].RawSubjectPublicKeyInfo) {
 			continue
 		}

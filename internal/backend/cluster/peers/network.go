@@ -27,10 +27,11 @@ const (
 	// ignore it.
 	contextParameter = "context"
 
-	// A stream drops messages when its queue has reached one of these limits.
+	// maxQueue and maxQueueBytes limit the send queue of a message stream. The stream drops further messages when its
+	// queue has reached either limit.
 	maxQueue      = 4096 // messages
 	maxQueueBytes = 32 << 20
-	// maxMessage is the size of the largest entry with its framing, in bytes.
+	// maxMessage is the size limit for a message, in bytes. It allows for the largest log entry and its framing.
 	maxMessage = consensus.MaxEntrySize + 2<<20
 	// largeMessage is the size in bytes above which a message would delay heartbeats on a slow link.
 	largeMessage = 2 << 20
@@ -40,7 +41,8 @@ const (
 	keepaliveInterval = time.Second
 	streamTimeout     = 5 * time.Second
 
-	minBackoff = 50 * time.Millisecond // bounds of the exponential backoff between connection attempts
+	// minBackoff and maxBackoff bound the exponential backoff between connection attempts.
+	minBackoff = 50 * time.Millisecond
 	maxBackoff = time.Second
 )
 
@@ -71,12 +73,12 @@ type member struct {
 	ctx    context.Context // canceled when the member is removed or its address changes
 	cancel context.CancelFunc
 	main   *stream
-	// bulk is a second stream. It is opened for the first large message, and carries all log entries from then on.
-	// Heartbeats therefore do not wait behind a large entry, and entries stay in order.
+	// bulk is a second stream, which is opened as soon as a message exceeds largeMessage. From then on it carries all
+	// log entries. Heartbeats therefore do not wait behind a large entry, and entries stay in order.
 	bulk atomic.Pointer[stream]
 }
 
-// stream is a queue of messages with the connection that drains it.
+// stream is a queue of outgoing Raft messages for one member, which are sent over one long-running request.
 type stream struct {
 	id      uint64
 	address string
@@ -133,7 +135,8 @@ func (n *Network) member(id uint64) *member {
 	return n.members[id]
 }
 
-// Err returns why messages do not reach a member. It returns nil if they do, and during the first connection attempt.
+// Err returns why messages do not reach a member. It returns nil while the member is connected, and also during the
+// first connection attempt.
 func (n *Network) Err(id uint64) error {
 	m := n.member(id)
 	if m == nil {
@@ -150,7 +153,8 @@ func (n *Network) Err(id uint64) error {
 	return nil
 }
 
-// Format returns the format that a member advertised when it was last reached, or 0 if it has not been reached.
+// Format returns the protocol version that a member advertised when it was last reached, or 0 if it has not been
+// reached.
 func (n *Network) Format(id uint64) Format {
 	if m := n.member(id); m != nil {
 		return Format(m.main.format.Load())
@@ -250,7 +254,7 @@ func (s *stream) run(ctx context.Context, c *Client) error {
 	resp, err := c.call(ctx, s.id, s.address, messagesPath, &outbox{stream: s, ctx: ctx, replaced: c.secrets.creds.Load().replaced, ticks: ticks.C, rest: make([]byte, 4)})
 	if err == nil {
 		defer resp.Body.Close()
-		// If there is no greeting, the peer's format stays unknown.
+		// Ignore the error: if the response has no greeting header, the peer's protocol version stays unknown.
 		greeting, _ := GreetingOf(resp.Header)
 		s.format.Store(uint64(greeting.Format))
 		s.failure.Store(nil)

@@ -154,7 +154,7 @@ func TestFailedMembersDelayNobody(t *testing.T) {
 	outsider := listen(t, NewSecret(), 3, func(*pb.Message) { t.Error("a member with a different secret received a message") })
 	release := make(chan struct{})
 	hangs := listen(t, secret, 4, func(*pb.Message) { <-release })
-	t.Cleanup(func() { close(release) }) // This runs before the server is closed.
+	t.Cleanup(func() { close(release) }) // Cleanups run in reverse order, so this runs before the server is closed.
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer silent.Close()
@@ -165,7 +165,7 @@ func TestFailedMembersDelayNobody(t *testing.T) {
 	n := NewNetwork(newClient(t, secretsOf(t, secret), 1))
 	defer n.Close()
 	for i, address := range []string{good, outsider, hangs, silent.Addr().String(), gone.Addr().String(), good} {
-		n.SetAddress(uint64(i+2), address) // The last address belongs to member 2.
+		n.SetAddress(uint64(i+2), address) // The last ID, 7, gets the address of member 2.
 	}
 	large := make([]byte, 1<<20)
 	for i := range uint64(50) {
@@ -259,7 +259,7 @@ func TestRemovedSecret(t *testing.T) {
 	require.ErrorContains(t, err, "different cluster secret")
 }
 
-// Heartbeats overtake a large entry, but later entries do not.
+// A heartbeat can overtake a large log entry, but later entries stay behind that entry.
 func TestLargeEntryDelaysNoHeartbeat(t *testing.T) {
 	secret := NewSecret()
 	received, release := make(chan uint64, 3), make(chan struct{})

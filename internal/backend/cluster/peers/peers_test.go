@@ -114,7 +114,7 @@ func TestCall(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, "1 /: "+content, read(t, resp))
 
-	// A refusal arrives before the body is sent.
+	// The server's refusal arrives before the client has sent any of the body.
 	body := &counted{Reader: bytes.NewReader(make([]byte, 64<<20))}
 	_, err = newClient(t, keys, 3).Call(ctx, address, "/", body)
 	require.EqualError(t, err, address+": belongs to another cluster [31m")

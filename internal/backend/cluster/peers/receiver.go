@@ -80,7 +80,7 @@ func (c *acknowledger) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// readMessages calls receive for each length-prefixed message until the stream ends.
+// readMessages reads length-prefixed messages until the stream ends, and passes each message to the given function.
 func readMessages(r io.Reader, receive func(*pb.Message)) error {
 	var buffer []byte
 	for {
@@ -112,8 +112,8 @@ func readMessages(r io.Reader, receive func(*pb.Message)) error {
 	}
 }
 
-// readExactly reads size bytes. It uses the given buffer if the buffer is large enough. It allocates at most
-// maxBuffer bytes before the data arrives, so a length prefix alone cannot cause a large allocation.
+// readExactly reads size bytes. It uses the given buffer if the buffer is large enough. It allocates more than
+// maxBuffer bytes only after that much data has arrived, so a length prefix alone cannot cause a large allocation.
 func readExactly(r io.Reader, size int, buffer []byte) ([]byte, error) {
 	b := buffer[:0]
 	for _, end := range []int{min(size, maxBuffer), size} {

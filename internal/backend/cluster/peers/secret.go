@@ -24,7 +24,7 @@ import (
 // can match it with ellcluster_[A-Z2-7]{59}.
 const (
 	secretPrefix = "ellcluster_"
-	sumLength    = 7 // 32 bits in base32
+	sumLength    = 7 // characters of the CRC-32 in base32
 	secretLength = len(secretPrefix) + 52 + sumLength
 	maxSecrets   = 2
 )

@@ -17,7 +17,7 @@ import (
 const (
 	// stallTimeout is how long a request waits for a peer that neither sends nor receives.
 	stallTimeout = time.Minute
-	// headerTimeout bounds the TLS handshake, and separately the header of a request.
+	// headerTimeout bounds the TLS handshake. The same timeout applies again to reading the header of a request.
 	headerTimeout = 5 * time.Second
 	idleTimeout   = 2 * time.Minute
 	// maxUnauthenticated bounds the connections that have not made a request yet. At the limit, a new connection
@@ -31,13 +31,13 @@ const (
 // Server serves the requests of other members.
 type Server struct {
 	Secrets *Secrets
-	// Self returns the greeting for each response.
+	// Self returns the Greeting that identifies this process in each response.
 	Self func() Greeting
 	// Admit authorizes a peer. If it returns an error, the peer sees the error's text. Admit is called for each
 	// request, and once a second while a request body is being read.
 	Admit   func(Greeting) error
 	Handler http.Handler
-	Log     *slog.Logger // receives failed handshakes at the debug level
+	Log     *slog.Logger // logs failed handshakes at the debug level
 
 	once   sync.Once
 	http   *http.Server
@@ -98,7 +98,7 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 	}
 	if err != nil {
 		if r.ContentLength != 0 {
-			w.Header().Set("Connection", "close") // Do not drain the body.
+			w.Header().Set("Connection", "close") // Close the connection instead of reading the rest of the body.
 		}
 		http.Error(w, err.Error(), http.StatusForbidden)
 		return
@@ -107,12 +107,13 @@ func (s *Server) handle(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusContinue) // Send this now; net/http would wait until the handler reads the body.
 	}
 	body := &guarded{ReadCloser: r.Body, wait: http.NewResponseController(w).SetReadDeadline, admit: func() error { return s.Admit(peer) }}
-	r = r.WithContext(r.Context()) // Copy the request, because net/http needs the original body.
+	r = r.WithContext(r.Context()) // Copy the request before replacing its body, because net/http needs the original.
 	r.Body = body
 	s.Handler.ServeHTTP(w, r)
 }
 
-// guarded is a request body that fails when its sender stalls or is no longer admitted.
+// guarded is a request body whose reads fail when the sender stalls, or when Server.Admit starts to refuse the
+// sender.
 type guarded struct {
 	io.ReadCloser
 	wait    func(time.Time) error
@@ -142,7 +143,7 @@ type connections struct {
 	members         map[net.Conn]struct{}
 }
 
-// begin registers a listener, unless the server is closed. If it returns true, the caller must call all.Done.
+// begin registers a listener, unless the server is closed. If it returns true, the caller must call s.all.Done.
 func (s *connections) begin() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -176,7 +177,7 @@ func (s *connections) track(c net.Conn, state http.ConnState) {
 	case state == http.StateClosed || state == http.StateHijacked:
 		delete(s.members, c)
 		s.all.Done()
-	case !known: // The connection has already made a request.
+	case !known: // The connection has made its first request, so it is authenticated.
 		if s.members[c] = struct{}{}; len(s.members) > maxConnections {
 			abort(c)
 		}

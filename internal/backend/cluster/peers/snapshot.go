@@ -13,7 +13,7 @@ import (
 
 const (
 	// maxPart bounds a snapshot part, in bytes. Parts normally have at most 4 MiB, but a record is never split, and a
-	// list can grow to any size through appends.
+	// record that holds a list can grow to any size through appends.
 	maxPart = math.MaxInt32
 	// partHeader is the length of an encoded part without records: From, To, Last, Index, and the checksum.
 	partHeader = 64 + 64 + 1 + 8 + 4
@@ -59,7 +59,8 @@ func bit(set bool) byte {
 }
 
 // decodePart parses a snapshot part, whose data then aliases b. It verifies that the keys are sorted and within the
-// range, because the recipient removes the records in the range that are absent from the part.
+// part's key range. The check matters because the recipient removes each local record in that range that the part
+// does not contain.
 func decodePart(b []byte) (p consensus.SnapshotPart, err error) {
 	end := len(b) - 4
 	if len(b) < partHeader || crc32.Checksum(b[:end], castagnoli) != binary.LittleEndian.Uint32(b[end:]) || b[128] > 1 {
