@@ -6,8 +6,7 @@ import (
 	"time"
 )
 
-// LastRun records the most recent run of a command that checks the storage,
-// regardless of the machine that ran it.
+// LastRun describes the most recent run of a command that checks the storage ("fsck" or "scrub"), on any machine.
 type LastRun struct {
 	Command  string        `json:"command"`
 	Ended    time.Time     `json:"ended"`
@@ -33,9 +32,8 @@ func (s *Storage) Remember(ctx context.Context, run LastRun) error {
 	return s.store.Save(ctx, lastRunKey(run.Command), inline)
 }
 
-// LastRuns returns the last run of each command that has ever run. The function
-// read must return the content of the named record, or nil if the record does
-// not exist.
+// LastRuns returns the last run of each command that has ever run. The function that the caller passes must return
+// the content of the named record, or nil if the record does not exist.
 func LastRuns(ctx context.Context, read func(ctx context.Context, name string) ([]byte, error)) (runs []LastRun, err error) {
 	for _, command := range commands {
 		inline, err := read(ctx, lastRunKey(command))

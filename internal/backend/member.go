@@ -55,8 +55,8 @@ func openForWriting(ctx context.Context, p config.Parameters, allowReadOnly bool
 	return n, err
 }
 
-// salvage lets the only member of a cluster continue after damage, as a standalone registry would.
-// Log entries may be among the lost data, so it also restarts the log.
+// salvage lets the only member of a cluster continue after damage, as a standalone registry would. Raft log entries
+// may be among the lost data, so salvage also starts a new Raft log.
 func salvage(ctx context.Context, p config.Parameters, logger *slog.Logger) (err error) {
 	n, err := openNode(ctx, p, logger, func(*node.Config) {})
 	if err != nil {

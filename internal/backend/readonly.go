@@ -10,8 +10,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// ReadOnly returns a second store on the same groups that discards all writes, including read repairs. A tool that
-// sees only some of the replicas must not decide what is lost. Close the returned store before closing s.
+// ReadOnly returns a second store on the same groups. That store discards all writes, including read repairs, because
+// a tool that sees only some of the replicas must not decide which data is lost. Close the returned store before
+// closing s.
 //
 // If a cluster member runs on the data directory and cannot reach a quorum, the store reads that member's local
 // state, and a warning is logged.

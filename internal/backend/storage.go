@@ -119,7 +119,8 @@ func OpenBeside(ctx context.Context, p config.Parameters, logger *slog.Logger) (
 	return s, s.connect(cfg)
 }
 
-// openNode opens the embedded node. The function adjust changes its configuration first.
+// openNode opens the embedded node. Before that, it calls adjust() so that the caller can change the node's
+// configuration.
 func openNode(ctx context.Context, p config.Parameters, logger *slog.Logger, adjust func(*node.Config)) (*node.Node, error) {
 	cfg, err := nodeConfig(p, logger)
 	if err != nil {
@@ -239,7 +240,8 @@ func (s *Storage) ReadOnlyGroups() []uint32 {
 // RetryRefused tests whether the groups that are full or read-only accept writes again.
 func (s *Storage) RetryRefused(ctx context.Context) { s.groups.RetryRefused(ctx) }
 
-// LastRefusal returns when a group last had no space for a write, or the zero time.
+// LastRefusal returns the last time at which a group had no space for a write, or the zero time if that never
+// happened.
 func (s *Storage) LastRefusal() time.Time { return s.groups.LastRefusal() }
 
 // Compact tells the nodes to release the disk space of removed records, and
@@ -249,7 +251,7 @@ func (s *Storage) Compact(ctx context.Context) error {
 }
 
 // UnreachableNodes lists the known nodes that are unreachable and have not left their group permanently. Tools cannot
-// see their data. It waits until each node has been tried.
+// see the data on these nodes. UnreachableNodes first waits until the client has tried to connect to each node.
 func (s *Storage) UnreachableNodes(ctx context.Context) (nodes []string) {
 	wait, cancel := context.WithTimeout(ctx, toolTimeout)
 	defer cancel()

@@ -130,8 +130,8 @@ func TestReasonForClockSkew(t *testing.T) {
 	}
 }
 
-// A request that needs every group gets 503 while one group is unreachable. Other requests get the same status when
-// a majority of the groups is unreachable.
+// While one group is unreachable, a request that needs every group gets status 503. That is the same status that
+// other requests get when a majority of the groups is unreachable.
 func TestReasonForUnreachableGroup(t *testing.T) {
 	err := fmt.Errorf("decide ballot:r:v1: %w", quorum.ErrGroupUnavailable)
 	require.Equal(t, "a group does not answer, and this needs all of them", Reason(err))
@@ -208,8 +208,7 @@ func testContentOfThisMachine(t *testing.T, dir string, storage map[string]any) 
 	require.True(t, bytes.HasPrefix(data, got))
 }
 
-// A cluster member must recover lost data from its peers, so it refuses to
-// accept a loss.
+// A cluster member must recover lost data from its peers, so Open refuses the AcceptLoss parameter for a member.
 func TestClusterAcceptsNoLoss(t *testing.T) {
 	dir := t.TempDir()
 	_, err := Open(t.Context(), config.Parameters{Embedded: dir, Cluster: []string{"one"}, Secret: "secret", AcceptLoss: true}, slog.New(slog.DiscardHandler))

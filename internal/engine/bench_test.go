@@ -89,8 +89,8 @@ func (p pebbleStore) compact() error {
 	return p.Compact(context.Background(), []byte{0}, []byte{0xff, 0xff}, true)
 }
 
-// BenchmarkEngine measures durable puts, both with one writer and with sixteen writers. It also measures reads from
-// a warm page cache.
+// BenchmarkEngine measures durable puts, both with one writer and with 32 writers. It also measures reads from a warm
+// page cache.
 func BenchmarkEngine(b *testing.B) {
 	for _, size := range []int{128, 64 << 10, 1 << 20} {
 		value := pattern(1, size)

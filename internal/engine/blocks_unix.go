@@ -7,7 +7,7 @@ import (
 	"syscall"
 )
 
-// bytesOnDisk returns the disk space that is allocated to a file. The parameter want is the expected size. If much
+// bytesOnDisk returns the disk space that is allocated to a file. The second argument is the expected size. If much
 // less than the expected size is allocated, the result is 0. If the allocated size is unknown, the result is the
 // expected size.
 func bytesOnDisk(info os.FileInfo, want int64) int64 {

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// append allocates space in the log for a frame, writes the frame, and makes the result the newest state of the
-// frame's key. The caller must hold the lock of that key.
+// append allocates space in the log for a frame, and writes the frame. The record with that frame applied becomes the
+// newest state of the key. The caller must hold the lock of the key.
 func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (*Commit, error) {
 	size := frameSize(f.dataLen)
 	cost := min(int64(size), s.opt.MaxUnsynced)
@@ -42,7 +42,7 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 	}
 	s.seq++
 	f.seq, f.durable, c.seq = s.seq, s.durable, s.seq
-	if f.version == 0 { // keep a nonzero version, which compaction has set
+	if f.version == 0 { // compaction sets the version itself, and that version must be kept
 		f.version = f.seq
 	}
 	c.segment, c.pos, c.end = g, pos, pos+size
@@ -77,7 +77,8 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 	default:
 		c.record = old
 	}
-	// A later change that is not lazy may be waiting for this change. In that case, the syncer must run now.
+	// A later change without Change.Lazy may be waiting for this change to become durable. In that case, the syncer
+	// must run now.
 	awaited := s.awaited >= c.seq
 	s.mu.Unlock()
 	if awaited || s.syncRequests.Load() > 0 {
@@ -94,7 +95,7 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 	return c, nil
 }
 
-// lazySync is the longest delay before a lazy change is synced.
+// lazySync is the longest delay before a change with Change.Lazy is synced.
 const lazySync = time.Second
 
 // requestSync makes the syncer sync continuously, without its usual delay, until the caller calls the returned

@@ -71,8 +71,8 @@ func (s *DB) Compact(ctx context.Context) error {
 }
 
 // retireActive stops appending to the active segment, so that the segment can be compacted. It does so only if the
-// segment contains more bytes of garbage than the parameter dead specifies. This matters on a small disk, where the
-// active segment is a large part of the store.
+// segment contains more than the given number of dead bytes. This matters on a small disk, where the active segment
+// is a large part of the store.
 func (s *DB) retireActive(ctx context.Context, dead int64) error {
 	if err := s.flush(ctx); err != nil { // flush first, because unsynced data would be counted as garbage
 		return err
@@ -92,16 +92,15 @@ const ignoredDead = 4 << 10
 var errNoRoomToCompact = fmt.Errorf("%w: compacting a segment needs more room; delete more data, or free disk space", ErrNoSpace)
 
 const (
-	// roomTimeout is how long a change waits for the compaction lock when the disk is full and the change's purpose
-	// is to release space. roomPollInterval is how often the waiting change checks whether another compaction has
-	// already released enough space.
+	// roomTimeout is how long makeRoom waits for the compaction lock. roomPollInterval is how often makeRoom checks
+	// during that wait whether another compaction has already released enough space.
 	roomTimeout      = 10 * time.Second
 	roomPollInterval = 10 * time.Millisecond
-	// minDeadShare sets the minimum share of garbage (1/64) that a segment must have before a change that is
-	// blocked on a full disk compacts the segment.
+	// minDeadShare sets a threshold for makeRoom, which compacts a segment only if the segment's garbage is at least
+	// Options.SegmentSize/minDeadShare bytes.
 	minDeadShare = 64
-	// maxIdleMoves is the maximum number of consecutive compactions that release no space. A few such compactions
-	// are allowed, because merging the extents of a record may release space only when later segments are
+	// maxIdleMoves is how many consecutive compactions may release no space before makeRoom gives up. A few such
+	// compactions are allowed, because merging the extents of a record may release space only when later segments are
 	// compacted.
 	maxIdleMoves = 16
 )
@@ -109,7 +108,7 @@ const (
 // spaceRequest describes the space that a change needs after it failed on a full disk.
 type spaceRequest struct {
 	size  uint64 // frame size in bytes
-	files int    // the number of reserve files that the change may use; if 0, the change does not wait for space
+	files int    // how many of the diskReserve files the change may use; if 0, the change does not wait for space
 	freed int64  // the value of DB.freed before the change was attempted
 }
 
@@ -211,11 +210,11 @@ func (s *DB) fits(g *segment) bool {
 	live := s.live[g.id]
 	s.mu.Unlock()
 	spare, ok := s.diskReserve.available(reserveForStore)
-	// Leave the space of one reserve file for the index.
+	// Leave as much free space for the index as one diskReserve file holds.
 	return !ok || live == 0 || spare > live+s.diskReserve.fileSize
 }
 
-// compactSegments compacts each segment whose percentage of live bytes is below the parameter percent.
+// compactSegments compacts each segment whose percentage of live bytes is below the given percentage.
 func (s *DB) compactSegments(ctx context.Context, percent int64, rate int64) error {
 	select {
 	case s.compacting <- struct{}{}:
@@ -295,8 +294,9 @@ func (s *DB) compactSegment(ctx context.Context, g *segment, rate int64) error {
 		return err
 	})
 	if err == nil {
-		// Append a marker frame, which confirms that all earlier frames are durable. Without the marker, a rebuild
-		// of the index would mistake the gap left by the removed segment for the result of a crash.
+		// Append an empty void frame, whose header confirms that all earlier frames are durable. Without that frame,
+		// a rebuild of the index would see the gap that the removed segment leaves, and would blame the gap on a
+		// crash.
 		_, err = s.append(ctx, nil, &frame{kind: kindVoid, version: markVersion, reserve: reserveForStore}, nil)
 	}
 	s.copied.Add(moved)
@@ -349,8 +349,8 @@ func (s *DB) flush(ctx context.Context) error {
 }
 
 // move copies the live data of one record from segment g to the end of the log, and returns the number of bytes
-// copied. The key of the frame f identifies the record. If f is a tombstone, the parameter named "needed" says
-// whether the tombstone must be kept.
+// copied. The key of the frame f identifies the record. If f is a tombstone, the boolean argument says whether the
+// tombstone must be kept.
 func (s *DB) move(ctx context.Context, g *segment, f *frame, needed bool) (moved int64, err error) {
 	if f.kind == kindVoid {
 		return 0, nil

@@ -26,8 +26,8 @@ func compactUntilDone(t testing.TB, s *DB) int64 {
 	return 0
 }
 
-// Compaction of an idle store comes to an end, no matter how much was deleted. This is also true if old segments
-// still contain live data, and after a restart.
+// Compaction of an idle store eventually stops, no matter how much was deleted. This also holds if old segments still
+// contain live data, and it holds after a restart.
 func TestCompactionOfDeletionsEnds(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -119,10 +119,10 @@ func TestCrashAfterCompaction(t *testing.T) {
 		for i := range 100 {
 			require.NoError(t, set(s, key(i), pattern(i, 3000)))
 		}
-		// flush now, so that the index on disk has the records' old locations
+		// Flush now, so that the index on disk has the records' old locations.
 		require.NoError(t, s.index.flush(context.Background()))
-		// Overwrite the records twice, so that compaction also removes the segment that the index's stored log
-		// position points into.
+		// The index on disk stores the log position up to which it is complete. Overwrite the records twice, so that
+		// compaction also removes the segment that contains that position.
 		for _, n := range []int{3000, 100} {
 			for i := range 100 {
 				if i%3 > 0 {
@@ -184,8 +184,8 @@ func TestAppendsToLongRecords(t *testing.T) {
 	}
 }
 
-// A random sequence of changes, compactions, and deletions of the index never loses data, and never brings back
-// truncated or deleted data.
+// The test changes records, compacts segments, and deletes the index in random order. The store must never lose data,
+// and must never bring back truncated or deleted data.
 func TestCompactionAndLostIndex(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")

@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// history records the changes of one key. versions[i] is its content after
-// change i, or nil if it was removed.
+// history records the changes of one key. versions[i] is the record's content after change i, or nil if that change
+// removed the record.
 type history struct {
 	mu       sync.Mutex
 	versions [][]byte

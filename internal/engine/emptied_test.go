@@ -12,8 +12,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// crowd simulates a registry whose small records fill a disk. Each image has one record that a deletion replaces,
-// and several records that only garbage collection removes. Every step also appends to a journal.
+// crowd simulates a registry whose small records fill a disk. Each simulated image has one record that a deletion
+// overwrites, and several more records that only garbage collection removes. Every step also appends to a journal.
 type crowd struct {
 	t    *testing.T
 	rng  *rand.Rand
@@ -97,7 +97,8 @@ func (c *crowd) write(k Key, b []byte, appends, reclaims bool) error {
 	})
 }
 
-// remove simulates a reversible deletion: it writes the record twice and appends to the journal.
+// remove simulates the reversible deletion of an image. It writes the image's first record twice, and appends to the
+// journal.
 func (c *crowd) remove(n int) error {
 	for i := range 2 {
 		b := pattern(n+i+7, 420)
@@ -151,9 +152,9 @@ func (c *crowd) check() {
 	}
 }
 
-// A disk that is full of small records can be emptied, even after deletions have used their part of the reserve.
-// Garbage collection always finds room, both before and after a restart. Afterwards, the disk can store almost as
-// many records as it did originally.
+// A disk that is full of small records can be emptied, even after deletions have used up their share of the reserved
+// disk space. Garbage collection always finds room, both before and after a restart. Afterwards, the disk can store
+// almost as many records as it did originally.
 func TestDiskFullOfSmallRecords(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one thing after the other, for minutes with the race detector")

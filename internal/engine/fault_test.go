@@ -24,8 +24,13 @@ var (
 	faultSeed   = flag.Uint64("fault-seed", 1, "the first seed of TestFaults")
 )
 
-// TestFaults changes records while one of the faults in liveFaults is active. It then stops the store or simulates
-// a power loss, damages the files with one of the faults in restFaults, and restarts the store on a healthy disk.
+// TestFaults runs rounds with the following steps:
+//
+//   - It changes records while one of the faults in liveFaults is active.
+//   - It stops the store, or simulates a power loss.
+//   - It damages the files with one of the faults in restFaults.
+//   - It restarts the store on a healthy disk.
+//
 // There must be no wrong bytes, hangs, panics, or unreported losses, and the store must work again.
 func TestFaults(t *testing.T) {
 	rounds := *faultRounds
@@ -222,8 +227,7 @@ func (r *faultRound) change(s *DB, n int, rng *rand.Rand, failing bool) {
 	}
 }
 
-// reads reads and checks all records. Errors are allowed if the disk is failing
-// or data may have been lost.
+// reads checks all records by reading them. Errors are allowed if the disk is failing or data may have been lost.
 func (r *faultRound) reads(s *DB, failing bool) (bad []error) {
 	for n, h := range r.histories {
 		ctx, cancel := context.WithTimeout(r.t.Context(), 5*time.Second)

@@ -10,7 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// slowFS blocks segment writes or syncs until they are released.
+// slowFS blocks writes or syncs of segments until the test lets them continue.
 type slowFS struct {
 	vfs.FS
 	hold, entered chan struct{}

@@ -38,21 +38,21 @@ type frame struct {
 	offset  uint64
 	info    Info
 	keep    uint64 // put only: the number of bytes of the previous version that are kept
-	prev    uint64 // for a put with keep > 0, the tag of the version that the put changes; 0 if unknown
-	// version is the sequence number of the change that a delete frame or a copy frame refers to. For a put frame,
-	// version equals seq.
+	prev    uint64 // for a put with keep > 0, tagOf(the version that the put changes); 0 if unknown
+	// version is the sequence number of the change that a delete frame or a copy frame refers to. In a put frame,
+	// this field equals frame.seq.
 	version  uint64
 	durable  uint64 // frames up to this sequence number were durable when this frame was written
 	tableSum uint32
 	parts    *record // map only: the locations of the record's extents
-	reserve  int     // number of reserve files that the write may use; not stored
+	reserve  int     // how many of the diskReserve files the write may use; not stored on disk
 	lazy     bool    // see Change.Lazy; not stored
 	cold     bool    // see Change.Cold; not stored
 }
 
-// markVersion is the value of the version field in a marker. A marker is a void frame that was appended on its own,
-// not written in place of another frame. A void frame that replaces another frame keeps the version of the replaced
-// frame.
+// markVersion is the value of frame.version in a marker. A marker is a void frame that compaction appends only to
+// confirm that the earlier frames are durable. Every other void frame replaces another frame, and keeps the version
+// of that frame.
 const markVersion = 1
 
 // isMark reports whether the frame is a marker: a void frame that does not replace another frame.
@@ -84,7 +84,7 @@ func (t *table) add(d []byte) {
 	}
 }
 
-// end completes the table. If the final block is only partly filled, end adds the checksum of that block.
+// end completes the checksum table. If the final block is only partly filled, it adds the checksum of that block.
 func (t *table) end() {
 	if t.fill > 0 {
 		t.sums = binary.LittleEndian.AppendUint32(t.sums, t.sum)
@@ -161,7 +161,7 @@ func (f *frame) decode(h []byte, salt uint32) error {
 	return nil
 }
 
-// checkBlocks verifies whole blocks of data against a frame's table. The parameter named "first" is the number of
+// checkBlocks verifies whole blocks of data against a frame's checksum table. The second argument is the number of
 // the block at which the data begins.
 func checkBlocks(table []byte, first uint64, data []byte) error {
 	for i := uint64(0); i*blockSize < uint64(len(data)); i++ {

@@ -66,8 +66,8 @@ func TestFullToTheLastByte(t *testing.T) {
 	}
 }
 
-// If the disk is full and other programs have taken the space of the reserve, nothing hangs or panics, and no data
-// is lost.
+// The disk is full, and other programs have taken the space that the store had reserved. Nothing must hang or panic,
+// and no data must be lost.
 func TestFullDiskWithoutReserve(t *testing.T) {
 	s, fs, opt := fullStore(t)
 	for s.diskReserve.releaseFile() {
@@ -122,8 +122,7 @@ func TestIndexWaitsForRoom(t *testing.T) {
 	require.NoError(t, s.Stats().ReadOnly)
 }
 
-// Without free inodes, nothing panics, and reads, deletions, and restarts still
-// work.
+// If the file system has no free inodes, the store does not panic, and reads, deletions, and restarts still work.
 func TestNoInodes(t *testing.T) {
 	fs := newFaultFS(vfs.NewMem(), 1)
 	opt := Options{FS: fs, SegmentSize: 64 << 10, Logger: quiet}
@@ -202,16 +201,15 @@ func TestIndexCannotBeWritten(t *testing.T) {
 	}
 }
 
-// setFreeing is like the function set, but marks the write as part of an operation whose purpose is to release disk
-// space.
+// setFreeing is like set(), but marks the write as part of an operation whose purpose is to release disk space.
 func setFreeing(s *DB, k Key, data []byte) error {
 	return update(s, k, func(*Snapshot) *Change {
 		return &Change{Data: [][]byte{data}, Size: uint64(len(data)), UseReserve: true}
 	})
 }
 
-// On a full disk, a write may use a part of the reserve if its operation releases disk space. The rest of the
-// reserve is kept for deletions and compaction, which make room for more such writes.
+// On a full disk, a write may use a part of the reserved disk space if it belongs to an operation that releases
+// space. The rest of the reserved space is kept for deletions and compaction, which make room for more such writes.
 func TestReserveServesWritesThatFreeSpace(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")

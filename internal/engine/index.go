@@ -31,7 +31,7 @@ type index struct {
 // Each index key starts with one of these bytes.
 const (
 	keyRecord   = 'r' // followed by a record's key; the value is the encoded record
-	keySegment  = 's' // followed by a big-endian segment number; the value is its live bytes
+	keySegment  = 's' // followed by a big-endian segment number; the value is the segment's live bytes
 	keyPosition = 'p' // the value is the log position up to which the index is complete
 	keyRecords  = 'n' // the value is the number of records
 	keySources  = 'b' // the value lists the source segments of a rebuild in progress
@@ -65,7 +65,7 @@ func (s *DB) openIndex(name string, create bool) (x *index, err error) {
 		// writes can release.
 		L0StopWritesThreshold:      1 << 20,
 		MaxOpenFiles:               200,
-		L0CompactionThreshold:      4, // keys are random, so each compaction rewrites the next level
+		L0CompactionThreshold:      4, // keys are random, so each compaction rewrites the next level of the LSM tree
 		Logger:                     pebbleLogger{log, h},
 		FormatMajorVersion:         pebble.FormatNewest,
 		CompactionConcurrencyRange: func() (int, int) { return 1, 1 },
@@ -107,8 +107,8 @@ func (s *DB) openIndex(name string, create bool) (x *index, err error) {
 }
 
 // indexSizes chooses the sizes of pebble's memtable and tables so that the index's temporary files always fit into
-// the disk reserve. A flush needs 1/16 of the reserve. A compaction needs room for about ten tables, because each
-// level is ten times as large as the previous level.
+// the reserved disk space (diskReserve). A flush needs 1/16 of that space. A compaction needs room for about ten
+// tables, because each level is ten times as large as the previous level.
 func indexSizes(opt *pebble.Options, reserve int64) {
 	fit := func(share, least, most int64) int64 { return min(max(reserve/share, least), most) }
 	opt.MemTableSize = uint64(fit(16, 256<<10, 4<<20))
@@ -118,7 +118,7 @@ func indexSizes(opt *pebble.Options, reserve int64) {
 	}
 }
 
-// guard converts a panic of pebble into an error. Every call into pebble must go through guard, because
+// guard converts a panic of pebble into an error. Every call into pebble must be wrapped in guard(), because
 // pebbleLogger.Fatalf looks for this function's name on the stack.
 func guard(do func() error) (err error) {
 	defer func() {
@@ -152,7 +152,8 @@ func (s *DB) markDamaged(path string, why error) {
 	}
 }
 
-// reportDamage calls OnDamage if the index is damaged. Damage found during Open is reported when Open ends.
+// reportDamage calls Options.OnDamage if the index is damaged. During Open it does nothing; that damage is reported
+// when Open ends.
 func (s *DB) reportDamage(x *index) {
 	if s.opened.Load() && x.damaged.Load() {
 		s.reportOnce.Do(func() { go s.opt.OnDamage() })
@@ -162,7 +163,7 @@ func (s *DB) reportDamage(x *index) {
 // indexCloseTimeout is the timeout for each step of closing a store.
 const indexCloseTimeout = 3 * time.Second
 
-// close closes the database. If that times out, it detaches the index from the disk and
+// close closes the pebble database. If that times out, it stops pebble's writes to the disk (indexFS.detach) and
 // abandons pebble's goroutines.
 func (x *index) close() error {
 	if x.fsys.full() || x.fsys.delayed.Load() > 0 || x.fsys.noCompactions.Load() || x.fsys.detached() != nil {
@@ -307,7 +308,7 @@ func (x *index) begin() *batch {
 func (b *batch) set(key Key, r *record) {
 	b.changed = append(b.changed, &recentRecord{key: key, record: r})
 	if r == nil {
-		_ = b.b.Delete(recordKey(key), nil) // any error is reported later, by the method commit
+		_ = b.b.Delete(recordKey(key), nil) // batch.commit reports any error later
 		return
 	}
 	_ = b.b.Set(recordKey(key), r.encode(), nil)
@@ -342,9 +343,9 @@ func (l pebbleLogger) Errorf(format string, args ...any) {
 	l.log.Error("index: " + fmt.Sprintf(format, args...))
 }
 
-// Fatalf handles a fatal error of pebble, which requires that this method does not return. If Fatalf is called
-// inside the function guard, it panics, and guard turns the panic into an error. On one of pebble's background
-// goroutines, Fatalf calls runtime.Goexit, which releases that goroutine's locks.
+// Fatalf handles a fatal error of pebble. Pebble requires that this method does not return. If guard() is on the
+// stack, Fatalf panics, and guard() turns the panic into an error. On one of pebble's background goroutines, Fatalf
+// calls runtime.Goexit, which releases that goroutine's locks.
 func (l pebbleLogger) Fatalf(format string, args ...any) {
 	err := fmt.Errorf("%w: "+format, append([]any{errIndex}, args...)...)
 	l.fsys.noCompactions.Store(true)

@@ -35,7 +35,7 @@ type indexFS struct {
 	// the reason for detaching is ErrClosed.
 	onDetach func(error)
 
-	starting      atomic.Bool // set during Open, when waiting for disk space is pointless
+	starting      atomic.Bool // set during Open, when a write must not wait for disk space
 	noCompactions atomic.Bool // set when no further compactions may start
 	waiting       atomic.Int32
 	delayed       atomic.Int32 // the number of compactions that are waiting for disk space
@@ -93,7 +93,7 @@ func (fsys *indexFS) inMemory() int64 {
 	return fsys.size
 }
 
-// end detaches the index and wakes all waiting operations, so that pebble can be closed.
+// end detaches the index from the disk and wakes all waiting operations, so that pebble can be closed.
 func (fsys *indexFS) end(why error) {
 	fsys.detach(why)
 	fsys.mu.Lock()
@@ -108,8 +108,8 @@ func (fsys *indexFS) end(why error) {
 // roomRetryInterval is how often a write to a full disk is retried.
 const roomRetryInterval = 250 * time.Millisecond
 
-// try runs a write operation, and retries it while the disk is full. It returns false if
-// the index was already detached, or if the operation's error detached it.
+// try runs a write operation, and retries it while the disk is full. It returns false if the index is detached from
+// the disk, either from before the call or because this operation failed.
 func (fsys *indexFS) try(do func() error) bool {
 	if fsys.detached() != nil {
 		return false
@@ -165,7 +165,8 @@ func (fsys *indexFS) once(do func() error) {
 	}
 }
 
-// toMemory makes further writes to a file go to memory. The parameter disk is the number of bytes already on disk.
+// toMemory redirects further writes of a file to memory. The second argument is the number of bytes that are already
+// on disk.
 func (fsys *indexFS) toMemory(name string, disk int64) *partialFile {
 	r := &partialFile{path: name, disk: disk}
 	fsys.mu.Lock()
@@ -251,7 +252,7 @@ func (fsys *indexFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error)
 	return f, nil
 }
 
-// OpenDir returns a directory whose Sync never fails.
+// OpenDir opens a directory. The Sync method of the result never fails.
 func (fsys *indexFS) OpenDir(name string) (vfs.File, error) {
 	f := &indexFile{fsys: fsys, name: name}
 	if !fsys.try(func() (err error) { f.file, err = fsys.FS.OpenDir(name); return err }) {
@@ -282,7 +283,7 @@ func (fsys *indexFS) Remove(name string) error {
 	return nil
 }
 
-// RemoveAll calls Remove for a directory.
+// RemoveAll passes the name of a directory to indexFS.Remove.
 func (fsys *indexFS) RemoveAll(name string) error { return fsys.Remove(name) }
 
 // Rename moves a file, on the disk or in memory.

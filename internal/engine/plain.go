@@ -95,7 +95,7 @@ func (p plainFS) RemoveAll(name string) error {
 
 func (p plainFS) Unwrap() vfs.FS { return p.FS }
 
-// uninterrupted calls the function sync, and calls it again whenever a signal interrupts it.
+// uninterrupted calls the given sync function, and calls it again whenever a signal interrupts it.
 func uninterrupted(sync func() error) error {
 	for {
 		if err := sync(); !errors.Is(err, syscall.EINTR) {

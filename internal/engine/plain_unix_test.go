@@ -105,7 +105,7 @@ func TestIndexWithoutPermission(t *testing.T) {
 	}
 }
 
-// unlocked is like the file system forbidden, but allows all operations again once the forbidden directory has been
+// unlocked wraps a *forbidden file system, and allows all operations again once the inaccessible directory has been
 // renamed.
 type unlocked struct{ *forbidden }
 

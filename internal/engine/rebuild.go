@@ -14,9 +14,11 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// finishReplacement cleans up after a crash that interrupted the replacement of the index. If the old index was
-// already moved away, the new index is complete and is moved into place; if there is no new index, the old index is
-// moved back. If the old index is still in place, the new index is an unfinished rebuild and is left alone.
+// finishReplacement cleans up after a crash that interrupted the replacement of the index. There are three cases:
+//
+//   - The old index was moved away, and a new index exists. The new index is complete, and is moved into place.
+//   - The old index was moved away, and there is no new index. The old index is moved back.
+//   - The old index is still in place. The new index is an unfinished rebuild, and is left alone.
 func (s *DB) finishReplacement() error {
 	rename := func(from, to string) error {
 		if err := s.opt.FS.Rename(filepath.Join(s.dir, from), filepath.Join(s.dir, to)); err != nil {
@@ -66,7 +68,7 @@ func (s *DB) startRebuild() (from position, err error) {
 	return position{}, guard(func() error { return s.index.db.Set([]byte{keySources}, sources, pebble.NoSync) })
 }
 
-// resumeRebuild opens the partly rebuilt index that an earlier start has left.
+// resumeRebuild opens the partly rebuilt index that an earlier Open has left behind.
 func (s *DB) resumeRebuild() (from position, err error) {
 	x, err := s.openIndex(indexNewDir, false)
 	if err != nil {
@@ -106,11 +108,11 @@ func (s *DB) resumeRebuild() (from position, err error) {
 	return from, nil
 }
 
-// sourceSize is the length of one entry in the result of sources, in bytes.
+// sourceSize is the number of bytes per segment in the result of DB.sources.
 const sourceSize = 20
 
-// sources encodes the number, salt, and size of each segment whose number is at most the parameter named "last". A
-// resumed rebuild compares this encoding with the stored encoding, to detect whether the segments have changed.
+// sources encodes the number, salt, and size of each segment up to and including the given segment number. A resumed
+// rebuild compares this encoding with the stored encoding, to detect whether the segments have changed.
 func (s *DB) sources(last uint64) (list []byte, err error) {
 	for _, id := range s.segmentIDs() {
 		if id > last {
@@ -209,7 +211,8 @@ func (s *DB) checkAccess(name string) error {
 	return s.opt.FS.Remove(probe)
 }
 
-// finishIndex makes the index durable after a replay. A rebuilt index now replaces the old index.
+// finishIndex makes the index durable after a replay. If the index was rebuilt, it also replaces the old index with
+// the new one.
 func (s *DB) finishIndex() error {
 	x := s.index
 	defer func() {
@@ -242,7 +245,7 @@ func (s *DB) finishIndex() error {
 			return err
 		}
 	} else {
-		_ = fs.Remove(at(indexDir)) // removes a dangling link, if there is one
+		_ = fs.Remove(at(indexDir)) // removes a dangling symbolic link, if there is one
 	}
 	if err := fs.Rename(at(indexNewDir), at(indexDir)); err != nil {
 		return err
@@ -267,7 +270,7 @@ func (s *DB) finishIndex() error {
 	return guard(func() error { return s.index.db.Delete([]byte{keySources}, pebble.NoSync) })
 }
 
-// startFlushTimeout limits how long a start waits until the index is durable.
+// startFlushTimeout limits how long Open waits for the index to become durable.
 const startFlushTimeout = time.Minute
 
 // indexFailed is called when the index can no longer be written.

@@ -195,7 +195,8 @@ func TestRebuildAfterSegmentsChange(t *testing.T) {
 			cancel()
 		}
 	}
-	// A segment is missing, and reappears while the rebuild is interrupted.
+	// A segment is missing when the rebuild begins. The rebuild is interrupted, and the segment reappears before the
+	// next start.
 	away := filepath.Join("store", names[2])
 	require.NoError(t, mem.Rename(away, "away"))
 	opt := lossOptions(fs)

@@ -26,8 +26,8 @@ func (r *recentRecords) slot(key *Key) *atomic.Pointer[recentRecord] {
 	return &r[int(n)%len(r)]
 }
 
-// get returns the cached record for a key. On a cache miss, it calls the function in the parameter named "read". It
-// caches the result, unless the record has changed during that call.
+// get returns the cached record for a key. On a cache miss, it calls the function that the caller passes. It caches
+// the result, unless the record has changed during that call.
 func (r *recentRecords) get(key Key, read func() (*record, error)) (*record, error) {
 	place := r.slot(&key)
 	old := place.Load()
@@ -49,11 +49,12 @@ func (r *recentRecords) peek(key *Key) (rec *record, known bool) {
 	return nil, false
 }
 
-// changed updates the cache after a change of the index, or evicts the key if the change failed.
+// changed updates the cache after a change of the index. It evicts the key instead if the change failed, or if the
+// record is too large to cache (see maxRecentExtents).
 func (r *recentRecords) changed(c *recentRecord, err error) {
 	place := r.slot(&c.key)
 	if err != nil || !c.record.isShort() {
-		c = &recentRecord{void: true} // storing a new entry makes a concurrent call of get discard its result
+		c = &recentRecord{void: true} // storing a new entry makes a concurrent recentRecords.get discard its result
 	}
 	place.Store(c)
 }

@@ -150,9 +150,9 @@ func (s *DB) openSegments() error {
 	return nil
 }
 
-// addSegment registers an existing segment file, and handles two files that have the same segment number. This can
-// happen because, when the creation of a segment fails, its file is removed and its number is used again. A power
-// failure can then bring the removed file back. Such a file is always empty.
+// addSegment registers an existing segment file. Two files can have the same segment number, for the following
+// reason. When the creation of a segment fails, its file is removed and its number is used again. A power failure can
+// then bring the removed file back. Such a file is always empty.
 func (s *DB) addSegment(g *segment) error {
 	other := s.segments[g.id]
 	if other == nil {
@@ -217,7 +217,7 @@ func (s *DB) startIndex(ids []uint64, why error) (from position, err error) {
 		return from, err
 	}
 	if why == nil {
-		if s.exists(indexNewDir) { // remove the directory that an obsolete rebuild has left
+		if s.exists(indexNewDir) { // remove the leftover directory of an obsolete rebuild
 			return from, s.opt.FS.RemoveAll(filepath.Join(s.dir, indexNewDir))
 		}
 		return from, nil

@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// replay adds the frames after a position to the index. It reports whether the
-// end of the log is unreadable.
+// replay adds the frames after the given log position to the index. It reports whether the end of the log is
+// unreadable.
 func (s *DB) replay(ids []uint64, from position) (unread bool, err error) {
 	start := func(id uint64) uint64 {
 		if id == from.segment {
@@ -49,7 +49,7 @@ func (s *DB) replay(ids []uint64, from position) (unread bool, err error) {
 	return log.unread, nil
 }
 
-// replay is the state of crash recovery, which applies the log after the position of the index.
+// replay is the state of crash recovery, which applies the part of the log that is not in the index yet.
 //
 // The frames at the end of the log, up to Options.MaxUnsynced bytes, have no later frame that confirms them as
 // durable. After a failed sync, Linux keeps the unwritten data in the page cache, marks it as clean, and eventually
@@ -69,7 +69,7 @@ type replay struct {
 	logged      time.Time
 }
 
-// replayBatch is the number of frames per update of the index.
+// replayBatch is the number of frames that a replay applies in one batch of index updates.
 const replayBatch = 1000
 
 // segment adds the frames of segment g to the index, starting at the offset pos. It logs and skips damaged frames.
@@ -113,9 +113,8 @@ func (l *replay) segment(g *segment, pos uint64) error {
 		if f.seq > l.last+1 && l.durable <= l.last && !l.unread {
 			l.truncated = true
 		}
-		// With NoGaps, a gap in the sequence numbers is an error, except for two harmless kinds of gap. A gap that
-		// an earlier crash has left is followed by void frames. A gap that compaction has left consists of whole
-		// segments.
+		// With Options.NoGaps, a gap in the sequence numbers is an error, except in two harmless cases. If an earlier
+		// crash caused the gap, void frames follow it. If compaction caused the gap, it consists of whole segments.
 		if s.opt.NoGaps && f.seq > l.last+1 && !l.truncated && f.kind != kindVoid && (g.id <= l.lastIn+1 || at > pos) {
 			return fmt.Errorf("%w: changes before byte %d of %s are damaged, and it is unknown which records they affect", ErrLoss, at, g.path)
 		}
@@ -209,8 +208,8 @@ func (l *replay) sync(g *segment) {
 	}
 }
 
-// fail records that the disk is not writable. The store becomes read-only, and the index stays unchanged on disk,
-// because the index on disk must refer only to durable data.
+// fail records that the disk is not writable, and makes the store read-only. It also stops all writes of the index to
+// the disk, because the index on disk must refer only to durable data.
 func (l *replay) fail(err error) {
 	if err != nil && l.failed == nil {
 		l.failed = l.store.fail(err)
@@ -229,8 +228,7 @@ func (s *DB) failReads(keys []Key, states map[Key]*record, why error) {
 }
 
 const (
-	// progressEvery is how often a replay reports its progress to the callback. progressLogged is how often it logs
-	// its progress.
+	// progressEvery is how often a replay calls Options.Progress. progressLogged is how often it logs its progress.
 	progressEvery  = time.Second
 	progressLogged = 10 * time.Second
 )

@@ -33,27 +33,27 @@ const (
 	// ReservePrefix is the prefix of the names of the reserve files.
 	ReservePrefix = "reserve-"
 
-	// These constants give the number of reserve files that each kind of change may use. Each kind leaves some
-	// files for the kinds that are listed after it, so that changes that release space only later cannot starve
-	// changes that release space immediately. Compaction may use all files, because no space is released without
-	// compaction.
+	// These constants give the number of diskReserve files that each kind of change may use on a full disk. Each kind
+	// leaves some files for the kinds that are listed after it. A change whose effect on disk space is delayed
+	// therefore cannot starve a change that releases space immediately. Compaction may use all files, because no
+	// space is released without compaction.
 	reserveForRemoval = 2            // deletions that can be undone
 	reserveForReclaim = 3            // final deletions
 	reserveForDelete  = 4            // removal of records
 	reserveForTables  = 5            // start of an index compaction
 	reserveForStore   = reserveFiles // compaction, the index, and the list of segments
 
-	// maxReserveWrite is the largest write that may use the disk reserve, in bytes. maxReserveMerge limits how many
-	// preceding bytes such an append may rewrite to merge extents.
+	// maxReserveWrite is the largest write that may use the disk reserve, in bytes. If such a write is an append, it
+	// may rewrite up to maxReserveMerge existing bytes to merge extents.
 	maxReserveWrite = 1 << 20
 	maxReserveMerge = 64 << 10
 	// maxReserveShare limits the reserve to 1/16 of the file system.
 	maxReserveShare = 16
 )
 
-// These constants determine the default sizes of segments and of the reserve. Half of the reserve is for the engine
-// itself. That half has room for the live data of a segment during compaction, and for the tables that the index
-// writes in the meantime (see indexSizes).
+// These constants determine the default sizes of segments and of the reserved disk space (diskReserve). Half of the
+// reserved space is for the engine itself. That half has room for the live data of a segment during compaction, and
+// for the tables that the index writes in the meantime (see indexSizes).
 const (
 	minSegment      = 32 << 20
 	maxSegment      = 256 << 20
@@ -165,7 +165,8 @@ func (r *diskReserve) available(files int) (n int64, ok bool) {
 // releaseFile removes one reserve file. It returns false if none is left.
 func (r *diskReserve) releaseFile() bool { return r.releaseUpTo(reserveFiles) }
 
-// releaseUpTo removes one reserve file, unless the given number of files have been removed already.
+// releaseUpTo removes one reserve file and returns true. It returns false instead if the given number of reserve
+// files are already gone.
 func (r *diskReserve) releaseUpTo(files int) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -187,12 +188,12 @@ func (r *diskReserve) releaseUpTo(files int) bool {
 	return false
 }
 
-// use calls the function passed to it. As long as that function fails for lack of disk space, the method removes
-// one reserve file and calls the function again.
+// use calls the function that the caller passes. As long as that function fails for lack of disk space, this method
+// removes one reserve file and calls the function again.
 func (r *diskReserve) use(do func() error) error { return r.useUpTo(reserveFiles, do) }
 
-// useUpTo is like diskReserve.use, but stops removing reserve files once the number given in the parameter files
-// have been removed in total.
+// useUpTo is like diskReserve.use, but it stops removing reserve files once the given number of them are gone in
+// total.
 func (r *diskReserve) useUpTo(files int, do func() error) error {
 	for {
 		err := do()

@@ -11,12 +11,12 @@ import (
 )
 
 // eachFrame calls f for the valid frames of a segment, and returns the end offset of the last valid frame. It
-// verifies the data of the frames for which the function verify returns true. If verify is nil, it verifies no data
-// and logs no corruption.
+// verifies the data of the frames for which verify() returns true. If that function is nil, eachFrame verifies no
+// data and logs no corruption.
 //
-// Corrupted frames are skipped. A read error, in contrast, is returned, because the data may be intact and because
-// a crash cannot cause a read error. Only an Open with AcceptLoss skips read errors. In that case, eachFrame sets
-// its result named "unread" to true.
+// Corrupted frames are skipped. A read error, in contrast, is returned, because the data may be intact and because a
+// crash cannot cause a read error. Only an Open with Options.AcceptLoss skips read errors. If eachFrame has skipped
+// one, its boolean result is true.
 func (s *DB) eachFrame(g *segment, pos uint64, verify func(f *frame, at uint64) bool, f func(fr *frame, at uint64) error) (end uint64, unread bool, err error) {
 	info, err := g.file.Stat()
 	if err != nil {
@@ -93,13 +93,15 @@ func (s *DB) eachFrame(g *segment, pos uint64, verify func(f *frame, at uint64) 
 	return end, unread, nil
 }
 
-// unconfirmed returns a verify function for eachFrame during Open. It selects the frames that a crash may have
-// torn, which are the frames that no later frame confirms as durable. The confirming frame must come from the same
-// run of the program, because the next run drops torn frames and then declares everything durable. A gap in the
-// sequence numbers, or a void frame, shows where the program was restarted.
+// unconfirmed returns the function that tells eachFrame which frames to verify during Open. The function selects the
+// frames that a crash may have torn, which are the frames that no later frame confirms as durable.
+//
+// A confirmation counts only if it comes from the same run of the program, because the next run drops torn frames and
+// then declares everything durable. A gap in the sequence numbers, or a void frame, shows where the program was
+// restarted.
 func (s *DB) unconfirmed(g *segment) func(f *frame, at uint64) bool {
-	// The variable confirmed is the offset up to which frames are known to be durable. The variable looked is the
-	// offset up to which frames have been examined.
+	// Frames before the offset "confirmed" are known to be durable. Frames before the offset "looked" have already
+	// been examined.
 	var confirmed, looked uint64
 	return func(f *frame, at uint64) bool {
 		if at >= looked {

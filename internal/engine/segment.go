@@ -29,8 +29,8 @@ type segment struct {
 	truncated bool   // the file is shorter than it was when written
 }
 
-// allocateStep is how much space is preallocated at once, so that a full disk is detected before a frame is
-// written. The step is limited to 1/8 of a segment, because preallocated space that is never used is wasted.
+// allocateStep is how much space is preallocated at once, so that a full disk is detected before a frame is written.
+// The step is limited to 1/allocateShare of a segment, because preallocated space that is never used is wasted.
 const (
 	allocateStep  = 8 << 20
 	allocateShare = 8
@@ -104,7 +104,7 @@ func syncDir(fs vfs.FS, dir string) error {
 }
 
 // reserve assigns a position in the log to a frame of the given size. If the disk is full, the method may make room
-// by deleting some of the placeholder files that diskReserve keeps for this purpose. The parameter files is the
+// by deleting some of the placeholder files that diskReserve keeps for this purpose. The second argument is the
 // maximum number of placeholder files to delete. DB.mu must be held.
 func (s *DB) reserve(size uint64, files int) (*segment, uint64, error) {
 	if err := s.checkIndexRoom(files > 0); err != nil {
@@ -180,8 +180,9 @@ func (s *DB) trim(g *segment) {
 // waiting for disk space.
 const maxWaiting = 10_000
 
-// checkIndexRoom returns an error while the index is waiting for disk space, because further changes would
-// accumulate in memory. Up to maxWaiting urgent changes are allowed anyway. DB.mu must be held.
+// checkIndexRoom returns an error while the index is waiting for disk space, because further changes would accumulate
+// in memory. It still allows up to maxWaiting urgent changes, which are changes that may use the reserved disk space.
+// DB.mu must be held.
 func (s *DB) checkIndexRoom(urgent bool) error {
 	if !s.index.fsys.full() {
 		s.waiting = 0
@@ -199,13 +200,14 @@ func (s *DB) checkIndexRoom(urgent bool) error {
 var scratch = sync.Pool{New: func() any { b := make([]byte, 0, 128<<10); return &b }}
 
 // writePiece is the maximum size of a single write to a segment, in bytes. For larger writes, Linux allocates huge
-// pages in the page cache, which a virtual machine may have to reclaim from its host. In measurements, writes of 4
-// MiB were half as fast, and delayed other writers of the file. Writes are aligned to multiples of this size,
-// because a write that ends within a page takes twice the CPU time.
+// pages in the page cache, and a virtual machine may first have to get that memory back from its host. In
+// measurements, writes of 4 MiB were half as fast, and delayed other writers of the file. Writes are aligned to
+// multiples of writePiece, because a write that ends within a page takes twice the CPU time.
 const writePiece = 128 << 10
 
-// write writes a frame. The header of a large frame is written last, so that each piece is checksummed while it is
-// in the processor's cache. This order is safe, because no reader accesses a frame before the frame is complete.
+// write writes a frame to the segment. A large frame is written in pieces, and each piece is checksummed while it is
+// in the CPU cache. The header depends on these checksums, so it is written last. This order is safe, because no
+// reader accesses a frame before the frame is complete.
 func (g *segment) write(pos uint64, f *frame, data [][]byte) error {
 	size := frameSize(f.dataLen)
 	at := headerSize + tableSize(f.dataLen) // offset of the data in the frame
@@ -281,8 +283,8 @@ func (g *segment) void(pos uint64, f frame) error {
 }
 
 // pin prevents the removal of a record's segments. It returns false if compaction has already removed one of these
-// segments. In that case, the index has the record's new location. A segment that is missing for another reason
-// causes an error when it is read.
+// segments. In that case, the index has the record's new location. If a segment is missing for another reason, pin
+// succeeds, and reading from that segment fails later.
 func (s *DB) pin(r *record) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

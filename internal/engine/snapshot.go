@@ -17,7 +17,7 @@ type Snapshot struct {
 	key    Key
 	rec    *record
 	closed atomic.Bool
-	// cached makes ReadAt return ErrNotCached instead of waiting for the disk.
+	// If cached is set, ReadAt returns ErrNotCached instead of waiting for the disk.
 	cached bool
 }
 
@@ -75,8 +75,7 @@ func (p *Snapshot) Reopen() bool {
 // end of the record, it returns io.ErrUnexpectedEOF.
 func (p *Snapshot) ReadAt(b []byte, off int64) error { return p.Read(b, off, false) }
 
-// ErrNotCached means that the data is not in the page cache, or that this is
-// unknown.
+// ErrNotCached means that the data is not in the page cache, or that the engine cannot tell whether it is.
 var ErrNotCached = errors.New("the data is not in the page cache")
 
 // ReadCached reads data from the page cache without verifying checksums. Instead of waiting for the disk, it returns
@@ -86,8 +85,8 @@ func (p *Snapshot) ReadCached(b []byte, off int64) error {
 	return p.Read(b, off, true)
 }
 
-// Read is like ReadAt. If the parameter named "raw" is true, Read does not verify checksums, and returns zeros in
-// place of lost bytes.
+// Read is like ReadAt. If the boolean argument is true, Read does not verify checksums, and returns zeros in place of
+// lost bytes.
 func (p *Snapshot) Read(b []byte, off int64, raw bool) error {
 	readExtent := p.readExtent
 	if raw {
@@ -218,8 +217,8 @@ func (p *Snapshot) readExtent(e extent, off uint64, b []byte) error {
 	return nil
 }
 
-// checkHeader verifies that the buffer in the parameter head begins with the header of the frame that e refers to.
-// It returns the frame's checksum table.
+// checkHeader verifies that the given buffer begins with the header of the frame that e refers to. It returns the
+// frame's checksum table.
 func (p *Snapshot) checkHeader(g *segment, e extent, head []byte) (table []byte, err error) {
 	var f frame
 	if err := f.decode(head, g.salt); err != nil {

@@ -47,9 +47,8 @@ var (
 	// ErrNoSpace means that the file system is full. Reads and deletions still
 	// work.
 	ErrNoSpace = errors.New("no space left on the file system")
-	// ErrReadOnly means that a write or a sync has failed, so that changes can no
-	// longer be guaranteed. Reads still work; restart the store when the disk
-	// works again.
+	// ErrReadOnly means that the store refuses changes, because it cannot guarantee their durability after a failed
+	// write or sync. Reads still work. Restart the store when the disk works again.
 	ErrReadOnly = errors.New("the store is read-only after a disk error")
 	ErrClosed   = errors.New("store is closed")
 )
@@ -64,8 +63,7 @@ const (
 	// SyncInterval acknowledges changes immediately and syncs every
 	// Options.SyncInterval.
 	SyncInterval
-	// SyncNone acknowledges changes immediately and leaves the time of syncs to
-	// the engine.
+	// SyncNone acknowledges changes immediately, and lets the engine decide when to sync.
 	SyncNone
 )
 
@@ -90,13 +88,13 @@ type Options struct {
 	Sync         SyncMode
 	SyncInterval time.Duration // default 1 s
 	SegmentSize  int64         // size of segments, in bytes; default: see setSizes
-	// MinFree is the size in bytes of the reserve for operations on a full disk: deletions, compaction and the index.
-	// See setSizes for the default. The maximum is 1/16 of the file system.
+	// MinFree is the disk space, in bytes, that is reserved so that deletions, compaction and index writes still work
+	// on a full disk. See setSizes for the default. The maximum is 1/16 of the file system.
 	MinFree int64
 	// MaxUnsynced is the maximum number of bytes that may be written but not yet synced. The default is 64 MiB.
 	MaxUnsynced int64
 	// AcceptLoss lets Open continue if files are missing or truncated and the affected records are unknown. Without
-	// AcceptLoss, Open then returns ErrLoss.
+	// AcceptLoss, Open returns ErrLoss in that case.
 	AcceptLoss bool
 	// NoGaps makes Open return ErrLoss if durable frames are so corrupted that their keys are unknown. Without
 	// NoGaps, such frames are logged and skipped, which leaves their records missing or stale.
@@ -177,7 +175,7 @@ type DB struct {
 
 	unsynced     *semaphore.Weighted
 	syncRequests atomic.Int32          // the number of callers that are waiting for a sync
-	syncDue      atomic.Bool           // a timer will sync the lazy changes
+	syncDue      atomic.Bool           // a timer is running that will sync the changes with Change.Lazy
 	failed       atomic.Pointer[error] // why the store is read-only
 	closing      chan struct{}
 	wg           sync.WaitGroup
@@ -195,8 +193,8 @@ type DB struct {
 	records  int64
 	pending  []*Commit       // changes that wait for a sync, in log order
 	newest   *Commit         // the last change in the log
-	awaited  uint64          // sequence number of the last change that is not lazy
-	overlay  map[Key]*Commit // newest change of each key that is not in the index yet
+	awaited  uint64          // sequence number of the last change without Change.Lazy
+	overlay  map[Key]*Commit // for each key, its newest change, if that change is not in the index yet
 	wake     chan struct{}   // wakes the syncer
 	closed   bool
 	lost     map[uint64]struct{} // segments with read errors during compaction
@@ -242,8 +240,8 @@ func Open(dir string, opt Options) (*DB, error) {
 // closeTimeout is the time limit for Close, so that an unresponsive disk cannot prevent the process from ending.
 const closeTimeout = 8 * time.Second
 
-// Close makes everything durable and closes the files. Snapshots must be closed first. Close takes at most ten
-// seconds. If it runs out of time, the next Open completes the index.
+// Close makes everything durable and closes the files. Snapshots must be closed first. Close gives up after
+// closeTimeout. In that case, the next Open brings the index up to date.
 func (s *DB) Close() error {
 	s.mu.Lock()
 	if s.closed {
@@ -331,11 +329,12 @@ type Change struct {
 	// Cold marks data that is unlikely to be read soon. Such data is dropped from the page cache after its sync, so
 	// that it does not evict data that is in use.
 	Cold bool
-	// UseReserve allows a small change to use the disk reserve. Set it if the change belongs to an operation whose
-	// purpose is to release disk space. If there is no room even in the reserve, the change waits for compaction.
+	// UseReserve allows a small change to use the reserved disk space (Options.MinFree). Set it if the change belongs
+	// to an operation whose purpose is to release disk space. If even the reserved space is not enough, the change
+	// waits for compaction.
 	UseReserve bool
-	// Reclaim lets a change that has UseReserve set use a larger part of the reserve. Set it if the change's
-	// operation releases disk space immediately.
+	// Reclaim, together with UseReserve, lets a change use a larger part of the reserved disk space. Set it if the
+	// change belongs to an operation that releases disk space immediately.
 	Reclaim bool
 }
 
@@ -413,8 +412,8 @@ func (s *DB) current(key Key) (*record, *Commit, error) {
 // each other may differ in only a few bytes.
 func (s *DB) lockOf(key *Key) *sync.Mutex { return &s.keys[key[0]^key[1]^key[63]] }
 
-// Get returns a record. It waits until the state is acknowledged according to the
-// SyncMode, so that no caller sees changes that a crash would undo.
+// Get returns a record. It waits until the record's newest change is acknowledged according to the SyncMode, so that
+// no caller sees changes that a crash would undo.
 func (s *DB) Get(ctx context.Context, key Key) (*Snapshot, error) {
 	return s.get(ctx, key, func(c *Commit) error {
 		if c.lazy {
@@ -424,8 +423,8 @@ func (s *DB) Get(ctx context.Context, key Key) (*Snapshot, error) {
 	})
 }
 
-// get implements Get and Newest. It calls the function in the parameter named "wait" if the newest change of the
-// key is not durable yet.
+// get implements Get and Newest. If the newest change of the key is not durable yet, it calls the function that the
+// caller passes.
 func (s *DB) get(ctx context.Context, key Key, wait func(*Commit) error) (*Snapshot, error) {
 	for range maxMoves {
 		if err := ctx.Err(); err != nil {
@@ -457,9 +456,9 @@ func (s *DB) Newest(ctx context.Context, key Key) (*Snapshot, error) {
 	return s.get(ctx, key, func(*Commit) error { return nil })
 }
 
-// Recent is a non-blocking Get: it uses only cached index entries, and the Snapshot reads only from the page cache.
-// If the second result is false, the entry is not cached and the caller must use Get. If the second result is true
-// and the Snapshot is nil, the record does not exist.
+// Recent is like Get, but never blocks. It uses only cached index entries, and the Snapshot reads only from the page
+// cache. If the second result is false, the entry is not cached and the caller must use Get. If the second result is
+// true and the Snapshot is nil, the record does not exist.
 func (s *DB) Recent(key Key) (snap *Snapshot, known bool) {
 	s.mu.Lock()
 	c, closed := s.overlay[key], s.closed
@@ -480,9 +479,8 @@ func (s *DB) Recent(key Key) (snap *Snapshot, known bool) {
 	return snap, known
 }
 
-// maxMoves limits how often a reader retries after compaction has moved the
-// record. Compaction moves a record at most once in the time that it takes to
-// write a segment.
+// maxMoves is the maximum number of attempts to read a record that compaction keeps moving. Compaction moves a record
+// at most once in the time that it takes to write a segment.
 const maxMoves = 100
 
 var errMoved = fmt.Errorf("%w: an entry refers to a removed segment", errIndex)
@@ -540,8 +538,8 @@ func (s *DB) update(ctx context.Context, key Key, fn func(old *Snapshot) (*Chang
 		return nil, n, err
 	}
 	if change == nil || change.Delete && old == nil {
-		// Nothing changes, but the current state is not durable yet. Return the pending change that produced this
-		// state, so that the caller waits for that change.
+		// There is nothing to write, but the state that fn has seen is not durable yet. Return the pending change
+		// that produced this state, so that the caller waits for that change.
 		if last != nil {
 			return last, n, nil
 		}

@@ -8,9 +8,9 @@ import (
 )
 
 // A tombstone must stay in the log for as long as older frames of its record do. If the index is lost, only the
-// segments show which records exist, and a missing tombstone would bring the record back. Compaction therefore
-// keeps a tombstone, and treats it as live data, as long as an older segment may contain the tombstone's key. The
-// keys of a segment are read once, when the first such check needs them.
+// segments show which records exist, and a missing tombstone would bring the record back. Compaction therefore keeps
+// a tombstone, and treats it as live data, as long as an older segment may contain the tombstone's key. To check
+// that, it reads the keys of the older segment on first use, and caches them in a Bloom filter.
 
 // bloomFilter is a Bloom filter of the keys in a segment. With 12 bits per key and 8 probes, it has 0.3% false
 // positives.
@@ -61,8 +61,8 @@ type tombstones struct {
 	filters map[uint64]*bloomFilter
 	size    int // total size of the filters, in bytes
 	removed int // number of segments removed since Open
-	// counted records when the needed tombstones of each segment were most recently counted. The time is expressed
-	// as the value that the field named "removed" had at that moment.
+	// counted holds, for each segment, the value of tombstones.removed at the time when neededTombstones last
+	// examined the segment. The cached result is valid only while that value is unchanged.
 	counted map[uint64]int
 	needed  map[uint64]int64
 }

@@ -21,7 +21,8 @@ type pageCache struct {
 	files map[string]*cachedFile
 }
 
-// cachedFile contains the on-disk content of each page whose cached content is different, keyed by page number.
+// cachedFile tracks the pages of a file whose cached content differs from the disk. Its maps hold the on-disk
+// content, keyed by page number.
 type cachedFile struct {
 	dirty, lost map[int64][]byte
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
-// compactPoll is the interval between checks whether a compaction has finished.
+// compactPoll is how often Compact checks whether a compaction has finished.
 const compactPoll = 100 * time.Millisecond
 
 // Compact compacts the groups on all of their nodes, which frees the disk space

@@ -16,21 +16,25 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// A node leaves in three steps. Leave removes its ids from the ring and marks them in the shared
-// log, so that no registry reports them as missing while the node is connected. Then its records
-// are moved. Finally, FinishLeave drops the ids: for one namespace once the node has no records of that
-// namespace, and for all namespaces once it has no records at all.
+// A node leaves its group in three steps:
 //
-//   - A registry that was down in the meantime reads the log when it starts. A running registry
-//     reads it when its routes change, and every refreshInterval.
+//   - KV.Leave takes the node's ids off the ring. It records them as leaving (leavePrefix) in the log that all
+//     namespaces share, so that no registry reports them as missing while the node is connected.
+//   - The node's records are moved to their new owners.
+//   - KV.FinishLeave drops the node's ids from the log. It drops them for one namespace once the node has no
+//     records of that namespace. It drops them for all namespaces once the node has no records at all.
+//
+// The special cases are:
+//
+//   - A registry that was down during these steps reads the shared log when it starts. A running registry reads
+//     that log when its routes change, and every refreshInterval.
 //   - A node that stops before FinishLeave is reported as missing, because it may still have records.
-//   - A node that returns after FinishLeave announces dropped ids, and is treated as a new node.
-//   - A program that does not support the shared log reports the node as missing until MarkLost is
-//     called.
+//   - A node that returns after FinishLeave announces ids that were dropped, so it is treated as a new node.
+//   - A program that does not support the shared log reports the node as missing until MarkLost is called.
 
-// recordShared appends entries to the shared log and to the namespace's log, where older programs read them. The
-// append must succeed on every node, because a registry may later be able to reach only one of the nodes. Called
-// with p.lock held.
+// recordShared appends entries to the log that all namespaces share. It also appends them to this namespace's
+// topology log, because older releases read only that log. The append must succeed on every node, because a registry
+// may later be able to reach only one of the nodes. Called with p.lock held.
 func (p *placement) recordShared(ctx context.Context, v *view, entries ...format.ListEntry) (*view, error) {
 	if err := errors.Join(p.append(ctx, v.backends, p.sharedLogKey, departuresKey, entries)...); err != nil {
 		return v, fmt.Errorf("could not update all nodes of the group; run the command again: %w", err)
@@ -150,8 +154,8 @@ func (s *KV) Leave(ctx context.Context, group uint32, remotes ...string) error {
 	return nil
 }
 
-// leave removes one node from the ring. The parameter named leaving contains all nodes that are to be removed.
-// Called with p.lock held.
+// leave removes the node with the given address from the ring. The slice argument lists the addresses of all nodes
+// that are being removed. Called with p.lock held.
 func (p *placement) leave(ctx context.Context, remote string, leaving []string) error {
 	v := p.update(ctx, true)
 	var old []wire.ID

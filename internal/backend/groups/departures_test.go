@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// otherNamespace returns a registry with another namespace on the nodes of f.
+// otherNamespace returns a second fixture that uses the same nodes as f, but a different namespace.
 func (f *fixture) otherNamespace() *fixture {
 	f.Helper()
 	n := &fixture{T: f.T, cluster: f.cluster}

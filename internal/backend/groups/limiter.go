@@ -11,7 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// limiter bounds the parallel requests to one group, with one limit for content requests and a second limit for all
+// limiter bounds the parallel requests to one group, with one limit for chunk requests and a second limit for all
 // other requests. Each group has its own limiter, so that an unresponsive group does not delay the others.
 type limiter struct {
 	content, small           *semaphore.Weighted

@@ -29,9 +29,9 @@ const (
 	// minLocalSize is the smallest record, in bytes, for which a LOOKUP and a direct file read are faster than a
 	// normal read.
 	minLocalSize = 256 << 10
-	// localNodeTTL is how long the result of the method readable is cached.
+	// localNodeTTL is how long localNodes.readable caches its result for a node.
 	localNodeTTL = time.Minute
-	// localTimeout bounds the search for a record.
+	// localTimeout is the time limit for looking up the file and offset of a record.
 	localTimeout = 5 * time.Second
 )
 

@@ -34,8 +34,8 @@ const (
 	markerPrefix = "disk:"
 )
 
-// entriesByNode returns the log entries whose names consist of one of the prefixes and the id of
-// a connected node, optionally followed by a colon and more text.
+// entriesByNode returns the topology log's entries about connected nodes, grouped by node. The name of such an entry
+// consists of one of the given prefixes, an id of the node, and optionally a colon and more text.
 func (p *placement) entriesByNode(v *view, prefixes ...string) map[elliptics.BackendRef][]format.ListEntry {
 	found := make(map[elliptics.BackendRef][]format.ListEntry)
 	nodes := make(map[wire.ID]elliptics.BackendRef)
@@ -74,9 +74,8 @@ func (p *placement) isCurrent(e format.ListEntry) bool {
 	return listed && (!released.Dropped() || e.Timestamp > released.Timestamp)
 }
 
-// findWiped returns the log entries that prove that a connected node was wiped. It sends no
-// requests for markers that it has already seen on the current connections. Called with p.lock
-// held.
+// findWiped returns the log entries that prove that a connected node was wiped. To save requests, it does not read a
+// disk marker again that it has already seen on the current connections. Called with p.lock held.
 func (p *placement) findWiped(ctx context.Context, v *view) (proof []format.ListEntry, err error) {
 	markers, inSync := p.entriesByNode(v, markerPrefix), p.entriesByNode(v, inSyncPrefix+idPrefix, initialSyncPrefix+idPrefix)
 	for _, ref := range v.backends {
@@ -112,9 +111,10 @@ func (p *placement) missingMarkers(ctx context.Context, ref elliptics.BackendRef
 	return slices.DeleteFunc(listed, present), nil
 }
 
-// missingHistory detects a wiped node that has no disk marker yet, because an older release marked it as in sync.
-// Such a node already had a copy of the topology log when it was marked, so its copy must contain an entry that is
-// older than the in-sync entry. The result contains each in-sync entry for which the node has no older entry.
+// missingHistory detects the wipe of a node that has no disk marker, because it was an older release that marked the
+// node as in sync. The node already had a copy of the topology log at that time. Unless the node was wiped, its copy
+// therefore contains an entry that is older than the in-sync entry. missingHistory returns each in-sync entry for
+// which the node has no older entry.
 func (p *placement) missingHistory(ctx context.Context, ref elliptics.BackendRef, inSync []format.ListEntry) ([]format.ListEntry, error) {
 	hasHistory := func(mark format.ListEntry) bool {
 		for _, e := range p.nodeLogs[ref] {
@@ -127,8 +127,8 @@ func (p *placement) missingHistory(ctx context.Context, ref elliptics.BackendRef
 	if inSync = slices.DeleteFunc(inSync, hasHistory); len(inSync) == 0 {
 		return nil, nil
 	}
-	// The nodes' copies of the log were read concurrently, so this node's copy may have been read before the entries
-	// in another copy were written. Read this node's copy again.
+	// The copies of the log were read from all nodes concurrently. This node's copy may therefore have been read too
+	// early, before the entries that another copy shows were written. Read this node's copy again.
 	delete(p.nodeLogs, ref)
 	if err := p.readLogs(ctx, []elliptics.BackendRef{ref}); err != nil {
 		return nil, err
@@ -168,7 +168,7 @@ func (p *placement) markDisks(ctx context.Context, v *view) {
 	}
 }
 
-// firstIDs returns the lowest id of each connected node, which identifies the node in the log.
+// firstIDs returns the lowest id of each connected node. The topology log identifies a node by that id.
 func (v *view) firstIDs() map[elliptics.BackendRef]wire.ID {
 	ids := make(map[elliptics.BackendRef]wire.ID)
 	for _, pl := range slices.Backward(v.routes.Places()) {
@@ -177,9 +177,10 @@ func (v *view) firstIDs() map[elliptics.BackendRef]wire.ID {
 	return ids
 }
 
-// wipeEntries returns the entries that record a wipe. The first is a loss entry, which voids all earlier entries.
-// The wiped node has the same ids, so the topology is still valid. The topology entries are therefore repeated after
-// the loss entry in their original order, so that a balanced group stays balanced. Called with p.lock held.
+// wipeEntries returns the log entries that record the wipe of a node. The first is an entryLost entry, which voids
+// all earlier entries. However, the wiped node has kept its ids, so the topology is still valid. The result therefore
+// repeats the existing topology entries in their original order, so that a balanced group stays balanced. Called with
+// p.lock held.
 func (p *placement) wipeEntries(proof []format.ListEntry) []format.ListEntry {
 	kept := maps.Clone(p.log)
 	delete(kept, entryLost)

@@ -16,11 +16,10 @@ import (
 )
 
 const (
-	// moveAttempts bounds the attempts to move a record that is modified concurrently.
+	// moveAttempts is the maximum number of attempts to move a record that is being modified concurrently.
 	moveAttempts = 10
-	// emptyRecordTTL is how long Sweep keeps the empty records that Move leaves. It
-	// exceeds the longest delay of a request and the time for which a registry
-	// may use old routes.
+	// emptyRecordTTL is how long Sweep keeps the empty records that Move leaves behind. It exceeds both the longest
+	// delay of a request and the time for which a registry may use old routes.
 	emptyRecordTTL = 4 * time.Hour
 	// moveLogInterval is how often entryMoved is written while records are being moved.
 	moveLogInterval = 10 * time.Minute
@@ -53,7 +52,7 @@ func (s *KV) Strays(ctx context.Context, group uint32, r kv.Range, seen func(don
 	return ctx.Err()
 }
 
-// isMoved reports whether an entry is an empty record that Move has left.
+// isMoved reports whether an entry is an empty record that Move has left behind.
 func isMoved(e *elliptics.Entry) bool { return e.UserFlags == format.FlagsMoved && e.Size == 0 }
 
 func found(e *elliptics.Entry) kv.RecordInfo {
@@ -79,7 +78,8 @@ func (s *KV) Sweep(ctx context.Context, group uint32) (n int, err error) {
 			if err != nil {
 				return n, err
 			}
-			// Keep a record if the node owns its key again, because such a record may be written at any time.
+			// Keep a record if this node has become the owner of its key again, because the record may then be
+			// written at any time.
 			if owner, ok := v.routes.Owner(e.Key); !ok || owner == ref || !isMoved(&e) {
 				continue
 			}
@@ -184,7 +184,8 @@ func moveOnce(ctx context.Context, id wire.ID, from, to *elliptics.Session) (mov
 	return moved, err
 }
 
-// copyJournal appends to the owner's copy of a journal the entries that this copy lacks.
+// copyJournal compares a misplaced journal with the owner's copy, and appends the missing entries to the owner's
+// copy.
 func copyJournal(ctx context.Context, id wire.ID, rec *elliptics.Record, to *elliptics.Session) error {
 	for appended := false; ; appended = true {
 		own, _, err := readJournal(ctx, to, id)
@@ -226,8 +227,8 @@ func copyRecord(ctx context.Context, id wire.ID, rec *elliptics.Record, to *elli
 	}
 }
 
-// compareWith compares rec with the version on the record's owner. The result done is true if the owner has the same
-// or a newer version. Otherwise, the result over says whether to overwrite the owner's version regardless of
+// compareWith compares rec with the version on the record's owner. The first result is true if the owner has the same
+// or a newer version. Otherwise, the second result says whether the owner's version must be overwritten regardless of
 // timestamps.
 func compareWith(ctx context.Context, id wire.ID, rec *elliptics.Record, to *elliptics.Session) (done, over bool, err error) {
 	own, err := to.Read(ctx, id, 0, 0)
@@ -251,11 +252,11 @@ func compareWith(ctx context.Context, id wire.ID, rec *elliptics.Record, to *ell
 	case damaged:
 		return false, !format.Damaged(rec.UserFlags, rec.Data), nil
 	case format.RecordKindOf(rec.UserFlags) == format.RecordChunk:
-		// Both chunks are intact, so they have the same content, which was written for two paths.
+		// Both chunks are intact, so their content is the same. They were merely written for two different paths.
 		return true, false, nil
 	}
 	c := compare(own, rec)
-	// The version with the greater ballot wins, but it may have the older timestamp. In that case the owner's
-	// version must be overwritten regardless of timestamps.
+	// For Paxos state, the version with the greater ballot wins, but it may have the older timestamp. In that case
+	// the owner's version must be overwritten regardless of timestamps.
 	return c > 0, c < 0 && own.Timestamp.Compare(rec.Timestamp) > 0, nil
 }

@@ -44,15 +44,15 @@ type placement struct {
 	routes   elliptics.Routes                     // the routes with which nodeLogs and markers were read
 
 	ids              []wire.ID        // the ids of the most recent ring that was not empty
-	ringChangedAt    time.Time        // when the field ids last changed
+	ringChangedAt    time.Time        // when placement.ids last changed
 	lastChange       format.Timestamp // timestamp of the newest entryChanged
 	lastChangeSeenAt time.Time        // when this process first read the newest entryChanged
 
 	started        bool      // whether the initial wait for known nodes is over
 	refreshedAt    time.Time // when the last read of all logs began
 	moveLoggedAt   time.Time // when this process last wrote entryMoved
-	appendFailedAt time.Time // when writing the pending entries last failed
-	appendErr      error     // why writing the pending entries last failed
+	appendFailedAt time.Time // when appending view.pending to the log last failed
+	appendErr      error     // why appending view.pending to the log last failed
 	copyFailedAt   time.Time // when copying the log to a node last failed
 	markFailedAt   time.Time // when writing a disk marker last failed
 }
@@ -77,8 +77,8 @@ func newPlacement(client *elliptics.Client, session *elliptics.Session, group ui
 	}
 }
 
-// HasOneNode reports whether a group has exactly one node, and no missing node may still hold some of the group's
-// records.
+// HasOneNode reports whether a group consists of exactly one node. It returns false if a missing node may still hold
+// some of the group's records.
 func (s *KV) HasOneNode(group uint32) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), startTimeout)
 	defer cancel()
@@ -139,12 +139,13 @@ func (p *placement) viewForWrite(ctx context.Context) (*view, error) {
 	}
 	defer p.lock.Unlock()
 	if p.appendFailedAt.After(begun) {
-		// An append failed while this caller was waiting. Return that error, so that waiting callers do not retry
-		// one by one.
+		// Another caller's append to the topology log failed while this caller was waiting for the lock. Return that
+		// error, so that the waiting callers do not all retry one after the other.
 		return v, p.appendErr
 	}
-	// Read the logs again before logging the change. What looks like a ring change may be a node with a new disk. In
-	// that case nothing must be logged, because a change entry would remain valid after the loss entry.
+	// Read the logs again before logging the ring change, because the apparent change may be a node with a new disk.
+	// In that case no change must be logged. An entryChanged entry would be newer than the entryLost entry that
+	// records the new disk, so it would stay in effect.
 	if v = p.update(ctx, true); len(v.pending) > 0 {
 		if v, err = p.record(ctx, v, v.pending...); err != nil && ctx.Err() == nil {
 			p.appendFailedAt, p.appendErr = p.now(), err
@@ -153,8 +154,8 @@ func (p *placement) viewForWrite(ctx context.Context) (*view, error) {
 	return v, err
 }
 
-// update builds and stores a new view. If the boolean parameter is true, it rereads the logs of all nodes, including
-// the cached logs. Called with p.lock held.
+// update builds and stores a new view. If its boolean argument is true, it rereads the topology log of every node,
+// even if that log is cached. Called with p.lock held.
 func (p *placement) update(ctx context.Context, all bool) *view {
 	begun := p.now()
 	v := p.buildView(ctx, all)
@@ -235,7 +236,7 @@ func (p *placement) buildView(ctx context.Context, all bool) *view {
 	return v
 }
 
-// evaluate determines whether the group is balanced, and which entries must be logged before a
+// evaluate determines whether the group is balanced, and which entries must be added to the topology log before a
 // write.
 func (p *placement) evaluate(v *view, places []elliptics.Place) {
 	var present []wire.ID
@@ -291,23 +292,24 @@ func (p *placement) evaluate(v *view, places []elliptics.Place) {
 	if changed.Timestamp <= balanced.Timestamp || balanced.Type == 0 && p.isNew() {
 		return
 	}
-	// The timestamp of the log entry tells the age of the ring change, even to a process that has just started.
-	// However, the writer's clock may have been ahead, so use at least the time since this process first saw the
-	// entry.
+	// Compute the age of the ring change from the timestamp of its log entry, which works even in a process that has
+	// just started. However, the writer's clock may have been ahead. So the age is at least the time since this
+	// process first saw the entry.
 	if changed.Timestamp != p.lastChange {
 		p.lastChange, p.lastChangeSeenAt = changed.Timestamp, p.now()
 	}
 	age := max(p.now().Sub(p.lastChangeSeenAt), p.now().Sub(changed.Timestamp.Time()))
 	v.propagating = max(v.propagating, p.propagationWindow-age)
 	if left := p.propagationWindow*2/3 - age; left > 0 && !matches && balanced.Type != 0 {
-		// Write to the owners on both rings for only the first two thirds of the propagation window, so that these
-		// dual writes end before the merge command looks for misplaced records.
+		// Records are written to their owners on both the previous and the current ring. Do that only for the first
+		// two thirds of the propagation window, so that these dual writes end before the "merge" command looks for
+		// misplaced records.
 		v.previousRing, v.dualWrite = p.previousRing(v, places, balanced.Timestamp), left
 	}
 }
 
-// previousRing returns the connected part of the ring for which the group was last balanced. Called
-// with p.lock held.
+// previousRing returns the ring for which the group was last balanced, without the nodes that are not connected.
+// Called with p.lock held.
 func (p *placement) previousRing(v *view, places []elliptics.Place, balancedAt format.Timestamp) (ring []elliptics.Place) {
 	for name, e := range p.log {
 		id, ok := parseIDEntry(name)

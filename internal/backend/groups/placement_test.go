@@ -33,8 +33,8 @@ type fixture struct {
 	check   time.Duration // CheckTimeout of the clients
 }
 
-// start creates the given number of nodes for group 1. The parameter running says how many of them keep running; the
-// remaining nodes are stopped.
+// start creates nodes for group 1. Its arguments are the total number of nodes and the number of nodes that keep
+// running. The remaining nodes are stopped.
 func start(t *testing.T, nodes, running int) *fixture {
 	return startWith(t, nodes, running, 50*time.Millisecond)
 }
@@ -90,7 +90,7 @@ func (f *fixture) join(i int) {
 	f.await(n + 1)
 }
 
-// scan finds and moves misplaced records.
+// scan returns the number of misplaced records. If its argument is true, it also moves them to their owners.
 func (f *fixture) scan(move bool) (found int, err error) {
 	f.Helper()
 	var scan kv.Scan
@@ -138,7 +138,7 @@ func (f *fixture) read(key string) (string, error) {
 	return string(v.Data), nil
 }
 
-// names returns the names in a list.
+// names returns the names in the list that is stored under a key.
 func (f *fixture) names(key string) map[string]bool {
 	f.Helper()
 	b, err := f.read(key)
@@ -237,7 +237,7 @@ func TestJoin(t *testing.T) {
 	require.Equal(t, -1, before)
 }
 
-// never is a propagation window that outlasts the test.
+// never is a client CheckTimeout that is long enough that no ring change finishes propagating during a test.
 const never = 20 * time.Second
 
 // Registries learn at different times that a node has joined. In the meantime, each registry must see the writes of
@@ -353,8 +353,8 @@ func TestUnreachableKeyIsNotReportedAsMissing(t *testing.T) {
 			require.ErrorIs(t, err, elliptics.ErrNoRoute)
 			away++
 		}
-		// Records written in the meantime are on nodes that will not own them
-		// later.
+		// Records that are written during the outage go to nodes that will no longer own them when the stopped node
+		// returns.
 		f.add(fmt.Sprint("users:", i), "meanwhile", 200)
 	}
 	require.Positive(t, away)
@@ -459,8 +459,8 @@ func TestLeave(t *testing.T) {
 	requireReadable("one left")
 }
 
-// The command "merge --gone" needs a reachable node on which to record the loss. It is therefore no remedy when an
-// entire group is unreachable.
+// The command "merge --gone" needs a reachable node on which to record the loss. Errors must therefore not suggest
+// that command when an entire group is unreachable.
 func TestUnreachableGroupIsNotDeclaredGone(t *testing.T) {
 	t.Parallel()
 	f := start(t, 1, 1)
@@ -502,8 +502,8 @@ func TestGone(t *testing.T) {
 	f.rebalance()
 }
 
-// If a process whose clock is ahead has logged a ring change, the propagation window of that change still ends on
-// time.
+// A process whose clock is ahead has logged a ring change. The wait for other registries to learn of that change (the
+// propagation window) must still end on time.
 func TestChangeFromTheFuture(t *testing.T) {
 	t.Parallel()
 	f := start(t, 2, 2)

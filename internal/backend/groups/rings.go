@@ -20,11 +20,12 @@ type member struct {
 }
 
 const (
-	// maxJoined and maxMembers limit the search of ringHistory. If a group exceeds these limits, more keys than
-	// necessary are unreadable while a node is missing.
+	// maxJoined and maxMembers limit the number of candidate rings that ringHistory tries. If a group exceeds these
+	// limits, more keys than necessary are unreadable while a node is missing.
 	maxJoined  = 8
 	maxMembers = 32
-	// creationWindow is how long the first process may take to log the nodes of a new group.
+	// creationWindow is how long the first process may take to log the nodes of a new group. Nodes that were logged
+	// within this time count as having joined together.
 	creationWindow = time.Second
 )
 

@@ -26,7 +26,7 @@ type writes struct {
 	maybe map[format.Timestamp]bool
 }
 
-// churn is a group whose nodes come and go while two registries read and write.
+// churn is a test fixture in which the nodes of a group stop and start while two registries read and write.
 type churn struct {
 	*fixture // the registry that acts next
 	other    fixture
@@ -127,7 +127,7 @@ func (c *churn) allRunning() bool {
 	return true
 }
 
-// Nodes stop and start at random, before and after merges. A read may fail, but it never reports an
+// Nodes stop and start at random, before and after the group is rebalanced. A read may fail, but it never reports an
 // acknowledged key as missing or returns an older version.
 func TestNodesComeAndGo(t *testing.T) {
 	for seed := *ringsSeed; seed < *ringsSeed+*ringsRuns; seed++ {

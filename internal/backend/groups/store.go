@@ -18,7 +18,7 @@ type KV struct {
 	client     *elliptics.Client
 	groups     []uint32
 	sessions   map[uint32]*elliptics.Session
-	raw        map[uint32]*elliptics.Session // like the field sessions, but with checksum verification disabled
+	raw        map[uint32]*elliptics.Session // like KV.sessions, but with checksum verification disabled
 	limiters   map[uint32]*limiter
 	placements map[uint32]*placement
 
@@ -32,8 +32,8 @@ type Options struct {
 	Namespace string // prefixed to all keys
 	// Timeout bounds the wait for a reply from a node; 0 means the client's WaitTimeout.
 	Timeout time.Duration
-	// ContentRequests bounds the parallel requests for content to each group, and OtherRequests bounds all other
-	// requests.
+	// ContentRequests is the maximum number of parallel chunk requests to each group. OtherRequests is the same limit
+	// for all other requests.
 	ContentRequests, OtherRequests int
 	// NoChecksum disables the checksums of the nodes.
 	NoChecksum bool
@@ -50,7 +50,7 @@ func OptionsFor(d config.Driver) Options {
 	}
 }
 
-// New returns a store that uses the client. It needs no Close.
+// New returns a store that uses the given client. The store does not need to be closed.
 func New(client *elliptics.Client, opt Options) *KV {
 	var flags wire.IOFlags
 	if opt.NoChecksum {
@@ -85,7 +85,8 @@ func (s *KV) Read(ctx context.Context, group uint32, key string, offset, size ui
 	}
 	v, err := s.read(ctx, s.sessions[group], group, key, offset, size)
 	if kv.IsNotFound(err) && format.IsChunk(key) {
-		// If the node is a cluster member, a Salvage read makes it ask its peers for the chunk.
+		// Retry with Salvage. If the node belongs to a Raft cluster member, that kind of read makes the node ask its
+		// peers for the chunk.
 		return s.Salvage(ctx, group, key, offset, size)
 	}
 	return v, err

@@ -13,13 +13,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// A group is in sync if a connected node has an in-sync entry that names one of the node's own ids and is newer than
-// the latest loss entry. Because the in-sync entry names an id, a copy of that entry on a node with other ids has no
-// effect.
+// A group is in sync if the topology log on a connected node has a valid in-sync entry (inSyncPrefix). The entry is
+// valid if it names one of that node's own ids, and is newer than the latest loss entry (entryLost). Because an
+// in-sync entry names an id, a copy of the entry has no effect on a node with other ids.
 //
-// A process appends a loss entry in two cases. If a node was wiped but kept its ids, its disk marker is missing
-// (markers.go), and the topology remains valid. If all nodes have new disks with new ids, none of them has the log,
-// and the old topology is discarded.
+// A process appends a loss entry in two cases:
+//
+//   - A node was wiped but kept its ids. Its disk marker is then missing (markers.go), and the topology remains
+//     valid.
+//   - All nodes have new disks with new ids. None of them has the log, and the old topology is discarded.
 
 // SyncState implements kv.SyncTracker.
 func (s *KV) SyncState(ctx context.Context, group uint32) (kv.SyncState, error) {
@@ -33,8 +35,8 @@ func (s *KV) RefreshSyncState(ctx context.Context, group uint32) (kv.SyncState, 
 	return v.knownSyncState(group, err)
 }
 
-// knownSyncState returns the sync state of the view, or an error if the state is unknown. The parameter err is the
-// error of the call that returned v.
+// knownSyncState returns the sync state of the view, or an error if the state is unknown. The caller passes the error
+// of the call that returned v.
 func (v *view) knownSyncState(group uint32, err error) (state kv.SyncState, _ error) {
 	if err == nil && len(v.backends) == 0 {
 		err = &elliptics.Error{Op: "read", Group: group, Err: elliptics.ErrNoRoute}
@@ -72,9 +74,9 @@ func (s *KV) MarkInSync(ctx context.Context, group uint32, lost format.Timestamp
 	}
 }
 
-// syncState derives the sync state from the logs of the connected nodes. While a node cannot be
-// read, the previous state remains valid only as long as the connections are the same, because a
-// node that has reconnected may have been wiped. Called with p.lock held.
+// syncState derives the group's sync state from the logs of the connected nodes. If a node cannot be read, it returns
+// the previous state, but only if the connections have not changed. A node that has reconnected may have been wiped.
+// Called with p.lock held.
 func (p *placement) syncState(v *view) (state kv.SyncState) {
 	if v.readErr != nil {
 		if last := p.current.Load(); last != nil && last.routes.Is(v.routes) {
@@ -113,9 +115,10 @@ func (p *placement) inSyncEntries(v *view, groupCount int) (entries []format.Lis
 	return entries
 }
 
-// checkDisks looks for nodes that have lost their records, records such a loss in the log, and returns the resulting
-// view with its sync state. The result ok is false if a loss may be unrecorded. The log must then not be copied to
-// any node, because that could hide the loss. Called with p.lock held.
+// checkDisks looks for nodes that have lost their records, and records such a loss in the topology log. It returns
+// the resulting view with its sync state. The boolean result is false if there may be a loss that is not in the log
+// yet. The caller must then not copy the log to any node, because the copy could hide the loss. Called with p.lock
+// held.
 func (p *placement) checkDisks(ctx context.Context, v *view) (_ *view, ok bool) {
 	if p.replicated && v.readErr == nil && len(v.backends) > 0 {
 		var proof, entries []format.ListEntry
@@ -169,15 +172,16 @@ func (p *placement) hasNewDisks(ctx context.Context) bool {
 	return len(p.lastLog) > 0 || !hasLog && p.isEmpty(ctx)
 }
 
-// discardBeforeLoss removes the entries that predate the latest loss entry. This includes old entries that another
-// process has copied to the new disk because it did not know of the loss. Called with p.lock held.
+// discardBeforeLoss removes from p.log the entries that are older than the latest entryLost entry. Such entries can
+// be present even on a new disk, if another process did not know of the loss and copied them there. Called with
+// p.lock held.
 func (p *placement) discardBeforeLoss() {
 	lost := p.log[entryLost].Timestamp
 	maps.DeleteFunc(p.log, func(_ string, e format.ListEntry) bool { return e.Timestamp < lost })
 }
 
-// isEmpty reports whether the group has no records. A missing log does not prove that, because the
-// data directory of a single registry has no log either.
+// isEmpty reports whether the group has no records. A missing topology log does not prove that the group is empty,
+// because the data directory of a standalone registry has records but no topology log.
 func (p *placement) isEmpty(ctx context.Context) bool {
 	for e, err := range p.session.Iterate(ctx, p.group, elliptics.Iteration{}) {
 		if err != nil || e.UserFlags != format.FlagsRoutes {

@@ -27,7 +27,7 @@ const (
 	departuresKey = "elliptics-registry:departures"
 )
 
-// The names of the entries, and prefixes of such names.
+// These constants are the names, or the name prefixes, of entries in the topology log.
 const (
 	// idPrefix starts the name of an entry for an id on the ring. The entry's value is the node's address. The entry
 	// is dropped when the node has left.
@@ -38,11 +38,11 @@ const (
 	// leftPrefix starts the name of an entry for a node that has left permanently. The node's address follows the
 	// prefix.
 	leftPrefix = "left:"
-	// entryBalanced names the entry whose value is the fingerprint of the latest ring for which no record was
-	// misplaced.
+	// entryBalanced names the entry that records when the group was last balanced, which means that every record was
+	// on its owner. The entry's value is the fingerprint of the ring at that time.
 	entryBalanced = "clean"
-	// entryChanged names the entry whose value is the fingerprint of a changed ring. A process logs this entry
-	// before it writes with that ring.
+	// entryChanged names the entry that records a ring change. The entry's value is the fingerprint of the new ring.
+	// A process logs this entry before it writes with that ring.
 	entryChanged = "changed"
 	// ringPrefix starts the name of an entry for a ring with which a process has written. The ring's fingerprint
 	// follows the prefix, so unlike entryChanged, these entries do not replace each other.
@@ -55,11 +55,12 @@ const (
 	// inSyncPrefix marks a node as in sync. It is followed by the name of one of the node's id entries. The value is
 	// kv.SyncState.GroupCount.
 	inSyncPrefix = "whole:"
-	// initialSyncPrefix is used instead of inSyncPrefix while the group count is 0. Because the names differ, a slow
-	// registry cannot overwrite the entry that has the final group count.
+	// initialSyncPrefix is used instead of inSyncPrefix while kv.SyncState.GroupCount is 0. Because the entry names
+	// differ, a slow registry that still writes a count of 0 cannot overwrite the entry that has the final count.
 	initialSyncPrefix = "first:"
-	// entryGroupCount preserves kv.SyncState.GroupCount across a wipe. Without it, a store in
-	// which every group has lost a node would look like a new store, in which all groups are trusted.
+	// entryGroupCount names the entry that preserves kv.SyncState.GroupCount across a wipe. Without this entry, a
+	// store in which every group has a wiped node would look like a new store, and all groups of a new store are
+	// trusted.
 	entryGroupCount = "groups"
 )
 
@@ -107,8 +108,8 @@ func (p *placement) entry(name, note string) format.ListEntry {
 	return e
 }
 
-// record appends entries to the log of every node and then reads the logs again, so that at least
-// one of two concurrent writers sees the entries of both. Called with p.lock held.
+// record appends entries to the topology log of every node, and then reads the logs again. If two processes do this
+// concurrently, at least one of them sees the entries of both. Called with p.lock held.
 func (p *placement) record(ctx context.Context, v *view, entries ...format.ListEntry) (*view, error) {
 	if len(v.backends) == 0 {
 		return v, nil // no node is connected, so the write will fail too

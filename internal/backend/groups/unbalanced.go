@@ -36,8 +36,8 @@ func (v *view) owner(sess *elliptics.Session, id wire.ID) *elliptics.Session {
 }
 
 // writers returns the nodes to write a record to. Normally that is only the record's owner. While other registries
-// may still use the previous ring, the result is the previous owner followed by the current owner. Chunks need only
-// one node, because they are immutable and readers try every node.
+// may still use the previous ring, the result is the previous owner followed by the current owner. A chunk is always
+// written to a single node, because chunks are immutable and readers try every node.
 func (v *view) writers(id wire.ID, chunk bool) (list []elliptics.BackendRef) {
 	owner, ok := v.routes.Owner(id)
 	if !ok {
@@ -98,8 +98,8 @@ func (v *view) order(id wire.ID) []elliptics.BackendRef {
 	return list
 }
 
-// retryOnDisconnect calls the function in the parameter do, which sends requests to several nodes. If a node
-// disconnects in the meantime, it calls the function again without that node.
+// retryOnDisconnect calls the function that the caller passes, which sends requests to several nodes. If a node
+// disconnects in the meantime, it calls the function again with a view that lacks that node.
 func (p *placement) retryOnDisconnect(ctx context.Context, v *view, do func(v *view) error) error {
 	for {
 		err := do(v)
@@ -153,8 +153,8 @@ func (p *placement) readOnce(ctx context.Context, v *view, key string, offset, s
 		return p.readAny(ctx, v, id, offset, size)
 	}
 	if offset > 0 {
-		// Apart from chunks, only journals are read at an offset, to continue after the part that was already read.
-		// Such an offset has no meaning in the union of several nodes' journals, so refuse the read.
+		// This read has an offset but is not for a chunk, so the caller wants to continue reading a journal. The
+		// offset has no meaning in the union of several nodes' journals, so refuse the read.
 		return kv.Value{}, &elliptics.Error{Op: "read", Group: p.group, Key: id, Err: wire.ErrTooBig}
 	}
 	return p.readNewest(ctx, v, id, offset, size)
@@ -188,9 +188,9 @@ type nodeRecord struct {
 	err error
 }
 
-// readAll reads a record from every node, and puts the owner's result first. It reads from the owner last, so that it
-// does not miss a record that is being moved there. It fails if any node does not reply, because that node may have
-// the newest version.
+// readAll reads a record from every node. The owner is read last, so that a record that is being moved to the owner
+// is not missed, but the owner's result comes first in the returned slice. readAll fails if any node does not reply,
+// because that node may have the newest version.
 func (p *placement) readAll(ctx context.Context, v *view, id wire.ID, offset, size uint64) ([]nodeRecord, error) {
 	list := make([]nodeRecord, len(v.backends))
 	read := func(i int, ref elliptics.BackendRef) {
@@ -315,10 +315,9 @@ func readJournal(ctx context.Context, at *elliptics.Session, id wire.ID) (log []
 	}
 }
 
-// copyNewestTo copies the newest version of a record to a node before a conditional write to that node. The
-// parameter bySum says whether the condition is a checksum. If the record is a journal that is spread over several
-// nodes, copyNewestTo fails with wire.ErrConflict, because no caller can have read such a journal as a single
-// record.
+// copyNewestTo copies the newest version of a record to a node before a conditional write to that node. bySum is true
+// if the condition is a checksum. If the record is a journal that is spread over several nodes, copyNewestTo fails
+// with wire.ErrConflict, because no caller can have read such a journal as a single record.
 func (p *placement) copyNewestTo(ctx context.Context, v *view, id wire.ID, to elliptics.BackendRef, bySum bool) error {
 	if err := p.checkReachable(v, id); bySum && err != nil {
 		return err

@@ -20,13 +20,13 @@ type view struct {
 	ring        []wire.ID              // all known ids, including those of missing nodes
 	left        []string               // addresses of nodes that have left permanently
 
-	missing        []string           // addresses of known nodes whose ids no connected node has
+	missing        []string           // addresses of the missing nodes: known nodes whose ids are not on any connected node
 	missingIDs     map[wire.ID]string // the ids of the missing nodes, with their addresses
 	ringHistory    [][]wire.ID        // the rings with which records may have been written; set only if nodes are missing
 	historyUnknown bool               // ringHistory could not be determined, so a missing node may have any key
 
 	balanced     bool              // every record is on its owner
-	propagating  time.Duration     // the remainder of the propagation window of the latest ring change
+	propagating  time.Duration     // ringHistory could not be determined, so any key may be on a missing node
 	previousRing []elliptics.Place // the ring that other registries may still use; nil if there is none
 	dualWrite    time.Duration     // how much longer records are also written to their owners on previousRing
 
@@ -59,8 +59,9 @@ func (v *view) checkBalanced() error {
 	return nil
 }
 
-// missingNodesError explains why nodes are missing. A node is also missing if a node with other ids is connected at
-// its address, which happens after the disk of a server was replaced.
+// missingNodesError returns an error that explains why nodes are missing. Usually a missing node is unreachable. But
+// after the disk of a server was replaced, its address is connected with new ids, and the node with the old ids
+// counts as missing.
 func (v *view) missingNodesError() error {
 	unreachable := slices.DeleteFunc(slices.Clone(v.missing), v.isConnected)
 	if len(unreachable) > 0 {
@@ -71,8 +72,8 @@ func (v *view) missingNodesError() error {
 		strings.Join(v.missing, " "), kv.ErrDegraded)
 }
 
-// notFound returns the error for a key that no connected node has. It is wire.ErrNotFound only if
-// no missing node can have the key.
+// notFound returns the error for a key that was not found on any connected node. The error is wire.ErrNotFound only
+// if the key cannot be on a missing node either.
 func (p *placement) notFound(v *view, id wire.ID) error {
 	if err := p.checkReachable(v, id); err != nil {
 		return err
@@ -91,8 +92,8 @@ func (p *placement) checkReachable(v *view, id wire.ID) error {
 // errOwnerMissing means that a missing node may have a key, or a newer version of it.
 var errOwnerMissing = fmt.Errorf("%w: the node that may have the record is unreachable or has a different disk", elliptics.ErrNoRoute)
 
-// missingOwner returns the address of a missing node that has owned a key since the group was last
-// balanced, or "" if there is none.
+// missingOwner returns the address of a missing node that has owned the given key at some time since the group was
+// last balanced. It returns "" if there is no such node.
 func (v *view) missingOwner(id wire.ID) string {
 	if len(v.missingIDs) == 0 {
 		return ""

@@ -27,7 +27,7 @@ import (
 type diskNode struct {
 	t       *testing.T
 	dir     string
-	id      byte // the first byte of its id
+	id      byte // the first byte of the node's ring id
 	address string
 	remote  string
 	node    *node.Node
@@ -59,8 +59,8 @@ type wipeFixture struct {
 	nodes []*diskNode
 }
 
-// startInSync creates nodes, starts as many of them as the parameter running says, and makes them a balanced group
-// that is marked as in sync.
+// startInSync creates a balanced group that is marked as in sync. Its arguments are the total number of nodes and the
+// number of nodes to start.
 func startInSync(t *testing.T, nodes, running int) *wipeFixture {
 	f := &wipeFixture{fixture: &fixture{T: t}}
 	for i := range nodes {
@@ -139,7 +139,7 @@ func (f *wipeFixture) direct(i int) (s *elliptics.Session) {
 }
 
 // copyLog replaces the topology log of one node with entries from another node's log. It copies only the entries for
-// which the function keep returns true.
+// which keep() returns true.
 func (f *wipeFixture) copyLog(from, to int, keep func(name string) bool) {
 	source, target := f.direct(from), f.direct(to)
 	rec, err := source.Read(f.Context(), source.Key("routes:"), 0, 0)
@@ -216,7 +216,7 @@ func TestWipedNodeIsNotInSync(t *testing.T) {
 	}
 }
 
-// The state of a reconnected node is unknown until its marker has been read.
+// The sync state of a reconnected node is unknown until the node's disk marker has been read.
 func TestUnreadableNodeIsNotInSync(t *testing.T) {
 	t.Parallel()
 	f := startInSync(t, 2, 2)
@@ -268,8 +268,8 @@ func TestRestartedOrJoinedNodeStaysInSync(t *testing.T) {
 	}
 }
 
-// A node accepts writes as soon as it has joined, even before any merge. A wipe of that node must therefore be
-// detected.
+// A node accepts writes as soon as it has joined, even before the group is rebalanced. A wipe of that node must
+// therefore be detected.
 func TestJoinedNodeIsWiped(t *testing.T) {
 	t.Parallel()
 	f := startInSync(t, 2, 1)
@@ -295,7 +295,7 @@ func TestReplacedDiskIsNamed(t *testing.T) {
 	require.NotContains(t, err.Error(), "unreachable")
 }
 
-// Markers are read once for each connection, so they add no requests to reads and writes.
+// Disk markers are read once for each connection, so they add no requests to reads and writes.
 func TestMarkersAddNoRequests(t *testing.T) {
 	t.Parallel()
 	servers := ellipticstest.Start(t, 1)

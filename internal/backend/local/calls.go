@@ -17,7 +17,7 @@ import (
 type calls struct {
 	ended, unanswered, refused, nanos atomic.Uint64
 	running                           atomic.Int64
-	buckets                           [16]atomic.Uint64 // one per entry of bounds, plus an overflow bucket
+	buckets                           [16]atomic.Uint64 // latency histogram; the last bucket is for values above all bounds
 }
 
 var bounds = elliptics.LatencyBuckets()
@@ -43,7 +43,7 @@ type call struct {
 	id     wire.ID
 	began  time.Time
 	ctx    context.Context
-	cancel context.CancelFunc // set by the method limit; nil until then
+	cancel context.CancelFunc // set by call.limit; nil until then
 	traced func(error)        // ends the trace span; nil without tracing
 }
 
@@ -57,8 +57,7 @@ func (s *KV) begin(ctx context.Context, op, key string, id wire.ID) call {
 	return c
 }
 
-// limit applies Options.Timeout to a call that may block, and returns its
-// context.
+// limit applies Options.Timeout to a call that may block, and returns the context for that call.
 func (c *call) limit() context.Context {
 	c.ctx, c.cancel = context.WithTimeoutCause(c.ctx, c.store.opt.Timeout, c.store.late)
 	return c.ctx

@@ -23,7 +23,7 @@ type KV struct {
 	node  *node.Node
 	group uint32
 	opt   Options
-	late  error // the context cause for a call that exceeds Options.Timeout
+	late  error // the cause with which a call's context is canceled after Options.Timeout
 	calls calls
 	trace kv.Tracer // nil without tracing
 }
@@ -46,8 +46,8 @@ var (
 	_ kv.LocalWriter = (*KV)(nil)
 )
 
-// New returns a store on a group for which the node has exactly one backend.
-// The store does not need to be closed.
+// New returns a store for one group of the node. The node must have exactly one backend for that group. The store
+// does not need to be closed.
 func New(n *node.Node, group uint32, opt Options) *KV {
 	if opt.Timeout == 0 {
 		opt.Timeout = defaultTimeout

@@ -136,7 +136,7 @@ func TestSlowDisk(t *testing.T) {
 	require.ErrorIs(t, slow.Remove(t.Context(), 1, "k"), wire.ErrTimeout)
 }
 
-// A store whose node has stopped reports that, and still counts its requests.
+// After the node has stopped, the store's requests fail, but they are still counted in its statistics.
 func TestStoppedNode(t *testing.T) {
 	n, s, _ := open(t, node.SyncNone)
 	require.NoError(t, s.Write(t.Context(), 1, "k", kv.Write{Data: [][]byte{bytes.Repeat([]byte("x"), 100)}}))

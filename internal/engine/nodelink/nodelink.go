@@ -10,16 +10,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// Replicate makes the Replicator r handle the changes to one group of a node, until the node stops. The parameter
-// node must be a *node.Node. The result gives access to the node's records of that group. The group must have
-// exactly one backend. Package node sets this variable.
+// Replicate makes r handle all changes to one group of a node, until the node stops. The first argument must be a
+// *node.Node. The result gives access to the node's records of that group. The group must have exactly one backend.
+// This variable is set by package node.
 var Replicate func(node any, group uint32, r Replicator) (Records, error)
 
 // A Replicator replicates a group over several nodes. The node forwards its clients' changes to the
 // Replicator, and calls ReadBarrier before each read. An error that is not a wire.Status is sent to
 // the client as wire.ErrIO.
 type Replicator interface {
-	// Write executes a WRITE command. It does not retain data.
+	// Write executes a WRITE command. It does not keep a reference to the data after it returns.
 	Write(ctx context.Context, flags wire.Flags, io wire.IOAttr, data []byte) error
 	// Remove executes a DEL command.
 	Remove(ctx context.Context, id wire.ID) error
@@ -37,17 +37,17 @@ type Records interface {
 	// Record if there is none, and reads the data only if withData is set.
 	Get(ctx context.Context, id wire.ID, withData bool) (Record, error)
 	// Put applies the change c to a record. If appendData is set and the record exists, c.Data is appended to the
-	// record. Put returns as soon as the change has its place in the order of changes. The returned function, wait,
-	// blocks until the change is durable.
+	// record. Put returns as soon as the change is ordered before all later changes. The returned function blocks
+	// until the change is durable.
 	Put(ctx context.Context, id wire.ID, c engine.Change, appendData bool) (wait func(context.Context) error, err error)
 	// Erase removes a record without leaving a tombstone. The removal becomes durable with the next synced change.
 	Erase(ctx context.Context, id wire.ID) error
-	// HasRoom reports whether size bytes can be written without using the disk's reserve.
+	// HasRoom reports whether the given number of bytes can be written without using the reserved disk space.
 	HasRoom(size int) bool
 	// Err returns the error that has made the engine read-only, or nil.
 	Err() error
 	// Scan calls f, in order of ID, for the records and tombstones whose IDs are in the interval [first, last]. It
-	// stops when f returns false. Scan may miss changes that are made during the call. If the method Err returns an
+	// stops when f returns false. Scan may miss changes that are made during the call. If Records.Err returns an
 	// error afterwards, Scan may also have missed earlier changes.
 	Scan(ctx context.Context, first, last wire.ID, f func(id wire.ID, r Record, data func() ([]byte, error)) bool) error
 }

@@ -24,7 +24,7 @@ func borrow(parts [][]byte) *borrowedBuffer {
 	return l
 }
 
-// open returns a reader of the data. It must not be called after the method end.
+// open returns a reader of the data. It must not be called after borrowedBuffer.end.
 func (l *borrowedBuffer) open() io.ReadCloser {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -32,7 +32,7 @@ func (l *borrowedBuffer) open() io.ReadCloser {
 	return &borrowedReader{borrowedBuffer: l}
 }
 
-// end gives the memory back to the writer. Unfinished readers continue on a copy of the data.
+// end gives the memory back to the writer. Readers that have not finished continue to read from a copy of the data.
 func (l *borrowedBuffer) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -14,7 +14,7 @@ func Buffer(size int) []byte {
 	return make([]byte, size)
 }
 
-// Free recycles memory. The caller must not use it afterwards.
+// Free returns a buffer to the pool. The caller must not use the buffer afterwards.
 func Free(b []byte) {
 	const small = 64 << 10 // Smaller buffers are cheap to allocate.
 	if cap(b) > small {

@@ -18,8 +18,8 @@ import (
 )
 
 const (
-	// abandonedAfter is the age at which an abandoned chunk is discarded. It leaves the other members time to
-	// backfill a chunk that they merely missed, and it is shorter than the lifetime of a chunk's tombstone.
+	// abandonedAfter is the age at which a chunk is discarded if isAbandoned is true for it. The delay gives the
+	// other members time to backfill a chunk that they merely missed. It is shorter than chunkTombstoneLifetime.
 	abandonedAfter = 7 * 24 * timescale.Hour
 )
 
@@ -43,8 +43,9 @@ func (s *KV) compareChunks(ctx context.Context) (result comparisonResult, err er
 	if err != nil {
 		return result, err
 	}
-	// In a recovered cluster, a chunk that a learner has is never treated as abandoned. Such a cluster began with
-	// the chunks of a single member, so its voters can lack acknowledged chunks that a rejoining learner still has.
+	// After "cluster recover", a chunk that a learner has is never treated as abandoned. The recovered cluster began
+	// with the chunks of a single member, so its voters can lack acknowledged chunks that a rejoining learner still
+	// has.
 	recovered := s.recovered != nil && s.recovered()
 	isLearner := func(member uint64) bool { return !slices.Contains(status.Voters, member) }
 	abandoned := func(c listedChunk) bool {
@@ -123,8 +124,9 @@ type listedChunk struct {
 	holders []uint64
 }
 
-// mergeLists merges and consumes the chunk IDs of all lists, up to the point where the first page runs out. The
-// result more is false when all lists have ended.
+// mergeLists merges the chunk IDs of all lists and removes the merged IDs from the lists. It stops as soon as it
+// reaches the end of the current page of a list that has further pages. The boolean result is false when all lists
+// have ended.
 func mergeLists(lists []*chunkList) (found []listedChunk, more bool) {
 	end := lastID
 	for _, l := range lists {
@@ -170,8 +172,8 @@ func isAbandoned(holders []uint64, lists []*chunkList, self uint64, voters int) 
 	return lack > max(1, voters/2)
 }
 
-// reconcileChunks fetches the listed chunks that this member lacks, and discards old abandoned chunks. It increments
-// the counter in the parameter lost for each chunk that has no intact copy.
+// reconcileChunks fetches the listed chunks that this member lacks, and discards old abandoned chunks. For each chunk
+// that has no intact copy, it increments the counter that the caller passes.
 func (s *KV) reconcileChunks(ctx context.Context, found []listedChunk, abandoned func(listedChunk) bool, lost *atomic.Uint64) error {
 	b := &s.chunks.backfill
 	var missing []listedChunk
@@ -241,8 +243,8 @@ func (s *KV) fetchListed(ctx context.Context, listed listedChunk, abandoned bool
 	return failed
 }
 
-// List returns one page of the IDs of this member's chunks, beginning at the ID in the parameter first. The page is
-// empty at the end of the list. List also returns the result of InSync.
+// List returns one page of the IDs of this member's chunks, beginning at the given ID. The page is empty at the end
+// of the list. List also returns the result of InSync.
 func (s *KV) List(ctx context.Context, first wire.ID) (ids []wire.ID, inSync bool, err error) {
 	if err := s.stalled(); err != nil {
 		return nil, false, err

@@ -22,11 +22,12 @@ import (
 // announcementKey is the name of the metadata record that holds the announcement.
 const announcementKey = "cluster:next-voters"
 
-// announcement names the voters that a leader is about to install.
+// announcement is the content of a replicated record in which the leader names the future voters before it changes
+// the Raft configuration.
 type announcement struct {
 	// Term is the leader's term. The announcement expires when an entry of a later term is applied, because the
-	// change can no longer be committed then. The expiry is needed because a new leader that runs a release without
-	// announcements would never withdraw the announcement.
+	// announced change of the voters can then no longer be committed. The expiry is needed because the new leader may
+	// run an older release that does not know announcements, and would never withdraw this one.
 	Term   uint64   `json:"term"`
 	Voters []uint64 `json:"voters"`
 }

@@ -10,7 +10,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// A chunk is not acknowledged before the announced voters have it, even if its write began before the announcement.
+// A chunk is not acknowledged until the future voters that AnnounceVoters has named have stored it. This also applies
+// to a write that began before the call to AnnounceVoters.
 func TestChunkWriteWaitsForAnnouncedVoters(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ms := newMachines(t, 3)

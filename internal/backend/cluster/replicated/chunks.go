@@ -37,9 +37,11 @@ type Peers interface {
 	Format(member uint64) peers.Format
 	// SendChunk calls Store.StoreChunk on another member, with size bytes from data.
 	SendChunk(ctx context.Context, to uint64, id wire.ID, a Attributes, data io.Reader, size int64) error
-	// FetchChunk calls KV.LocalChunk on another member. It preserves wire.ErrNotFound and wire.ErrChecksum.
+	// FetchChunk calls KV.LocalChunk on another member. If that call fails with wire.ErrNotFound or wire.ErrChecksum,
+	// FetchChunk returns the same error.
 	FetchChunk(ctx context.Context, from uint64, id wire.ID) (Chunk, error)
-	// Record calls KV.Record on another member. It preserves wire.ErrChecksum.
+	// Record calls KV.Record on another member. If that call fails with wire.ErrChecksum, Record returns the same
+	// error.
 	Record(ctx context.Context, from uint64, id wire.ID) (r consensus.Record, index uint64, err error)
 	// List calls KV.List on another member.
 	List(ctx context.Context, from uint64, first wire.ID) (ids []wire.ID, complete bool, err error)
@@ -48,9 +50,9 @@ type Peers interface {
 }
 
 const (
-	// chunkTimeout limits a transfer that no client is waiting for.
+	// chunkTimeout is the time limit for a chunk transfer that no client is waiting for.
 	chunkTimeout = time.Minute
-	// maxSending limits the chunks, of up to 4 MiB each, that are in flight to one member.
+	// maxSending is the maximum number of chunks in flight to one member. A chunk has up to 4 MiB.
 	maxSending = 16
 	listLength = 4096
 	coldSize   = 1 << 20 // received chunks of at least this many bytes are dropped from the page cache
@@ -74,8 +76,8 @@ func (c *chunkState) init() {
 	c.backfill.init()
 }
 
-// start runs f in a goroutine that the method close waits for. After close has been called, start does not run f and
-// returns false.
+// start runs f in a new goroutine, which chunkState.close will wait for. If chunkState.close has already been called,
+// start returns false without running f.
 func (c *chunkState) start(f func()) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -108,8 +110,8 @@ func (s *KV) StoreChunk(ctx context.Context, id wire.ID, c Chunk) error {
 	return s.putChunk(ctx, id, c.Attributes, [][]byte{c.Data}, len(c.Data) >= coldSize, func() {})
 }
 
-// putChunk stores a chunk locally, and returns when it is durable. It calls the callback in the parameter written
-// after the write and before waiting for the sync.
+// putChunk stores a chunk locally, and returns when the chunk is durable. It calls written() after it has written the
+// chunk and before it waits for the sync.
 func (s *KV) putChunk(ctx context.Context, id wire.ID, a Attributes, data [][]byte, cold bool, written func()) error {
 	old, err := s.records.Get(ctx, id, false)
 	if err != nil || !old.Exists && old.Index > 0 { // the chunk was removed in the meantime
@@ -138,7 +140,8 @@ func (s *KV) appendChunk(ctx context.Context, id wire.ID, a Attributes, data [][
 	return s.records.Put(ctx, id, c, false)
 }
 
-// LocalChunk returns this member's copy of a chunk. It fails with wire.ErrNotFound or wire.ErrChecksum.
+// LocalChunk returns this member's copy of a chunk. It fails with wire.ErrNotFound if the copy is missing, and with
+// wire.ErrChecksum if the copy is damaged.
 func (s *KV) LocalChunk(ctx context.Context, id wire.ID) (Chunk, error) {
 	r, err := s.records.Get(ctx, id, true)
 	if err == nil && (!r.Exists || format.RecordKindOf(r.UserFlags) != format.RecordChunk) {
@@ -156,7 +159,7 @@ func (s *KV) others() []uint64 {
 // missedChunks tracks how many chunks this member has failed to send to one other member.
 type missedChunks struct {
 	count     uint64 // number of chunks that the other member has missed
-	notified  uint64 // value of the field count when the member was last notified
+	notified  uint64 // the value of missedChunks.count when the other member was last notified
 	notifying bool   // whether notifyMissed is running
 }
 
@@ -182,8 +185,8 @@ func (s *KV) miss(member uint64) {
 	}
 }
 
-// notifyMissed tells a member that it has missed chunks. It retries until a notification has arrived that covers the
-// most recently missed chunk.
+// notifyMissed tells another member that it has missed chunks. It retries until a notification succeeds, and sends
+// another notification if the member has missed more chunks in the meantime.
 func (s *KV) notifyMissed(member uint64, l *missedChunks) {
 	for wait := 100 * time.Millisecond; ; wait = min(2*wait, maxBackfillRetry) {
 		_ = sleep.For(s.ctx, wait)

@@ -45,8 +45,8 @@ func TestSlowMachineKeepsNoMemory(t *testing.T) {
 	})
 }
 
-// A member that fails to store a chunk fetches the chunk later. This also works if that member is the writer, and if
-// the other members store the chunk only after that member's first comparison.
+// A member that fails to store a chunk backfills the chunk later. This also works if the failing member is the
+// writer. It even works if the failing member compares its chunks before the other members have stored the chunk.
 func TestFailedChunkWriteIsBackfilled(t *testing.T) {
 	for name, failing := range map[string]uint64{"own": 1, "other": 3} {
 		t.Run(name, func(t *testing.T) {

@@ -15,7 +15,8 @@ import (
 const (
 	// learnerTimeout is how long a write waits for learners after the only voter has the chunk.
 	learnerTimeout = 2 * time.Second
-	// quorumRecheck is how often a write that waits for future voters checks whether these voters are still needed.
+	// quorumRecheck applies while a chunk write waits for the future voters of a membership change. It is how often
+	// the write checks whether that change is still pending.
 	quorumRecheck = 500 * time.Millisecond
 )
 
@@ -26,8 +27,8 @@ type chunkWrite struct {
 	attributes Attributes
 	data       [][]byte
 	borrowed   *borrowedBuffer // the chunk's data, lent to the transfers to other members
-	users      atomic.Int32    // number of goroutines that read the field data directly
-	done       func()          // called when the field users drops to zero
+	users      atomic.Int32    // number of goroutines that read chunkWrite.data directly
+	done       func()          // called when chunkWrite.users drops to zero
 	results    chan writeResult
 	returned   chan struct{} // closed when the writer no longer waits
 
@@ -42,8 +43,9 @@ type writeResult struct {
 	err    error
 }
 
-// writeChunk writes a chunk to all members, and returns when a quorum has stored it. The data must not change until
-// the callback done is called. That can be after writeChunk has returned, because the local disk may never answer.
+// writeChunk writes a chunk to all members, and returns when a quorum has stored it. The caller must not modify the
+// data until done() is called. That call can come after writeChunk has returned, because a write to the local disk
+// can hang.
 func (s *KV) writeChunk(ctx context.Context, id wire.ID, a Attributes, data [][]byte, done func()) error {
 	w := &chunkWrite{
 		store: s, id: id, attributes: a, data: data, borrowed: borrow(data), done: done,
@@ -52,8 +54,8 @@ func (s *KV) writeChunk(ctx context.Context, id wire.ID, a Attributes, data [][]
 	defer w.use()()
 	defer w.borrowed.end()
 	defer close(w.returned)
-	// The context named queued limits the wait for a send slot. If no slot for a member becomes free in time, that
-	// member backfills the chunk later.
+	// This context limits how long a transfer waits for one of the maxSending slots of its destination. If no slot
+	// becomes free in time, the destination member backfills the chunk later.
 	queued, stop := context.WithCancel(ctx)
 	defer stop()
 	for confirmed := false; ; {
@@ -73,8 +75,8 @@ func (s *KV) writeChunk(ctx context.Context, id wire.ID, a Attributes, data [][]
 			return err
 		}
 		// This member may not know of a recent change of the voters yet, so wait for a read barrier and check the
-		// quorum again. After the barrier, every change is either visible to chunkQuorum or was announced after the
-		// chunk was stored.
+		// quorum again. If chunkQuorum still does not show a change after the barrier, the leader announced that
+		// change only after the chunk was stored.
 		if confirmed {
 			if err := s.Member().ReadBarrierAsOf(ctx, time.Now()); err != nil {
 				return statusOf(err)
@@ -133,8 +135,8 @@ func (w *chunkWrite) start(queued context.Context, member uint64) bool {
 	return true
 }
 
-// withSlot calls the function write once fewer than maxSending chunks are on their way to a member. Canceling the
-// context in the parameter queued ends the wait for a slot, but does not cancel a write that has begun.
+// withSlot calls write() once fewer than maxSending chunks are on their way to the given member. Canceling the given
+// context ends the wait for a slot, but does not cancel a write that has begun.
 func (s *KV) withSlot(queued context.Context, member uint64, write func(context.Context) error) error {
 	slots := s.chunks.slots(member)
 	if err := slots.Acquire(queued, 1); err != nil {

@@ -13,22 +13,24 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
-// Raft assumes that members which applied the same entries have the same records. A rolled-back disk, a write
-// outside the log, or a bug breaks that silently, so each member compares its records with the records of the other
-// members, range by range, as CockroachDB's consistency checker and etcd's corruption check do.
+// Raft assumes that members which applied the same entries have the same records. A rolled-back disk, a write outside
+// the log, or a bug silently breaks that assumption. Each member therefore compares its records with the records of
+// the other members, one range of IDs at a time. CockroachDB's consistency checker and etcd's corruption check do the
+// same.
 
 const (
 	// defaultCompareInterval is the pause between the comparisons of two ranges. At this pace, a pass over a million
 	// records takes about 40 minutes.
 	defaultCompareInterval = 5 * time.Second
-	// These are the pauses after a pass, as multiples of the compare interval. The longer pause applies if all
-	// members were compared.
+	// These are the pauses after a pass over all records, as multiples of Config.CompareInterval. The longer pause
+	// applies if all members took part in the pass.
 	pauseAfterPartialPass, pauseAfterPass = 12, 120
 	// digestTimeout limits the time that members have to produce their digests of one range.
 	digestTimeout = 10 * time.Second
 )
 
-// Comparer reaches the other members for a comparison of records. Peers may implement it.
+// Comparer calls the other members during a comparison of records. An implementation of Peers can optionally
+// implement Comparer too.
 type Comparer interface {
 	// Digest returns the result of KV.Digest on another member.
 	Digest(ctx context.Context, member uint64, first wire.ID) (*Digest, error)
@@ -46,12 +48,13 @@ type Comparison struct {
 	NotCompared []uint64
 	// Differing lists the members whose records differ from this member's.
 	Differing []uint64
-	// Diverged lists the members, possibly including this one, whose records differ from those of a majority
-	// of the voters. It can be empty in spite of differences, if too few voters were compared.
+	// Diverged lists the members, possibly including this one, whose records differ from those of a majority of the
+	// voters. If too few voters were compared to form a majority, Diverged can be empty even though Differing is not.
 	Diverged []uint64
 }
 
-// LastComparison returns the last pass that this member has finished since it started, or nil.
+// LastComparison returns the most recent finished pass over all records, or nil if no pass has finished since this
+// member started.
 func (s *KV) LastComparison() *Comparison { return s.lastComparison.Load() }
 
 // compareForever compares records until the store is closed.
@@ -73,8 +76,8 @@ func (s *KV) compareForever(interval time.Duration) {
 	}
 }
 
-// CompareNextRange advances a pass by one range. If enforce is true, every member that differs from the majority
-// stops with consensus.ErrDiverged. The pass ends early if this member stops.
+// CompareNextRange compares the next range of IDs, and updates the given Comparison. If enforce is true, every member
+// that differs from the majority stops with consensus.ErrDiverged. The pass ends early if this member stops.
 func (s *KV) CompareNextRange(ctx context.Context, pass *Comparison, enforce bool) error {
 	first, self := pass.Next, s.id()
 	v, absent, err := s.compareRange(ctx, first)

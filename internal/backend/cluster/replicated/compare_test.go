@@ -33,7 +33,7 @@ func (ms *machines) CheckRange(ctx context.Context, member uint64, first wire.ID
 	return wire.ErrNoRoute
 }
 
-// compareAll runs a complete pass.
+// compareAll compares all records of a member with the records of the other members, and returns the result.
 func compareAll(t *testing.T, s *replicated.KV, enforce bool) (pass replicated.Comparison) {
 	t.Helper()
 	for pass.Finished.IsZero() {
@@ -42,7 +42,8 @@ func compareAll(t *testing.T, s *replicated.KV, enforce bool) (pass replicated.C
 	return pass
 }
 
-// writeOutsideLog adds a record to a member's directory, and starts the member again.
+// writeOutsideLog stops a member, adds a record to its data directory without using the Raft log, and restarts the
+// member.
 func (ms *machines) writeOutsideLog(id uint64) *replicated.KV {
 	dir := ms.stop(id)
 	n, err := openNode(dir)

@@ -21,7 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// stored is a value that all members have.
+// stored is a test value that all members have stored.
 type stored struct {
 	key  string
 	data []byte
@@ -76,7 +76,8 @@ func (ms *machines) damage(id uint64, v stored) {
 	require.Positive(ms.t, found)
 }
 
-// readers returns the two ways to read from a member: as its registry, and as a tool.
+// readers returns two stores that read from a member: the in-process store that its registry uses, and a store that
+// connects to its node as tools do.
 func (ms *machines) readers(id uint64) []kv.Store {
 	return []kv.Store{ms.all[id].store, ms.all[id].outside}
 }

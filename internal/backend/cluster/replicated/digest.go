@@ -17,10 +17,10 @@ import (
 )
 
 const (
-	// maxDigestEntries limits the records and tombstones in one Digest.
+	// maxDigestEntries is the maximum number of records and tombstones in one Digest.
 	maxDigestEntries = 2048
-	// A Digest also ends early when reading the records' data reaches one of these limits, so that computing it does
-	// not keep the disk busy.
+	// maxDigestData and maxDigestTime limit how much record data is read for one Digest, and for how long, so that
+	// the computation does not keep the disk busy. At either limit, the Digest's range ends early.
 	maxDigestData = 8 << 20 // bytes
 	maxDigestTime = 500 * time.Millisecond
 	// MaxDigestSize is an upper bound for the size of an encoded Digest, in bytes.
@@ -36,8 +36,8 @@ type Digest struct {
 	Entries []DigestEntry
 }
 
-// DigestEntry identifies the version of one record. The metadata fields describe only the latest change. If two
-// copies of a list differ in an earlier append, only the field Sum shows the difference.
+// DigestEntry identifies the version of one record. Its metadata fields describe only the record's latest change. So
+// if two copies of a list differ only in an earlier append, their entries differ only in Sum.
 type DigestEntry struct {
 	ID                     wire.ID
 	Index                  uint64 // log index of the entry that last changed the record
@@ -81,8 +81,8 @@ func (d *Digest) UnmarshalBinary(b []byte) error {
 	return err
 }
 
-// Digest describes this member's records, starting at the ID in the parameter first, up to the size limits of one
-// Digest. It fails without a quorum, and while the member receives a snapshot.
+// Digest describes this member's records, starting at the given ID, up to the size limits of one Digest. It fails if
+// the cluster has no quorum, or if the member is receiving a snapshot.
 func (s *KV) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
 	// Wait for a read barrier, so that the compared members are at nearly the same log index. Otherwise one member
 	// could already have erased the tombstone of a record that another member still has.
@@ -94,7 +94,8 @@ func (s *KV) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
 	if !m.Consistent() {
 		return nil, errInconsistent
 	}
-	spaceProbe := s.ID(kv.ProbeKey) // The space probe is excluded, because each member writes it only to its own disk.
+	// Exclude the record that tests whether the disk accepts writes, because that record is not replicated.
+	spaceProbe := s.ID(kv.ProbeKey)
 	all := records{all: s.records, ctx: ctx}
 	began, read := time.Now(), 0
 	err := all.scanStates(first, lastID, func(id wire.ID, r nodelink.Record, data func() ([]byte, error)) bool {
@@ -103,8 +104,8 @@ func (s *KV) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
 			return false
 		}
 		e := DigestEntry{ID: id, Index: max(r.Index, beforeLog)}
-		// A record that ForgetID has emptied is treated as removed, because a member may have stored a chunk in its
-		// place.
+		// A record that ForgetID has emptied is treated as removed, because another member may have stored a chunk
+		// under the same ID.
 		if r.Exists && r.UserFlags != format.FlagsMoved {
 			e.Live, e.Timestamp, e.Flags, e.Size = true, uint64(kv.TimestampOf(r.Timestamp)), r.UserFlags, r.Size
 			b, err := data()
@@ -136,9 +137,9 @@ type verdict struct {
 	outvoted map[uint64]wire.ID
 }
 
-// judge compares digests that start at the same ID. It skips a record if any member has changed the record after the
-// lowest applied index of all digests, because the members may then legitimately have different versions of the
-// record.
+// judge compares digests that start at the same ID. It first finds the lowest applied index among the digests. It
+// skips each record that any member has changed after that index, because the members may legitimately have different
+// versions of such a record.
 func judge(self uint64, digests map[uint64]*Digest, voters []uint64) verdict {
 	v := verdict{last: lastID, differing: map[uint64]wire.ID{}, outvoted: map[uint64]wire.ID{}}
 	common := digests[self].Applied

@@ -31,8 +31,8 @@ func digestOfHistory(random *rand.Rand, history []DigestEntry, applied, erasedBe
 	return d
 }
 
-// Members that have applied different prefixes of the same history are never reported as differing. A member with
-// one wrong record is outvoted, and all other members are not.
+// Members that have applied different prefixes of the same history are never reported as differing. If one member has
+// a wrong record, only that member is reported as differing from the majority.
 func TestJudge(t *testing.T) {
 	found := 0
 	for seed := range uint64(2000) {

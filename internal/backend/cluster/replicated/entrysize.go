@@ -8,10 +8,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 )
 
-// Most records are small, but a list has no size limit, and its compaction or repair replaces it in one change.
-// Such a change must stay atomic, so it becomes one large log entry.
+// Most records are small, but a list record has no size limit. Compacting or repairing a list replaces the entire
+// record in one change. Such a change must stay atomic, so it becomes one large log entry.
 
-// maxBatchSize is the size in bytes at which a batch continues in another log entry.
+// maxBatchSize is the size in bytes above which a batch is split into several log entries.
 const maxBatchSize = 8 << 20
 
 // propose commits changes of different records, in as few entries as their size allows. After an error, it still

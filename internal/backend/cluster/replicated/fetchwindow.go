@@ -8,10 +8,12 @@ import (
 )
 
 const (
-	// minFetches and maxFetches bound the chunks, of up to 4 MiB each, that a backfill downloads at once.
+	// minFetches and maxFetches bound the size of a fetchWindow, which is the number of chunks that a backfill
+	// downloads at once. A chunk has up to 4 MiB.
 	minFetches = 3
 	maxFetches = 16
-	// slowFetch is the duration of a download that indicates a saturated link or disk.
+	// slowFetch is the threshold for a slow download. A download that takes this long indicates a saturated link or
+	// disk.
 	slowFetch = time.Second
 )
 

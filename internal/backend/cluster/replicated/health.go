@@ -18,7 +18,7 @@ const (
 	// sectors.
 	FailingDisk = 100
 
-	// maxReceiving limits the incoming chunks in memory, of up to 4 MiB each.
+	// maxReceiving is the maximum number of incoming chunks in memory. A chunk has up to 4 MiB.
 	maxReceiving = 4 * maxSending
 )
 
@@ -56,7 +56,7 @@ func (e *readErrors) replaced(id wire.ID) {
 	delete(e.records, id)
 }
 
-// Failure returns why this member cannot store changes, or nil.
+// Failure returns the reason why this member cannot store changes, or nil if it can.
 func (s *KV) Failure() error {
 	if err := s.Member().Err(); err != nil || !s.hangs() {
 		return err
@@ -64,7 +64,8 @@ func (s *KV) Failure() error {
 	return errStalled
 }
 
-// hangs reports whether the disk has kept the member, or a probe, waiting for too long.
+// hangs reports whether the Raft member, or the read that KV.probe has started, has been waiting for the disk for at
+// least Config.FailFastAfter.
 func (s *KV) hangs() bool {
 	began := s.probing.Load()
 	return s.Member().Stalled() >= s.failFastAfter || began != nil && time.Since(*began) >= s.failFastAfter
@@ -88,8 +89,8 @@ func (s *KV) ReadErrors() uint64 {
 	return s.readErrors.count
 }
 
-// unreadable reports whether a local read has failed in a way that another member's copy can fix. Unlike
-// damage, a disk error may be temporary, so it never counts as a loss.
+// unreadable reports whether a local read has failed with damage or with a disk error. Another member's copy can fix
+// both. Unlike damage, a disk error may be temporary, so it never means that the data is lost.
 func unreadable(err error) bool { return kv.IsDamage(err) || errors.Is(err, wire.ErrIO) }
 
 // recordRead updates the disk's health from the result of a local read, and reports whether the record is
@@ -116,7 +117,7 @@ func (s *KV) checkAvailable() error {
 	return nil
 }
 
-// stalled returns an error if more work for the disk would only pile up in memory.
+// stalled returns an error if the disk hangs. Further requests would then only pile up in memory.
 func (s *KV) stalled() error {
 	if s.hangs() {
 		return fmt.Errorf("%w: %w", wire.ErrTimeout, errStalled)

@@ -33,8 +33,8 @@ func (s *KV) Metadata(ctx context.Context, name string) ([]byte, error) {
 	return r.Data, err
 }
 
-// ReplaceMetadata replaces a metadata record. It fails with ErrChanged unless the record's current content equals the
-// parameter old.
+// ReplaceMetadata replaces a metadata record by compare-and-swap. It fails with ErrChanged unless the record
+// currently has the old content that the caller passes.
 func (s *KV) ReplaceMetadata(ctx context.Context, name string, old, next []byte) error {
 	c := consensus.Change{Key: metadataKey(name), Data: next, IfSum: new([64]byte)}
 	if len(old) > 0 {

@@ -22,7 +22,7 @@ type records struct {
 	damaged   func(wire.ID) // called when a scan hits a damaged record; must not block
 }
 
-// beforeLog is the index of records that were written before there was a log.
+// beforeLog is the log index that is reported for records that were written before the Raft log existed.
 const beforeLog = 1
 
 var lastID = wire.ID(slices.Repeat([]byte{0xff}, wire.IDSize))

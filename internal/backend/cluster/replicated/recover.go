@@ -14,12 +14,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// DamageAdvice tells the operator what to do about a damaged member of a cluster with several members. The member
-// may hold the last copy of some data, so the advice depends on whether the other voters have a quorum.
+// DamageAdvice tells the operator what to do when a member is damaged and the cluster has other members. The damaged
+// member may hold the last copy of some data, so the advice depends on whether the other voters have a quorum.
 const DamageAdvice = "keep this data directory; if cluster status shows that the other machines have a quorum, run cluster rejoin here; " +
 	"otherwise, save the images with export, and run cluster recover"
 
-// Recovery describes the data of a member that is recovered.
+// Recovery describes the state of the data on the member on which "cluster recover" runs.
 type Recovery struct {
 	// Newest is the time of the newest change, or the zero time if there is none.
 	Newest time.Time
@@ -36,7 +36,8 @@ type Offline struct {
 	records records
 }
 
-// OpenOffline takes over a group of a node. From then on, the node serves no requests for that group.
+// OpenOffline opens the replica in one group of a node for offline access. From then on, the node serves no requests
+// for that group.
 func OpenOffline(ctx context.Context, n *node.Node, group uint32) (*Offline, error) {
 	all, err := nodelink.Replicate(n, group, requests{&KV{ready: make(chan struct{}), ctx: ctx}})
 	if err != nil {
@@ -54,8 +55,8 @@ func (o *Offline) Check() (Recovery, error) {
 	return o.report(r)
 }
 
-// Recover turns the replica into a new cluster whose only member is id. It also replaces one metadata record: the
-// parameter note is the name of that record, and text is its new content.
+// Recover turns the replica into a new cluster whose only member has the given ID. It also replaces the content of
+// the metadata record with the given name (note) by the given text.
 func (o *Offline) Recover(id uint64, note string, text []byte) (Recovery, error) {
 	r, err := consensus.Recover(consensus.Config{ID: id, Records: withoutData{o.records}}, kv.IsDamage)
 	if err != nil {
@@ -88,7 +89,8 @@ func (o *Offline) report(r consensus.Recovery) (Recovery, error) {
 	return report, err
 }
 
-// withoutData is a variant of records whose Scan reads only the index of the engine, so that damage cannot stop it.
+// withoutData wraps the records type. Its Scan method reads only the engine's index, so that damaged data cannot stop
+// a scan.
 type withoutData struct{ records }
 
 func (r withoutData) Scan(from consensus.Key, f func(consensus.Key, consensus.Record) bool) error {
@@ -122,7 +124,7 @@ func (s *KV) runOrSalvage() error {
 	return s.run()
 }
 
-// repairOrKeep repairs a damaged record that blocks the log or a snapshot.
+// repairOrKeep repairs a damaged record that keeps the member from applying the log or from sending a snapshot.
 //
 // If no member has a good copy, repairOrKeep stores the damaged bytes again, so that the engine's checksum is valid.
 // The registry's records and journals have checksums of their own, so readers still find the damage, and fsck can

@@ -19,7 +19,8 @@ import (
 
 func onlyMember() bool { return true }
 
-// Both a record and its log entry are damaged. The only member of the cluster loses that record, and nothing else.
+// A record and its log entry are both damaged in a cluster with a single member. The member loses that record, and
+// nothing else.
 func TestOnlyMemberSurvivesDamagedLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ms := newMachinesWith(t, 1, replicated.Config{OnlyMember: onlyMember})

@@ -9,7 +9,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 )
 
-// eraseBatch bounds the keys that EraseRecords holds in memory.
+// eraseBatch is the maximum number of keys that EraseRecords holds in memory.
 const eraseBatch = 4096
 
 // EraseRecords durably erases the Raft log and all replicated records, so that this member can join a cluster as a
@@ -25,7 +25,8 @@ func (s *KV) EraseRecords(ctx context.Context) error {
 			return err
 		}
 	}
-	// Erasing does not sync. Write a marker and wait for its sync, which makes the erasures durable too.
+	// Erasing does not sync the disk. Write a dummy tombstone and wait for its sync, which makes the erasures durable
+	// too.
 	marker := wire.ID(metadataKey("erased"))
 	wait, err := s.records.Put(ctx, marker, changeOf(consensus.Record{Removed: true}), false)
 	if err != nil {
@@ -66,8 +67,8 @@ func (s *KV) eraseWhere(ctx context.Context, match func(wire.ID, nodelink.Record
 // id returns the Raft ID of this member. It changes when the member rejoins.
 func (s *KV) id() uint64 { return s.memberID.Load() }
 
-// becomeNewMember gives this member a new ID after it has lost acknowledged entries, because it must never vote
-// under its old ID again. It returns false if the member has to stay stopped.
+// becomeNewMember gives this member a new Raft ID after the member has lost acknowledged entries. Such a member must
+// never vote under its old ID again. The result is false if the member has to stay stopped.
 func (s *KV) becomeNewMember() bool {
 	s.Member().Close()
 	for s.rejoin != nil && s.ctx.Err() == nil {

@@ -15,8 +15,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Callers see a cluster as one group, and they quarantine data that the group reports as lost. So a member reports
-// damaged or missing data only after checking with the other members.
+// Callers see the entire cluster as a single replica. If that replica reports data as lost, they quarantine the data.
+// A member therefore reports damaged or missing data only after it has checked the copies of the other members.
 
 // maybeElsewhere returns the error for data that may still exist on a member that did not answer.
 func maybeElsewhere(err error) error {
@@ -116,8 +116,9 @@ func (s *KV) storeFetched(ctx context.Context, id wire.ID, c Chunk, damaged bool
 	return err
 }
 
-// fetchChunk gets a chunk from another member. The parameter damaged is true if the local copy is damaged, and false
-// if it is missing. If a member has not answered within the given delay, fetchChunk also asks the next member.
+// fetchChunk gets a chunk from another member. The boolean argument is true if the local copy is damaged, and false
+// if the local copy is missing. If a member has not answered within the given delay, fetchChunk also asks the next
+// member.
 func (s *KV) fetchChunk(ctx context.Context, id wire.ID, damaged bool, delay time.Duration) (Chunk, error) {
 	voters, others := s.Member().Status().Voters, s.others()
 	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
@@ -218,9 +219,9 @@ func (s *KV) repair(ctx context.Context, id wire.ID) error {
 	return wire.ErrChecksum
 }
 
-// repairSources returns the members that can have a copy of a record. It does not rely on the applied Raft
-// configuration alone. If this member has stopped while replaying its log, that configuration dates from the entry
-// at which it stopped, and can be outdated.
+// repairSources returns the members that can have a copy of a record. It prefers Config.Members to the applied Raft
+// configuration, which can be outdated: if this member has stopped while replaying its log, it has not applied the
+// later membership changes.
 func (s *KV) repairSources() ([]uint64, error) {
 	if s.members == nil {
 		return s.others(), nil
@@ -249,8 +250,8 @@ func (s *KV) repairLater(id wire.ID) {
 	})
 }
 
-// readRepaired calls the function in the parameter read. If that function finds the record damaged, readRepaired
-// repairs the record and calls the function again.
+// readRepaired reads a record with the function that the caller passes. If that function finds the record damaged,
+// readRepaired repairs the record and calls the function again.
 func (s *KV) readRepaired(ctx context.Context, id wire.ID, read func() (kv.Value, error)) (kv.Value, error) {
 	v, err := read()
 	if !s.recordRead(id, err) {

@@ -19,20 +19,19 @@ const (
 	quorumLostAfter = 3 * time.Second
 	// leaderSuspectAfter is how long heartbeats must be missing before a read barrier is unlikely to succeed.
 	leaderSuspectAfter = 500 * time.Millisecond
-	// leaderPollInterval is how often a read checks whether an election has ended, if that read is allowed to return
-	// stale data.
+	// leaderPollInterval is how often a read that permits stale data checks whether an election has ended.
 	leaderPollInterval = 10 * time.Millisecond
 )
 
-// readBarrier waits until this member has applied every write that was acknowledged before
-// kv.ReadTime (Raft's ReadIndex). Without a quorum, it returns nil at once if ctx permits stale reads.
+// readBarrier waits until this member has applied every write that was acknowledged before kv.ReadTime (Raft's
+// ReadIndex). If the cluster has no quorum and ctx permits stale reads, it returns nil at once.
 func (s *KV) readBarrier(ctx context.Context, key string) error {
 	t := kv.ReadTime(ctx)
 	if s.leaderIsSuspect() && s.fallsBack(ctx) {
 		return nil
 	}
 	err := s.own.Do(ctx, "settle", key, func(ctx context.Context) error {
-		// A sole voter is exempt, because it can still serve reads from its cache.
+		// Do not fail early if this member is the only voter, because it can still serve reads from its cache.
 		if err := s.checkAvailable(); err != nil && !s.isOnlyVoter() {
 			return err
 		}
@@ -69,8 +68,9 @@ func (s *KV) fallsBack(ctx context.Context) bool {
 	return true
 }
 
-// canServeStale reports whether the local records are a state that the cluster really had, and whether
-// this member may still serve them.
+// canServeStale reports whether this member may answer reads from its local records without a quorum. The records
+// must be a consistent state that the cluster really had, and the member must be healthy and still belong to the
+// cluster.
 func (s *KV) canServeStale() bool {
 	m := s.Member()
 	status := m.Status()
@@ -121,11 +121,11 @@ func refuseAfterStaleRead(ctx context.Context) error {
 	return nil
 }
 
-// CheckQuorum returns why this member cannot serve linearizable reads, or nil if it can.
+// CheckQuorum returns nil if this member can serve linearizable reads, and otherwise an error that gives the reason.
 func (s *KV) CheckQuorum(ctx context.Context) error { return s.readBarrier(ctx, "") }
 
-// ReadLocal is Read without a read barrier, so the result may be out of date. It also works on a member
-// that has stopped or diverged.
+// ReadLocal is like Read, but does not wait for a read barrier, so the result may be out of date. It also works on a
+// member that has stopped or diverged.
 func (s *KV) ReadLocal(ctx context.Context, key string, offset, size uint64) (kv.Value, error) {
 	if format.IsChunk(key) {
 		return s.readChunk(ctx, key, offset, size)

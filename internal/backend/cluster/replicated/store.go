@@ -38,7 +38,8 @@ type Config struct {
 	// VerifyInterval is the pause between two steps of the member's check of its own disk. A full check takes 65,536
 	// steps. The default is 40 s.
 	VerifyInterval time.Duration
-	// CompareInterval is the pause between two ranges of the comparison of records. The default is 5 s.
+	// CompareInterval is the pause between two steps of the background comparison of records with the other members.
+	// Each step compares one range of IDs. The default is 5 s.
 	CompareInterval time.Duration
 	// FailFastAfter is how long the member may be without a leader, or wait for its disk, before requests fail
 	// immediately. The default of 15 s outlasts elections and quick restarts.
@@ -46,15 +47,15 @@ type Config struct {
 	// OnlyMember reports whether the cluster has no other member. The function must not depend on the log, which may
 	// be damaged. If OnlyMember is nil, other members are assumed to exist.
 	OnlyMember func() bool
-	// Members returns the IDs of all members according to the newest known membership, or nil if that is not
-	// known yet. If Members itself is nil, the applied configuration is used.
+	// Members returns the IDs of all members according to the newest known membership, or nil if the membership is
+	// not known yet. If this field is nil, the applied Raft configuration is used.
 	Members func() []uint64
-	// Recovered reports whether the cluster was created by the command cluster recover. It may be nil.
+	// Recovered reports whether the cluster was created by the command "cluster recover". This field is optional.
 	Recovered func() bool
-	// Excluded reports whether this member is leaving the cluster, or is refused by it. Such a member serves no
-	// stale reads. The function may be nil.
+	// Excluded reports whether this member is leaving the cluster, or whether the cluster refuses this member. Such a
+	// member serves no stale reads. This field is optional.
 	Excluded func() bool
-	// Reachable reports whether another member answers. It is used only for messages, and may be nil.
+	// Reachable reports whether another member answers. It is used only for error messages. This field is optional.
 	Reachable func(id uint64) bool
 }
 
@@ -62,7 +63,7 @@ type Config struct {
 type KV struct {
 	own           *local.KV // the local replica
 	group         uint32
-	memberID      atomic.Uint64 // see the method id
+	memberID      atomic.Uint64 // see KV.id
 	records       nodelink.Records
 	config        consensus.Config
 	member        atomic.Pointer[consensus.Runner]
@@ -206,13 +207,14 @@ func (s *KV) Trace(t kv.Tracer) { s.own.Trace(t) }
 // Stats returns the request counters of the group.
 func (s *KV) Stats() elliptics.RequestStats { return s.own.Stats() }
 
-// Full returns the group if this member has no space for writes.
+// Full returns a list with the store's only group if this member has no space for writes.
 func (s *KV) Full() []uint32 { return s.own.Full() }
 
-// ReadOnly returns the group if this member's disk refuses writes, as after an I/O error.
+// ReadOnly returns a list with the store's only group if this member's disk refuses writes, for example after an I/O
+// error.
 func (s *KV) ReadOnly() []uint32 { return s.own.ReadOnly() }
 
-// LastRefusal returns when a write last failed for lack of space, or the zero time.
+// LastRefusal returns the time of the last write that failed for lack of space, or the zero time if there was none.
 func (s *KV) LastRefusal() time.Time { return s.own.LastRefusal() }
 
 // RetryRefused tests whether a full or read-only disk accepts writes again.
@@ -308,8 +310,8 @@ func (s *KV) Remove(ctx context.Context, _ uint32, key string) error {
 	})
 }
 
-// remove replaces a record or a chunk with a tombstone. When the tombstone is erased depends on its timestamp, and
-// on whether it stands for a record or a chunk.
+// remove replaces a record or a chunk with a tombstone. The tombstone stores the current time and whether it stands
+// for a chunk, because KV.sweep needs both to decide when the tombstone expires.
 func (s *KV) remove(ctx context.Context, id wire.ID, isChunk bool) error {
 	c := consensus.Change{Key: consensus.Key(id), Remove: true, Timestamp: uint64(time.Now().UnixNano())}
 	if isChunk {
@@ -374,9 +376,9 @@ func statusOf(err error) error {
 	return fmt.Errorf("%w: %w", wire.ErrNoRoute, err)
 }
 
-// stoppedError returns the error for a request to a stopped member. The reason for the stop is included as text and
-// is not wrapped. The reason can contain the status of a different record, such as wire.ErrChecksum. If it were
-// wrapped, callers would report the record that they asked for as lost.
+// stoppedError returns the error for a request to a stopped member. It includes the reason for the stop as text,
+// without wrapping it. The reason may be an error about a different record, such as wire.ErrChecksum. If the reason
+// were wrapped, callers would report the record that they asked for as lost.
 func stoppedError(reason error) error {
 	status := wire.ErrNoRoute
 	switch {

@@ -207,7 +207,8 @@ func (ms *machines) Missed(_ context.Context, to uint64) error {
 	return wire.ErrNoRoute
 }
 
-// Clients of all members, and tools that connect to their nodes, see one order of all changes.
+// The clients of all members, and the tools that connect to the members' nodes, all see the changes in the same
+// order.
 func TestOneOrderOnAllMachines(t *testing.T) {
 	t.Parallel()
 	ms := newMachines(t, 3)
@@ -218,8 +219,8 @@ func TestOneOrderOnAllMachines(t *testing.T) {
 	kvtest.CheckLinearizable(t, 40, func(int) bool { return false }, stores...)
 }
 
-// A topology log describes the node of one member, so it is not replicated. On another member, the topology log
-// would name an unreachable node, which would block garbage collection.
+// The topology log of package groups describes the Elliptics node of one member, so it is not replicated. On another
+// member, that log would name an unreachable node, which would block garbage collection.
 func TestTopologyLogIsNotReplicated(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ms := newMachines(t, 3)
@@ -288,7 +289,7 @@ func TestMachineReturns(t *testing.T) {
 	})
 }
 
-// current is the store of a member that may be stopped or restarted.
+// current refers to a member by its ID, so that calls reach the member's current store even after a restart.
 type current struct {
 	ms *machines
 	id uint64
@@ -341,7 +342,7 @@ func TestOneOrderWhileMachinesRestart(t *testing.T) {
 	require.NoError(t, ms.store(1).Write(t.Context(), 1, "file:end", kv.Write{Data: [][]byte{{1}}}))
 }
 
-// fullDisk makes the changes of a group fail for a while.
+// fullDisk wraps the records of a group, and lets a test make writes fail, slow down, or hang.
 type fullDisk struct {
 	nodelink.Records
 	full      atomic.Bool

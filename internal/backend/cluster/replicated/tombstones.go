@@ -15,8 +15,8 @@ import (
 // The tombstone of a record keeps a replayed log entry from restoring the record. The tombstone of a chunk keeps a
 // backfill from fetching the chunk from a member that missed the removal, so that tombstone must last much longer.
 const (
-	// firstSweep is the delay of the first sweep. It is short because a member that restarts often may never run for
-	// a whole sweepInterval.
+	// firstSweep is the time from the start of the process until expired tombstones are first erased. It is short
+	// because a member that restarts often may never run for a whole sweepInterval.
 	firstSweep              = timescale.Hour / 6
 	sweepInterval           = 6 * timescale.Hour
 	recordTombstoneLifetime = timescale.Hour

@@ -11,7 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
 )
 
-// A member that restarts more often than it sweeps still erases expired tombstones.
+// A member that never runs for a whole sweepInterval still erases expired tombstones.
 func TestSweepSoonAfterStart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ms := newMachinesWith(t, 1, replicated.Config{LogCapacity: 8})

@@ -117,7 +117,7 @@ func (t Transport) Record(ctx context.Context, from uint64, id wire.ID) (r conse
 	return r, index, err
 }
 
-// record is the JSON form of a record. The field named Contains carries the sender's applied index.
+// record is the JSON form of a record. Its Contains field carries the sender's applied log index.
 type record struct {
 	*consensus.Record
 	Contains *uint64
@@ -186,8 +186,8 @@ func readAll(r io.Reader, length int64) ([]byte, error) {
 	return b, err
 }
 
-// Handle adds the handlers that a Transport calls. The function whenReady must keep requests from reaching the
-// handlers until the store has started.
+// Handle registers the HTTP handlers that another member's Transport calls. It wraps each handler with whenReady,
+// which must keep requests from reaching the handler until the store has started.
 func Handle(mux *http.ServeMux, store *KV, whenReady func(http.HandlerFunc) http.HandlerFunc) {
 	handle := func(pattern string, f func(s *KV, id wire.ID, w http.ResponseWriter, r *http.Request) error) {
 		mux.HandleFunc(pattern, whenReady(func(w http.ResponseWriter, r *http.Request) {
@@ -218,7 +218,7 @@ func Handle(mux *http.ServeMux, store *KV, whenReady func(http.HandlerFunc) http
 		}
 		w.Header().Set(attributesHeader, encodeAttributes(content.Attributes))
 		w.Header().Set("Content-Length", strconv.Itoa(len(content.Data)))
-		_, _ = w.Write(content.Data) // Ignore the error: the peer notices a truncated response.
+		_, _ = w.Write(content.Data) // Ignore a write error: the peer notices a truncated response.
 		return nil
 	})
 	handle("POST "+chunkPath+"{id}/{attributes}", func(s *KV, id wire.ID, _ http.ResponseWriter, r *http.Request) error {
@@ -241,7 +241,7 @@ func Handle(mux *http.ServeMux, store *KV, whenReady func(http.HandlerFunc) http
 		rec, index, err := s.Record(r.Context(), id)
 		if err == nil {
 			w.Header().Set("Content-Type", "application/json")
-			// Ignore the error: the peer notices a truncated response.
+			// Ignore a write error, because the peer notices a truncated response.
 			_ = json.NewEncoder(w).Encode(record{&rec, &index})
 		}
 		return err
@@ -272,7 +272,7 @@ func Handle(mux *http.ServeMux, store *KV, whenReady func(http.HandlerFunc) http
 			return err
 		}
 		b, err := d.MarshalBinary()
-		// Ignore the error: the peer refuses a truncated digest.
+		// Ignore the error of w.Write, because the peer refuses a truncated digest.
 		_, _ = w.Write(b)
 		return err
 	})

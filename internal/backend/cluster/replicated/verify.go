@@ -17,8 +17,9 @@ import (
 // At one slice every 40 seconds, a pass takes 30 days and reads 0.4 MB/s for each stored terabyte.
 const defaultVerifyInterval = 40 * time.Second
 
-// verify checks the slices in turn until the store is closed. The first slice is derived from the clock, so no state
-// needs to be stored. Slices that were due while the member was off wait for the next pass.
+// verify checks one slice of the ID space (see boundsOf) per interval, until the store is closed. It derives the
+// first slice from the clock, so no state needs to be stored. Slices that were due while the member was down are
+// checked in the next pass.
 func (s *KV) verify(interval time.Duration) {
 	ticks := time.NewTicker(interval)
 	defer ticks.Stop()
@@ -35,7 +36,8 @@ func (s *KV) verify(interval time.Duration) {
 	}
 }
 
-// boundsOf returns the first and the last ID of a slice.
+// boundsOf returns the first and the last ID of a slice of the ID space. A slice contains all IDs that start with the
+// same two bytes.
 func boundsOf(slice uint16) (first, last wire.ID) {
 	last = lastID
 	binary.BigEndian.PutUint16(first[:], slice)

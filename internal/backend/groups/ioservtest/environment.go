@@ -8,9 +8,9 @@ import (
 	"testing"
 )
 
-// Given returns the servers and groups that tests should use. It reads them from the environment variables
-// ELLIPTICS_TEST_REMOTES (host:port:family) and ELLIPTICS_TEST_GROUPS (numbers), each separated by spaces or commas.
-// It returns nil for an unset variable.
+// Given returns the servers and groups that tests should use. It reads the servers (host:port:family) from the
+// environment variable ELLIPTICS_TEST_REMOTES, and the group numbers from ELLIPTICS_TEST_GROUPS. Both are lists that
+// are separated by spaces or commas. The result for an unset variable is nil.
 func Given(t testing.TB) (remotes []string, groups []uint32) {
 	t.Helper()
 	groups, err := parseGroups(os.Getenv("ELLIPTICS_TEST_GROUPS"))

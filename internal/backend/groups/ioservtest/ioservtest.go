@@ -39,9 +39,9 @@ type server struct {
 // timeout limits the time for a server to start or stop.
 const timeout = 30 * time.Second
 
-// Start runs one server per group, and stops them all at the end of the test.
-// Servers of the same group own equal shares of its keys. The test is skipped
-// if Variable is not set.
+// Start runs one server for each group number in its arguments, and stops all servers at the end of the test. If a
+// group number is repeated, its servers own equal shares of the group's keys. The test is skipped if
+// ELLIPTICS_TEST_IOSERV is not set.
 func Start(t testing.TB, groups ...uint32) *Cluster {
 	t.Helper()
 	program := os.Getenv(Variable)
