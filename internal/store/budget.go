@@ -31,7 +31,8 @@ func (b *budget) close() { b.streams.Add(-1) }
 // share returns the fair share of one stream, in bytes.
 func (b *budget) share() int64 { return b.limit / max(1, b.streams.Load()) }
 
-// try acquires n bytes without blocking. It fails if that much memory is not free, or another stream is waiting.
+// try acquires n bytes without blocking. It returns false if fewer than n bytes are free, or if another stream is
+// waiting for memory.
 func (b *budget) try(n int64) bool {
 	if !b.sem.TryAcquire(n) {
 		return false

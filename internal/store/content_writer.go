@@ -16,16 +16,16 @@ import (
 )
 
 // ContentWriter stores a stream as chunks, which a record then references. It buffers data in segments of 64 KiB,
-// taken from the budget that all writers share (Options.WriteMemory). One writer uses at most Options.ChunkSize ×
-// (1 + Options.ChunksInFlight) bytes. It is not safe for concurrent use.
+// taken from the memory budget that all writers share (Options.WriteMemory). One writer uses at most
+// Options.ChunkSize × (1 + Options.ChunksInFlight) bytes. It is not safe for concurrent use.
 //
-// When a writer has to wait for its client or for memory, it frees its buffer by sending a short chunk (a chunk
-// below the current chunk size), and keeps at most one segment. A short chunk ends the current extent. The writer
-// then reduces its chunk size, and raises the size again only after many full chunks. This limits both the number
-// of chunks and the number of extents.
+// When a writer has to wait for its client or for memory, it frees all but one segment of its buffer by sending the
+// data early, as a chunk that is shorter than the current chunk size. Only the last chunk of an extent may be
+// short, so this ends the current extent (see format.Extent). The writer then reduces its chunk size, and raises
+// the size again only after many full chunks. This limits both the number of chunks and the number of extents.
 type ContentWriter struct {
-	// Sum, if set before the first write, hashes every byte written. It is updated in the
-	// background, and must not be used until Start or Flush has returned.
+	// Sum is an optional hash that receives every byte written. It must be set before the first write. The hash is
+	// updated in the background, so the caller must not use it until Start or Flush has returned.
 	Sum hash.Hash
 
 	store  *Records
@@ -39,22 +39,22 @@ type ContentWriter struct {
 	mu      sync.Mutex      // guards the fields below, because the stall timer also sends chunks
 	extents []format.Extent // extents that this writer has sent
 	open    bool            // true while chunks can still be added to the last extent
-	// intent is the trash entry that announces the chunks of the current or next extent (see send_intent.go). It is
-	// nil until the entry is logged.
+	// intent is the trash entry that causes the chunks of the current or next extent to be removed if this process
+	// crashes (see send_intent.go). It is nil until logIntent has been called for that extent.
 	intent     *sendIntent
 	chunk      int // chunk size of the current or next extent, in bytes
 	fullChunks int // number of consecutive full chunks
 	segs       []*segment
 	hashing    hashQueue
-	previous   hashQueue   // a copy of the field hashing, taken when the most recent chunk was sent
+	previous   hashQueue   // a copy of w.hashing, taken when the most recent chunk was sent
 	lastWrite  time.Time   // when the client last sent data
 	stallTimer *time.Timer // created on first use
 	timerArmed bool
 	ended      bool
 
 	pending  sync.WaitGroup // counts the chunks that are not durable yet
-	starting sync.WaitGroup // counts the pending chunks that a record must not reference yet
-	flushed  bool           // the content was returned to the caller, so a record may reference it
+	starting sync.WaitGroup // counts the chunks that are still being sent, which a record must not reference yet
+	flushed  bool           // true once Start or Flush has returned the content, so a record may reference it
 	errOnce  sync.Once
 	failed   chan struct{}
 	err      error
@@ -74,8 +74,8 @@ func (s *segment) data() []byte { return s.b[:s.n] }
 func (s *segment) free() []byte { return s.b[s.n:] }
 func (s *segment) full() bool   { return s.n == len(s.b) }
 
-// commit extends the segment by n bytes that the caller has written into the unused part of the segment. It
-// computes the checksum of these bytes immediately, while they are in the CPU cache.
+// commit extends the segment by n bytes, which the caller has already copied to s.free(). It computes the checksum
+// of these bytes immediately, while they are in the CPU cache.
 func (s *segment) commit(n int) {
 	s.sum = format.BlockSum(s.sum, s.free()[:n])
 	s.n += n
@@ -84,22 +84,25 @@ func (s *segment) commit(n int) {
 const (
 	// writeStall is how long a client may be idle before its buffered data is stored.
 	writeStall = 2 * time.Second
-	// shortMemoryWait is how long a writer with buffered data waits for more memory before it sends a short chunk.
-	// memoryTimeout is how long the writer continues to wait after that, before it fails with ErrBusy.
+	// shortMemoryWait is how long a writer waits for more memory before it frees its own buffer by sending an
+	// incomplete chunk. memoryTimeout is how long the writer continues to wait after that, before it fails with
+	// ErrBusy.
 	shortMemoryWait = 100 * time.Millisecond
 	memoryTimeout   = 30 * time.Second
 	// growAfter is the number of consecutive full chunks after which the chunk size grows.
 	growAfter = 16
-	// maxExtents is the maximum number of extents that one writer creates. In the final permitted extent, each
-	// chunk is a single segment, so the writer never has to end that extent with a short chunk.
+	// maxExtents is the maximum number of extents that one writer creates. When a writer reaches its last permitted
+	// extent, it sets the chunk size to a single segment. It then never has to send a chunk early, which would end
+	// the extent.
 	maxExtents = 64
-	// maxWriting limits the lifetime of a writer that has sent chunks. Until the record is written, nothing refers
-	// to these chunks, and only their young age protects them from garbage collection. See MinContentGrace.
+	// maxWriting is the maximum time for which a writer that has sent chunks may run. Until the record is written,
+	// nothing references these chunks, and garbage collection spares them only because they are younger than
+	// MinContentGrace.
 	maxWriting = MinContentGrace - timescale.Hour
 )
 
 // CheckWriter returns an error if a writer has been running so long that its chunks might be garbage collected
-// before a record references them. The parameter begun is the time at which the writer started.
+// before a record references them. The parameter "begun" is the time at which the writer started.
 func (s *Records) CheckWriter(begun time.Time) error {
 	if s.opt.Now().Sub(begun) > maxWriting {
 		return errTooLong
@@ -107,8 +110,8 @@ func (s *Records) CheckWriter(begun time.Time) error {
 	return nil
 }
 
-// NewWriter returns a writer of new content for the named record. Canceling ctx
-// interrupts waiting for memory.
+// NewWriter returns a ContentWriter that stores new content for the named record. Canceling ctx interrupts the
+// writer when it waits for memory.
 func (s *Records) NewWriter(ctx context.Context, name string) *ContentWriter {
 	return &ContentWriter{
 		store: s, name: name, ctx: ctx, begun: s.opt.Now(),
@@ -163,9 +166,9 @@ func (w *ContentWriter) ReadFrom(r io.Reader) (n int64, err error) {
 	}
 }
 
-// Write implements io.Writer. It blocks while Options.ChunksInFlight chunks are being
-// sent, and while no memory is free, which can fail with ErrBusy. Once a chunk has
-// failed, every later call fails.
+// Write implements io.Writer. It blocks while Options.ChunksInFlight chunks are being sent. It also blocks while no
+// buffer memory is free, and fails with ErrBusy if that takes too long. Once a chunk could not be stored, every
+// later call fails.
 func (w *ContentWriter) Write(p []byte) (n int, err error) {
 	for len(p) > 0 {
 		free, err := w.freeSpace()
@@ -179,7 +182,8 @@ func (w *ContentWriter) Write(p []byte) (n int, err error) {
 	return n, nil
 }
 
-// commit adds to the buffer n bytes that the caller has written into the unused part of the last segment.
+// commit adds n bytes to the buffer. The caller has already copied these bytes to the slice that freeSpace
+// returned.
 func (w *ContentWriter) commit(n int) {
 	w.mu.Lock()
 	w.segs[len(w.segs)-1].commit(n)
@@ -187,9 +191,9 @@ func (w *ContentWriter) commit(n int) {
 	w.mu.Unlock()
 }
 
-// freeSpace returns the unused buffer space into which the next bytes can be written. It may block while w.mu is
-// locked. That is safe, because the only other user of the lock is the stall timer, which does not wait for the
-// lock but retries later.
+// freeSpace returns the unused buffer space into which the next bytes can be written. It may block while it holds
+// w.mu. That is safe, because the only other user of the lock is the stall timer, which does not wait for the lock
+// but retries later.
 func (w *ContentWriter) freeSpace() ([]byte, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -213,7 +217,7 @@ func (w *ContentWriter) freeSpace() ([]byte, error) {
 		s := segments.Get().(*segment)
 		s.n, s.sum = 0, 0
 		s.commit(copy(s.free(), w.inline))
-		s.hashed, w.inline = s.n, nil // Sum already covers the inline data
+		s.hashed, w.inline = s.n, nil // w.Sum already includes the inline data
 		w.segs = append(w.segs, s)
 		if len(w.segs) > 1 && w.intent == nil { // the content is too large to store inline, so a chunk will be sent
 			w.logIntent(format.NewContentID(), firstIntentChunks)
@@ -223,25 +227,25 @@ func (w *ContentWriter) freeSpace() ([]byte, error) {
 			if w.stallTimer == nil {
 				w.stallTimer = time.AfterFunc(writeStall, w.stalled)
 			}
-			// Reset the timer even if it was just created. The method stalled reads w.stallTimer without the lock,
-			// so the timer must be armed after that field was set.
+			// Reset the timer even if it was just created. Its callback, w.stalled, reads w.stallTimer without the
+			// lock, so the timer must be armed after that field was set.
 			w.stallTimer.Reset(writeStall)
 		}
 	}
 	return w.segs[len(w.segs)-1].free(), nil
 }
 
-// awaitMemory waits until the previous chunk has released its buffer. It waits only if the storage node runs in
-// this process and all writers together use memory for at least two chunks. In that case the wait is short, and
-// reusing a buffer that is in the CPU cache is cheaper than the page faults of newly allocated memory.
+// awaitMemory waits until the previous chunk has released its buffer, so that the next chunk can reuse the buffer.
+// It waits only if the storage node runs in this process, and all writers together already use enough memory for
+// two chunks. In that case the wait is short, and reusing a buffer that is in the CPU cache is cheaper than the
+// page faults of newly allocated memory.
 func (w *ContentWriter) awaitMemory() {
 	if s := w.store; s.local.Load() && s.writes.used.Load() >= int64(2*s.maxChunk()) {
 		w.starting.Wait() // cannot block forever: every chunk write has a timeout
 	}
 }
 
-// acquireSegment waits for the memory of one segment. The caller must hold w.mu. The methods send and sendShort
-// have the same requirement.
+// acquireSegment reserves memory for one segment, and waits if necessary. The caller must hold w.mu.
 func (w *ContentWriter) acquireSegment() error {
 	const n = format.BlockSize
 	m := w.store.writes
@@ -250,7 +254,7 @@ func (w *ContentWriter) acquireSegment() error {
 	}
 	ok, err := m.wait(w.ctx, n, shortMemoryWait)
 	if !ok && err == nil && len(w.segs) > 0 {
-		err = w.sendShort() // free this writer's buffer, or all writers could wait for each other's memory
+		err = w.sendShort() // free this writer's buffer, so that the writers cannot deadlock on memory
 	}
 	if !ok && err == nil {
 		ok, err = m.wait(w.ctx, n, memoryTimeout)
@@ -261,7 +265,7 @@ func (w *ContentWriter) acquireSegment() error {
 	return err
 }
 
-// send starts sending the buffered data as the next chunk.
+// send starts sending the buffered data as the next chunk. The caller must hold w.mu.
 func (w *ContentWriter) send() error {
 	select {
 	case <-w.failed:
@@ -286,14 +290,14 @@ func (w *ContentWriter) send() error {
 	w.hashing.add(w.Sum, segs)
 	hashing := w.hashing
 	defer w.awaitHashing()
-	// release the segments once both hashing and writing have finished
+	// Release the segments once they have been both hashed and written.
 	release := onSecondCall(func() { w.releaseSegments(segs) })
 	ts := w.store.clock.Next()
 	w.starting.Add(1)
 	w.pending.Go(func() {
 		started := sync.OnceFunc(w.starting.Done)
 		defer func() {
-			started() // must come after w.err is set
+			started() // must come after w.err is set, because Start checks for errors once this is called
 			hashing.wait()
 			release()
 			<-w.slot
@@ -307,7 +311,7 @@ func (w *ContentWriter) send() error {
 			}
 		}
 		format.SealChunkSums(parts[0], id, w.base.ID, n, w.name, size, sums)
-		<-intent.logged // cannot block forever: logging the intent has a timeout
+		<-intent.logged // cannot block forever: the write of the trash entry has a timeout
 		ctx, cancel := context.WithTimeout(context.Background(), w.store.opt.Timeout)
 		defer cancel()
 		err := intent.err
@@ -340,8 +344,8 @@ func (w *ContentWriter) releaseSegments(segs []*segment) {
 	}
 }
 
-// sendShort sends the buffered segments even if they do not fill a chunk. A short chunk
-// ends the extent and reduces the chunk size.
+// sendShort sends the buffered segments even if they do not fill a chunk. If the chunk is incomplete, sendShort
+// ends the current extent and reduces the chunk size. The caller must hold w.mu.
 func (w *ContentWriter) sendShort() error {
 	whole := w.buffered() == w.chunk
 	if err := w.send(); err != nil || whole {
@@ -354,8 +358,8 @@ func (w *ContentWriter) sendShort() error {
 	return nil
 }
 
-// stalled is called by the stall timer. If the client is idle, stalled sends every segment except the segment that
-// is being filled.
+// stalled is the callback of w.stallTimer. If the client has been idle for writeStall, it sends all buffered
+// segments except the one that is being filled.
 func (w *ContentWriter) stalled() {
 	if !w.mu.TryLock() { // the writer is active or waiting for memory
 		w.stallTimer.Reset(writeStall)
@@ -464,8 +468,8 @@ func (w *ContentWriter) release() {
 	w.segs = nil
 }
 
-// Abandon moves the chunks that this writer has sent to the trash. A failed write of the record may still have taken
-// effect, so EmptyTrash checks for references before it removes the chunks.
+// Abandon gives up the write, and moves the chunks that were already sent to the trash. A write of the record that
+// returned an error may still have taken effect, so EmptyTrash checks for references before it removes the chunks.
 func (w *ContentWriter) Abandon() {
 	w.release()
 	w.pending.Wait()

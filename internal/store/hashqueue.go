@@ -16,8 +16,8 @@ type hashQueue struct {
 	last chan struct{} // closed when all batches are hashed; nil before the first batch
 }
 
-// add queues the bytes of segs that have not been queued before. sum may be nil. The
-// segments must not be reused until a later call of wait has returned.
+// add queues for hashing the bytes of the given segments that have not been queued before. It does nothing if the
+// hash is nil. The segments must not be reused until a later call of q.wait has returned.
 func (q *hashQueue) add(sum hash.Hash, segs []*segment) {
 	if sum == nil {
 		return
@@ -50,7 +50,8 @@ func (q *hashQueue) wait() {
 	}
 }
 
-// finish is like add followed by wait, but needs no goroutine.
+// finish hashes the remaining bytes of the given segments on the calling goroutine, after all queued bytes have
+// been hashed.
 func (q *hashQueue) finish(sum hash.Hash, segs []*segment) {
 	if sum == nil {
 		return
@@ -61,10 +62,10 @@ func (q *hashQueue) finish(sum hash.Hash, segs []*segment) {
 	}
 }
 
-// awaitHashing is called after a chunk was sent. It lets the writer fill the next chunk while the sent chunk is
-// hashed, but blocks the writer from getting further ahead. If all writers together already use memory for more
-// than two chunks, the processors or the storage are busy anyway. In that case awaitHashing waits for the sent
-// chunk too, which saves memory.
+// awaitHashing is called after a chunk was sent, and keeps the writer from getting far ahead of the hash. Normally
+// it waits only until the preceding chunk is hashed, so the writer can fill the next chunk while the chunk that was
+// just sent is hashed. If all writers together use more memory than two chunks take, the processors or the storage
+// are busy anyway. In that case awaitHashing also waits for the chunk that was just sent, which saves memory.
 func (w *ContentWriter) awaitHashing() {
 	if s := w.store; s.writes.used.Load() > int64(2*s.maxChunk()) {
 		w.hashing.wait()
@@ -80,7 +81,7 @@ func (s *segment) takeUnhashed() []byte {
 	return b
 }
 
-// onSecondCall returns a function that calls f when it is called for the second time.
+// onSecondCall returns a function that counts its own calls, and runs f on the second call.
 func onSecondCall(f func()) func() {
 	var calls atomic.Int32
 	return func() {

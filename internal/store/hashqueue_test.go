@@ -11,7 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
-// blockedHash is a hash whose Write method blocks until the channel proceed is closed.
+// blockedHash is a hash whose Write method blocks until the channel "proceed" is closed.
 type blockedHash struct {
 	hash.Hash
 	proceed chan struct{}

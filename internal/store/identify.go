@@ -50,9 +50,9 @@ func Identify(ctx context.Context, s kv.Scanner, group uint32, f kv.RecordInfo) 
 			n.Path = format.LogOwner(b)
 			n.Key = format.DirKey(n.Path)
 			if _, intact := format.Frames(f.Flags, b); n.Path == "" && intact {
-				// This log is intact but contains no path. It is either the root directory of another namespace, or
-				// was created by a late entry for a directory that was never linked. Neither case needs a repair,
-				// so report the log as foreign.
+				// This log is intact, but no entry contains the directory's path. Either it is the log of another
+				// namespace's root directory, or a delayed append created it for a directory that was never linked
+				// into its parent. Neither case needs a repair, so return ErrForeign.
 				return ErrForeign
 			}
 			return nil
@@ -127,7 +127,8 @@ func identifyChunk(ctx context.Context, s kv.Scanner, group uint32, f kv.RecordI
 	}
 	n.Key = format.ChunkKey(n.Extent, n.Number)
 	if n.Size > format.MaxChunkSize || pathLen > maxPath || s.ID(n.Key) != f.ID {
-		// An intact header means that the chunk belongs to another namespace.
+		// The header does not match the ID, or has implausible sizes. If the header's checksum is valid, the chunk
+		// belongs to another namespace; otherwise the chunk is damaged.
 		return n, foreignOrDamaged(ctx, s, group, f.ID, n)
 	}
 	at := format.ChunkDataAt(n.Size) + n.Size
@@ -157,10 +158,10 @@ func foreignOrDamaged(ctx context.Context, s kv.Scanner, group uint32, id wire.I
 // maxPath limits the path stored in a chunk, in bytes. A longer path indicates corruption.
 const maxPath = 64 << 10
 
-// VerifyBalanced verifies that every group is balanced: each record is on the node that owns its
-// ID, so "not found" can be trusted. If nodes have joined or left since the last
-// verification, it scans for misplaced records of this store. If it finds one, the error
-// wraps kv.ErrDegraded and names the remedy.
+// VerifyBalanced verifies that every group is balanced, which means that each record is on the node that owns its
+// ID. Only then can a "not found" answer be trusted. If nodes have joined or left since the last verification,
+// VerifyBalanced scans for misplaced records of this store. If it finds one, it returns an error that wraps
+// kv.ErrDegraded and names the remedy.
 func (s *Records) VerifyBalanced(ctx context.Context) error {
 	p, ok := s.groups.Store.(kv.Placer)
 	if !ok {
@@ -199,7 +200,8 @@ func (s *Records) searchGroup(ctx context.Context, p kv.Placer, g uint32) error 
 	return p.EndScan(ctx, scan)
 }
 
-// CheckHealthy returns nil if every group is known to be balanced. Unlike VerifyBalanced, it never scans.
+// CheckHealthy returns nil if every group is known to be in sync and to have no misplaced records. Unlike
+// VerifyBalanced, it never scans the groups.
 func (s *Records) CheckHealthy(ctx context.Context) error { return s.groups.CheckHealthy(ctx) }
 
 // strayReader reads a misplaced record from the node that stores it.
@@ -212,8 +214,8 @@ func (r strayReader) ReadID(ctx context.Context, _ uint32, _ wire.ID, offset, si
 	return r.ReadStray(ctx, r.stray, offset, size)
 }
 
-// Ours reports whether a misplaced record belongs to this store. If a record is so corrupted that its owner cannot
-// be determined, Ours returns true.
+// Ours reports whether a misplaced record belongs to this store's namespace. If the record is so corrupted that its
+// namespace cannot be determined, Ours returns true.
 func Ours(ctx context.Context, p kv.Placer, s kv.Stray) (bool, error) {
 	if s.Kind() == format.RecordForeign {
 		return false, nil
@@ -224,7 +226,7 @@ func Ours(ctx context.Context, p kv.Placer, s kv.Stray) (bool, error) {
 		return false, nil
 	case err == nil || kv.IsDamage(err):
 		return true, nil
-	case kv.IsLost(err): // removed or moved concurrently
+	case kv.IsLost(err): // the record was removed or moved concurrently
 		return false, nil
 	}
 	return false, err

@@ -19,7 +19,8 @@ import (
 
 var lastID = wire.ID(slices.Repeat([]byte{0xff}, wire.IDSize))
 
-// A record contains its own key, so Identify can distinguish a record of another namespace from a corrupted record.
+// A record contains its own key, so Identify can tell whether a record belongs to another namespace or is
+// corrupted.
 func TestIdentifyRecords(t *testing.T) {
 	s := kvtest.NewMem(1)
 	kept, err := store.New(s, store.Options{ChunkSize: 128 << 10})

@@ -14,8 +14,8 @@ import (
 // State is the result of applying the entries of a log. Like a CRDT, the state must not depend on the order of the
 // entries or on duplicate entries.
 type State[S any] interface {
-	// Add applies the entries in a part of a log. It returns the end offset and the frame of the last entry. The
-	// result damaged reports whether there were invalid bytes between entries.
+	// Add applies the entries in a part of a log. It returns the end offset of the last entry, the encoded bytes of
+	// that entry, and whether there were invalid bytes between entries.
 	Add(part []byte) (used int, last []byte, damaged bool)
 	// Has reports whether a name is present.
 	Has(name string) bool
@@ -24,11 +24,10 @@ type State[S any] interface {
 	// Size returns the number of known names, including removed names, and the approximate length of their entries
 	// in bytes.
 	Size() (names, bytes int)
-	// Lacks returns the encoded entries that this state is missing, compared with the state in the parameter named
-	// "other".
+	// Lacks returns the encoded entries that are in the given state but are missing from the receiver.
 	Lacks(other S) []byte
-	// Compacted returns the log without superseded entries. It also omits the tombstones of names for which the
-	// function forget returns true.
+	// Compacted returns the log without superseded entries. It also omits a name's tombstone if the callback
+	// "forget" returns true for that name.
 	Compacted(log []byte, forget func(name string, gone format.Timestamp) bool) []byte
 }
 
@@ -44,8 +43,8 @@ type Journals[S State[S]] struct {
 	bytes int64
 }
 
-// NewJournals returns an empty cache for the logs with the given user flags. The function in the parameter named
-// "empty" returns the state of a log without entries.
+// NewJournals returns an empty cache for the logs with the given user flags. The callback "empty" must return the
+// state of a log that has no entries.
 func NewJournals[S State[S]](s *Records, flags uint64, empty func(key string) S) *Journals[S] {
 	return &Journals[S]{store: s, flags: flags, empty: empty, byKey: make(map[string]*list.Element)}
 }
@@ -62,7 +61,7 @@ type Journal[S State[S]] struct {
 	copies          []logCopy // one for each group
 	read            time.Time // the time at which the most recent read began
 	damaged         bool      // the log is corrupted, so an entry may be missing
-	torn            bool      // a replica in the last read ended with a partial entry
+	torn            bool      // in the most recent read, a replica ended with a partial entry
 	accounted       int64     // memory that the cache attributes to this log, in bytes; guarded by Journals.mu
 	compacting      bool
 	compactedLength uint64 // total length of all replicas after the last compaction
@@ -121,8 +120,8 @@ func (js *Journals[S]) account(j *Journal[S]) {
 	}
 }
 
-// evict records the parameter bytes as the memory usage of j, and evicts the least recently used logs while the
-// cache exceeds its limit. js.mu must be held.
+// evict sets the memory usage of j to the given number of bytes. It then evicts the least recently used logs while
+// the cache exceeds its limit. The caller must hold js.mu.
 func (js *Journals[S]) evict(j *Journal[S], bytes int64) {
 	js.bytes += bytes - j.accounted
 	j.accounted = bytes
@@ -169,8 +168,8 @@ func (j *Journal[S]) Refresh(ctx context.Context) error {
 	})
 }
 
-// fetch reads the log from several groups; the parameter want is the number of groups. Only one goroutine at a time
-// calls fetch for a given log.
+// fetch reads the new entries of the log from the given number of groups, and applies them to the cached state.
+// Only one goroutine at a time calls fetch for a given log.
 func (j *Journal[S]) fetch(ctx context.Context, want int) error {
 	gs := j.all.store.groups
 	begun := j.all.store.opt.Now().Round(0) // use the wall clock, because the monotonic clock stops during suspend
@@ -194,9 +193,10 @@ func (j *Journal[S]) fetch(ctx context.Context, want int) error {
 // maxUnread is how long a replicated log may go unread and still be updated incrementally. After that time, the log
 // is read from the beginning.
 //
-// Without this limit, a name that was read from only one group could stay in the cache forever: all groups might
-// drop the name and later compact its tombstone away, and the one group might not answer the next read. The limit
-// prevents this because groups keep tombstones for longer than maxUnread.
+// Without this limit, a deleted name could stay in the cache forever. Suppose that the cache has learned of a name
+// from only one group. The name is then deleted, and later all groups compact its tombstone away. If that one group
+// does not answer the next read, nothing tells the cache that the name is gone. Groups keep tombstones for longer
+// than maxUnread, so with the limit, the cache either sees the tombstone or is rebuilt.
 const maxUnread = 12 * time.Hour
 
 // marks returns the position in each replica at which to continue reading.
@@ -218,8 +218,8 @@ func isRewritten(known []quorum.Mark, tails []quorum.Answer[quorum.Tail]) bool {
 	return slices.ContainsFunc(tails, func(t quorum.Answer[quorum.Tail]) bool { return t.Value.Rewritten && known[t.Index].Used > 0 })
 }
 
-// apply updates the cached state with the new entries in tails, which were read from the positions in the parameter
-// named "known". If all replicas were read from the beginning, apply replaces the cached state.
+// apply updates the cached state with the new entries in tails. The slice "known" holds the positions from which
+// the tails were read. If all replicas were read from the beginning, apply replaces the cached state.
 func (j *Journal[S]) apply(known []quorum.Mark, tails []quorum.Answer[quorum.Tail], begun time.Time) {
 	j.mu.Lock()
 	defer j.mu.Unlock()

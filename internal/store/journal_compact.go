@@ -63,14 +63,14 @@ func worthCompacting(before, after int) bool {
 	return before >= quorum.CompactMin && after <= before/2
 }
 
-// Compact repairs and compacts the log. It appends to each replica the entries that the replica is missing. If a
-// replica is not missing any entries, Compact calls the function in the parameter named "worth" with the replica's
-// length in bytes before and after compaction. If that function returns true, Compact replaces the replica with its
-// compacted form. Compact returns the resulting total length of all replicas.
+// Compact repairs and compacts the replicas of the log, and returns their resulting total length. If a replica is
+// missing entries, Compact only appends those entries. For any other replica, Compact passes the length in bytes
+// before and after compaction to the callback "worth". If the callback returns true, Compact replaces the replica
+// with its compacted form.
 //
 // The replacement is a compare-and-swap, so no concurrent append is lost. The remaining entries keep their order
-// and encoding. A reader that finds its last known entry at the same offset has therefore missed nothing; any other
-// reader reads the log again from the beginning.
+// and encoding. A reader that still finds its last known entry at the same offset has therefore missed nothing. Any
+// other reader reads the log again from the beginning.
 func (j *Journal[S]) Compact(ctx context.Context, worth func(before, after int) bool) (length uint64, err error) {
 	gs := j.all.store.groups
 	logs, err := gs.ReadLog(ctx, j.key, len(gs.IDs))
@@ -85,7 +85,8 @@ func (j *Journal[S]) Compact(ctx context.Context, worth func(before, after int) 
 		merged.Add(log.Value)
 	}
 	old := gs.ForgetBefore()
-	forget := func(name string, gone format.Timestamp) bool { // keep a tombstone until no replica has the name
+	// A tombstone may be dropped only if it is old, every group has answered, and no replica still lists the name.
+	forget := func(name string, gone format.Timestamp) bool {
 		return gone <= old && len(logs) == len(gs.IDs) && !slices.ContainsFunc(states, func(s S) bool { return s.Has(name) })
 	}
 	for i, log := range logs {
@@ -116,8 +117,8 @@ func (j *Journal[S]) Compact(ctx context.Context, worth func(before, after int) 
 	return length, nil
 }
 
-// Joined merges replicas of a log into one log. It keeps tombstones, because a group that missed a removal could
-// otherwise bring the name back.
+// Joined merges replicas of a log into one log. It keeps tombstones, because otherwise a group that missed the
+// removal of a name could bring that name back.
 func Joined[S State[S]](key string, empty func(key string) S, copies ...[]byte) []byte {
 	all, kept := empty(key), empty(key)
 	log := slices.Concat(copies...)

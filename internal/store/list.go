@@ -113,10 +113,10 @@ func (l *List) Len() int {
 	return l.present
 }
 
-// Empty reports whether the list has no entries at all, not even tombstones or fences.
+// Empty reports whether the list has no names, no tombstones, and no format.ListFence entry.
 func (l *List) Empty() bool { return l == nil || l.names.Len() == 0 && l.fence == 0 }
 
-// Fence returns the timestamp of the newest fence; 0 for none.
+// Fence returns the timestamp of the newest format.ListFence entry, or 0 if there is none.
 func (l *List) Fence() format.Timestamp {
 	if l == nil {
 		return 0
@@ -127,8 +127,9 @@ func (l *List) Fence() format.Timestamp {
 // Damaged reports whether a part of the log was corrupted, in which case names may be missing.
 func (l *List) Damaged() bool { return l != nil && l.damaged }
 
-// Page returns up to n entries whose names sort after the given name, in byte order. It skips entries for which the
-// function keep returns false; keep may be nil. The second result reports whether further entries follow.
+// Page returns up to n entries whose names sort after the given name, in byte order. If the filter "keep" is not
+// nil, Page skips the entries for which the filter returns false. The second result reports whether further entries
+// follow.
 func (l *List) Page(after string, n int, keep func(format.ListEntry) bool) (page []format.ListEntry, more bool) {
 	if l == nil {
 		return nil, false
@@ -221,7 +222,7 @@ func (s *Records) WriteAll(ctx context.Context, records []*format.Record, append
 	return s.writeBatch(ctx, Step{records, appends})
 }
 
-// appendTo returns the write that appends entries.
+// appendTo returns the kv.Write that appends the given entries to the list j.
 func appendTo(j *Journal[*List], entries []format.ListEntry) (*kv.Write, error) {
 	ts := entries[0].Timestamp
 	var named bool
@@ -293,8 +294,8 @@ func (s *Records) snapshot(j *Journal[*List]) *List {
 }
 
 // Known returns the newest cached entry for a name in a list, without I/O. The entry may be stale, and the list may
-// have been evicted from the cache, so use Known only to avoid needless writes. Unlike List, Known takes no
-// snapshot, so the next refresh does not have to copy the tree.
+// have been evicted from the cache, so use Known only to avoid needless writes. Unlike Records.List, Known takes no
+// copy-on-write snapshot, so the next refresh does not have to copy parts of the list's B-tree.
 func (s *Records) Known(list, name string) (e format.ListEntry, known bool) {
 	if j := s.lists.peek(list); j != nil {
 		j.View(func(l *List) { e, known = l.names.Get(name) })

@@ -11,7 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// ListHead is the number of bytes that are read from a list to find its name.
+// ListHead is the number of bytes to read from the start of a list's log in order to find the name of the list.
 const ListHead = 4 << 10
 
 // listWindow is the size of the buffer through which EachEntry streams a list, in bytes.
@@ -21,7 +21,7 @@ const listWindow = 1 << 20
 // order is unspecified, and f sees an entry once for each group. Memory use is constant. Every group must answer.
 //
 // EachEntry returns the number of bytes read, and whether any replica is corrupted. The readable entries of a
-// corrupted replica are still passed to f. Renew repairs such a list.
+// corrupted replica are still passed to f. The method Renew repairs such a list.
 func (s *Records) EachEntry(ctx context.Context, name string, f func(format.ListEntry)) (n int, damaged bool, err error) {
 	return s.EachEntryFrom(ctx, nil, name, f)
 }
@@ -29,8 +29,8 @@ func (s *Records) EachEntry(ctx context.Context, name string, f func(format.List
 // ListStart holds the beginning of a list from each group, as read by ReadStarts.
 type ListStart []kv.Part
 
-// shortList is the length up to which ReadStarts reads the whole list, in bytes. Nearly all
-// lists of a registry are shorter.
+// shortList is the number of bytes that ReadStarts and ListAll read from the start of each list. Nearly all lists
+// of a registry are shorter, and are therefore read completely.
 const shortList = 16 << 10
 
 // ReadStarts reads the beginnings of several lists for EachEntryFrom, with one batch for each
@@ -52,8 +52,8 @@ func (s *Records) ReadStarts(ctx context.Context, lists ...string) []ListStart {
 	return starts
 }
 
-// EachEntryFrom is like EachEntry, but begins with the data that ReadStarts has prefetched. The parameter start
-// contains that data. It may be nil, and it can be used only once.
+// EachEntryFrom is like EachEntry, but begins with data that ReadStarts has prefetched. A ListStart can be used
+// only once. If it is nil, EachEntryFrom reads the entire list.
 func (s *Records) EachEntryFrom(ctx context.Context, start ListStart, name string, f func(format.ListEntry)) (n int, damaged bool, err error) {
 	for i, g := range s.groups.IDs {
 		first := kv.Part{Err: errNotRead}
@@ -72,8 +72,8 @@ func (s *Records) EachEntryFrom(ctx context.Context, start ListStart, name strin
 
 var errNotRead = errors.New("the list has not been read yet")
 
-// eachEntryOf streams one group's replica of a list. It does no I/O if the prefetched data, given in the parameter
-// named "first", contains the entire replica.
+// eachEntryOf streams one group's replica of a list. The parameter "first" holds the prefetched beginning of the
+// replica. If that is already the entire replica, eachEntryOf does no I/O.
 func (s *Records) eachEntryOf(ctx context.Context, group uint32, name string, first kv.Part, f func(format.ListEntry)) (n int, damaged bool, err error) {
 	read := s.groups.Store.Read
 	if kv.IsNotFound(first.Err) || first.Err == nil && first.Value.Size == uint64(len(first.Value.Data)) {
@@ -83,7 +83,7 @@ func (s *Records) eachEntryOf(ctx context.Context, group uint32, name string, fi
 	} else {
 		first.Value.Release()
 	}
-	// The variables used and last are the offset reached so far and the entry that ends at this offset. Each read
+	// The variable "used" is the offset reached so far, and "last" is the entry that ends at this offset. Each read
 	// fetches that entry again, to detect whether the list was rewritten.
 	used, last := uint64(0), []byte(nil)
 	for {
@@ -129,13 +129,17 @@ func (s *Records) eachEntryOf(ctx context.Context, group uint32, name string, fi
 	}
 }
 
-// Renew replaces each corrupted replica of a list with the union of the readable entries of all replicas. While a
-// list is corrupted, garbage collection does not remove any object that the list may have named. Renew ends that
-// protection, so before calling Renew, the caller must append every entry that may have been lost.
+// Renew replaces each corrupted replica of a list with the union of the readable entries of all replicas.
+//
+// While a list is corrupted, garbage collection does not remove any object that the list may have named. That
+// protection ends when the list is intact again. Before calling Renew, the caller must therefore append every entry
+// that may have been lost.
 func (s *Records) Renew(ctx context.Context, name string) error {
 	gs := s.groups
 	for range maxAttempts {
-		before := s.clock.Next() // a later append has a newer timestamp, which makes the replacement fail
+		// Take the timestamp before reading. Any append after this point is newer, and makes the conditional write
+		// below fail.
+		before := s.clock.Next()
 		var copies [][]byte
 		var damaged []uint32
 		for _, g := range gs.IDs {

@@ -74,7 +74,7 @@ func TestListsOfTwoRegistries(t *testing.T) {
 				require.Equal(t, e.Name, names[i])
 			}
 		}
-		// An older entry that arrives late changes nothing.
+		// An entry with an older timestamp that arrives after a newer entry changes nothing.
 		require.NoError(t, a.Append(t.Context(), "l", format.Add("0-007", 1)))
 		require.Len(t, namesIn(t, b, "l"), 99)
 	}
@@ -109,7 +109,8 @@ func TestListReplicasAreRepaired(t *testing.T) {
 	require.Equal(t, []string{"b"}, namesIn(t, newTestStore(t, store, Options{}), "l"))
 }
 
-// Names that compaction has removed do not come back from the cache.
+// After compaction has removed names from a list, a reader that had cached the list does not return those names any
+// more.
 func TestCompactedListIsReloaded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
@@ -140,7 +141,7 @@ func TestCompactedListIsReloaded(t *testing.T) {
 	require.Len(t, namesIn(t, r, "l"), names/3)
 }
 
-// observed is a store that calls a hook before each read that starts at the beginning of a log.
+// observed is a store that calls the hook "begins" before each read at offset 0.
 type observed struct {
 	*kvtest.Mem
 	begins func()
@@ -171,9 +172,9 @@ func TestCompactedListIsNeverEmpty(t *testing.T) {
 	require.Positive(t, reads)
 }
 
-// A reader may have learned of a name in a list from only one group. Later, all groups remove the name from the list
-// and compact its tombstone away. The name must then disappear from the reader's cache, even if the group from which
-// the reader learned of it is unreachable.
+// A reader has learned of a name in a list from only one group. Later, all groups remove the name from the list,
+// and compaction drops its tombstone. The name must then disappear from the reader's cache, even if that one group
+// is unreachable.
 func TestForgottenNameDoesNotStayInMemory(t *testing.T) {
 	store := kvtest.NewMem(1, 2, 3)
 	now := time.Now()
@@ -234,7 +235,7 @@ func TestRenewedListKeepsDroppedNames(t *testing.T) {
 	require.Equal(t, []string{"b"}, namesIn(t, newTestStore(t, store, Options{}), "l"))
 }
 
-// When all groups must answer, a corrupted replica is an error.
+// ListEverywhere fails if the replica of any group is corrupted.
 func TestListEverywhereFailsOnCorruption(t *testing.T) {
 	store := kvtest.NewMem(1, 2, 3)
 	r := newTestStore(t, store, Options{})
@@ -295,8 +296,8 @@ func TestListIsNotReadTwice(t *testing.T) {
 	require.Equal(t, calls+1, store.Calls)
 }
 
-// renewing is a store that interferes with the compaction of a list. During the compaction, it appends a newer
-// entry for a name that is already in the list. That append reaches only the first group.
+// renewing is a store that interferes with the compaction of a list. In group 1, it replaces the compaction's write
+// with an append of a newer entry for a name that is already in the list. The other groups do not get that entry.
 type renewing struct {
 	*kvtest.Mem
 	entry format.ListEntry

@@ -7,16 +7,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// A file is quarantined when every group answers and none has an intact copy of some part of it. The file then
+// A file is quarantined if every group answers, but some part of the file is not intact in any group. The file then
 // reads as missing, so that a client that has the content uploads it again. The file stays in listings and keeps
-// its remaining chunks. If all its parts become readable again, scrub lifts the quarantine.
+// its remaining chunks. If all its parts become readable again, the "scrub" command lifts the quarantine.
 //
-// The reader that finds the corruption sets the record's state to format.StateQuarantined. A record that is itself
-// corrupted in every group needs no such mark.
+// The reader that finds the corruption sets the record's state to format.StateQuarantined. If the record itself is
+// corrupted in every group, it reads as missing without any change of state.
 
-// quarantine marks a file as quarantined after a part of its content was lost in every group. It first verifies
-// that the groups are balanced and reads the part again, because a node that stores the part may have been
-// unreachable for a moment.
+// quarantine marks a file as quarantined after a read found a part of its content missing or damaged in every
+// group. A node that stores the part may have been unreachable only for a moment. So quarantine first verifies that
+// the groups are healthy (see CheckHealthy), and reads the part again.
 func (s *Records) quarantine(rec *format.Record, part span, why error) {
 	ctx, cancel := context.WithTimeout(context.Background(), s.opt.Timeout)
 	defer cancel()

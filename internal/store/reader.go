@@ -25,16 +25,16 @@ const (
 	smallWindow = format.BlockSize
 	window      = 1 << 20
 	windowAhead = 3
-	// A reader gets at most windowAhead+1 windows per round trip to the storage, so high latency limits its
-	// throughput. If even the reader's fastest fetch took at least farLatency, its windows may grow to farWindow
-	// bytes. By default, farWindow is an entire chunk, so no fetch has to wait for another fetch to deliver the
-	// chunk's checksum table.
+	// A reader fetches at most windowAhead+1 windows per round trip to the storage, so high latency limits its
+	// throughput. If even the reader's fastest fetch took at least farLatency, its windows may therefore grow to
+	// farWindow bytes. With the default chunk size, such a window is an entire chunk, so no fetch has to wait for
+	// another fetch to deliver the chunk's checksum table.
 	farWindow  = 4 << 20
 	farLatency = 10 * time.Millisecond
-	// shareParts is the number of windows into which a stream's share of the memory is divided. A stalled stream
-	// keeps only one window, and so releases most of its share.
+	// shareParts limits the size of a window to 1/shareParts of the stream's fair share of the memory budget. A
+	// stream whose client has stalled keeps only one window, and so releases most of its share.
 	shareParts = 8
-	// readStall is how long a client may take to read a window before the read-ahead is
+	// readStall is how long a client may take to read its current window before the prefetched windows are
 	// discarded.
 	readStall = 2 * time.Second
 )
@@ -52,7 +52,7 @@ type span struct {
 type fetched struct {
 	at    int64 // offset in the content
 	cost  int64 // bytes charged to the budget
-	free  bool  // this read uses the small window that is exempt from the budget
+	free  bool  // true if this read uses the stream's one small window that does not count against the budget
 	done  chan struct{}
 	value kv.Value
 	data  []byte
@@ -84,11 +84,11 @@ type Reader struct {
 	next        int64      // offset of the next span to fetch
 	window      int
 	held        int64 // bytes charged to the budget
-	exemptInUse bool  // the window that is exempt from the budget is in use
+	exemptInUse bool  // true while the one small window that does not count against the budget is in use
 	queue       []*fetched
 	first       *fetched // the first fetch from the current chunk; later fetches reuse its checksum table
 	firstAt     span
-	delivered   time.Time   // when the client received the window cur; zero while the client waits for the storage
+	delivered   time.Time   // when the client received r.cur; zero while the client waits for the storage
 	stallTimer  *time.Timer // created at the first read-ahead
 	closed      bool
 	dropped     sync.WaitGroup // discarded fetches that are still running
@@ -108,9 +108,9 @@ func newReader(ctx context.Context, s *Records, rec *format.Record, offset, leng
 	return r
 }
 
-// acquire reserves memory for a window. The parameter named "most" is the maximum size of the window. The result
-// named "free" is true if the window is the small window that is exempt from the budget. The caller must hold r.mu.
-// The same applies to the following methods, up to and including drop.
+// acquire reserves memory for a window, and returns the window's size, which does not exceed the argument. If the
+// budget has no room, acquire falls back to the stream's one small window that does not count against the budget;
+// the result "free" is then true. The caller must hold r.mu, as for all methods from here through Reader.drop.
 func (r *Reader) acquire(most int) (size int, free, ok bool) {
 	share := r.memory.share()
 	size = min(most, max(smallWindow, int(share/shareParts)/format.BlockSize*format.BlockSize))
@@ -215,7 +215,8 @@ func (r *Reader) grow() {
 // fillAhead prefetches about as much as the client reads in one second.
 func (r *Reader) fillAhead() { r.fill(int(min(windowAhead, r.pace/int64(r.window)))) }
 
-// fetch reads and verifies a span. The parameter named "first" is the first fetch from the same chunk.
+// fetch reads and verifies the span s, and stores the result in f. The parameter "first" is the first fetch from
+// the same chunk. Unless f is that fetch itself, it waits for that fetch and reuses its checksum table.
 func (r *Reader) fetch(f *fetched, s span, first *fetched) {
 	defer close(f.done)
 	if f != first {
@@ -240,7 +241,7 @@ func (r *Reader) drop() {
 	}
 	r.next, r.first = r.queue[0].at, nil
 	for _, f := range r.queue {
-		if f.free { // release the exempt window now, because the next read may need it
+		if f.free { // release the window outside the budget now, because the next read may need it
 			r.exemptInUse, f.free = false, false
 		}
 		r.dropped.Go(func() {
@@ -254,8 +255,8 @@ func (r *Reader) drop() {
 	r.queue = nil
 }
 
-// stalled is called by the stall timer. It discards the read-ahead if the client has not
-// finished its window within readStall.
+// stalled is the callback of r.stallTimer. It discards the prefetched windows if the client has not finished
+// reading its current window within readStall.
 func (r *Reader) stalled() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -331,7 +332,7 @@ func (r *Reader) advance() error {
 		r.mu.Unlock()
 		return nil
 	}
-	r.fill(1) // always succeeds, because the exempt window is available
+	r.fill(1) // always succeeds, because the small window that does not count against the budget is available
 	if len(r.queue) == 0 {
 		r.mu.Unlock()
 		_ = r.Close()

@@ -12,8 +12,8 @@ import (
 // cache miss or any error, the reader falls back to normal requests, which read ahead from the disk, query other
 // groups, and repair corruption.
 
-// localPiece is the number of bytes that the fast path reads at once. Slow clients, and clients with little memory,
-// get pieces of only smallWindow bytes.
+// localPiece is the number of bytes that the fast path (readLocal) reads at once. If the client is slow, or little
+// memory is available, it reads only smallWindow bytes at once.
 const localPiece = 256 << 10
 
 var localPieces, smallPieces = newPieces(localPiece), newPieces(smallWindow)
@@ -22,7 +22,7 @@ func newPieces(size int) *sync.Pool {
 	return &sync.Pool{New: func() any { b := make([]byte, size); return &b }}
 }
 
-// localReader is the state of the fast path.
+// localReader is the state of the fast path, which reads content directly from an embedded node (see readLocal).
 type localReader struct {
 	disabled bool // the reader has fallen back to normal requests
 	at       span // identifies the chunk that is currently opened for reading
@@ -30,8 +30,8 @@ type localReader struct {
 	piece    fetched // the most recent piece
 }
 
-// readLocal returns the next piece, or nil if the caller must use normal requests. r.mu
-// must be held.
+// readLocal reads the next piece of content directly from the embedded node. It returns nil if the caller must send
+// normal requests instead. The caller must hold r.mu.
 func (r *Reader) readLocal() *fetched {
 	n := &r.local
 	if n.disabled || r.next >= r.end {
@@ -76,8 +76,8 @@ func (n *localReader) read(r *Reader, s span, p []byte) (err error) {
 	if n.chunk != nil && n.at.extent == s.extent && n.at.chunk == s.chunk && n.chunk.ReadBlocks(p, s.from) == nil {
 		return nil
 	}
-	// Open the span's chunk. Either the span is in a different chunk than the previous span, or compaction has
-	// moved the chunk since it was opened.
+	// Open the chunk that contains the span. Either no chunk is open, or the span is in a different chunk than the
+	// previous span, or the node's compaction has moved the chunk since it was opened.
 	n.at = s
 	if n.chunk, err = r.store.groups.OpenLocalChunk(r.ctx, s.extent.ID, s.chunk, s.size); err != nil {
 		return err

@@ -46,7 +46,7 @@ func (v nearValue) ReadAt(p []byte, offset int64) (int, error) {
 	return n, err
 }
 
-// Local content is read without requests.
+// Content that an embedded node stores is read directly, without requests.
 func TestLocalContentNeedsNoRequest(t *testing.T) {
 	store := &nearby{Mem: kvtest.NewMem(1)}
 	s := newTestStore(t, store, Options{ChunkSize: 1 << 20})
@@ -62,8 +62,8 @@ func TestLocalContentNeedsNoRequest(t *testing.T) {
 	require.Equal(t, before, store.Calls)
 }
 
-// No matter how local content is corrupted, readers never get wrong bytes. They get the correct bytes as long as
-// one group has an intact copy.
+// However the content on an embedded node is corrupted, readers never get wrong bytes. They get the correct bytes
+// as long as one group has an intact copy.
 func TestLocalContentIsVerified(t *testing.T) {
 	seeds := 60
 	if testing.Short() {

@@ -55,8 +55,8 @@ func (c *stuckClient) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Stalled clients share a limited amount of memory, release their read-ahead, and do not
-// block other clients.
+// Stalled clients together use only a limited amount of memory, release their prefetched data, and do not block
+// other clients.
 func TestReadersShareMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const clients, limit = 20, 8 << 20
@@ -133,7 +133,8 @@ func TestSlowReader(t *testing.T) {
 	})
 }
 
-// A range request costs one content read, regardless of the offset at which the range begins.
+// Reading a range of 1 MiB takes at most two requests, one for the chunk's header and one for the data, regardless
+// of the offset at which the range begins.
 func TestRangeIsOneWindow(t *testing.T) {
 	store := &lender{Store: kvtest.NewMem(1)}
 	s := newTestStore(t, store, Options{ChunkSize: 4 << 20})
@@ -151,7 +152,7 @@ func TestRangeIsOneWindow(t *testing.T) {
 }
 
 // If the storage has high latency, a reader fetches entire chunks, and so needs few round trips. If the latency is
-// low, the reader keeps its smaller windows.
+// low, the reader fetches smaller ranges.
 func TestReadAheadAdaptsToLatency(t *testing.T) {
 	data := randomBytes(36<<20, 1)
 	roundTrips := func(latency time.Duration) (n int) {

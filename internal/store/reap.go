@@ -13,8 +13,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// reap removes the content and the tombstone of one trash entry, unless the content or the tombstone is still
-// needed.
+// reap processes one trash entry. It removes the entry's content and the entry's tombstone, each only if it is no
+// longer needed.
 func (s *Records) reap(ctx context.Context, e format.TrashEntry, r *Reaped) error {
 	if !e.Content.Empty() {
 		if err := s.reapContent(ctx, e, r); err != nil {
@@ -31,13 +31,14 @@ func (s *Records) reap(ctx context.Context, e format.TrashEntry, r *Reaped) erro
 	return err
 }
 
-// reapContent removes the extents that no record references. If a related record changed recently, the extents are
-// kept for another grace period, because a reader or a Move may still be using the extents.
+// reapContent removes those extents of a trash entry that no record references. If the content's owner log, or a
+// record that may have referenced the content, changed recently, a reader or a move may still be using the extents.
+// In that case they are kept for another grace period.
 func (s *Records) reapContent(ctx context.Context, e format.TrashEntry, r *Reaped) error {
 	needed, o, err := s.Needed(ctx, e.Content.ID, e.Paths)
 	if kv.IsDamage(err) {
 		// Without the owner log, it is unknown which other records reference the content, so keep the content. If
-		// the content is garbage, fsck finds it once the log is readable again.
+		// the content is garbage, the "fsck" command finds it once the log is readable again.
 		s.groups.Warn("owners", "the owner log of deleted content cannot be read; the content is kept", "content", e.Content.ID, "error", err)
 		r.Kept++
 		return nil
@@ -80,14 +81,16 @@ func (s *Records) reapContent(ctx context.Context, e format.TrashEntry, r *Reape
 	return nil
 }
 
-// Needed returns the extents of a content that records still reference. It checks the records named in the
-// parameter paths, and the records named in the content's owner log. The Timestamp of the returned Owners is the
-// time of the latest change to the log or to any of these records.
+// Needed returns the IDs of those extents of a content that records still reference. It checks the records at the
+// given paths, and the records named in the content's owner log (see format.Owners). The Timestamp of the returned
+// Owners is the time of the latest change to the log or to any of these records.
 //
-// A Move adds both paths to the owner log, then creates the new record, and then deletes the old record. Needed
-// reads the records in log order, and reads the log again at the end, so it cannot miss a concurrent Move. All
-// groups are queried, because a failed write may have left a version in a single group. A later read could return
-// that version, so its content must stay.
+// Needed cannot miss a concurrent move. A move first adds both paths to the owner log, then creates the new record,
+// and finally deletes the old record. Needed reads the records in the order of the log, and starts over if the log
+// has changed in the meantime.
+//
+// Needed queries all groups, because a failed write may have left a version of a record in a single group. A later
+// read could return that version, so its content must stay.
 func (s *Records) Needed(ctx context.Context, id format.ContentID, paths []string) (needed map[format.ContentID]bool, o format.Owners, err error) {
 	if o, err = s.ReadOwners(ctx, id); err != nil {
 		return nil, o, err

@@ -61,13 +61,14 @@ func (s *Records) Unanimous(ctx context.Context, rec *format.Record) (bool, erro
 	return true, nil
 }
 
-// Hours yields the hours in the interval [from, to] that may have data. The function in the parameter keys returns
-// the keys of an hour, and an hour is yielded if any of its keys may exist. The parameter want is the number of
+// Hours yields the hours in the interval [from, to] that may have data. The callback "keys" returns the keys that
+// belong to an hour, and an hour is yielded if any of its keys may exist. The parameter "want" is the number of
 // groups that must answer. Hours checks the keys in batches, because an old store has thousands of hours and nearly
-// all are empty. On an error, it yields the first unchecked hour with the error, and stops.
+// all are empty. If a check fails, Hours yields the first unchecked hour together with the error, and stops.
 func (s *Records) Hours(ctx context.Context, want int, from, to int64, keys func(hour int64) []string) iter.Seq2[int64, error] {
 	const together = 256 // the number of keys in one batch
-	// With fewer keys than this, it is cheaper to read the keys directly than to check first whether they exist.
+	// If fewer keys than this remain, yield their hours without a check. It is then cheaper for the caller to read
+	// the keys directly than to check first whether they exist.
 	const few = 64
 	return func(yield func(int64, error) bool) {
 		for from <= to {
@@ -120,23 +121,23 @@ func (s *Records) Save(ctx context.Context, name string, value []byte) error {
 	return s.Write(ctx, &format.Record{State: format.StateFile, Timestamp: ts, Mtime: ts, Name: name, Inline: value})
 }
 
-// Replace is a compare-and-swap. It writes rec as the direct successor of the record in the parameter base, which
-// is nil if the record did not exist. It ignores the timestamp in rec. It fails with kv.ErrStale if another
-// conditional write has already replaced that version. With a single group, an unconditional write causes the same
-// error.
+// Replace is a compare-and-swap. It writes rec as the direct successor of the version "base", which is nil if the
+// record did not exist. It ignores the timestamp in rec. It fails with kv.ErrStale if another conditional write has
+// already replaced that version. With a single group, it also fails with that error if an unconditional write has
+// replaced the version.
 func (s *Records) Replace(ctx context.Context, rec, base *format.Record) error {
 	return s.written(rec, s.groups.Replace(ctx, rec, base))
 }
 
-// Remove completes the deletion of a record. The parameter base is the current version, which is marked for
-// deletion. Remove replaces that version in all groups with the tombstone in the parameter rec. It fails with
-// kv.ErrStale if any group has a different version, for example because of a concurrent Revive.
+// Remove completes the deletion of a record. The parameter "base" is the current version, whose state says that it
+// is about to be deleted. Remove replaces that version in all groups with the tombstone rec. It fails with
+// kv.ErrStale if any group has a different version, for example because of a concurrent call of Revive.
 func (s *Records) Remove(ctx context.Context, rec, base *format.Record) error {
 	return s.written(rec, s.groups.Remove(ctx, rec, base))
 }
 
-// Revive cancels the deletion of a record. It writes rec as the successor of the record in the parameter base; both
-// must have the same content. It fails with kv.ErrStale if a concurrent Remove succeeded first.
+// Revive cancels the deletion of a record. It writes rec as the successor of the version "base", which must have
+// the same content as rec. It fails with kv.ErrStale if a concurrent call of Remove succeeded first.
 func (s *Records) Revive(ctx context.Context, rec, base *format.Record) error {
 	return s.written(rec, s.groups.Revive(ctx, rec, base))
 }
@@ -158,7 +159,7 @@ func (s *Records) Reset(ctx context.Context, rec *format.Record) error {
 func (s *Records) FromTheFuture(ts format.Timestamp) bool { return s.groups.FromTheFuture(ts) }
 
 // Observe advances the clock past ts. It returns a *quorum.ClockError if ts is too far in the future. The parameter
-// named "what" identifies the source of ts in that error.
+// "what" identifies the source of ts in that error.
 func (s *Records) Observe(ts format.Timestamp, what string) error { return s.groups.Observe(ts, what) }
 
 func (s *Records) written(rec *format.Record, err error) error {
@@ -176,8 +177,8 @@ func (s *Records) Reader(ctx context.Context, rec *format.Record, offset, length
 }
 
 // Discard moves content to the trash. After the grace period the content is removed, unless a record still
-// references it. The records that are checked are those named in the parameter owners and in the content's owner
-// log.
+// references it. The check for references covers the records that the caller passes as owners, and the records in
+// the content's owner log (see format.Owners).
 func (s *Records) Discard(ctx context.Context, c format.Content, owners ...string) error {
 	if err := s.AddTrash(ctx, format.TrashEntry{Content: c, Paths: owners}); err != nil {
 		return pathError("discard content of", fmt.Sprint(owners), err)
@@ -188,7 +189,8 @@ func (s *Records) Discard(ctx context.Context, c format.Content, owners ...strin
 // Destroy removes content from every group immediately, so reads of the content that are in progress will fail. If
 // a record still references a part of the content, Destroy keeps that part and returns true.
 func (s *Records) Destroy(ctx context.Context, c format.Content, owners ...string) (left bool, err error) {
-	// Add a trash entry as well, so that any chunk that a delayed write brings back is removed later.
+	// Add a trash entry as well. A delayed write may store a chunk again after the removal, and the entry causes
+	// such a chunk to be removed later.
 	if err := s.AddTrash(ctx, format.TrashEntry{Content: c, Paths: owners, Removed: true}); err != nil {
 		return false, pathError("discard content of", fmt.Sprint(owners), err)
 	}
@@ -199,8 +201,8 @@ func (s *Records) Destroy(ctx context.Context, c format.Content, owners ...strin
 	return reaped.Kept > 0, nil
 }
 
-// Forget schedules the removal of a record's tombstone after the grace period. The name
-// must never be used again.
+// Forget schedules the removal of a record's tombstone after the grace period. The caller must ensure that the
+// record's name is never used again.
 func (s *Records) Forget(ctx context.Context, name string) error {
 	return s.AddTrash(ctx, format.TrashEntry{Tombstone: name})
 }
@@ -234,9 +236,9 @@ func (s *Records) Decided(ctx context.Context, name string) ([]byte, error) {
 	return decided, nil
 }
 
-// Decide chooses a value permanently by single-decree Paxos; see quorum.Groups.Decide. The parameter name must not
-// be the name of another record. A call costs one read and up to two writes on a majority. The first decision for a
-// name needs every group.
+// Decide chooses a value for a name permanently, by single-decree Paxos; see quorum.Groups.Decide. No other record
+// may have that name. Unless proposals compete, a call costs one read and up to two writes, each on a majority of
+// the groups.
 func (s *Records) Decide(ctx context.Context, name string, value []byte) ([]byte, error) {
 	decided, err := s.groups.Decide(ctx, name, value)
 	if err != nil {

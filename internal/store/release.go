@@ -10,9 +10,11 @@ import (
 )
 
 // Release removes the content of a deleted record without waiting for the grace period. The content must already be
-// in the trash. If the owner log names another record, Release leaves the content for the trash to check later. A
-// caller that takes over the content of another record must therefore call Own, and then read that record again to
-// check that it was not deleted in the meantime.
+// in the trash. If the content's owner log (see format.Owners) names another record, Release removes nothing, and
+// EmptyTrash checks the content later.
+//
+// To be safe from Release, code that takes over the content of another record must first call Own. It must then
+// read that record again, to check that the record was not deleted in the meantime.
 func (s *Records) Release(ctx context.Context, c format.Content, name string) error {
 	if c.Empty() {
 		return nil
@@ -41,8 +43,8 @@ func (s *Records) removeContent(ctx context.Context, extents []format.Extent) er
 }
 
 // EmptyTrashNow removes deleted content without waiting for the grace period, so reads of that content that are in
-// progress will fail. It skips the content of records whose names begin with the prefix in the parameter named
-// "except".
+// progress will fail. The string argument is a prefix: the content of records whose names begin with it is not
+// removed.
 //
 // Entries cannot be deleted from the append-only trash logs, so EmptyTrashNow adds an entry that marks the content
 // as removed. EmptyTrash later repeats the removal of the chunks, which is harmless.

@@ -6,7 +6,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Same is the result of ReadSame: records and lists by name.
+// Same is the result of ReadSame. It holds the records and lists that are identical in all groups, keyed by name.
 type Same struct {
 	Records map[string]*format.Record
 	Lists   map[string]*List

@@ -6,19 +6,20 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// A crashed process leaves chunks that no record references. So that such chunks can be found, a writer adds an
-// entry to the trash before it sends the first chunk of an extent. This entry is called an intent. When the entry's
-// grace period has ended, the extent is removed unless a record references the extent.
+// A process that crashes during an upload leaves chunks that no record references. To make such chunks
+// discoverable, a writer adds an entry to the trash before it sends the first chunk of an extent. This entry is
+// called an intent. When the entry's grace period has ended, the extent is removed unless a record references it.
 
 const (
-	// firstIntentChunks is the number of chunks that the first intent for an extent covers, and intentGrowth is the
-	// factor by which each later intent grows. An intent that covers more chunks than are sent is harmless: the
-	// trash merely tries to remove keys that do not exist.
+	// firstIntentChunks is the number of chunks that an extent's first intent (see sendIntent) covers. When the
+	// writer has sent that many chunks, it logs a new intent that covers intentGrowth times as many. An intent that
+	// covers more chunks than are sent is harmless: the trash merely tries to remove keys that do not exist.
 	firstIntentChunks = 16
 	intentGrowth      = 4
 )
 
-// sendIntent is the latest trash entry for an extent that is being sent.
+// sendIntent describes the latest trash entry for an extent that is being sent. The entry causes the extent's
+// chunks to be removed if no record ever references them.
 type sendIntent struct {
 	extent format.ContentID
 	chunks int           // number of chunks that the entry covers
@@ -26,8 +27,8 @@ type sendIntent struct {
 	err    error
 }
 
-// logIntent starts writing an intent that covers the given number of chunks from the start of an extent. w.mu must be
-// held.
+// logIntent starts writing a trash entry (see sendIntent) that covers the given number of chunks from the start of
+// an extent. The caller must hold w.mu.
 func (w *ContentWriter) logIntent(extent format.ContentID, chunks int) {
 	s := &sendIntent{extent: extent, chunks: chunks, logged: make(chan struct{})}
 	w.intent = s

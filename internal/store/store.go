@@ -24,8 +24,8 @@ type Options struct {
 	// the chunk that it is filling; default 4. Lower values leave the disk idle between
 	// syncs.
 	ChunksInFlight int
-	// TrashGrace is how long unreferenced content is kept so that running reads can
-	// finish; default 1 hour. No upload step may take longer.
+	// TrashGrace is how long unreferenced content is kept so that running reads can finish; default 1 hour. Every
+	// step of an upload must finish within this time.
 	TrashGrace time.Duration
 	// Timeout limits operations that are detached from their caller's context; default 1 minute.
 	Timeout time.Duration
@@ -103,7 +103,7 @@ type Records struct {
 	lists       *Journals[*List]
 	reads       *budget     // the memory budget of Readers, limited by Options.ReadMemory
 	writes      *budget     // the memory budget of ContentWriters, limited by Options.WriteMemory
-	local       atomic.Bool // chunks go to an embedded node, not over a network
+	local       atomic.Bool // true if chunks are written to an embedded node rather than over a network
 }
 
 // New returns a store on the groups of a kv.Store. It does no I/O.
@@ -134,8 +134,7 @@ func (s *Records) Close() error {
 	return nil
 }
 
-// Groups returns the groups, for packages that keep logs of their own on the
-// store.
+// Groups returns the underlying quorum.Groups, for packages that keep logs of their own in the store.
 func (s *Records) Groups() *quorum.Groups { return s.groups }
 
 // Options returns the options of the store, with the defaults filled in.
@@ -165,7 +164,8 @@ func (s *Records) Detach(ctx context.Context) (context.Context, context.CancelFu
 const maxAttempts = 30
 
 // Retry calls f with a new timestamp. As long as f returns kv.ErrStale because of a concurrent writer, Retry backs
-// off and calls f again with another new timestamp. The parameters op and name describe the operation in errors.
+// off and calls f again with another new timestamp. The parameters "op" and "name" describe the operation in
+// errors.
 func (s *Records) Retry(ctx context.Context, op, name string, f func(ts format.Timestamp) error) error {
 	for attempt := range maxAttempts {
 		if s.groups.Tasks.Closed() {

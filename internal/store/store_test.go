@@ -72,8 +72,8 @@ func TestNoQuarantineWhenNodeReturns(t *testing.T) {
 	require.True(t, bytes.Equal(data, got))
 }
 
-// A trash cursor that points into the future is treated as unknown, and is replaced in every group that has such a
-// cursor.
+// A trash cursor (see TrashCursor) that points into the future is treated as unknown, and is replaced in every
+// group that has such a cursor.
 func TestTrashCursorFromTheFuture(t *testing.T) {
 	for _, groups := range [][]uint32{{1}, {1, 2}, {1, 2, 3}} {
 		m := kvtest.NewMem(groups...)

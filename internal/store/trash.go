@@ -13,8 +13,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// MinContentGrace is the age at which content without a record is certainly
-// garbage, because no write takes that long.
+// MinContentGrace is the age at which chunks that no record references are certainly garbage, because no upload
+// takes that long.
 const MinContentGrace = 24 * timescale.Hour
 
 // The trash implements delayed deletion. Discarded content is appended to the
@@ -22,20 +22,20 @@ const MinContentGrace = 24 * timescale.Hour
 // record refers to it by then. Trash logs are append-only, and are removed as a
 // whole.
 
-// AddTrash schedules content for removal. The entry gets the current time,
-// because the deletion itself may have an older timestamp.
+// AddTrash schedules content for removal. It raises the entry's timestamp to the current time, because the caller
+// may pass the older timestamp of the deletion itself.
 func (s *Records) AddTrash(ctx context.Context, e format.TrashEntry) error {
 	e.Timestamp = max(e.Timestamp, s.clock.Next())
 	return s.groups.AppendLog(ctx, format.TrashKey(format.TrashHour(e.Timestamp)), format.FlagsTrash, e.Timestamp, e.Encode())
 }
 
-// trashAgain is the number of hours before the trash cursor that are scanned again. Clock skew and late requests
-// can add entries to an hour that was already emptied.
+// trashAgain is the number of already emptied hours that TrashHours scans again, counted back from the result of
+// TrashCursor. Clock skew and delayed requests can add entries to an hour that was already emptied.
 const trashAgain = 3
 
-// TrashHours yields the hours that have trash. It starts a few hours before the parameter cursor, which is the
-// result of TrashCursor. The parameter named "to" is the final hour to check. The parameter want is the number of
-// groups that must answer.
+// TrashHours yields the hours that may have a trash log. It starts a few hours before the given cursor, which is
+// the result of TrashCursor, and ends with the hour "to". The parameter "want" is the number of groups that must
+// answer.
 func (s *Records) TrashHours(ctx context.Context, want int, cursor, to int64) iter.Seq2[int64, error] {
 	from := max(cursor-trashAgain, format.FirstHour(s.trashHour()))
 	return s.Hours(ctx, want, from, to, func(hour int64) []string { return []string{format.TrashKey(hour)} })
@@ -52,10 +52,10 @@ func (s *Records) firstWaitingHour() int64 {
 	return format.TrashHour(format.Timestamp(s.opt.Now().UnixNano()) - format.Timestamp(s.opt.TrashGrace))
 }
 
-// InitTrash writes the initial trash cursor of a new store, to record that there is no trash from the past. Without
-// a cursor, every reader of the trash would query each hour since timescale.Epoch, until EmptyTrash has run once.
-// The caller must be sure that the store is new, because trash from before the cursor would never be emptied. An
-// existing cursor is left unchanged.
+// InitTrash writes the initial trash cursor (see TrashCursor) of a new store, to record that there is no trash from
+// the past. Without a cursor, every reader of the trash would query each hour since timescale.Epoch, until
+// EmptyTrash has run once. The caller must be sure that the store is new, because trash from before the cursor
+// would never be emptied. An existing cursor is left unchanged.
 func (s *Records) InitTrash(ctx context.Context) error {
 	cursor, lost, err := s.TrashCursor(ctx)
 	if err != nil || cursor != 0 || lost {
@@ -64,7 +64,7 @@ func (s *Records) InitTrash(ctx context.Context) error {
 	return s.writeTrashCursor(ctx, s.firstWaitingHour(), false)
 }
 
-// Reaped contains the amounts that EmptyTrash has removed and kept.
+// Reaped counts what EmptyTrash has removed and what it has kept.
 type Reaped struct {
 	Chunks     int
 	Tombstones int
@@ -108,9 +108,9 @@ func (s *Records) EmptyTrash(ctx context.Context) (Reaped, error) {
 	return total, err
 }
 
-// ReadTrash reads the trash log of an hour, as ReadLog does. If a replica is damaged, ReadTrash returns its
-// readable part. Content that was named only in the unreadable part is not removed, and remains as garbage until
-// fsck finds it.
+// ReadTrash reads the trash log of an hour from several groups, like quorum.Groups.ReadLog. If a replica is
+// damaged, ReadTrash returns its readable part. Content that was named only in the unreadable part is not removed,
+// and remains as garbage until the "fsck" command finds it.
 func (s *Records) ReadTrash(ctx context.Context, h int64, want int) ([]quorum.Answer[[]byte], error) {
 	key := format.TrashKey(h)
 	return quorum.AskN(ctx, s.groups, want, func(ctx context.Context, g uint32) ([]byte, error) {
@@ -162,8 +162,8 @@ func (s *Records) waitingTrash(ctx context.Context, from int64) (n int, bytes in
 	return len(contents), bytes, nil
 }
 
-// emptyHour removes the trash of one hour. It needs every group, because an
-// unreachable group would later bring back the content that it did not remove.
+// emptyHour removes the trash of one hour. Every group must be reachable, because a group that missed the removal
+// would later bring the content back.
 func (s *Records) emptyHour(ctx context.Context, h int64) (Reaped, error) {
 	logs, err := s.ReadTrash(ctx, h, len(s.groups.IDs))
 	if err != nil {
@@ -188,10 +188,12 @@ func (s *Records) emptyHour(ctx context.Context, h int64) (Reaped, error) {
 	return r, s.groups.RemoveEverywhere(ctx, format.TrashKey(h))
 }
 
-// TrashCursor returns the first hour whose trash has not been emptied, or 0 if that is unknown. A cursor that is
-// ahead of the clock is also treated as unknown. Such a cursor was written while a clock was wrong, and trusting it
-// would skip the content that was discarded since then. In that case the result named "lost" is true, and the
-// cursor must be overwritten regardless of its timestamp.
+// TrashCursor returns the trash cursor, which is the first hour whose trash has not been emptied. It returns 0 if
+// that hour is unknown.
+//
+// A stored cursor that is in the future is also treated as unknown. It was written while a clock was wrong, and
+// trusting it would skip the content that was discarded since then. In that case the result "lost" is true, and the
+// caller must overwrite the cursor regardless of its timestamp.
 func (s *Records) TrashCursor(ctx context.Context) (cursor int64, lost bool, err error) {
 	type found struct {
 		hour   int64

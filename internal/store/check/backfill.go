@@ -18,15 +18,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// parallelChunks and parallelRecords limit the concurrent copies. The limit for records is higher, because records
-// are small and the cost of copying one is mostly latency.
+// parallelChunks and parallelRecords limit how many chunks and how many other records a backfill copies
+// concurrently. The limit for records is higher, because records are small and the cost of copying one is mostly
+// latency.
 const (
 	parallelChunks  = 4
 	parallelRecords = 64
 )
 
-// ErrMajorityLost means that so many groups have lost records that the remaining groups may lack
-// acknowledged writes. It follows the groups: "groups [1 2] have new or wiped disks, and ...".
+// ErrMajorityLost means that so many groups have lost records that the remaining groups may lack acknowledged
+// writes. Callers put the groups before this error's text, as in "groups [1 2] have new or wiped disks, and ...".
 var ErrMajorityLost = errors.New("have new or wiped disks, and the remaining groups may lack the latest changes: mount the old disks or, if they are gone permanently, run \"elliptics-registry scrub --accept-loss\"")
 
 // AcceptLoss marks all groups as in sync, regardless of the records that they have lost. Every
@@ -39,9 +40,9 @@ func (c *Checker) AcceptLoss(ctx context.Context) error {
 	return c.groups.MarkInSync(ctx, all, len(c.groups.IDs))
 }
 
-// Backfill copies the missing records to the groups that are not in sync, marks those groups as in sync, and returns
-// their IDs. Every node of every group must answer. Several processes may backfill concurrently: each starts at a
-// random slice and skips the records that are already present.
+// Backfill copies the missing records to the groups that are not in sync, marks those groups as in sync, and
+// returns their IDs. Every node of every group must answer. Several processes may backfill concurrently: each
+// process starts at a random part of the key space, and skips the records that are already present.
 func (c *Checker) Backfill(ctx context.Context) (backfilled []uint32, err error) {
 	all, initialized, err := c.groups.SyncStates(ctx)
 	if err != nil {
@@ -68,15 +69,16 @@ func (c *Checker) Backfill(ctx context.Context) (backfilled []uint32, err error)
 	return backfilled, nil
 }
 
-// errIncomplete wraps the error that has interrupted a backfill, as in
-// "groups [2] could not be backfilled yet: CAUSE".
+// errIncomplete means that a backfill was interrupted. Callers put the groups before this error's text and the
+// cause after it, as in "groups [2] could not be backfilled yet: CAUSE".
 var errIncomplete = errors.New("could not be backfilled yet")
 
-// backfill copies the missing records to the target groups. The map in the parameter named "all" contains the sync
-// states from before the backfill.
+// backfill copies the missing records to the target groups. The map "all" contains each group's sync state from
+// before the backfill.
 func (c *Checker) backfill(ctx context.Context, all map[uint32]kv.SyncState, targets []uint32) (backfilled []uint32, err error) {
-	// A write that reached the disk before the disk was lost may still be on its way to another group, and may then
-	// be acknowledged. Wait until all such writes have timed out, so that the backfill does not miss them.
+	// A write may have reached a disk just before that disk was lost, and may still be on its way to another group.
+	// If it arrives there, the write is acknowledged, although the copy on the lost disk is gone. Wait until all
+	// such writes have timed out, so that the backfill does not miss them.
 	for _, g := range targets {
 		lostAt, known := c.lostAt[g]
 		if all[g].LostAt != lostAt {
@@ -233,11 +235,11 @@ func (c *Checker) backfillLog(ctx context.Context, s *Copies, targets []uint32) 
 }
 
 // initSyncState marks the groups as in sync for the first time. If only some groups started empty, those groups
-// were added to an existing store and are left to be backfilled.
+// were added to an existing store. They are not marked, so that they get backfilled.
 //
-// initSyncState uses two phases. The first phase marks each group with a SyncState.GroupCount of 0. Readers ignore
-// such a mark, so an interruption cannot leave some groups in the quorum and others outside it. The second phase
-// sets the real GroupCount.
+// initSyncState works in two phases, so that an interruption cannot leave some groups in the quorum and others
+// outside it. The first phase marks each group as in sync with a SyncState.GroupCount of 0, which readers ignore.
+// The second phase sets the real GroupCount.
 func (c *Checker) initSyncState(ctx context.Context, groups map[uint32]kv.SyncState) error {
 	of, old := len(groups), maps.Clone(groups)
 	maps.DeleteFunc(old, func(_ uint32, m kv.SyncState) bool { return m.LostAt > 0 })

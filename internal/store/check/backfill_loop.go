@@ -12,8 +12,8 @@ import (
 // backfillInterval is how often StartBackfill checks the cached sync states.
 const backfillInterval = 5 * time.Second
 
-// StartBackfill runs Checker.Backfill in the background, whenever a group is not in sync, until
-// stop is called.
+// StartBackfill starts a goroutine that runs Checker.Backfill whenever a group is not in sync. The returned
+// function stops the goroutine.
 func StartBackfill(s *store.Records) (stop func()) {
 	c, err := NewChecker(s, Options{Repair: true, Incomplete: true})
 	if err != nil || len(s.Groups().IDs) == 1 {

@@ -65,7 +65,7 @@ func (s *server) setIDs(ids []byte) {
 }
 
 // startServers starts one server for each of the groups 1, 2 and 3. It then starts a second server for each group
-// named in the parameter named "shared". The two servers of such a group own equal shares of the keys.
+// that the caller passes. The two servers of such a group own equal shares of the keys.
 func startServers(t *testing.T, shared ...uint32) (servers []*server) {
 	for i, g := range append([]uint32{1, 2, 3}, shared...) {
 		s := &server{t: t, dir: filepath.Join(t.TempDir(), "data"), group: g, address: "127.0.0.1:0"}
@@ -191,9 +191,9 @@ func TestNewDiskIsBackfilled(t *testing.T) {
 	}
 }
 
-// Group 3 misses some writes, and a server of group 1 loses its records but keeps its place on the ring. Reads must
-// then fail or return the acknowledged version, and the server is backfilled automatically. Group 2 has the only
-// copies of some records, so the backfill waits while a server of group 2 is down.
+// Group 3 misses some writes. Then a server of group 1 loses its records, but keeps its place on the ring. Reads
+// must now either fail or return the acknowledged version, and the wiped server must be backfilled automatically.
+// Group 2 has the only copies of some records, so the backfill must wait while a server of group 2 is down.
 func TestWipedServerIsBackfilled(t *testing.T) {
 	t.Parallel()
 	servers := startServers(t, 1, 2)
@@ -282,8 +282,8 @@ func (s staleState) RefreshSyncState(ctx context.Context, group uint32) (kv.Sync
 	return s.Mem.SyncState(ctx, group)
 }
 
-// A registry whose cached sync states are outdated does not mistake a group with a new disk for a group of a new
-// cluster.
+// A group gets a new disk while a registry's cached sync states are outdated. The registry must backfill the group,
+// and must not conclude that the whole store is new.
 func TestRegistryWithStaleStateBackfills(t *testing.T) {
 	groups := kvtest.NewMem(1, 2, 3)
 	rec := &format.Record{Name: "tag:r:v1", State: format.StateFile, Timestamp: 1}
@@ -303,8 +303,8 @@ func TestRegistryWithStaleStateBackfills(t *testing.T) {
 	require.Len(t, groups.Keys(2, ""), 1)
 }
 
-// A removed group is added again with an empty disk, as docs/groups.md describes. Records that were
-// deleted in the meantime do not come back.
+// A group is removed from the configuration, and is later added again with an empty disk, as docs/groups.md
+// describes. Records that were deleted in the meantime do not come back.
 func TestRemovedGroupReturns(t *testing.T) {
 	servers := startServers(t)
 	write := func(gs *quorum.Groups, version string) {

@@ -61,11 +61,11 @@ func (c *Checker) tombstoneInTrash(p string) bool {
 	return c.tombstones[p]
 }
 
-// CheckChunk reports a chunk that neither a record nor the trash refers to. The repair adds the chunk's content to
-// the trash, which checks for references again before it removes the content.
+// CheckChunk reports a chunk that neither a record nor the trash refers to. If repairs are enabled, it adds the
+// chunk's extent to the trash, which checks for references again before it removes anything.
 //
-// CheckChunk finds the referring records through the owner logs, and CheckRecord repairs those logs. CheckChunk
-// must therefore be called only after CheckRecord has seen every record.
+// CheckChunk finds the referring records through the owner logs (see format.Owners), and CheckRecord repairs those
+// logs. CheckChunk must therefore be called only after CheckRecord has seen every record.
 func (c *Checker) CheckChunk(ctx context.Context, s *Copies) (*Finding, error) {
 	if s.Kind() != format.RecordChunk || !c.Old(s.newest()) {
 		return nil, nil
@@ -75,7 +75,7 @@ func (c *Checker) CheckChunk(ctx context.Context, s *Copies) (*Finding, error) {
 	}
 	n, err := c.name(ctx, s)
 	if errors.Is(err, store.ErrForeign) || errors.Is(err, format.ErrDamaged) {
-		return nil, nil // skip the damaged chunk; scrub reports the damage
+		return nil, nil // skip the damaged chunk; the "scrub" command reports the damage
 	}
 	if err != nil {
 		return nil, err

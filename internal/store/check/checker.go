@@ -29,8 +29,8 @@ type Options struct {
 	// Overlay checks the records whose names begin with "/". If it is nil, they are checked like
 	// all other records.
 	Overlay Overlay
-	// Incomplete is set if some servers may be unreachable. Their data may then appear to be lost, so the checker
-	// quarantines nothing.
+	// Incomplete is set if some servers may be unreachable. The data on those servers may then appear to be lost,
+	// so the checker does not quarantine any files.
 	Incomplete bool
 	// AcceptLoss makes the checker discard records that no group can read. If most replicas of a record are damaged,
 	// the checker keeps the newest valid replica. Every server must be reachable.
@@ -47,14 +47,15 @@ type Checker struct {
 	opt     Options
 
 	mu      sync.Mutex
-	trashed map[format.ContentID]bool // extents that are listed in the trash
-	// extents of unfinished writes; they are checked later, when the trash is emptied
+	trashed map[format.ContentID]bool // the IDs of the contents and extents that are listed in the trash
+	// inFlight holds the IDs from the trash entries of unfinished uploads. The checker skips those extents, because
+	// they are checked when the trash is emptied.
 	inFlight   map[format.ContentID]bool
 	tombstones map[string]bool           // tombstones that are listed in the trash
 	needed     map[format.ContentID]bool // whether each checked extent is still needed
 
 	lostAt     map[uint32]format.Timestamp // the SyncState.LostAt that Backfill has seen for each group
-	lossSeenAt time.Time                   // when Backfill last saw a new loss
+	lossSeenAt time.Time                   // when Backfill last noticed that a group had lost records
 }
 
 // maxCached is the maximum number of entries in each map that cachePut fills.
@@ -71,7 +72,7 @@ func NewChecker(s *store.Records, opt Options) (*Checker, error) {
 
 // Finding is an inconsistency that a check has found.
 type Finding struct {
-	Problem  string   `json:"problem"` // the kind of problem; the wording is stable
+	Problem  string   `json:"problem"` // the kind of problem; this text is stable, so programs can match it
 	Path     string   `json:"path,omitempty"`
 	Key      string   `json:"key,omitempty"`
 	Groups   []uint32 `json:"groups,omitempty"` // the affected groups; empty if all are affected
@@ -107,7 +108,8 @@ func (f Finding) String() string {
 // RemedyRepair is the Remedy of the findings that a checker can repair.
 const RemedyRepair = "run fsck --repair"
 
-// Repair calls the function repair to fix the finding f, if Options.Repair is set.
+// Repair fixes the problem that f describes, by calling the function that the caller passes. It returns f with the
+// outcome filled in. If Options.Repair is not set, it only returns f.
 func (c *Checker) Repair(f Finding, repair func() error) Finding {
 	if !c.opt.Repair {
 		return f
@@ -120,7 +122,7 @@ func (c *Checker) Repair(f Finding, repair func() error) Finding {
 	return f
 }
 
-// Old reports whether a timestamp is older than the grace period.
+// Old reports whether a timestamp is further in the past than Options.Grace.
 func (c *Checker) Old(ts format.Timestamp) bool {
 	return ts.Time().Before(c.store.Options().Now().Add(-c.opt.Grace))
 }
@@ -137,7 +139,7 @@ func (c *Checker) Throttle(ctx context.Context, n int) error {
 type Copies struct {
 	ID     wire.ID
 	copies []kv.RecordInfo // indexed like Groups.IDs; zero if the group has no replica
-	loaded []kv.Value      // the replicas that Load has prefetched, indexed like copies; nil if there are none
+	loaded []kv.Value      // the replicas that Load has prefetched, indexed like Groups.IDs; may be nil
 }
 
 // Kind returns the kind of record according to its user flags.
@@ -166,28 +168,29 @@ func (s *Copies) newest() (ts format.Timestamp) {
 	return ts
 }
 
-// Census contains the totals of the group that has the most records.
+// Census contains the number and the total size of the records in the group that has the most records.
 type Census struct {
 	Records int
 	Chunks  int // the number of chunks, which are also counted in Records
 	Bytes   uint64
 }
 
-// These limits keep each slice of the key space small. Small slices matter because the listing of a slice is kept
-// in memory, and because an interrupted scan repeats its current slice.
+// A scan divides the key space into slices (see Checker.Slice), and these limits keep each slice small. Small
+// slices matter because the listing of a slice is kept in memory, and because an interrupted scan repeats its
+// current slice.
 const (
 	recordsInSlice = 20_000
 	bytesInSlice   = 4 << 30
 	maxSlices      = 1 << 16
 )
 
-// Slices returns the number of slices into which a scan should be divided.
+// Slices returns the number of parts into which a scan should divide the key space; see Checker.Slice.
 func (c Census) Slices() int {
 	return min(maxSlices, 1+max(c.Records/recordsInSlice, int(c.Bytes/bytesInSlice)))
 }
 
-// Count counts the registry records in each group, and returns the totals of the largest group. If seen is not nil,
-// it is called periodically with the number of records so far.
+// Count counts the registry's records in each group, and returns the totals of the group that has the most records.
+// If the callback "seen" is not nil, it is called periodically with the number of records counted so far.
 func (c *Checker) Count(ctx context.Context, seen func(records int)) (Census, error) {
 	counts := make([]Census, len(c.groups.IDs))
 	var mu sync.Mutex
@@ -227,9 +230,8 @@ func (c *Checker) eachGroup(ctx context.Context, f func(ctx context.Context, i i
 	return all.Wait()
 }
 
-// Slice divides the key space into equal parts, and lists the records of one part in the order of their ids. The
-// parameter named "of" is the number of parts, and the parameter slice is the index of the part to list. Every
-// group must answer.
+// Slice divides the key space into equal parts, and lists the records of one part in the order of their IDs. The
+// two integer arguments are the index of the part to list and the total number of parts. Every group must answer.
 func (c *Checker) Slice(ctx context.Context, slice, of int) ([]*Copies, error) {
 	first, last := sliceRange(slice, of)
 	found := make([][]kv.RecordInfo, len(c.groups.IDs))
@@ -264,7 +266,7 @@ func (c *Checker) Slice(ctx context.Context, slice, of int) ([]*Copies, error) {
 }
 
 // sliceRange divides the key space into n parts by the first four bytes of the IDs. It returns the first and the
-// last ID of the part whose index is slice.
+// last ID of the part with the given index.
 func sliceRange(slice, n int) (first, last wire.ID) {
 	bound := func(i int) uint64 { return uint64(i) << 32 / uint64(n) }
 	put := func(id *wire.ID, v uint64) {

@@ -6,8 +6,8 @@
 //   - Checker.CheckRecord and Checker.CheckChunk find inconsistencies that crashes have left, and
 //     repair those that can be repaired without data loss.
 //   - Checker.Backfill copies all records to a group that was added or has lost records, and then
-//     admits the group to the read quorum.
+//     marks the group as in sync, so that it counts toward the read quorum.
 //   - Rewriter corrects timestamps that a wrong clock has written.
 //
-// Package fsck drives the scans of the commands fsck and scrub.
+// Package fsck drives the scans of the "fsck" and "scrub" commands.
 package check

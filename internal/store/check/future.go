@@ -18,9 +18,9 @@ import (
 
 const remedyFuture = "if this machine's clock is correct, stop all registries and run fsck --rewrite-future"
 
-// CheckFuture finds a record or log whose timestamp is far ahead of this machine's clock. Such a record cannot be
-// changed until that time. Chunks are not reported separately, because the record that refers to a chunk is
-// reported instead.
+// CheckFuture reports a record or log that has a timestamp far ahead of this machine's clock. Such a record cannot
+// be changed until the clock reaches that timestamp. Chunks are not reported, because the record that refers to a
+// chunk is reported instead.
 func (c *Checker) CheckFuture(ctx context.Context, s *Copies) ([]Finding, error) {
 	if s.Kind() == format.RecordChunk {
 		return nil, nil
@@ -87,11 +87,12 @@ func (c *Checker) eachTimestamp(ctx context.Context, s *Copies, f func(group uin
 	return nil
 }
 
-// Rewriter maps future timestamps to the present. The mapping preserves their order, and makes the mapped
-// timestamps newer than all timestamps from correct clocks. No other writer may run at the same time.
+// Rewriter replaces timestamps that are in the future with current timestamps. The new timestamps keep their order,
+// and are newer than all timestamps from correct clocks. No other writer may run at the same time.
 //
-// The mapping is computed once from all timestamps, and stored in a plan record until the rewrite is complete. An
-// interrupted run is continued with the same plan, so that groups and records stay consistent.
+// The mapping from old to new timestamps is called the plan. It is computed once from all timestamps, and is stored
+// in a record until the rewrite is complete. An interrupted run is continued with the same plan, so that groups and
+// records stay consistent.
 type Rewriter struct {
 	c *Checker
 	// rename maps the name of a list to its new name. Only names that are derived from a time change; rename
@@ -104,8 +105,8 @@ type Rewriter struct {
 	plan   *futurePlan
 }
 
-// futurePlan is the mapping from future timestamps to corrected timestamps. It maps versions[i] to the time that is
-// i+1 microseconds after the field base.
+// futurePlan is the mapping from future timestamps to corrected timestamps. It maps p.versions[i] to the time that
+// is i+1 microseconds after p.base.
 type futurePlan struct {
 	base     format.Timestamp
 	versions []format.Timestamp // sorted
@@ -113,13 +114,13 @@ type futurePlan struct {
 
 const (
 	planKey = "clock:plan"
-	// maxPlan is the maximum number of versions in a plan. It limits the plan's memory use and the size of the
+	// maxPlan is the maximum length of futurePlan.versions. It limits both the memory use and the size of the
 	// record that stores the plan.
 	maxPlan = 2_000_000
 )
 
-// NewRewriter returns a rewriter. Call its methods in this order: Load, Collect for each record, Seal, Rewrite for
-// each record, and Finish. If Load has found a plan, Collect and Seal do nothing.
+// NewRewriter returns a Rewriter. Call its methods in this order: Load, Collect for each record, Seal, Rewrite for
+// each record, and Finish. If Load has found the stored mapping of an interrupted run, Collect and Seal do nothing.
 func (c *Checker) NewRewriter(rename func(list string) string) *Rewriter {
 	if rename == nil {
 		rename = func(list string) string { return list }
@@ -127,8 +128,8 @@ func (c *Checker) NewRewriter(rename func(list string) string) *Rewriter {
 	return &Rewriter{c: c, rename: rename, ahead: make(map[format.Timestamp]bool)}
 }
 
-// Load looks for the plan of a run that was interrupted. Every group must
-// answer.
+// Load reads the timestamp mapping (futurePlan) that an interrupted run has stored, if there is one. Every group
+// must answer.
 func (r *Rewriter) Load(ctx context.Context) error {
 	rec, err := r.c.groups.ReadRecordEverywhere(ctx, planKey)
 	if err != nil || !rec.Exists() || rec.Unknown() {
@@ -158,7 +159,8 @@ func (r *Rewriter) Collect(ctx context.Context, s *Copies) ([]Finding, error) {
 	return nil, err
 }
 
-// Seal computes and stores the plan. It returns false if no timestamp is from the future.
+// Seal computes the mapping (futurePlan) for the timestamps that Collect has gathered, and stores it in every
+// group. It returns false if no timestamp is in the future.
 func (r *Rewriter) Seal(ctx context.Context) (bool, error) {
 	switch {
 	case r.plan != nil:
@@ -186,11 +188,12 @@ func (r *Rewriter) Seal(ctx context.Context) (bool, error) {
 	return true, nil
 }
 
-// ErrChangedMeanwhile means that a record was changed while it was being rewritten, so a registry
-// is still running. It follows the key: "group 1: KEY was changed by a running registry; ...".
+// ErrChangedMeanwhile means that a record was changed while it was being rewritten, which shows that a registry is
+// still running. Callers put the key before this error's text, as in "group 1: KEY was changed by a running
+// registry; ...".
 var ErrChangedMeanwhile = errors.New("was changed by a running registry; stop all registries, and run this command again")
 
-// Rewrite applies the plan to all replicas of a record.
+// Rewrite corrects the future timestamps in all replicas of a record.
 func (r *Rewriter) Rewrite(ctx context.Context, s *Copies) ([]Finding, error) {
 	affected := false
 	err := r.c.eachTimestamp(ctx, s, func(_ uint32, ts format.Timestamp) { affected = affected || r.plan.now(ts) != ts })
@@ -200,7 +203,7 @@ func (r *Rewriter) Rewrite(ctx context.Context, s *Copies) ([]Finding, error) {
 	n, err := r.c.name(ctx, s)
 	switch {
 	case errors.Is(err, store.ErrForeign), errors.Is(err, format.ErrDamaged):
-		return nil, nil // CheckFuture reports the remaining timestamps, and scrub reports the damage
+		return nil, nil // CheckFuture reports the remaining timestamps, and "scrub" reports the damage
 	case err != nil:
 		return nil, err
 	}
@@ -229,12 +232,13 @@ func (r *Rewriter) Rewrite(ctx context.Context, s *Copies) ([]Finding, error) {
 	return []Finding{f}, nil
 }
 
-// rewrite applies the plan to one group's replica.
+// rewrite corrects the future timestamps in one group's replica of a record.
 func (r *Rewriter) rewrite(ctx context.Context, g uint32, n store.Name, at kv.RecordInfo) error {
 	store := r.c.groups.Store
 	kind, ts := at.Kind(), r.plan.now(at.Timestamp)
 	if kind == format.RecordCursor {
-		// remove the trash cursor instead of rewriting it; the cursor is only an optimization
+		// Remove the trash cursor instead of rewriting it. The cursor only saves scanning hours that are already
+		// empty.
 		return store.Remove(ctx, g, n.Key)
 	}
 	v, err := store.Read(ctx, g, n.Key, 0, 0)
@@ -284,7 +288,7 @@ func (r *Rewriter) moveTrash(ctx context.Context, g uint32, key string, old []by
 	})
 	for hour, b := range hours {
 		if format.TrashKey(hour) == key {
-			return nil // the log itself is not from the future
+			return nil // the log's own hour is not in the future, so the log stays where it is
 		}
 		err := store.Write(ctx, g, format.TrashKey(hour), kv.Write{Data: [][]byte{b}, Timestamp: newest, Flags: flags, Append: true})
 		if err != nil {
@@ -294,7 +298,7 @@ func (r *Rewriter) moveTrash(ctx context.Context, g uint32, key string, old []by
 	return store.Remove(ctx, g, key)
 }
 
-// Finish removes the plan.
+// Finish removes the stored timestamp mapping (futurePlan) from every group.
 func (r *Rewriter) Finish(ctx context.Context) error {
 	return r.c.groups.RemoveEverywhere(ctx, planKey)
 }

@@ -20,14 +20,14 @@ const (
 	maxLoaded = 16 << 10
 )
 
-// Loads reports whether Load should prefetch the record: the record must have one of the given kinds and be small
-// enough.
+// Loads reports whether Checker.Load should prefetch the record. That is the case if the record has one of the
+// given kinds and is not larger than maxLoaded.
 func (s *Copies) Loads(kinds []format.RecordKind) bool {
 	return slices.Contains(kinds, s.Kind()) && s.Size() <= maxLoaded
 }
 
-// Load prefetches all replicas of the records, and keeps them in memory until the returned function unload is
-// called. If a replica could not be prefetched, the checks read that replica from its group later.
+// Load prefetches all replicas of the given records, and keeps them in memory until the caller calls the returned
+// function. If a replica could not be prefetched, the checks read that replica from its group later.
 func (c *Checker) Load(ctx context.Context, list []*Copies) (unload func()) {
 	for i, g := range c.groups.IDs {
 		var parts []kv.Part

@@ -34,7 +34,7 @@ func (c *Checker) syncOwners(ctx context.Context, id format.ContentID) ([]Findin
 		all.Add(o)
 	}
 	if len(all.Paths) == 0 {
-		return nil, nil // the log has no paths; checkOwner reports that
+		return nil, nil // no replica names any path; checkOwner reports such a log
 	}
 	for _, g := range c.groups.IDs {
 		lacks := func(p string) bool { return !slices.Contains(know[g].Paths, p) }

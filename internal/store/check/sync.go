@@ -16,10 +16,11 @@ import (
 const remedyScrub = "scrub without --dry-run restores it"
 
 // Sync reads every replica of a record completely, and restores missing, outdated or damaged replicas from a valid
-// replica. Content that no group has cannot be repaired: Sync reports such content, and quarantines the file that
-// needs it.
+// replica. A chunk that is lost in every group cannot be restored. In that case, Sync reports each file whose
+// content includes the chunk, and quarantines those files, so that they read as missing.
 //
-// Ballots are skipped, because each group's ballot is its own Paxos acceptor state.
+// Sync skips ballots, because a ballot is the Paxos acceptor state of one group and must not be copied to another
+// group.
 func (c *Checker) Sync(ctx context.Context, s *Copies) ([]Finding, error) {
 	if s.Kind() == format.RecordBallot {
 		return nil, nil
@@ -81,9 +82,8 @@ func (c *Checker) holders(s *Copies) (groups []uint32) {
 	return groups
 }
 
-// Restore returns a finding for the groups that lack a valid replica, which are given in the parameter groups. If
-// repairs are enabled, it calls the function write for each of these groups. The parameter named "what" becomes the
-// finding's Problem.
+// Restore returns a finding that says that the given groups lack a valid replica. The parameter "what" becomes the
+// finding's Problem. If repairs are enabled, Restore also calls the callback "write" for each of these groups.
 func (c *Checker) Restore(what, path, key string, groups []uint32, write func(g uint32) error) []Finding {
 	if len(groups) == 0 {
 		return nil
@@ -146,8 +146,8 @@ func (c *Checker) syncChunk(ctx context.Context, s *Copies, n store.Name) ([]Fin
 	return append(c.Restore("missing chunk", "", n.Key, missing, write), c.Restore("damaged chunk", "", n.Key, damaged, write)...), nil
 }
 
-// lostChunk handles a chunk of which no group has a valid replica. It reports and quarantines the files that need
-// the chunk.
+// lostChunk handles a chunk that has no valid replica in any group. It reports and quarantines the files whose
+// content includes the chunk.
 func (c *Checker) lostChunk(ctx context.Context, n store.Name) (findings []Finding, err error) {
 	o, err := c.store.ReadOwners(ctx, n.Content)
 	if err != nil {
@@ -219,8 +219,8 @@ func (c *Checker) syncNamed(ctx context.Context, p string) (findings []Finding, 
 		}
 	}
 	if !c.opt.AcceptLoss && len(bad) > 0 && len(groups)-len(bad) < len(groups)-len(groups)/2 {
-		// A damaged replica may have been newer than the valid replica that remains, so the valid replica cannot
-		// simply be copied.
+		// Too few replicas are valid to be sure that one of them has the acknowledged version. A damaged replica
+		// may have been newer, so the newest valid replica cannot simply be copied.
 		overlay := c.overlay(p)
 		if overlay == nil {
 			return []Finding{{Problem: "damaged record", Path: p, Groups: bad, Detail: "too few groups have a good copy",
@@ -240,7 +240,8 @@ func (c *Checker) syncNamed(ctx context.Context, p string) (findings []Finding, 
 		w := kv.Write{Data: [][]byte{newest.Raw}, Timestamp: newest.Record.Timestamp, Flags: format.RecordFlags(p), IfNotNewer: true}
 		err := c.groups.Store.Write(ctx, g, format.RecordKey(p), w)
 		if kv.IsConflict(err) {
-			// The replica is newer but damaged, so its write was never acknowledged.
+			// The group has refused the write because its replica has a newer timestamp. If that replica is
+			// damaged, overwrite it anyway, because its write was never acknowledged.
 			if _, again := c.groups.ReadCopy(ctx, g, p); kv.IsDamage(again) {
 				w.IfNotNewer = false
 				err = c.groups.Store.Write(ctx, g, format.RecordKey(p), w)
@@ -342,7 +343,8 @@ func (c *Checker) syncTrash(ctx context.Context, key string) ([]Finding, error) 
 				return nil, fmt.Errorf("group %d: %w", g, err)
 			}
 			take(i, left, true)
-			entries[i] = nil // the log is rewritten completely
+			// The damaged replica will be replaced completely, so treat all entries as missing from it.
+			entries[i] = nil
 		}
 	}
 	limit := format.Timestamp(c.store.Options().Now().Add(-c.store.Options().TrashGrace).UnixNano())

@@ -48,7 +48,8 @@ func syncAll(t *testing.T, groups *kvtest.Mem) (all []check.Finding) {
 	return all
 }
 
-// Scrub copies lists, and records outside the directory tree, to a new group, and repairs their damaged replicas.
+// Checker.Sync, which the "scrub" command runs, also covers lists and records outside the directory tree. It copies
+// them to a new group, and repairs their damaged replicas.
 func TestScrubOfUnlistedRecords(t *testing.T) {
 	groups := kvtest.NewMem(1, 2, 3)
 	r := newStore(t, groups)

@@ -20,8 +20,8 @@ type Log[S store.State[S]] struct {
 	Flags uint64
 	Empty func(key string) S // returns the state of a log without entries
 	// Lossy permits repairing a log even if no group has an intact replica, although entries may then be lost. If
-	// Lossy is false, such a log stays marked as damaged, so that nothing is removed merely because an incomplete
-	// list does not name it.
+	// Lossy is false, such a log is left damaged. The damage tells readers that the log may be incomplete, so they
+	// do not remove an object merely because the log does not name it.
 	Lossy bool
 }
 
@@ -29,8 +29,8 @@ type Log[S store.State[S]] struct {
 type logCopy[S any] struct {
 	group      uint32
 	raw        []byte
-	unreadable bool // the group could not return the log, so the field raw is empty
-	valid      bool // the field raw holds only valid entries
+	unreadable bool // true if the group could not return the log; the field "raw" is then empty
+	valid      bool // true if the field "raw" holds only valid entries
 	state      S
 }
 
@@ -64,8 +64,8 @@ func (l *Log[S]) read(ctx context.Context, c *Checker) (copies []logCopy[S], mer
 	return copies, merged, err
 }
 
-// RepairLog replaces the damaged replicas of a log by the valid entries of all replicas. The return value named
-// readable is the number of groups that returned the log or answered that it does not exist.
+// RepairLog replaces each damaged replica of a log with the valid entries of all replicas. The second result is the
+// number of groups that either returned the log or answered that it does not exist.
 func RepairLog[S store.State[S]](ctx context.Context, c *Checker, l Log[S]) (findings []Finding, readable int, err error) {
 	copies, _, err := l.read(ctx, c)
 	if err != nil {

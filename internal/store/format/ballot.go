@@ -44,7 +44,7 @@ func (b *Ballot) Encode() []byte {
 // Sum returns the SHA-512 of the encoded ballot, for use as the condition of a compare-and-swap write.
 func (b *Ballot) Sum() [sha512.Size]byte { return sha512.Sum512(b.Encode()) }
 
-// DecodeBallot decodes a ballot. If the parameter name is not empty and the ballot has a different name,
+// DecodeBallot decodes a ballot. If the caller passes a non-empty name and the ballot has a different name,
 // DecodeBallot returns ErrDamaged.
 func DecodeBallot(name string, b []byte) (*Ballot, error) {
 	d, err := decodeBallot(b)
@@ -77,8 +77,8 @@ func BallotName(b []byte) (string, error) {
 }
 
 // CompareVersions orders two versions of a record within one group. It returns a negative number if a is older than
-// b. Ballots are ordered by their promised number, and then by their accepted number. Other records are ordered by
-// timestamp, and then by their bytes; the same rule orders the replicas of different groups.
+// b. Ballots are ordered by Ballot.Promised, and then by Ballot.Accepted. Other records are ordered by timestamp,
+// and then by their bytes; the same rule orders the replicas of different groups.
 func CompareVersions(flags uint64, aTime Timestamp, a []byte, bTime Timestamp, b []byte) int {
 	if RecordKindOf(flags) == RecordBallot {
 		x, xErr := decodeBallot(a)
@@ -104,8 +104,8 @@ type Succession struct {
 // maxWinners bounds Succession.Winners.
 const maxWinners = 16
 
-// Succeed returns the encoded Succession that follows s. The new Succession has the given version and record, and
-// its Winners include the ID in the parameter winner.
+// Succeed returns the encoded Succession that follows s. The new Succession has the given version and record. Its
+// Winners are the given winner, followed by the most recent Winners of s.
 func (s *Succession) Succeed(version Timestamp, winner uint64, record []byte) []byte {
 	b := beginFrame(successionMagic)
 	b = binary.AppendUvarint(b, uint64(version))

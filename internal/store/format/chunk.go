@@ -42,9 +42,9 @@ type ChunkTable struct {
 	sums []byte
 }
 
-// ParseChunk parses and verifies the header of chunk number n of the extent with the given id. The data length in
-// the header must equal the parameter want. The slice b must contain at least the entire header. The returned table
-// aliases b.
+// ParseChunk parses and verifies the header of chunk number n of the extent with the given id. The parameter "want"
+// is the expected length of the chunk's data, which the header must match. The slice b must contain at least the
+// entire header. The returned table aliases b.
 func ParseChunk(id ContentID, n, want int, b []byte) (ChunkTable, error) {
 	if len(b) < ChunkDataAt(want) {
 		return ChunkTable{}, fmt.Errorf("%w: chunk truncated to %d bytes", ErrDamaged, len(b))
@@ -61,7 +61,7 @@ func ParseChunk(id ContentID, n, want int, b []byte) (ChunkTable, error) {
 	return ChunkTable{size: want, sums: h[ChunkHeader:]}, nil
 }
 
-// Check verifies the checksums of data, which must consist of whole blocks. The parameter first is the number of
+// Check verifies the checksums of data, which must consist of whole blocks. The parameter "first" is the number of
 // the block at which data begins.
 func (t ChunkTable) Check(first int, data []byte) error {
 	for i := 0; i*BlockSize < len(data); i++ {
@@ -109,7 +109,7 @@ func (t ChunkTable) Clone() ChunkTable {
 	return t
 }
 
-// CheckChunk verifies every byte of an entire stored chunk, which is given in b. The parameter size is the length
+// CheckChunk verifies every byte of an entire stored chunk, which is given in b. The parameter "size" is the length
 // of the chunk's data.
 func CheckChunk(id ContentID, n, size int, b []byte) error {
 	t, err := ParseChunk(id, n, size, b)
@@ -132,8 +132,8 @@ type ChunkName struct {
 	PathLen         int // bytes of the path, which follows the data
 }
 
-// ParseChunkName parses the fixed part of a chunk header without verifying its checksum.
-// The caller must check that the resulting key matches the chunk's ID.
+// ParseChunkName parses the fixed part of a chunk header without verifying its checksum. The caller must therefore
+// check that the key built from the result (see ChunkKey) hashes to the ID under which the chunk is stored.
 func ParseChunkName(h []byte) (n ChunkName, err error) {
 	if len(h) < ChunkHeader || string(h[:3]) != chunkMagic {
 		return n, fmt.Errorf("%w: the data is not a chunk", ErrDamaged)

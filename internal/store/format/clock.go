@@ -18,30 +18,32 @@ func (t Timestamp) Time() time.Time { return time.Unix(0, int64(t)).UTC() }
 // further ahead of the local wall clock, because one of the two clocks must be wrong.
 const MaxAhead = 10 * time.Minute
 
-// Tags is the number of timestamps in a microsecond. They distinguish the writes of
-// different processes.
+// Tags is the number of distinct Timestamp values within one microsecond. Processes use these values to keep their
+// timestamps apart. The name has nothing to do with image tags.
 const Tags = 1000
 
-// Stamps is the number of consecutive timestamps reserved for one version of a record. The first is the timestamp
-// of the version itself. The others are used for state changes of that version, and they are all older than any
-// later version.
+// Stamps is the number of consecutive timestamps reserved for one version of a record. The first timestamp belongs
+// to the version itself. The remaining timestamps are for later changes to that version's State, such as its
+// deletion. Any later version of the record is newer than all of these timestamps.
 const Stamps = 8
 
 // Processes is the number of clocks that can issue distinct timestamps in the same microsecond.
 const Processes = Tags / Stamps / 2
 
-// After returns the last timestamp reserved for the version that t belongs to. It is
-// newer than that version and older than every later one.
+// After returns the last of the timestamps that are reserved for t's version of a record (see Stamps). The result
+// is newer than that version, and older than every later version.
 func (t Timestamp) After() Timestamp { return t - t%Stamps + Stamps - 1 }
 
-// Step returns the n-th timestamp reserved for the version that t belongs to; n must be less than Stamps-1. State
-// changes use these timestamps, so that they override the version itself but lose to any new version.
+// Step returns the n-th of the timestamps that are reserved for t's version of a record (see Stamps); n must be
+// less than Stamps-1. Changes to a record's State use these timestamps, so that they override the version itself
+// but lose to any new version.
 func (t Timestamp) Step(n Timestamp) Timestamp { return t - t%Stamps + n }
 
-// Next returns the timestamp of the version that directly follows t. Restores and conditional writes use this
-// timestamp, so that any concurrent write with a timestamp from a Clock wins over them. A Clock never issues the
-// returned timestamp: each microsecond is divided into slots of Stamps timestamps, and clocks use only the even
-// slots.
+// Next returns the timestamp for the version of a record that directly follows t. Restores and conditional writes
+// use this timestamp, so that they lose to any concurrent write whose timestamp comes from a Clock.
+//
+// A Clock never issues the returned timestamp. Each microsecond is divided into slots that each hold as many
+// timestamps as the constant Stamps specifies, and clocks use only the even slots.
 func (t Timestamp) Next() Timestamp {
 	next := t.Step(0) + Stamps
 	for slot := next % Tags / Stamps; slot%2 == 0 && slot < 2*Processes; slot = next % Tags / Stamps {
@@ -56,9 +58,8 @@ func (t Timestamp) Spread(limit time.Duration) time.Duration {
 	return time.Duration(uint64(t) * 0x9e3779b97f4a7c15 >> 1 % uint64(limit))
 }
 
-// Clock is a hybrid logical clock: its timestamps are never behind the wall
-// clock, never behind a timestamp that it observed, and never the same twice.
-// It is safe for concurrent use.
+// Clock is a hybrid logical clock. The timestamps that it issues never repeat, and are never older than the wall
+// clock or than a timestamp that the Clock has observed. It is safe for concurrent use.
 type Clock struct {
 	now  func() time.Time
 	slot func() Timestamp // returns a slot number below Processes
@@ -72,16 +73,17 @@ type Clock struct {
 // in microseconds.
 const maxGap = 16
 
-// NewClock returns a clock that reads the wall clock from the function now. The clock makes two random choices: its
-// slot within a microsecond, and how far it advances past an observed timestamp. Without this randomness, two
-// processes that observe the same timestamp would issue the same next timestamp, and readers could alternate
-// between the two writes.
+// NewClock returns a Clock that gets the wall clock time from the function that the caller passes. The Clock
+// randomizes two things: the last three digits of each timestamp, and how far it advances past an observed
+// timestamp. Without this randomness, two processes that observe the same timestamp would issue the same next
+// timestamp, and readers could alternate between the two writes.
 func NewClock(now func() time.Time) *Clock {
 	return &Clock{now: now, slot: func() Timestamp { return rand.N[Timestamp](Processes) }, gap: func() Timestamp { return 1 + rand.N[Timestamp](maxGap) }}
 }
 
-// NewClockOf returns a deterministic clock for tests. The parameter process is the clock's number, and must be
-// below Processes. Two clocks with the same number may issue the same timestamp.
+// NewClockOf returns a deterministic clock for tests. The parameter "process" is a number that identifies the
+// clock, and must be less than the constant Processes. Two clocks with the same number may issue the same
+// timestamp.
 func NewClockOf(now func() time.Time, process int) *Clock {
 	return &Clock{now: now, slot: func() Timestamp { return Timestamp(process) }, gap: func() Timestamp { return 1 }}
 }

@@ -8,9 +8,9 @@ import (
 	"pgregory.net/rapid"
 )
 
-// Whatever the wall clocks show, and however processes exchange timestamps, each Clock is monotonic and never
-// behind a timestamp that it has observed. Two processes never issue timestamps from the range that is reserved for
-// the same version.
+// Each Clock is monotonic and never behind a timestamp that it has observed, whatever the wall clocks show and
+// however the processes exchange timestamps. In addition, no process issues a timestamp within the range (see
+// Stamps) that is reserved for another process's version of a record.
 func TestClock(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		walls := make([]time.Time, 3)
@@ -67,8 +67,9 @@ func TestClock(t *testing.T) {
 	})
 }
 
-// A Clock never issues the timestamp that Timestamp.Next returns. That timestamp is also as close as possible to
-// its predecessor, so that a concurrent push, whose timestamp comes from a Clock, is newer.
+// A Clock never issues a timestamp that Timestamp.Next returns. The result of Timestamp.Next is also as close as
+// possible to the previous version's timestamp, so that a concurrent push, whose timestamp comes from a Clock, is
+// newer.
 func TestNextVersion(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		micro := rapid.Int64Range(0, 1<<50).Draw(t, "microsecond")
@@ -85,8 +86,8 @@ func TestNextVersion(t *testing.T) {
 	})
 }
 
-// Two registries with slow clocks observe the same timestamp, and then write the same tag
-// at the same moment.
+// Two registries whose wall clocks are behind observe the same timestamp, and then write the same tag at the same
+// moment. Their timestamps must almost always differ.
 func TestClocksDivergeAfterObserve(t *testing.T) {
 	wall := func() time.Time { return time.Unix(1_700_000_000, 0) }
 	ahead := Timestamp(wall().Add(time.Second).UnixNano())

@@ -17,7 +17,7 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // return intact data.
 var ErrDamaged = errors.New("damaged record")
 
-// formatVersion is the last byte of each magic.
+// formatVersion is the version of all encodings. It is stored in the byte that follows the three-byte magic string.
 const formatVersion = 1
 
 func beginFrame(magic string) []byte {

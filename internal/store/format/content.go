@@ -7,7 +7,7 @@ import (
 	"slices"
 )
 
-// ContentID identifies a content or an extent. It is random and never reused.
+// ContentID identifies a Content or an Extent. It is random and never reused.
 type ContentID [16]byte
 
 // NewContentID returns a new random id.

@@ -9,9 +9,10 @@ import (
 // driver, which begin with "images/" or "repositories/".
 const (
 	chunkPrefix = "chunk:"
-	// CursorKey is the key of the trash cursor, the record that stores up to which hour the trash has been emptied.
+	// CursorKey is the key of the trash cursor. The cursor is a record that stores the first hour whose trash has
+	// not been emptied yet.
 	CursorKey = "reaping:"
-	// ProbeKey is read to check whether a group is reachable. It need not exist.
+	// ProbeKey is the key that is read to check whether a group is reachable. The key does not have to exist.
 	ProbeKey = "dir:/"
 )
 
@@ -24,7 +25,8 @@ func RecordKey(name string) string {
 	return "file:" + name
 }
 
-// Unlisted reports whether the named record is outside the directory tree, so that no directory lists it.
+// Unlisted reports whether the named record is outside the directory tree, which is the case if the name does not
+// begin with a slash. No directory lists such a record.
 func Unlisted(name string) bool { return !strings.HasPrefix(name, "/") }
 
 // RecordFlags returns the user flags of the named record.
@@ -41,7 +43,7 @@ func DirKey(path string) string { return "dir:" + path }
 // TrashKey returns the key of the trash log for the given hour. Hours are counted since 1970.
 func TrashKey(hour int64) string { return "trash:" + strconv.FormatInt(hour, 10) }
 
-// OwnerKey returns the key of the owner log of a content.
+// OwnerKey returns the key of the owner log (see Owners) for the content with the given ID.
 func OwnerKey(id ContentID) string { return "owner:" + id.String() }
 
 // ChunkKey returns the key of chunk n of an extent.

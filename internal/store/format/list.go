@@ -2,12 +2,11 @@ package format
 
 import "encoding/binary"
 
-// A list is an append-only log of names that implements a last-writer-wins element set.
-// The newest entry for a name wins, and a drop wins a tie. The order of entries therefore
-// does not matter.
+// A list is an append-only log of names that implements a last-writer-wins element set. The newest entry for a name
+// wins, and a removal (ListDrop) wins a tie. The order of entries therefore does not matter.
 //
-// An entry is framed as the byte 0xE2, the length of the body (u16), the CRC-32C of the body (u32), and the body. The
-// body holds the type, the timestamp, and the length-prefixed name; ListAdd also has the size and the value.
+// An entry is framed as the byte 0xE2, the length of the body (u16), the CRC-32C of the body (u32), and the body.
+// The body holds the type, the timestamp, and the length-prefixed name; ListAdd also has the size and the value.
 const (
 	listMagic    = 0xE2
 	maxListEntry = 4096
@@ -22,13 +21,14 @@ type ListType uint8
 
 // The types of entries.
 const (
-	// ListName is the type of the entry that stores the name of the list itself. A writer puts such an entry before
-	// its other entries whenever a replica of the list may still be empty, so that every replica contains the name.
+	// ListName is the type of the entry that stores the name of the list itself. Every replica must contain this
+	// name. A writer therefore puts such an entry before its other entries whenever a replica of the list may still
+	// be empty.
 	ListName ListType = 1
 	ListAdd  ListType = 2
 	ListDrop ListType = 3
-	// ListFence tells writers that a removal has begun. A writer whose addition is not newer than the fence must
-	// retry. The fence itself hides no entries.
+	// ListFence is the type of the entry that tells writers that a removal has begun. A writer that adds a name
+	// must retry if its entry is not newer than the fence. The fence itself hides no entries.
 	ListFence ListType = 4
 )
 
@@ -54,7 +54,8 @@ func Drop(name string, ts Timestamp) ListEntry {
 // Dropped reports whether e is a tombstone.
 func (e *ListEntry) Dropped() bool { return e.Type == ListDrop }
 
-// Wins reports whether e supersedes the entry in the parameter named "old". Both entries must be for the same name.
+// Wins reports whether e supersedes the entry that is passed as the argument. Both entries must be for the same
+// name.
 func (e *ListEntry) Wins(old *ListEntry) bool {
 	switch {
 	case e.Timestamp != old.Timestamp:
@@ -119,8 +120,8 @@ func ListOwner(b []byte) (name string) {
 	return name
 }
 
-// CompactedList returns the log without superseded and duplicate entries. It also omits the tombstones of names for
-// which the function forget returns true.
+// CompactedList returns a list's log without superseded and duplicate entries. It also omits a name's tombstone if
+// the callback "forget" returns true for that name.
 func CompactedList(log []byte, forget func(name string, gone Timestamp) bool) (kept []byte) {
 	newest := make(map[string]ListEntry)
 	EachListEntry(log, func(e ListEntry, _ []byte) {

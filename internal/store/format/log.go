@@ -9,7 +9,7 @@ import (
 // Kind is the type of a directory entry.
 type Kind uint8
 
-// The kinds of names.
+// The kinds of directory entries.
 const (
 	KindFile Kind = 1
 	KindOpen Kind = 2 // a file that is being written
@@ -19,14 +19,16 @@ const (
 // EntryType says what an entry of a log does.
 type EntryType uint8
 
-// These are the entry types of a directory's log. The state of a name is its newest LINK or UNLINK, and UNLINK wins a
-// tie. A CLEAR hides every file whose LINK is not newer than the CLEAR.
+// These are the entry types of a directory's log. Comments abbreviate them as LINK, UNLINK, FENCE, CLEAR and UP.
+// The newest LINK or UNLINK for a name determines whether the name exists, and UNLINK wins a tie. A CLEAR hides
+// every file whose LINK is not newer than the CLEAR.
 const (
-	EntryLink   EntryType = 1 // the name exists; written before its record
-	EntryUnlink EntryType = 2 // the name was deleted; written after its tombstone
-	// EntryFence begins the deletion of the directory. A writer that concurrently creates an entry in the directory
-	// must retry if its entry is not newer than the fence. If its entry is newer, the writer links the directory in
-	// the parent directory again. The fence itself hides no entries.
+	EntryLink   EntryType = 1 // the name exists; appended before the name's record is written
+	EntryUnlink EntryType = 2 // the name was deleted; appended after the record's tombstone is written
+	// EntryFence begins the deletion of the directory. A writer that concurrently creates a name in the directory
+	// compares the timestamp of its own entry with the fence. If the entry is not newer, the writer must retry. If
+	// the entry is newer, the writer links the directory into its parent directory again. The fence itself hides no
+	// entries.
 	EntryFence EntryType = 3
 	// EntryClear completes the deletion of the directory. It states that every file that is not newer than this
 	// entry has a tombstone.
@@ -82,8 +84,8 @@ func endEntry(dst []byte, start int) []byte {
 	return dst
 }
 
-// entryBody returns the body of the entry at the start of b, or nil if the entry is invalid or too long. The
-// parameter named "most" gives the maximum length, in bytes.
+// entryBody returns the body of the entry at the start of b. It returns nil if the entry is invalid, or if the body
+// is longer than the limit "most", in bytes.
 func entryBody(b []byte, magic byte, most int) []byte {
 	if len(b) < entryHeader || b[0] != magic {
 		return nil
@@ -99,9 +101,8 @@ func entryBody(b []byte, magic byte, most int) []byte {
 	return body
 }
 
-// eachEntry decodes the entries in b with the function in the parameter named "next", and calls f for each entry.
-// It skips invalid bytes. It returns the end offset of the last entry, and whether it skipped any bytes before that
-// offset.
+// eachEntry calls f for each entry in b, using the callback "next" to decode the entries. It skips invalid bytes.
+// It returns the end offset of the last entry, and whether it skipped any bytes before that offset.
 func eachEntry[E any](b []byte, next func(b []byte) (e E, n int), f func(e E, frame []byte)) (used int, damaged bool) {
 	for pos := 0; pos < len(b); {
 		e, n := next(b[pos:])
@@ -148,9 +149,9 @@ func nextEntry(b []byte) (e LogEntry, n int) {
 	return e, n
 }
 
-// EachEntry calls f with every valid entry in b and its frame, which aliases b. The first result, used, is the end
-// offset of the last entry, so it excludes a partial entry at the end of b. The second result, damaged, reports
-// whether there were invalid bytes between entries.
+// EachEntry calls f with every valid entry in b, and with the entry's encoded bytes, which alias b. The first
+// result is the end offset of the last valid entry, so it excludes a partial entry at the end of b. The second
+// result reports whether there were invalid bytes between entries.
 func EachEntry(b []byte, f func(e LogEntry, frame []byte)) (used int, damaged bool) {
 	return eachEntry(b, nextEntry, f)
 }
@@ -161,14 +162,16 @@ type NameState struct {
 	Kind      Kind
 	Unlinked  bool
 	Size      uint64
-	// PrevKind and PrevSize describe the visible entry that this LINK replaced, if any.
+	// PrevKind and PrevSize are the kind and size that the directory listed for this name before the newest entry
+	// was applied. They are zero if the name was not listed.
 	PrevKind Kind
 	PrevSize uint64
 }
 
-// LogState is the state of a directory that its log describes. The zero value is the state of an empty log.
+// LogState is the state of a directory, as computed from the directory's log. The zero value is the state of an
+// empty log.
 type LogState struct {
-	Path             string // path of the directory; required by Lacks
+	Path             string // path of the directory; must be set before the method Lacks is called
 	Names            map[string]NameState
 	Fence, Clear, Up Timestamp // timestamp of the newest entry of each type, or 0
 	newest           Timestamp // newest timestamp of all entries
@@ -180,7 +183,7 @@ func (s *LogState) Visible(e NameState) bool {
 	return !e.Unlinked && (e.Kind == KindDir || e.Timestamp > s.Clear)
 }
 
-// Has reports whether a name is linked, even if a CLEAR hides it.
+// Has reports whether the newest entry for a name is an EntryLink, even if an EntryClear hides the name.
 func (s *LogState) Has(name string) bool {
 	e, ok := s.Names[name]
 	return ok && !e.Unlinked
@@ -215,8 +218,8 @@ func UpEntry(path string, ts Timestamp) LogEntry {
 	return e
 }
 
-// Add applies the entries in a part of a log. It returns the results of EachEntry and the
-// frame of the last entry.
+// Add applies the entries in a part of a log to the state. It returns the end offset of the last entry, the encoded
+// bytes of that entry, and whether there were invalid bytes between entries.
 func (s *LogState) Add(part []byte) (used int, last []byte, damaged bool) {
 	used, damaged = EachEntry(part, func(e LogEntry, frame []byte) {
 		s.Apply(e)
@@ -295,8 +298,8 @@ func (s *LogState) Lacks(m *LogState) (b []byte) {
 	return b
 }
 
-// Compacted returns the log without superseded and duplicate entries. It also omits the UNLINK entries of names for
-// which the function forget returns true.
+// Compacted returns the log without superseded and duplicate entries. It also omits a name's EntryUnlink if the
+// callback "forget" returns true for that name.
 func (s *LogState) Compacted(log []byte, forget func(name string, gone Timestamp) bool) (kept []byte) {
 	seen := make(map[string]bool)
 	EachEntry(log, func(e LogEntry, frame []byte) {

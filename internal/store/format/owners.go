@@ -8,20 +8,22 @@ import (
 
 const (
 	ownerMagic = "ERo"
-	// adoptedMagic marks an entry that has Owners.Adopted set.
+	// adoptedMagic replaces ownerMagic in an entry that has Owners.Adopted set.
 	adoptedMagic = "ERa"
 )
 
-// Owners lists the records that may reference a content, in addition to the record for which the content was first
-// written. Each Move appends its paths to the content's owner log, so concurrent Moves cannot overwrite each other's
+// Owners is the decoded form of an owner log. Every Content that was moved has such a log. The log lists the
+// records that may reference the Content, in addition to the record for which the Content was first written. Each
+// move appends its source and destination paths to the log, so concurrent moves cannot overwrite each other's
 // entries.
 type Owners struct {
 	ID        ContentID
 	Timestamp Timestamp // timestamp of the newest entry
-	Paths     []string  // in the order of the Moves, each source before its destination
-	// Adopted is set when a record outside the directory tree has taken over the content of a file. Garbage
-	// collection in early versions of this program checks only files, and would remove that content. Those versions
-	// cannot decode an adopted entry, so they treat the log as corrupted and keep the content.
+	Paths     []string  // in the order of the moves; the source of a move precedes its destination
+	// Adopted is set when a record outside the directory tree has taken over the content of a file. The flag
+	// protects that content from early versions of this program, whose garbage collection checks only files and
+	// would remove the content. Those versions cannot decode an entry with this flag, so they treat the log as
+	// corrupted and keep the content.
 	Adopted bool
 }
 

@@ -8,10 +8,10 @@ import (
 	"sort"
 )
 
-// InlineLimit is the maximum content stored in the record itself, in bytes. Links, tags, and most manifests and
-// configurations fit within the limit, so reading them takes one request. The limit is part of the format, because
-// readers rely on it: if a directory entry gives a size of at most InlineLimit, they assume that the file has no
-// chunks.
+// InlineLimit is the maximum number of bytes of content that are stored in the record itself rather than in chunks.
+// Links, tags, and most manifests and configurations fit within the limit, so reading them takes one request. The
+// limit is part of the format, because readers rely on it: if a directory entry gives a size of at most
+// InlineLimit, readers assume that the file has no chunks.
 const InlineLimit = 64 << 10
 
 const fileMagic = "ERf"
@@ -27,7 +27,10 @@ const (
 	// StateQuarantined marks a committed record that has lost part of its content in every group. The record reads as
 	// missing until it is written again.
 	StateQuarantined State = 4
-	// These are the stages of deleting a record outside the directory tree: see package images.
+	// These states are the stages of deleting a record outside the directory tree; see package images.
+	// StateCondemned means that a blob or link is scheduled for removal, but a push can still revive it.
+	// StateDeleting means that the deletion of a manifest has begun. StateDeleted means that a manifest is deleted,
+	// but can still be restored.
 	StateCondemned State = 5
 	StateDeleting  State = 6
 	StateDeleted   State = 7
@@ -76,7 +79,7 @@ func (r *Record) Encode() []byte {
 	return endFrame(b)
 }
 
-// DecodeRecord decodes a record. If the parameter name is not empty and the record has a different name,
+// DecodeRecord decodes a record. If the caller passes a non-empty name and the record has a different name,
 // DecodeRecord returns ErrDamaged. The result does not alias b.
 func DecodeRecord(name string, b []byte) (*Record, error) {
 	f, err := openFrame(fileMagic, b)
@@ -144,8 +147,8 @@ func (r *Record) Same(o *Record) bool {
 // Sum returns the SHA-512 of the encoded record, for use as the condition of a compare-and-swap write.
 func (r *Record) Sum() [sha512.Size]byte { return sha512.Sum512(r.Encode()) }
 
-// Without returns the content of r, minus the extents that also belong to the content in the parameter named
-// "keep".
+// Without returns the content of r, minus the extents that also belong to the Content that is passed as the
+// argument.
 func (r *Record) Without(keep *Content) (c Content) {
 	if r == nil {
 		return c

@@ -39,9 +39,9 @@ func Timestamps(kind RecordKind, value []byte, f func(Timestamp)) {
 	}
 }
 
-// Restamp returns a copy of an encoded record or log in which every timestamp t is replaced by the result of
-// calling now(t). Corrupted parts of directory logs and lists are preserved. If the value is a list and the
-// parameter list is not empty, that parameter becomes the list's new name.
+// Restamp returns a copy of an encoded record or log in which every timestamp t is replaced with now(t). Corrupted
+// parts of directory logs and lists are preserved. To rename a list at the same time, pass its new name in the
+// parameter "list"; an empty string keeps the old name.
 func Restamp(kind RecordKind, value []byte, list string, now func(Timestamp) Timestamp) ([]byte, error) {
 	switch kind {
 	case RecordFile, RecordUnlisted:
@@ -106,8 +106,8 @@ type stamper struct {
 	done     int // number of bytes of the source log that were processed
 }
 
-// replace writes the replacement bytes, given in the parameter named "by", to the copy instead of frame. The frame
-// must be a subslice of s.from, and must come after all frames that were replaced earlier.
+// replace appends to the copy the bytes in the parameter "by", in place of the given frame. The frame must be a
+// subslice of s.from, and must come after all frames that were replaced earlier.
 func (s *stamper) replace(frame, by []byte) {
 	at := cap(s.from) - cap(frame)
 	s.to = append(append(s.to, s.from[s.done:at]...), by...)

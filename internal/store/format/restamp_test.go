@@ -78,7 +78,7 @@ func TestRestamp(t *testing.T) {
 	})
 }
 
-// A list whose name contains a time is renamed to match the new time.
+// Restamp can rename a list. This is needed for lists whose names contain a time.
 func TestRestampRenamesLists(t *testing.T) {
 	b := (&ListEntry{Type: ListName, Timestamp: 5, Name: "review:9:1"}).Append(nil)
 	e := Add("n", 7)

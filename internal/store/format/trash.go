@@ -15,18 +15,20 @@ type TrashEntry struct {
 	Timestamp Timestamp
 	Content   Content
 	// Paths names the records that may still reference the content, in addition to the records named in the
-	// content's owner log.
+	// content's owner log (see Owners).
 	Paths []string
-	// Tombstone is the path of a tombstone to remove as well, or "".
+	// Tombstone is the name of a deleted record whose tombstone is to be removed as well, or "" if there is none.
 	Tombstone string
-	// Unneeded is set if a check one grace period ago found that no record needed the content.
+	// Unneeded is set if the trash already checked this content one grace period ago, and found no record that
+	// references it.
 	Unneeded bool
-	// Removed is set for content that was removed immediately. The entry then serves only to remove chunks that
-	// delayed writes store afterwards. Earlier versions of this program read Removed as Unneeded.
+	// Removed is set if the content was already removed, without waiting for the grace period. A delayed write may
+	// still store a chunk afterwards, and the entry serves only to remove such chunks. Earlier versions of this
+	// program read Removed as Unneeded.
 	Removed bool
-	// Sent is the time at which a writer announced that it would send chunks. It is zero in an entry that records a
-	// deletion. An entry with Sent set lets the trash remove the chunks if the writer crashes before it writes the
-	// record.
+	// Sent is set in an entry that a writer adds before it sends chunks, and is the time at which the writer added
+	// the entry. If the writer crashes before it writes the record, this entry causes the chunks to be removed.
+	// Sent is zero in an entry that records a deletion.
 	Sent Timestamp
 }
 
@@ -98,9 +100,9 @@ func TrashHour(ts Timestamp) int64 { return int64(ts / hour) }
 // StartOfHour returns the time at which hour number n, counted since 1970, begins.
 func StartOfHour(n int64) time.Time { return Timestamp(n * int64(hour)).Time() }
 
-// FirstHour returns the earliest hour that can have a trash log. Normally that is the hour of timescale.Epoch. If
-// the hour 40 days before the parameter now is earlier, as happens when the clock is not set, FirstHour returns
-// that hour instead.
+// FirstHour returns the number of the earliest hour that can have a trash log. The argument is the number of the
+// current hour. The result is the hour of timescale.Epoch or the hour 40 days ago, whichever is earlier. The second
+// case applies, for example, if the clock is not set.
 func FirstHour(now int64) int64 {
 	return min(TrashHour(Timestamp(timescale.Epoch.UnixNano())), now-40*24)
 }

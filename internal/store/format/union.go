@@ -3,7 +3,7 @@ package format
 import "errors"
 
 // Frames splits a log into its encoded entries, and reports whether the log has no invalid bytes. The parameter
-// flags gives the log's user flags.
+// "flags" gives the log's user flags.
 func Frames(flags uint64, log []byte) (frames [][]byte, intact bool) {
 	used, damaged := 0, false
 	each := func(frame []byte) { frames = append(frames, frame) }
@@ -27,8 +27,8 @@ func Frames(flags uint64, log []byte) (frames [][]byte, intact bool) {
 	return frames, used == len(log) && !damaged
 }
 
-// Lacking compares two replicas of a log, given in the parameters have and other. It returns the entries that only
-// the second replica contains, encoded for appending to the first. If the second replica is corrupted, Lacking
+// Lacking compares two replicas of a log. It returns the entries that are in the second replica ("other") but not
+// in the first replica ("have"), encoded for appending to the first. If the second replica is corrupted, Lacking
 // returns that entire replica, including the invalid bytes, so that readers still learn that entries may be lost.
 func Lacking(flags uint64, have, other []byte) (b []byte) {
 	frames, intact := Frames(flags, other)
@@ -54,10 +54,10 @@ func Lacking(flags uint64, have, other []byte) (b []byte) {
 
 // Union merges several replicas of one log.
 //
-// A reader caches its offset in a log and the entry that precedes the offset, and later continues from there. An
-// offset in a union must never be mistaken for an offset in a single replica. The union of a directory log or list
-// therefore ends with a sentinel entry that no replica contains. The sentinel has the timestamp 0, so it does not
-// change the log's state.
+// The union of a directory log or list ends with a sentinel entry that no replica contains. The sentinel is needed
+// because a reader remembers its offset in a log, together with the entry that ends there, and later continues from
+// that offset if it finds the same entry. The sentinel keeps the reader from mistaking an offset in a union for an
+// offset in a single replica. Its timestamp is 0, so it does not change the log's state.
 func Union(flags uint64, copies ...[]byte) []byte {
 	var all []byte
 	for _, c := range copies {

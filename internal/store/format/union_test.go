@@ -58,7 +58,9 @@ func TestLacking(t *testing.T) {
 		require.True(t, sound)
 		require.Empty(t, format.Lacking(flags, merged, b))
 		require.Empty(t, format.Lacking(flags, merged, a))
-		if len(b) > 3 { // damaged bytes stay in place, and are not appended repeatedly
+		// Corrupt the replica b. The merged log must then be corrupted too, and Lacking must not return the
+		// corrupted bytes a second time.
+		if len(b) > 3 {
 			b[r.IntN(len(b))] ^= 0x55
 			merged = append(a[:len(a):len(a)], format.Lacking(flags, a, b)...)
 			if _, sound := format.Frames(flags, b); !sound {
@@ -70,8 +72,8 @@ func TestLacking(t *testing.T) {
 	}
 }
 
-// The union of several replicas describes the same state as applying each replica in turn. The union ends with an
-// entry that no replica has, so that a reader cannot mistake an offset in the union for an offset in a replica.
+// The union of several replicas describes the same state as applying each replica in turn. The union also ends with
+// an entry that no replica has, so that a reader cannot mistake an offset in the union for an offset in a replica.
 func TestUnionEqualsItsReplicas(t *testing.T) {
 	timestamps := func(kind format.RecordKind, log []byte) map[format.Timestamp]bool {
 		set := make(map[format.Timestamp]bool)

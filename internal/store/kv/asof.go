@@ -7,8 +7,8 @@ import (
 
 type asOfKey struct{}
 
-// maxAge bounds how stale a read may be. A stale read has the same effect as a clock that is ahead, so maxAge must
-// stay far below the tolerated clock skew.
+// maxAge limits how far in the past the result of ReadTime may be. A stale read has the same effect as a clock that
+// is ahead, so maxAge must stay far below the tolerated clock skew.
 const maxAge = time.Second
 
 // AsOf returns a context for the reads of an operation that began at t. These reads see a consistent prefix of all
@@ -21,8 +21,9 @@ func AsOf(ctx context.Context, t time.Time) context.Context {
 	return context.WithValue(ctx, asOfKey{}, t)
 }
 
-// ReadTime returns a time such that a read must see all changes that were acknowledged before that time. The result
-// is the time given to AsOf, but never more than maxAge in the past. Without AsOf, the result is the current time.
+// ReadTime returns the point in time up to which a read must be current: the read must see every change that was
+// acknowledged before then. The result is the time given to AsOf, but never more than maxAge in the past. Without
+// AsOf, the result is the current time.
 func ReadTime(ctx context.Context) time.Time {
 	now := time.Now()
 	t, ok := ctx.Value(asOfKey{}).(time.Time)

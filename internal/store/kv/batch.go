@@ -38,9 +38,10 @@ func SendEach(ctx context.Context, store Store, group uint32, parts []Part) {
 			p.Value, p.Err = store.Read(ctx, group, p.Key, p.Offset, p.Size)
 		}
 	}
-	// Before a goroutine sends a request, it makes sure that one standby goroutine is ready to take the next part.
-	// Each request that blocks therefore gets its own goroutine. Requests that are answered from memory share a few
-	// goroutines, which saves the cost of growing a new stack for each request.
+	// Goroutines are started on demand. Before a goroutine sends a request, it makes sure that a standby goroutine
+	// is ready to take the next part, so a request that blocks does not delay the other parts. Requests that are
+	// answered from memory do not block, and therefore share a few goroutines. This saves the cost of growing a new
+	// stack for each request.
 	var (
 		others  sync.WaitGroup
 		taken   atomic.Int64

@@ -14,8 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// slowStore is a store whose reads return the requested key as the value. Each read takes as many seconds as its
-// offset parameter specifies.
+// slowStore is a store whose reads return the requested key as the value. The offset of a read is interpreted as
+// the number of seconds that the read takes.
 type slowStore struct {
 	kv.Store
 	reads atomic.Int64

@@ -20,13 +20,13 @@ var (
 	ErrNoQuorum = errors.New("too few machines of the cluster are reachable")
 )
 
-// IsNotFound reports whether a group has no value for a key.
+// IsNotFound reports whether err means that a group has no value for a key.
 func IsNotFound(err error) bool { return errors.Is(err, wire.ErrNotFound) }
 
-// IsConflict reports whether a group refused a conditional write.
+// IsConflict reports whether err means that a group refused a write because the write's condition did not hold.
 func IsConflict(err error) bool { return errors.Is(err, wire.ErrConflict) }
 
-// IsPastEnd reports whether a read began at or after the end of a value.
+// IsPastEnd reports whether err means that a read began at or after the end of a value.
 func IsPastEnd(err error) bool { return errors.Is(err, wire.ErrTooBig) }
 
 // IsDamage reports whether an error means that a group's copy is corrupt.
@@ -34,9 +34,9 @@ func IsDamage(err error) bool {
 	return errors.Is(err, format.ErrDamaged) || errors.Is(err, ErrCorrupt) || errors.Is(err, wire.ErrChecksum)
 }
 
-// IsLost reports whether a group's copy is damaged, truncated or missing, so that a retry cannot
+// IsLost reports whether err means that a group's copy is damaged, truncated or missing, so that a retry cannot
 // succeed.
 func IsLost(err error) bool { return IsDamage(err) || IsNotFound(err) || IsPastEnd(err) }
 
-// IsNoSpace reports whether a group had no space for a write.
+// IsNoSpace reports whether err means that a group had no disk space for a write.
 func IsNoSpace(err error) bool { return errors.Is(err, wire.ErrNoSpace) }

@@ -8,10 +8,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Placer is a Store whose groups may be partitioned over several nodes. When a node joins or
-// leaves, keys get new owners, and their records are misplaced until they are moved. A group
-// without misplaced records is balanced. While a group is unbalanced, a Placer reads from all its
-// nodes and removes nothing.
+// Placer is a Store whose groups may each be partitioned over several nodes by a hash ring. When a node joins or
+// leaves, some keys get a new owner node. The records of those keys are called misplaced until they are moved to
+// the new owner. A group without misplaced records is called balanced. While a group is unbalanced, a Placer reads
+// from all nodes of the group and removes nothing.
 type Placer interface {
 	Scanner
 	// Nodes lists the nodes of a group that are connected.
@@ -19,22 +19,25 @@ type Placer interface {
 	// Outage returns the part of a group that cannot be read because nodes are missing. It
 	// normally sends no requests.
 	Outage(ctx context.Context, group uint32) (Outage, error)
-	// CheckBalanced reads the topology log of a group from every node. It returns nil if the group is
-	// balanced, and otherwise an error that wraps ErrDegraded and names the remedy.
+	// CheckBalanced returns nil if a group has no misplaced records. Otherwise it returns an error that wraps
+	// ErrDegraded and names the remedy. To find out, it reads the group's topology log (the history of ring
+	// changes) from every node.
 	CheckBalanced(ctx context.Context, group uint32) error
 	// BeginScan starts a search for misplaced records, which the caller then performs with Strays. It fails with
 	// ErrDegraded if the search could miss records, because a node is missing or other registries may not know the
 	// latest ring change yet.
 	BeginScan(ctx context.Context, group uint32) (Scan, error)
-	// Strays calls f for every misplaced record of a group whose id is in r, and stops at f's first error. If the
-	// callback in the parameter named "seen" is not nil, it is called periodically with the number of records
-	// scanned on the current node and the total number of records on that node.
+	// Strays calls f for every misplaced record of a group whose ID is in the range r, and stops at f's first
+	// error. If the callback "seen" is not nil, Strays calls it periodically to report progress on the node that is
+	// being scanned. The arguments are the number of records scanned so far and the total number of records on that
+	// node.
 	Strays(ctx context.Context, group uint32, r Range, seen func(done, total uint64), f func(Stray) error) error
-	// ReadStray is ReadID for a misplaced record.
+	// ReadStray is like ReadID, but reads a misplaced record from the node that currently stores it.
 	ReadStray(ctx context.Context, s Stray, offset, size uint64) (Value, error)
-	// Move copies a misplaced record to its owner, verifies the copy, and leaves an empty record for Sweep to
-	// remove. If the owner already has a newer version, that version is kept. Move returns the number of bytes
-	// copied. It fails with ErrMoving if the record is written concurrently; the caller can then retry.
+	// Move copies a misplaced record to the node that owns its key, and verifies the copy. If that node already has
+	// a newer version, the newer version is kept. On the old node, Move leaves an empty record, which Sweep removes
+	// later. Move returns the number of bytes copied. It fails with ErrMoving if the record is written
+	// concurrently; the caller can then retry.
 	Move(ctx context.Context, s Stray) (bytes int64, err error)
 	// Sweep removes the empty records that Move left several hours ago, and returns their number.
 	Sweep(ctx context.Context, group uint32) (n int, err error)
@@ -44,34 +47,34 @@ type Placer interface {
 	// Holdings returns the groups that prevent the given node from being stopped. These are the groups in which the
 	// node still owns keys or still stores records, including records of other programs.
 	Holdings(ctx context.Context, remote string) ([]Holding, error)
-	// FinishLeave completes the departure of a node after all records of this namespace were moved away. The node
-	// is then not reported as missing when it stops. Setting the parameter named "all" states that the node has no
-	// records of any namespace, so the departure applies to every namespace.
+	// FinishLeave completes the departure of a node. Call it after all records of this namespace were moved off the
+	// node. From then on, the node is not reported as missing when it stops. If the parameter "all" is true, the
+	// caller asserts that the node has no records of any namespace, and the departure applies to every namespace.
 	FinishLeave(ctx context.Context, group uint32, remote string, all bool) error
 	// MarkLost records that all missing nodes are lost permanently, together with their records. It
 	// returns their addresses.
 	MarkLost(ctx context.Context, group uint32) (remotes []string, err error)
-	// EndScan marks a group as balanced after a search that has left no misplaced record. It fails
-	// with ErrDegraded if the ring has changed during the search.
+	// EndScan marks a group as balanced. Call it when the search that BeginScan started is complete and no
+	// misplaced records remain. It fails with ErrDegraded if the ring has changed during the search.
 	EndScan(ctx context.Context, scan Scan) error
 }
 
 // Scan identifies a running search for misplaced records.
 type Scan struct {
 	Group  uint32
-	Routes string // fingerprint of the ring when the search began
-	Newest format.Timestamp
+	Routes string           // fingerprint of the ring when the search began
+	Newest format.Timestamp // timestamp of the newest ring change when the search began
 }
 
 // Holding describes a node's share of a group.
 type Holding struct {
 	Group   uint32
-	Listed  bool  // the group is one of Store.Groups
-	Owner   bool  // the node owns keys of the group; in that case, Records is not filled in
+	Listed  bool  // true if Store.Groups includes the group
+	Owner   bool  // true if the node owns keys of the group; in that case, Records is not filled in
 	Records int64 // the number of records on the node, of all programs and namespaces
 }
 
-// Stray is a misplaced record.
+// Stray is a misplaced record: a record that is stored on a node that does not own its key.
 type Stray struct {
 	RecordInfo
 	Group   uint32
@@ -80,9 +83,9 @@ type Stray struct {
 }
 
 var (
-	// ErrDegraded means that a record that is not found may still exist, because a group is unbalanced, has an
-	// unreachable node, or is being backfilled. It follows the cause: "reg2 is unreachable: removals and repairs are
-	// paused until this is resolved".
+	// ErrDegraded means that a "not found" answer cannot be trusted, because a group has misplaced records, has an
+	// unreachable node, or is being backfilled. Callers put the cause before this error's text, as in "reg2 is
+	// unreachable: removals and repairs are paused until this is resolved".
 	ErrDegraded = errors.New("removals and repairs are paused until this is resolved")
 	// ErrRingPropagating means that the ring has changed so recently that other registries may not know it
 	// yet. It wraps ErrDegraded.
@@ -94,8 +97,8 @@ var (
 // Outage describes the part of a group that cannot be read because nodes are missing.
 type Outage struct {
 	Nodes int // the number of missing nodes
-	// Keys samples the key space at OutageSamples evenly spaced ids. Bit i is set if a read of
-	// sample i would fail.
+	// Keys is a bit set that estimates which part of the key space is unreadable. It covers OutageSamples evenly
+	// spaced IDs. Bit i is set if a read of the i-th of these IDs would fail.
 	Keys uint64
 }
 

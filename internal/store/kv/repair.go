@@ -12,6 +12,6 @@ type Salvager interface {
 
 // SelfRepairer is a single-group Store that repairs its own damaged data.
 type SelfRepairer interface {
-	// Repairs returns how many records and chunks it has repaired.
+	// Repairs returns how many records and chunks the store has repaired.
 	Repairs() (records, chunks uint64)
 }

@@ -18,13 +18,12 @@ func UseReserve(ctx context.Context) context.Context {
 	return context.WithValue(ctx, reserveKey{}, true)
 }
 
-// UsesReserve reports whether a context is marked by UseReserve. Contexts derived from a marked context are marked,
-// too.
+// UsesReserve reports whether ctx was returned by UseReserve, or is derived from such a context.
 func UsesReserve(ctx context.Context) bool { return ctx.Value(reserveKey{}) != nil }
 
 // Reclaim is like UseReserve, but for an operation that releases disk space immediately. Such an operation may use
-// up the entire reserve. Operations that release space only after a grace period must leave a part of the reserve
-// unused.
+// all of a node's reserved space. In contrast, an operation that releases space only after a grace period must
+// leave a part of the reserved space unused.
 func Reclaim(ctx context.Context) context.Context {
 	if Reclaims(ctx) {
 		return ctx
@@ -32,5 +31,5 @@ func Reclaim(ctx context.Context) context.Context {
 	return context.WithValue(UseReserve(ctx), reclaimKey{}, true)
 }
 
-// Reclaims reports whether a context is marked by Reclaim.
+// Reclaims reports whether ctx was returned by Reclaim, or is derived from such a context.
 func Reclaims(ctx context.Context) bool { return ctx.Value(reclaimKey{}) != nil }

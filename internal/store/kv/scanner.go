@@ -16,7 +16,7 @@ type Scanner interface {
 	// stops at f's first error. Records that change during the scan may be skipped or repeated. Records of other
 	// namespaces and programs are included.
 	Scan(ctx context.Context, group uint32, first, last wire.ID, f func(RecordInfo) error) error
-	// ReadID is Read for a record whose key is not known.
+	// ReadID is like Read, but identifies the record by its ID, for callers that do not know the key.
 	ReadID(ctx context.Context, group uint32, id wire.ID, offset, size uint64) (Value, error)
 	// ForgetID deletes a record by its ID, for callers that do not know its key. Reads then report the record as not
 	// found. It fails with wire.ErrConflict if the record is newer than ts.
@@ -42,7 +42,7 @@ type RecordInfo struct {
 	Size      uint64 // the size of the record, in bytes
 }
 
-// Kind returns the kind of record according to its user flags.
+// Kind returns the kind of the record, which is encoded in the field Flags.
 func (f RecordInfo) Kind() format.RecordKind {
 	return format.RecordKindOf(f.Flags)
 }

@@ -18,9 +18,9 @@ type Spaces struct {
 	try    func(ctx context.Context, group uint32, size int64) error
 }
 
-// NewSpaces returns a Spaces for the given groups of a Store. The Store must report the result of each write to the
-// method Wrote. The function in the parameter named "try" must write a record of the given size under ProbeKey, and
-// then remove the record.
+// NewSpaces returns a Spaces for the given groups of a Store. The Store must report the result of each write by
+// calling Spaces.Wrote. The callback "try" tests a group: it must write a record of the given size under ProbeKey,
+// and then remove the record.
 func NewSpaces(groups []uint32, try func(ctx context.Context, group uint32, size int64) error) *Spaces {
 	s := &Spaces{groups: groups, spaces: make(map[uint32]*space, len(groups)), try: try}
 	for _, g := range groups {
@@ -29,8 +29,8 @@ func NewSpaces(groups []uint32, try func(ctx context.Context, group uint32, size
 	return s
 }
 
-// ProbeKey is the key of the record that tests whether a group accepts writes. The record's flags mark it as
-// foreign, so that scans ignore it.
+// ProbeKey is the key of the record that tests whether a group accepts writes. The record's kind is
+// format.RecordForeign, so scans ignore it.
 const ProbeKey = "space:tried"
 
 // Wrote records the result of a write.
@@ -85,7 +85,7 @@ type space struct {
 	tried    atomic.Int64 // time of the last retry, in nanoseconds since 1970
 }
 
-// retryInterval limits how often a refused write is tried again.
+// retryInterval is the minimum time between two test writes to a group that is full or read-only.
 const retryInterval = 5 * time.Second
 
 func (r *space) retryDue() bool {
@@ -96,7 +96,7 @@ func (r *space) retryDue() bool {
 	return now-max(tried, r.last.Load()) >= int64(retryInterval) && r.tried.CompareAndSwap(tried, now)
 }
 
-// retried records the result of a test write that has the size of the previously refused write.
+// retried updates the state with the result of a test write from RetryRefused.
 func (r *space) retried(err error) {
 	switch {
 	case err == nil:
@@ -109,8 +109,8 @@ func (r *space) retried(err error) {
 	}
 }
 
-// wrote records the result of a write. A successful write that was allowed to use the reserved space does not prove
-// that ordinary writes fit.
+// wrote updates the state with the result of a write. The parameter "reserve" is true if the write was allowed to
+// use the node's reserved space. The success of such a write does not prove that ordinary writes fit.
 func (r *space) wrote(size int64, reserve bool, err error) {
 	refused, none := r.refused.Load(), errors.Is(err, wire.ErrNoSpace)
 	if readOnly := errors.Is(err, wire.ErrReadOnly); (readOnly || none || err == nil) && r.readOnly.Load() != readOnly {

@@ -32,7 +32,7 @@ func TestFullUntilWriteOfSameSizeSucceeds(t *testing.T) {
 	require.True(t, full())
 }
 
-// A group that refused a write is tried again, regardless of the reason.
+// A group that refused a write gets a test write later, whether the group was full or read-only.
 func TestRetryRefused(t *testing.T) {
 	t.Parallel()
 	var r space

@@ -8,7 +8,7 @@ import (
 
 // NoQuorumError means that a member of a cluster has no leader.
 type NoQuorumError struct {
-	Reachable int // voters that the member can reach, including itself
+	Reachable int // the number of voters that the member can reach, including itself
 	Voters    int
 }
 
@@ -34,7 +34,7 @@ func (e *NoQuorumError) Error() string {
 // member has no quorum. StaleReads also records whether a read was answered that way. Backends other than the
 // cluster ignore it.
 type StaleReads struct {
-	// Credentials extends the permission to the reads that authenticate a client. Set it before the
+	// Credentials also permits stale answers to the reads that authenticate a client. Set this field before the
 	// first read.
 	Credentials bool
 
@@ -64,7 +64,7 @@ func ForCredentials(ctx context.Context) context.Context {
 	return ctx
 }
 
-// Use records that a read was answered from local state, and why.
+// Use records that a read was answered from the member's local state. The argument describes the missing quorum.
 func (s *StaleReads) Use(cause *NoQuorumError) { s.cause.Store(cause) }
 
 // Used returns the reason why a read was answered from local state, or nil if no read was answered that way. The

@@ -45,24 +45,24 @@ type Write struct {
 	Data      [][]byte // the value is the concatenation of these slices
 	Timestamp format.Timestamp
 	Flags     uint64 // user flags: the kind of the record
-	Append    bool   // append to the existing value; the server keeps no checksum for an appended value
+	Append    bool   // if true, append to the existing value; the server then keeps no checksum
 	// IfNotNewer makes the write fail with wire.ErrConflict if the group's current value has a newer timestamp.
 	IfNotNewer bool
-	// IfSum, if not nil, makes the write fail with wire.ErrConflict unless the group's current value has this
-	// SHA-512.
+	// IfSum, if not nil, makes the write fail with wire.ErrConflict if the group's current value has a different
+	// SHA-512. The write succeeds if the group has no value for the key.
 	IfSum *[64]byte
 }
 
 // Tracer is called at the start of each request to a group. It returns the context for the request, and a function
-// to call with the request's result. The parameter kind is the kind of the key, such as "chunk", "tag", or "dir".
+// to call with the request's result. The parameter "kind" is the kind of the key, such as "chunk", "tag", or "dir".
 type Tracer func(ctx context.Context, op string, group uint32, kind string) (context.Context, func(error))
 
 // MaxRecord bounds the size of a record, in bytes.
 const MaxRecord = 16 << 20
 
-// Sequencer is a simulated Store whose runs must be repeatable. Callers that share a read all wake at the same
-// time. Without a Sequencer, the Go scheduler would decide which of these callers starts the next read, and runs
-// would differ.
+// Sequencer is implemented by a simulated Store whose runs must be repeatable. When several callers share one read
+// (see quorum.SharedReads), they all wake at the same time. Without a Sequencer, the Go scheduler would decide
+// which of these callers starts the next read, and runs would differ.
 type Sequencer interface {
 	// WaitTurn blocks until it is the caller's turn to start or join a read.
 	WaitTurn(ctx context.Context)

@@ -8,16 +8,16 @@ import (
 
 // SyncTracker is a Store that detects when a group has lost records.
 type SyncTracker interface {
-	// SyncState returns the cached sync state of a group, or an error while the state is unknown. SyncState is
-	// called for each read, so it sends no requests while the connections are unchanged, except for a periodic
-	// refresh.
+	// SyncState returns the cached sync state of a group, or an error while the state is unknown. Because it is
+	// called for every read, it normally sends no requests. It queries the servers only when the connections have
+	// changed, and for a periodic refresh.
 	SyncState(ctx context.Context, group uint32) (SyncState, error)
 	// RefreshSyncState reads the sync state from the servers, because another process may have
 	// backfilled the group.
 	RefreshSyncState(ctx context.Context, group uint32) (SyncState, error)
-	// MarkInSync records that a group is in sync, and stores groupCount as its SyncState.GroupCount. The parameter
-	// named "lost" is the value that SyncState.LostAt had before the backfill. MarkInSync fails with ErrStale if
-	// the group has lost records since then.
+	// MarkInSync records that a group is in sync, and stores groupCount as the group's SyncState.GroupCount. The
+	// parameter "lost" is the value that SyncState.LostAt had before the backfill. MarkInSync fails with ErrStale
+	// if the group has lost records again since then.
 	MarkInSync(ctx context.Context, group uint32, lost format.Timestamp, groupCount int) error
 }
 

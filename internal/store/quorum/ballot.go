@@ -15,21 +15,21 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// voteAttempts bounds how often a change is retried because a competing proposal has won.
+// voteAttempts limits how often Groups.change tries a proposal that keeps losing to competing proposals.
 const voteAttempts = 40
 
-// change atomically replaces the value of a register by f(value), and returns the result. The value
-// is nil before the first change. f may be called several times. If it returns its argument,
-// nothing is written.
+// change atomically replaces the value of a register with f(value), and returns the result. The value is nil before
+// the first change. The function f may be called several times. If f returns its argument, and a majority has
+// already accepted that value, nothing is written.
 //
-// The algorithm is CASPaxos, with the groups as acceptors that update their ballots by
-// compare-and-swap. A majority first promises to accept no proposal with a lower number, and
-// returns the values that it has accepted. f gets the value with the highest number. Its result is
-// decided once a majority has accepted it. Last-writer-wins records are not enough for this,
-// because two writers could both believe that they had won.
+// The algorithm is CASPaxos. The groups are the acceptors, and their ballots are updated by compare-and-swap.
+// First, a majority promises to accept no proposal with a lower number, and returns the values that it has
+// accepted. Then f is called with the value that has the highest proposal number. The result of f is decided once a
+// majority has accepted it. Last-writer-wins records cannot replace this protocol, because two writers could both
+// believe that they had won.
 //
-// A group that has lost its disk has lost its ballots, so it does not vote until it is backfilled.
-// The backfill repeats each vote among the other groups; see Revote.
+// A group that has lost its disk has lost its ballots, so it does not vote until it is backfilled. The backfill
+// repeats each vote among the other groups; see Revote.
 func (gs *Groups) change(ctx context.Context, key string, f func(value []byte) []byte) ([]byte, error) {
 	for attempt := range voteAttempts {
 		votes, err := gs.readBallots(ctx, key)
@@ -79,21 +79,20 @@ func (gs *Groups) Decide(ctx context.Context, key string, value []byte) ([]byte,
 	})
 }
 
-// Revote repeats the vote on a key. If a value was decided, or may have been decided, Revote makes the groups that
-// can vote accept that value.
+// Revote runs another Paxos round for a key without proposing a new value. If a value was decided, or may have been
+// decided, Revote makes the groups that can vote accept that value.
 func (gs *Groups) Revote(ctx context.Context, key string) error {
 	_, err := gs.change(ctx, key, func(value []byte) []byte { return value })
 	return err
 }
 
-// Replace is a compare-and-swap on a record. It stores rec as the successor of the record in the parameter base,
-// which is nil if the record did not exist. If several calls try to replace the same version, one succeeds and the
-// others fail with ErrStale. An unconditional write always wins over Replace, because the unconditional write has a
-// newer timestamp.
+// Replace is a compare-and-swap on a record. It stores rec as the successor of the version "base", which is nil if
+// the record did not exist. If several calls try to replace the same version, one succeeds and the others fail with
+// ErrStale. An unconditional write always wins over Replace, because the unconditional write has a newer timestamp.
 //
-// With several groups, a vote decides the next version. Every process that learns the result writes the decided
-// version, because the winner may have crashed. A vote concerns only one version, so losing a ballot does no more
-// harm than losing the record.
+// With several groups, a Paxos vote decides the next version. Every process that learns the result writes the
+// decided version, because the winning process may have crashed. A vote concerns only one version, so losing a
+// ballot does no more harm than losing the record.
 func (gs *Groups) Replace(ctx context.Context, rec, base *format.Record) error {
 	next, version := *rec, format.Timestamp(0)
 	if base != nil {
@@ -101,7 +100,7 @@ func (gs *Groups) Replace(ctx context.Context, rec, base *format.Record) error {
 	}
 	next.Timestamp = version.Next()
 	if len(gs.IDs) == 1 {
-		var sum [sha512.Size]byte // zero means that the record must not exist
+		var sum [sha512.Size]byte // stays zero if the record must not exist; no stored value has that checksum
 		if base != nil {
 			sum = base.Sum()
 		}
@@ -153,7 +152,7 @@ func (gs *Groups) Decided(ctx context.Context, key string) ([]byte, error) {
 // ballots maps the ID of each group to the group's vote.
 type ballots map[uint32]vote
 
-// vote is the ballot of a group. An empty name means that the group has no ballot.
+// vote is the ballot that was read from one group. If Ballot.Name is empty, the group has no ballot.
 type vote struct {
 	format.Ballot
 	lost format.Timestamp // the group's SyncState.LostAt when the ballot was read
@@ -193,15 +192,15 @@ func (gs *Groups) readBallot(ctx context.Context, g uint32, key string) (b forma
 	return b, fmt.Errorf("%s: %w", key, kv.ErrCorrupt)
 }
 
-// swapBallots replaces the current ballots (from) by new ballots (to), with compare-and-swap in each group. It needs
-// a majority.
+// swapBallots replaces each group's ballot in the map "from" with that group's ballot in the map "to", using
+// compare-and-swap. It fails unless the swap succeeds in a majority of the groups.
 func (gs *Groups) swapBallots(ctx context.Context, key string, from, to ballots) error {
 	return gs.Write(ctx, func(ctx context.Context, g uint32) error {
 		next, ok := to[g]
 		if !ok {
 			return errNoVote
 		}
-		var sum [64]byte // zero means that the ballot must not exist
+		var sum [64]byte // stays zero if the ballot must not exist; no stored value has that checksum
 		if old := from[g]; old.Name != "" {
 			sum = old.Sum()
 		}
@@ -235,8 +234,7 @@ func (gs *Groups) nextNumber(key string, votes ballots) (n format.BallotNumber, 
 	return format.BallotNumber{Timestamp: gs.Clock.Next(), Proposer: rand.Uint64()}, nil
 }
 
-// accepted returns the accepted value with the highest number; nil if no group has
-// accepted one.
+// accepted returns the accepted value with the highest proposal number, or nil if no group has accepted a value.
 func (b ballots) accepted() (value []byte) {
 	var highest format.BallotNumber
 	for _, v := range b {
@@ -248,7 +246,7 @@ func (b ballots) accepted() (value []byte) {
 }
 
 // decided reports whether a quorum of groups has accepted the value with the highest proposal number. In that case,
-// every majority includes a group that knows the value. The parameter need is the size of a quorum.
+// every majority includes a group that knows the value. The parameter "need" is the size of a quorum.
 func (b ballots) decided(need int) bool {
 	var highest format.BallotNumber
 	n := 0

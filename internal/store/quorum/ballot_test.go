@@ -16,7 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// proposers returns n registries that share the same groups.
+// proposers returns n instances of quorum.Groups on the same store. Each instance represents one registry.
 func proposers(t *testing.T, store kv.Store, n int) (list []*quorum.Groups) {
 	for range n {
 		gs, err := quorum.New(store, quorum.Options{})
@@ -84,8 +84,8 @@ func TestOneValueIsDecided(t *testing.T) {
 	}
 }
 
-// A group with a new disk does not vote until the other groups have repeated the votes that it may
-// have lost.
+// A group with a new disk does not vote until the other groups have repeated the Paxos rounds whose ballots the
+// group may have lost.
 func TestWipedGroupDoesNotVote(t *testing.T) {
 	store := kvtest.NewMem(1, 2, 3)
 	gs := proposers(t, store, 1)[0]

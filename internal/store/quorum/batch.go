@@ -22,9 +22,9 @@ func (gs *Groups) Send(ctx context.Context, group uint32, parts []kv.Part) {
 	kv.SendEach(ctx, gs.Store, group, parts)
 }
 
-// majorityFor returns the groups to read a record from first. Normally these groups are a majority whose members
-// change every minute, so that readers eventually find and repair stale replicas. If any group is lagging,
-// majorityFor returns all groups.
+// majorityFor returns the indexes of the groups that a read of the named record queries first. Normally these
+// groups are a majority. The selection rotates every minute, so that readers eventually find and repair stale
+// replicas. If any group is lagging, majorityFor returns all groups.
 func (gs *Groups) majorityFor(name string) []int {
 	if gs.Need == len(gs.IDs) {
 		return gs.all
@@ -90,11 +90,11 @@ type recordsBatch struct {
 	names []string
 
 	mu   sync.Mutex
-	open []int // indexes of the names that are still undecided
+	open []int // indexes of the names for which no agreed version has been found yet
 }
 
-// copies maps the index of a record's name to one group's replica of that record. The map omits damaged and
-// unreadable replicas.
+// copies holds the replicas that one group has returned, keyed by the index into recordsBatch.names. The map omits
+// damaged and unreadable replicas.
 type copies map[int]Copy
 
 func (b *recordsBatch) read(ctx context.Context, group uint32) (copies, error) {
@@ -123,7 +123,8 @@ func (b *recordsBatch) read(ctx context.Context, group uint32) (copies, error) {
 	return found, failed
 }
 
-// enough reports whether a majority agrees on the version of every requested record.
+// enough reports whether every requested record exists and a majority agrees on its version. If not, it stores the
+// indexes of the remaining records in b.open, so that further groups are asked only for those records.
 func (b *recordsBatch) enough(answers []Answer[copies]) bool {
 	var open []int
 	for i := range b.names {
@@ -140,8 +141,8 @@ func (b *recordsBatch) enough(answers []Answer[copies]) bool {
 	return false
 }
 
-// agreed returns a record if a quorum has answered for it and all answers have the same version.
-// rec is nil if no group has the record.
+// agreed returns the record b.names[name], if a quorum has answered for that record and all answers have the same
+// version. The returned record is nil if none of the answering groups has it.
 func (b *recordsBatch) agreed(answers []Answer[copies], name int) (rec *format.Record, ok bool) {
 	same := make([]Answer[Copy], 0, len(answers))
 	for _, a := range answers {
@@ -159,15 +160,16 @@ func (b *recordsBatch) agreed(answers []Answer[copies], name int) (rec *format.R
 	return same[0].Value.Record, sameCopies(same)
 }
 
-// BatchWrite is either a version of a record, or a write to another key.
+// BatchWrite is one write for WriteAll. Set either Record, to store a version of a record, or Key and Write, to
+// store any other value.
 type BatchWrite struct {
 	Record *format.Record
 	Key    string
 	Write  *kv.Write
 }
 
-// WriteAll writes records as WriteRecord does, and other keys as Write does, with one batch for
-// each group. It returns an error for each write.
+// WriteAll sends several writes to each group in one batch, and returns one error for each write. A record is
+// written with the semantics of WriteRecord, and any other value with the semantics of Groups.Write.
 func (gs *Groups) WriteAll(ctx context.Context, writes ...BatchWrite) []error {
 	batch := make([]kv.Part, len(writes))
 	for i, w := range writes {
@@ -202,7 +204,7 @@ func (gs *Groups) WriteAll(ctx context.Context, writes ...BatchWrite) []error {
 }
 
 // Exist reports for each key whether any group has a value for the key. It sends one batch to each group. The
-// parameter want is the minimum number of groups that must answer.
+// parameter "want" is the minimum number of groups that must answer.
 func (gs *Groups) Exist(ctx context.Context, want int, keys ...string) ([]bool, error) {
 	answers, err := AskN(ctx, gs, want, func(ctx context.Context, group uint32) ([]bool, error) {
 		parts := make([]kv.Part, len(keys))

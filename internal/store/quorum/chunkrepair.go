@@ -9,7 +9,7 @@ import (
 )
 
 // chunkRepairs tracks the background repairs of chunks. If maxChunkRepairs repairs are already running, a further
-// repair is skipped and left to the next reader or to scrub.
+// repair is skipped and left to the next reader or to the "scrub" command.
 type chunkRepairs struct {
 	mu      sync.Mutex
 	running map[string]bool // the keys of the chunks that are being repaired
@@ -17,7 +17,8 @@ type chunkRepairs struct {
 
 const maxChunkRepairs = 2
 
-// begin reports whether the repair of a chunk may start now.
+// begin registers the repair of a chunk. It returns false if that chunk is already being repaired, or if too many
+// repairs are running.
 func (h *chunkRepairs) begin(key string) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()

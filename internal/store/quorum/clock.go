@@ -8,12 +8,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// ErrClock means that a record carries a timestamp far in the future; a
-// *ClockError has the details: "RECORD carries a timestamp far in the future: it was written at ...".
+// ErrClock means that a record carries a timestamp far in the future. The error that is actually returned is a
+// *ClockError, whose message puts the record's name before this text, as in "RECORD carries a timestamp far in the
+// future: it was written at ...".
 var ErrClock = errors.New("carries a timestamp far in the future")
 
-// ClockError is returned when a record was written by a clock far ahead of this machine's, so that a write with the
-// current time could not supersede the record.
+// ClockError is returned when a record's timestamp is far ahead of this machine's clock. A write with the current
+// time could not supersede such a record.
 type ClockError struct {
 	Record    string
 	Timestamp format.Timestamp
@@ -31,9 +32,9 @@ func (e *ClockError) Is(target error) bool { return target == ErrClock }
 // Ahead returns how far the record is in the future.
 func (e *ClockError) Ahead() time.Duration { return e.Timestamp.Time().Sub(e.Now) }
 
-// Observe advances the hybrid logical clock to a timestamp that was read from a record or log. The parameter named
-// "what" identifies that record or log in messages. If the timestamp is too far in the future, Observe logs a
-// warning and returns a *ClockError instead.
+// Observe advances the hybrid logical clock to a timestamp that was read from a record or log. The parameter "what"
+// identifies that record or log in messages. If the timestamp is too far in the future, Observe logs a warning and
+// returns a *ClockError instead.
 func (gs *Groups) Observe(ts format.Timestamp, what string) error {
 	if gs.Clock.Observe(ts) {
 		return nil

@@ -37,13 +37,14 @@ func readEachMajority(t *testing.T, mem *kvtest.Mem, gs *quorum.Groups, name str
 	return found
 }
 
-// Two groups have acknowledged a push. A push with an earlier timestamp then arrives late, and reaches the third
-// group first. The late push succeeds without any effect, as if it had been overwritten immediately.
+// Two groups have acknowledged a push. Then another push, which has an earlier timestamp, arrives and reaches the
+// third group first. This delayed push succeeds without any effect, as if it had been overwritten immediately.
 func TestLateWriteChangesNothing(t *testing.T) {
 	mem := kvtest.NewMem(1, 2, 3)
 	gs, other := newGroups(t, mem), newGroups(t, mem)
 	early := version(other, "early")
-	require.NoError(t, gs.Observe(early.Timestamp, early.Name)) // the two timestamps may fall into the same microsecond
+	// Advance the clock, because otherwise both timestamps could be in the same microsecond.
+	require.NoError(t, gs.Observe(early.Timestamp, early.Name))
 	late := version(gs, "late")
 	mem.SetDown(3, true)
 	require.NoError(t, gs.WriteRecord(t.Context(), late))
@@ -119,8 +120,8 @@ func TestReplaceLosesToAnyWrite(t *testing.T) {
 	require.Equal(t, []string{"push", "push", "push"}, readEachMajority(t, mem, gs, base.Name))
 }
 
-// The winner of a vote may crash before it writes the record. The next caller of Replace then writes the winner's
-// version.
+// A caller of Replace may win the Paxos vote, but crash before it writes the record. The next caller of Replace
+// then writes the winner's version.
 func TestReplaceCompletesTheWinner(t *testing.T) {
 	mem := kvtest.NewMem(1, 2, 3)
 	gs := newGroups(t, mem)
@@ -140,7 +141,7 @@ func TestReplaceCompletesTheWinner(t *testing.T) {
 	require.Equal(t, []string{"winner", "winner", "winner"}, readEachMajority(t, mem, gs, base.Name))
 }
 
-// If Remove and Revive race for a version that is marked for deletion, exactly one of them takes effect.
+// If Remove and Revive race for a record that is scheduled for deletion, exactly one of the two calls takes effect.
 func TestRemovalOrRevival(t *testing.T) {
 	for round := range 200 {
 		mem := kvtest.NewMem(1, 2, 3)

@@ -15,7 +15,7 @@ type Error struct {
 	Need   int
 	OK     int
 	Groups []uint32
-	Errs   []error // one for each group, nil where it succeeded
+	Errs   []error // one error for each element of Groups; nil if that group succeeded
 }
 
 func (e *Error) Error() string {

@@ -47,8 +47,8 @@ func (o *Options) fill() {
 	}
 }
 
-// Groups forms quorums over the groups of a Store. A process should use one Groups for each store,
-// so that its users share the clock, the latency estimates and the background work. It is safe for
+// Groups performs quorum reads and writes on the groups of a kv.Store. A process should use one Groups value for
+// each store, so that all callers share the clock, the latency estimates and the background work. It is safe for
 // concurrent use. Its fields must not be changed.
 type Groups struct {
 	Store kv.Store
@@ -71,7 +71,8 @@ type Groups struct {
 	warned map[string]time.Time
 }
 
-// New returns the Groups of a store without sending any request. The caller must close Tasks.
+// New returns a Groups value for a store. It sends no requests. The caller must eventually call Close on the field
+// Tasks.
 func New(store kv.Store, opt Options) (*Groups, error) {
 	opt.fill()
 	ids := store.Groups()
@@ -94,8 +95,8 @@ func New(store kv.Store, opt Options) (*Groups, error) {
 }
 
 // RemoveEverywhere removes a key from every group, or returns an error that names the group that failed. Servers
-// remove unconditionally, so if other processes may be writing, RemoveEverywhere is safe only for keys that are
-// never reused.
+// cannot make a removal conditional, so the removal could destroy a concurrent write. If other processes may be
+// writing, use RemoveEverywhere only for keys that are never reused.
 func (gs *Groups) RemoveEverywhere(ctx context.Context, key string) error {
 	for _, g := range gs.IDs {
 		if err := gs.Store.Remove(ctx, g, key); err != nil && !kv.IsNotFound(err) {
@@ -105,8 +106,8 @@ func (gs *Groups) RemoveEverywhere(ctx context.Context, key string) error {
 	return nil
 }
 
-// Failed logs that a request to a group has failed, at most once a minute for each group. It
-// ignores failed conditions and canceled requests.
+// Failed logs that a request to a group has failed, at most once a minute for each group. It does not log canceled
+// requests, or conditional writes whose condition did not hold.
 func (gs *Groups) Failed(group uint32, err error) {
 	if kv.IsConflict(err) || errors.Is(err, context.Canceled) {
 		return
@@ -118,7 +119,7 @@ func (gs *Groups) Failed(group uint32, err error) {
 	gs.Warn(fmt.Sprint("group ", group), message, "group", group, "error", err)
 }
 
-// Warn logs a warning, at most once a minute for each topic. The parameter named "what" identifies the topic.
+// Warn logs a warning, at most once a minute for each topic. The parameter "what" identifies the topic.
 func (gs *Groups) Warn(what, message string, args ...any) {
 	now := gs.opt.Now()
 	gs.mu.Lock()

@@ -8,27 +8,29 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// StraggleGrace is how long an operation waits for the remaining groups once it has a majority. A write waits so
-// that the next read normally has nothing to repair. A read waits only if the answers so far differ. A group that
-// takes longer is marked as lagging, and operations stop waiting for that group until it answers in time again.
+// StraggleGrace is how long an operation waits for the remaining groups once a majority has answered. A write waits
+// so that the next read normally has nothing to repair. A read waits only if the answers so far differ. A group
+// that takes longer is marked as lagging, and operations stop waiting for that group until it answers in time
+// again.
 const StraggleGrace = 100 * time.Millisecond
 
-// maxLaggingWrites is the maximum number of writes in flight to a lagging group. Without a limit, the writes to a
-// frozen group would keep the data of all uploads in memory. A write beyond the limit is sent to the group only if
-// the write still needs the group for a majority. Read repair or scrub later restores the writes that the group has
-// missed.
+// maxLaggingWrites is the maximum number of writes in flight to a lagging group. Without a limit, the writes to an
+// unresponsive group would keep the data of all uploads in memory. A write beyond the limit is sent to the group
+// only if the write still needs the group for a majority. Read repair or the "scrub" command later restores the
+// writes that the group has missed.
 const maxLaggingWrites = 16
 
-// recordHedgeDelay is how long a record read waits for the first majority before it also reads from the remaining
-// groups. The delay is longer than the time that a node needs to sync a record to disk before returning the record.
+// recordHedgeDelay is how long the read of a record waits for the majority that it queried first, before it also
+// queries the remaining groups. A node may have to sync a record to disk before returning it, so the delay is
+// longer than such a sync.
 const recordHedgeDelay = 10 * time.Millisecond
 
 // slowPenalty is how long a group stays at the end of the read order after it has answered slowly.
 const slowPenalty = 10 * time.Second
 
-// health tracks the latency of the groups, and is the only place that classifies a group as slow. A group that lags
-// on records or logs also moves to the end of the read order for chunks. The reverse does not apply: operations on
-// records still wait for a group that is slow only on chunks, because records are small.
+// health tracks the latency of the groups, and is the only place that classifies a group as slow. A group that is
+// slow to answer requests for records or logs also moves to the end of the read order for chunks. The reverse does
+// not apply: operations on records still wait for a group that is slow only for chunks, because records are small.
 type health struct {
 	readOrder ReadOrder
 	groups    []groupHealth
@@ -79,13 +81,13 @@ func (h *health) late(group int) {
 	h.slowChunkRead(group)
 }
 
-// slowChunkRead records that a group was slow to return a chunk, so that a hedged read from another group finished
-// first.
+// slowChunkRead moves a group to the end of the read order for chunks, for the duration of slowPenalty. It is
+// called if the group is lagging, or if a hedged read from another group finished first.
 func (h *health) slowChunkRead(group int) {
 	h.groups[group].slow.Store(time.Now().Add(slowPenalty).UnixNano())
 }
 
-// slowRecordRead records that a group has exceeded recordHedgeDelay.
+// slowRecordRead records that a group has taken longer than recordHedgeDelay to return a record.
 func (h *health) slowRecordRead(group int) {
 	h.groups[group].slowRecords.Store(time.Now().Add(slowPenalty).UnixNano())
 }

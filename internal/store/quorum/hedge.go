@@ -9,9 +9,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Chunk reads are hedged requests. A chunk is read from one group; if that group fails, the next group is tried at
-// once. If the first group is slow, the next group is read as well, and the first answer wins. A frozen group
-// therefore delays only one read, and then stays at the end of the read order for the duration of slowPenalty.
+// Chunk reads are hedged requests. A chunk is first read from a single group. If that group fails, the next group
+// is tried at once. If the group is merely slow, the next group is queried as well, and the first answer wins. An
+// unresponsive group therefore delays only one read, and then stays at the end of the read order for the duration
+// of slowPenalty.
 const (
 	// A hedged read is sent when a read has taken hedgeFactor times the recent average duration. This delay is kept
 	// between hedgeMin and hedgeMax. High load slows all reads and so raises the average, which keeps hedged reads
@@ -32,9 +33,9 @@ type verifiedRange struct {
 	table format.ChunkTable
 }
 
-// ReadBlocks reads and verifies bytes [from, to) of chunk n of an extent. The parameter size is the length of the
+// ReadBlocks reads and verifies bytes [from, to) of chunk n of an extent. The parameter "size" is the length of the
 // chunk's data. The range must begin at the start of a block, and end at the end of a block or of the chunk. The
-// parameter table is the checksum table from an earlier read of the same chunk, or nil. The returned bytes belong
+// parameter "table" is the checksum table from an earlier read of the same chunk, or nil. The returned bytes belong
 // to the Value, which the caller must release. If no group can return the bytes, the error is a *Error.
 func (gs *Groups) ReadBlocks(ctx context.Context, id format.ContentID, n, size, from, to int, table *format.ChunkTable) (kv.Value, []byte, format.ChunkTable, error) {
 	groups := gs.IDs

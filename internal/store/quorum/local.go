@@ -9,7 +9,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// writeLocal calls kv.LocalWriter.WriteLocal on a store that has a single group.
+// writeLocal writes through kv.LocalWriter.WriteLocal. It returns kv.ErrNotLocal if the store does not implement
+// that interface, or has more than one group.
 func (gs *Groups) writeLocal(ctx context.Context, key string, w kv.Write, done func()) (wait func(context.Context) error, err error) {
 	store, ok := gs.Store.(kv.LocalWriter)
 	if !ok || len(gs.IDs) > 1 {
@@ -63,8 +64,8 @@ func (gs *Groups) OpenLocalChunk(ctx context.Context, id format.ContentID, n, si
 	return &LocalChunk{value: value, base: len(head), table: table}, err
 }
 
-// ReadBlocks fills p with whole blocks of the chunk's data, and verifies the blocks. The parameter named "from" is
-// the offset in the data at which to start.
+// ReadBlocks fills p with whole blocks of the chunk's data, and verifies the blocks. The parameter "from" is the
+// offset in the data at which to start.
 func (c *LocalChunk) ReadBlocks(p []byte, from int) error {
 	if _, err := c.value.ReadAt(p, int64(c.base+from)); err != nil {
 		return err

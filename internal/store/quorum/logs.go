@@ -14,13 +14,14 @@ const (
 	logWindow = 1 << 20 // the maximum number of bytes of a log that one request reads
 	// CompactMin is the length below which a log is never compacted, in bytes.
 	CompactMin = 32 << 10
-	// MaxCompactions bounds the background jobs, running or waiting, that compact logs or reconcile their replicas.
-	// If the limit is reached, a new job is dropped, and the next reader of the log starts the job again.
+	// MaxCompactions limits the number of running or waiting background jobs that compact logs or reconcile their
+	// replicas. If the limit is reached, a new job is dropped, and the next reader of the log starts the job again.
 	MaxCompactions = 64
 
 	// These constants are the minimum times for which a log keeps the tombstone of a deleted name. With one group,
-	// a short time is enough, because a late request can at worst bring back a name without a record. With several
-	// groups, the time is longer, because a group that has missed the deletion may come back online.
+	// a short time is enough: at worst, a delayed request adds the name to the log again although its record is
+	// gone. With several groups, the time is longer, because a group that has missed the deletion may come back
+	// online.
 	retainDeletedOneGroup   = 10 * time.Minute
 	retainDeletedReplicated = 24 * time.Hour
 )
@@ -38,7 +39,7 @@ func (gs *Groups) ForgetBefore() format.Timestamp {
 // Mark is a position in one group's replica of a log.
 type Mark struct {
 	Used uint64 // the offset in bytes
-	Last []byte // the frame that ends at the offset; finding it there again proves that the log was not rewritten
+	Last []byte // the encoded entry that ends at the offset; if it is still there, the log was not rewritten
 }
 
 // ReadGroupLog reads an entire log from one group. A missing log is empty.
@@ -47,9 +48,9 @@ func (gs *Groups) ReadGroupLog(ctx context.Context, group uint32, key string) ([
 	return t.Data, err
 }
 
-// ReadLog reads an entire log from several groups. The parameter want is the number of groups, as in AskN. A
-// missing log is empty. The replicas may order the entries differently, contain duplicates, and lack the latest
-// entries; the log is the union of the replicas.
+// ReadLog reads an entire log from several groups. The parameter "want" is the number of answers to wait for, as in
+// AskN. A missing log is treated as empty. The replicas may order the entries differently, contain duplicates, and
+// lack the latest entries, so the caller must take the union of the replicas.
 func (gs *Groups) ReadLog(ctx context.Context, key string, want int) ([]Answer[[]byte], error) {
 	return AskN(ctx, gs, want, func(ctx context.Context, g uint32) ([]byte, error) {
 		return gs.ReadGroupLog(ctx, g, key)
@@ -67,7 +68,7 @@ func (gs *Groups) SalvageLog(ctx context.Context, group uint32, key string) ([]b
 	return t.Data, err
 }
 
-// Tail is the part of a group's replica of a log that follows a mark.
+// Tail is the part of one group's replica of a log that comes after a given position (a Mark).
 type Tail struct {
 	From Mark   // the position from which the tail was read
 	Data []byte // From.Last, followed by the rest of the log
@@ -76,10 +77,12 @@ type Tail struct {
 	Rewritten bool
 }
 
-// ReadTails reads the new entries of a log from several groups. The parameter want is the number of groups, as in
-// AskN. The parameter known contains the mark for each group, in the order of Groups.IDs. If too few replicas are
-// intact and all groups are reachable, ReadTails salvages the damaged replicas, which is safe because each entry
-// has its own checksum.
+// ReadTails reads the new entries of a log from several groups. The parameter "want" is the number of answers to
+// wait for, as in AskN. The slice "known" contains the position up to which each group's replica was already read,
+// in the order of Groups.IDs.
+//
+// If too few replicas are intact and all groups are reachable, ReadTails reads the damaged replicas with
+// kv.Salvager. This is safe because each entry has its own checksum.
 func (gs *Groups) ReadTails(ctx context.Context, key string, known []Mark, want int) ([]Answer[Tail], error) {
 	ask := func(read readFunc) ([]Answer[Tail], error) {
 		return AskN(ctx, gs, want, func(ctx context.Context, g uint32) (Tail, error) {
@@ -108,8 +111,8 @@ func sameTails(logs []Answer[Tail]) bool {
 	return true
 }
 
-// ReadTail reads one group's replica of a log, from the position in the parameter named "known" to the end. A
-// missing log is treated as empty.
+// ReadTail reads one group's replica of a log, from the given position to the end. A missing log is treated as
+// empty.
 func (gs *Groups) ReadTail(ctx context.Context, group uint32, key string, known Mark) (Tail, error) {
 	return readTail(ctx, gs.Store.Read, group, key, known)
 }

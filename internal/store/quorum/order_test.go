@@ -24,7 +24,7 @@ func TestOrderBySpeed(t *testing.T) {
 	}
 	soon := first(50)
 	require.Less(t, soon[2], 25, "%v", soon)
-	first(2000) // without measurements, all groups eventually rank equally
+	first(2000) // without new measurements, all groups eventually get the same weight
 	for group, n := range first(3000) {
 		require.Greater(t, n, 500, "group %d", group)
 	}

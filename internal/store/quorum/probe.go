@@ -12,7 +12,8 @@ import (
 type Probe struct {
 	Group uint32
 	Err   error // why the group does not answer; nil if it does
-	// State is the group's sync state. Its GroupCount is the largest that any group has reported.
+	// State is the group's sync state, except that State.GroupCount is the largest value that any group has
+	// reported.
 	State  kv.SyncState
 	Outage kv.Outage
 }
@@ -20,8 +21,9 @@ type Probe struct {
 // Backfilling reports whether the group answers, but is not part of the read quorum yet.
 func (p Probe) Backfilling() bool { return p.Err == nil && p.State.GroupCount > 0 && !p.State.InSync }
 
-// CanRead reports whether the probed groups have a read quorum for every key that kv.Outage samples. A read quorum
-// means that a majority of the groups answers, and that enough of the answering groups are in sync.
+// CanRead reports whether the probed groups have a read quorum throughout the key space, as far as the samples in
+// kv.Outage.Keys show. A read quorum means that a majority of the groups answers, and that enough of the answering
+// groups are in sync.
 func CanRead(probes []Probe) bool {
 	for sample := range kv.OutageSamples {
 		answering, inSync, groupCount := 0, 0, 0

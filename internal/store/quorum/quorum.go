@@ -17,8 +17,8 @@ var errPending = errors.New("still waiting for an answer")
 
 var errLagging = errors.New("the write was skipped because too many writes to this group are in flight; the replica is repaired later")
 
-// Answer is the result of a read from one group. If the group does not have the key, a read function reports that
-// as a result and not as an error, because such an answer counts toward the quorum.
+// Answer is the result of a read from one group. The callback that performs the read must report a missing key in
+// Value and not as an error, because "not found" is an answer that counts toward the quorum.
 type Answer[T any] struct {
 	Index     int // the group's index in Groups.IDs
 	Value     T
@@ -26,27 +26,26 @@ type Answer[T any] struct {
 	err       error
 }
 
-// Ask performs a quorum read. It calls the function in the parameter named "read" for all groups. It returns as
-// soon as Groups.Need groups have answered and the predicate in the parameter named "enough" accepts their answers.
-// If the predicate returns false, or is nil, Ask waits up to StraggleGrace for the remaining groups that are not
-// lagging. Groups that have not answered are absent from the result. The error is a *Error.
+// Ask performs a quorum read by calling the callback "read" for every group. It returns as soon as Groups.Need
+// groups have answered and the predicate "enough" accepts their answers. If the predicate returns false, or is nil,
+// Ask waits up to StraggleGrace for the remaining groups that are not lagging. Groups that have not answered are
+// absent from the result. The error is a *Error.
 //
-// A majority has every acknowledged write. More answers still help if the answers differ or are all empty, because
-// one group may be stale and another may have lost its replica. Enough of the answering groups must be in sync; see
-// SyncTracker.
+// Every acknowledged write is stored in at least one group of any majority. More answers still help if the answers
+// differ or are all empty, because one group may be stale and another may have lost its replica. Enough of the
+// answering groups must be in sync; see kv.SyncTracker.
 func Ask[T any](ctx context.Context, gs *Groups, read func(ctx context.Context, group uint32) (T, error), enough func([]Answer[T]) bool) ([]Answer[T], error) {
 	return AskN(ctx, gs, gs.Need, read, enough)
 }
 
-// AskN is like Ask, but the parameter want gives the number of answers to wait for. If groups fail, AskN returns
+// AskN is like Ask, but the parameter "want" gives the number of answers to wait for. If groups fail, AskN returns
 // fewer answers, provided that the answers still form a quorum.
 func AskN[T any](ctx context.Context, gs *Groups, want int, read func(ctx context.Context, group uint32) (T, error), enough func([]Answer[T]) bool) ([]Answer[T], error) {
 	return ask(ctx, gs, want, gs.all, read, enough)
 }
 
-// ask is like AskN, but initially reads only from the groups in the parameter named "first". It reads from the
-// remaining groups if one of the initial groups fails or is slow, or if the predicate in the parameter named
-// "enough" rejects the answers.
+// ask is like AskN, but initially queries only the groups whose indexes are in the slice "first". It queries the
+// remaining groups if one of the initial groups fails or is slow, or if the predicate "enough" rejects the answers.
 func ask[T any](ctx context.Context, gs *Groups, want int, first []int, read func(ctx context.Context, group uint32) (T, error), enough func([]Answer[T]) bool) ([]Answer[T], error) {
 	if len(gs.IDs) == 1 {
 		v, err := read(ctx, gs.IDs[0])
@@ -157,10 +156,10 @@ func askOnce[T any](ctx context.Context, gs *Groups, want int, first []int, read
 	return good, errs
 }
 
-// Write performs a quorum write by calling the function write for all groups. Once Groups.Need groups have
+// Write performs a quorum write by calling the callback "write" for every group. Once Groups.Need groups have
 // succeeded, it waits up to StraggleGrace for the remaining groups, and then returns nil. It returns a *Error as
-// soon as a quorum is impossible. Canceling ctx ends the wait, but not the writes. If the callback done is not nil,
-// it is called when the last request has ended, which may be after Write has returned.
+// soon as a quorum is impossible. Canceling ctx ends the wait, but not the writes. If the callback "done" is not
+// nil, it is called when the last request has ended, which may be after Write has returned.
 func (gs *Groups) Write(ctx context.Context, write func(ctx context.Context, group uint32) error, done func()) error {
 	return gs.writeParts(ctx, 1, func(ctx context.Context, group uint32, errs []error) { errs[0] = write(ctx, group) }, done)[0]
 }
@@ -171,9 +170,9 @@ type partWrite struct {
 	errs       []error // indexed like Groups.IDs
 }
 
-// writeParts is like Write for a batch of n parts. The function in the parameter named "write" sets the error of
-// each part. Each part needs its own quorum, and different parts may reach a quorum with different groups.
-// writeParts blocks until the outcome of every part is known.
+// writeParts is like Write, but for a batch of n writes, called parts. The callback "write" sends the batch to one
+// group, and sets the error of each part. Each part needs its own quorum, and different parts may reach a quorum
+// with different groups. writeParts blocks until the outcome of every part is known.
 func (gs *Groups) writeParts(ctx context.Context, n int, write func(ctx context.Context, group uint32, errs []error), done func()) []error {
 	if len(gs.IDs) == 1 {
 		errs := make([]error, n)
@@ -290,8 +289,9 @@ func (gs *Groups) writeParts(ctx context.Context, n int, write func(ctx context.
 
 func isError(err error) bool { return err != nil }
 
-// queue admits a write to a group. If the group is lagging and already has maxLaggingWrites writes in flight, queue
-// waits for a free slot. It fails if the other groups decide the outcome of the write before a slot is free.
+// queue limits the writes in flight to a lagging group. If the group is lagging and already has maxLaggingWrites
+// writes in flight, queue waits until one of them has finished. It fails if the other groups decide the outcome of
+// the new write before then. On success, the caller must call the returned function when its write has finished.
 func (gs *Groups) queue(undecided context.Context, group int) (leave func(), err error) {
 	h := &gs.health.groups[group]
 	switch {

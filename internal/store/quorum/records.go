@@ -44,13 +44,13 @@ func sameCopies(copies []Answer[Copy]) bool {
 	return true
 }
 
-// tornReads is how many times a damaged copy is read before it is reported as corrupt. Reading again can help
-// because dnet_ioserv, the original Elliptics server, overwrites small records in place, so a reader can see a
-// partial write.
+// tornReads is how many times a copy that appears damaged is read before it is reported as corrupt. Reading again
+// can help because the original Elliptics server (dnet_ioserv) overwrites small records in place, so a reader can
+// see a partial write.
 const tornReads = 3
 
-// ReadCopy reads the copy of a record that one group has. It fails with ErrCorrupt if every attempt finds the copy
-// damaged.
+// ReadCopy reads one group's copy of the record with the name p. If the copy appears damaged, ReadCopy reads it
+// again, and fails with ErrCorrupt after tornReads attempts.
 func (gs *Groups) ReadCopy(ctx context.Context, group uint32, p string) (c Copy, err error) {
 	for attempt := range tornReads {
 		if attempt > 0 {
@@ -94,7 +94,7 @@ func (gs *Groups) WriteCopy(ctx context.Context, group uint32, c Copy) error {
 	return gs.Store.Write(ctx, group, format.RecordKey(c.Record.Name), versionWrite(c.Record, raw))
 }
 
-// versionWrite returns the kv.Write that stores rec. The parameter raw is the encoding of rec.
+// versionWrite returns the kv.Write that stores rec. The parameter "raw" is the encoding of rec.
 func versionWrite(rec *format.Record, raw []byte) kv.Write {
 	return kv.Write{Data: [][]byte{raw}, Timestamp: rec.Timestamp, Flags: format.RecordFlags(rec.Name), IfNotNewer: true}
 }
@@ -223,9 +223,9 @@ func (gs *Groups) WriteRecord(ctx context.Context, rec *format.Record) error {
 	return nil
 }
 
-// checkReplaced is called after groups have refused to store rec. It verifies that the reason is a newer version of
-// the record. The check is needed because the original Elliptics server, dnet_ioserv, also refuses to replace a
-// damaged copy.
+// checkReplaced is called after groups have refused to store rec. It verifies that they refused because they have a
+// newer version of the record. The check is needed because the original Elliptics server (dnet_ioserv) also refuses
+// to replace a damaged copy.
 func (gs *Groups) checkReplaced(ctx context.Context, rec *format.Record) error {
 	now, err := gs.ReadRecord(ctx, rec.Name)
 	switch {
@@ -244,12 +244,12 @@ func checkSize(raw []byte) error {
 	return nil
 }
 
-// Remove completes the deletion of a record. The parameter base is the current version, which is marked for
-// deletion. Remove replaces that version in all groups with the tombstone in the parameter rec, or fails with
+// Remove completes the deletion of a record. The parameter "base" is the current version, whose state says that it
+// is about to be deleted. Remove replaces that version in all groups with the tombstone rec, or fails with
 // ErrStale.
 //
-// Remove succeeds only if every group still has the current version, whereas Revive succeeds if one group has it. A
-// concurrent Remove and Revive therefore cannot both succeed.
+// Remove succeeds only if every group still has the current version, whereas Revive succeeds if at least one group
+// has it. A concurrent Remove and Revive therefore cannot both succeed.
 func (gs *Groups) Remove(ctx context.Context, rec, base *format.Record) error {
 	n, err := gs.exchange(ctx, rec, base)
 	if err == nil && n < len(gs.IDs) {
@@ -258,9 +258,9 @@ func (gs *Groups) Remove(ctx context.Context, rec, base *format.Record) error {
 	return err
 }
 
-// Revive cancels the deletion of a record. The parameter base is the current version, which is marked for deletion.
-// Revive replaces that version with rec, which has the same content. It fails with ErrStale if the current version
-// was already removed or replaced.
+// Revive cancels the deletion of a record. The parameter "base" is the current version, whose state says that it is
+// about to be deleted. Revive replaces that version with rec, which must have the same content. It fails with
+// ErrStale if the current version was already removed or replaced.
 func (gs *Groups) Revive(ctx context.Context, rec, base *format.Record) error {
 	n, err := gs.exchange(ctx, rec, base)
 	if err == nil && n == 0 {
@@ -273,8 +273,8 @@ func (gs *Groups) Revive(ctx context.Context, rec, base *format.Record) error {
 	return gs.WriteRecord(ctx, rec)
 }
 
-// exchange performs a compare-and-swap in each group, replacing the record in the parameter base with rec. It waits
-// for all groups, and returns the number of groups in which the swap succeeded.
+// exchange performs a compare-and-swap in each group, replacing the version "base" with rec. It waits for all
+// groups, and returns the number of groups in which the swap succeeded.
 func (gs *Groups) exchange(ctx context.Context, rec, base *format.Record) (n int, err error) {
 	raw, sum := rec.Encode(), base.Sum()
 	if err := checkSize(raw); err != nil {
@@ -290,8 +290,8 @@ func (gs *Groups) exchange(ctx context.Context, rec, base *format.Record) (n int
 		return err == nil, err
 	}, nil)
 	for _, a := range answers {
-		// Count only the groups that are in sync, because a wiped group accepts any compare-and-swap. If no sync
-		// state was recorded yet, count every group.
+		// Count only the groups that are in sync. A wiped group does not have the key, so any compare-and-swap
+		// succeeds there. If no sync state was recorded yet, count every group.
 		if a.Value && (a.syncState.InSync || gs.groupCount.Load() == 0) {
 			n++
 		}
@@ -315,10 +315,12 @@ func onlyDamage(err error) bool {
 	return damage
 }
 
-// readDamaged recovers a record after its quorum read has failed. The parameter named "failed" is the error of that
-// read. If every possible majority includes an intact copy, one of the intact copies must have the acknowledged
-// version, and the damaged copies are repaired from that copy. Otherwise the record is returned as quarantined,
-// without content. If any group is unreachable, readDamaged returns the original error.
+// readDamaged tries to recover a record whose quorum read has failed because of damaged copies. The parameter
+// "failed" is the error of that read, and is returned unchanged if any group is unreachable.
+//
+// If every possible majority includes an intact copy, one of the intact copies must have the acknowledged version,
+// and readDamaged repairs the damaged copies from it. Otherwise readDamaged returns a placeholder record that has
+// the state format.StateQuarantined and no content.
 func (gs *Groups) readDamaged(ctx context.Context, p string, failed error) (*format.Record, error) {
 	groups := gs.IDs
 	if !onlyDamage(failed) {

@@ -8,12 +8,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// SharedReads coalesces concurrent reads of the same data. A caller never joins a read that began
-// before its call.
+// SharedReads coalesces concurrent reads of the same data. A caller never joins a read that was already running
+// when the caller arrived, because that read could return outdated data.
 type SharedReads struct {
 	mu      sync.Mutex
 	running *sharedRead
-	queued  *sharedRead // the read that runs next; its callers are waiting
+	queued  *sharedRead // the read that starts when the running read has finished; nil if no caller is waiting
 }
 
 type sharedRead struct {
@@ -24,8 +24,8 @@ type sharedRead struct {
 	err   error
 }
 
-// Do either calls the function in the parameter named "read", or waits for the result of another caller's read that
-// begins after this call of Do. All callers of one SharedReads must pass equivalent functions.
+// Do performs a read or shares one. It either calls the callback "read" itself, or waits for the result of a shared
+// read that begins after this call of Do. All callers of one SharedReads must pass equivalent callbacks.
 func (s *SharedReads) Do(ctx context.Context, gs *Groups, read func(ctx context.Context) error) error {
 	if seq, ok := gs.Store.(kv.Sequencer); ok {
 		seq.WaitTurn(ctx)

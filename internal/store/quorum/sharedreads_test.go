@@ -14,8 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// Callers that share one read wake at the same time, and race to start the next read. In a simulation, the seed
-// must decide that race, because a failure could not be replayed otherwise.
+// Callers that share one read wake at the same time, and race to start the next read. In a simulation, the random
+// seed must determine who wins that race, because otherwise a test failure could not be reproduced.
 func TestSharedReadsAreRepeatableInASimulation(t *testing.T) {
 	const users, logs = 6, 10
 	run := func() (hash uint64) {

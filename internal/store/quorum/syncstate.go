@@ -13,8 +13,8 @@ import (
 // accepts writes, but its answers and votes do not count toward a quorum until package check has backfilled the
 // group.
 
-// ErrBackfilling is the error of a group whose answers do not count toward a quorum because it is not in sync.
-// It follows the group: "group 2 has a new or wiped disk, and ...".
+// ErrBackfilling is the error of a group whose answers do not count toward a quorum because the group is not in
+// sync. Callers put the group before this error's text, as in "group 2 has a new or wiped disk, and ...".
 var ErrBackfilling = errors.New("has a new or wiped disk, and is not part of the quorum until it is backfilled")
 
 // syncState returns the sync state of group i. A single group is always treated as in sync, because there is no
@@ -36,9 +36,9 @@ func (gs *Groups) refreshSyncState(ctx context.Context, i int) (kv.SyncState, er
 
 func (gs *Groups) tracksSync() bool { return gs.tracker != nil && len(gs.IDs) > 1 }
 
-// readWithSyncState reads from group i by calling the function in the parameter named "read". It also returns the
-// sync state that applies to the result. To find that state, it compares the group's states before and after the
-// read, because the group may be wiped or backfilled in between.
+// readWithSyncState calls the callback "read" for group i, and also returns the sync state that applies to the
+// result. The group may be wiped or backfilled during the read, so readWithSyncState compares the group's states
+// before and after the read.
 func readWithSyncState[T any](ctx context.Context, gs *Groups, i int, read func(ctx context.Context, group uint32) (T, error)) (v T, state kv.SyncState, err error) {
 	before, unknown := gs.syncState(ctx, i)
 	if v, err = read(ctx, gs.IDs[i]); err != nil {
@@ -55,9 +55,9 @@ func readWithSyncState[T any](ctx context.Context, gs *Groups, i int, read func(
 }
 
 // EnoughInSync reports whether the given groups together are guaranteed to have every acknowledged write. That is
-// the case if the given groups include at least half of all groups, rounded up, and each group of that half is in
-// sync. If no sync state was recorded yet, every group is trusted. This applies to a new store, and to a store
-// written by an early version of this program.
+// the case if the number of given groups that are in sync is at least half the number of all groups, rounded up. If
+// no sync state was recorded yet, as in a new store or a store written by an early version of this program, every
+// group is trusted.
 func (gs *Groups) EnoughInSync(groups []kv.SyncState) bool {
 	groupCount, inSync := int(gs.groupCount.Load()), 0
 	for _, state := range groups {
@@ -73,8 +73,8 @@ func (gs *Groups) EnoughInSync(groups []kv.SyncState) bool {
 }
 
 // neededInSync returns how many groups of a read quorum must be in sync so that every acknowledged write has
-// reached at least one of these groups. The parameter groupCount is SyncState.GroupCount, and the parameter
-// configured is the current number of groups.
+// reached at least one of these groups. The arguments are SyncState.GroupCount and the number of groups that are
+// currently configured.
 func neededInSync(groupCount, configured int) int {
 	n := min(groupCount, configured)
 	return n - n/2
@@ -105,8 +105,8 @@ func answersInSync[T any](gs *Groups, answers []Answer[T]) bool {
 	return gs.EnoughInSync(syncStates)
 }
 
-// SyncStates returns the cached sync state of each group. The result named initialized is false if, according to
-// the cache, the groups were never marked as in sync. Every group must be connected.
+// SyncStates returns the cached sync state of each group. The second result is false if, according to the cache,
+// the groups were never marked as in sync. Every group must be connected.
 func (gs *Groups) SyncStates(ctx context.Context) (all map[uint32]kv.SyncState, initialized bool, err error) {
 	return gs.syncStates(ctx, gs.syncState)
 }
@@ -155,9 +155,9 @@ func (gs *Groups) checkInSync(ctx context.Context) error {
 	return nil
 }
 
-// CheckHealthy returns nil if all groups are in sync and balanced, which means that a "not found" answer can be
-// trusted. Otherwise it returns an error that wraps ErrDegraded. It must be called before anything is removed or
-// repaired.
+// CheckHealthy returns nil if all groups are in sync and have no misplaced records, so that a "not found" answer
+// can be trusted. Otherwise it returns an error that wraps ErrDegraded. Callers must call CheckHealthy before they
+// remove or repair anything.
 func (gs *Groups) CheckHealthy(ctx context.Context) error {
 	if err := gs.checkInSync(ctx); err != nil {
 		return err

@@ -13,9 +13,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// Two of three groups have acknowledged a push, and then one of these two groups gets a new disk. The wiped group
-// and the group that missed the push form a majority that does not have the push. A read must not trust that
-// majority.
+// Two of three groups have acknowledged a push, and then one of these two groups gets a new disk. The group with
+// the new disk and the group that missed the push now form a majority in which no group has the push. A read must
+// not trust that majority.
 func TestWipedGroupIsNotInQuorum(t *testing.T) {
 	mem := kvtest.NewMem(1, 2, 3)
 	gs := newGroups(t, mem)
@@ -50,8 +50,9 @@ func TestWipedGroupIsNotInQuorum(t *testing.T) {
 	require.NoError(t, gs.WriteRecord(t.Context(), version(gs, "newest")))
 }
 
-// In a batch, each record needs a quorum of its own. The reason is that the only group that has a record may fail
-// for just that record, for example when one of the group's nodes is down.
+// In a batch, each record needs a quorum of its own, because a group can answer for some records and fail for
+// others, for example when one of its nodes is down. Here, the only group that has a record fails for just that
+// record.
 func TestWipedGroupIsNotInQuorumOfBatch(t *testing.T) {
 	mem := kvtest.NewMem(1, 2, 3)
 	gs := newGroups(t, mem)
@@ -96,14 +97,14 @@ func TestBackfillByAnotherRegistry(t *testing.T) {
 	rec := version(gs, "new")
 	require.NoError(t, gs.WriteRecord(t.Context(), rec))
 	markAllInSync(t, mem)
-	for range 10 { // repeat, because the groups that are queried first are chosen at random
+	for range 10 { // repeat, because the groups answer in an unpredictable order
 		found, err := newGroups(t, &outdated{Mem: mem}).ReadRecord(t.Context(), rec.Name)
 		require.NoError(t, err)
 		require.Equal(t, "new", string(found.Inline))
 	}
 }
 
-// Added groups do not prevent reads, because the original groups have every write.
+// Adding empty groups to a store does not prevent reads, because the original groups have every acknowledged write.
 func TestAddedGroups(t *testing.T) {
 	mem := kvtest.NewMem(1, 2, 3)
 	require.NoError(t, mem.MarkInSync(t.Context(), 1, 0, 1))

@@ -190,12 +190,13 @@ func (c contract) chunk() {
 	c.requireMissing()
 }
 
-// scanned returns the records whose IDs lie between the parameters first and last. It fails the test if the scan
+// scanned returns the records whose IDs lie in the closed interval [first, last]. It fails the test if the scan
 // reports a record twice.
 func (c contract) scanned(first, last wire.ID) map[wire.ID]kv.RecordInfo {
 	found := make(map[wire.ID]kv.RecordInfo)
 	require.NoError(c.t, c.s.Scan(c.ctx, group, first, last, func(r kv.RecordInfo) error {
-		// each node has its own topology log, so that ID may repeat
+		// Every node stores its own topology log (format.FlagsRoutes) under the same ID, so that ID may be reported
+		// more than once.
 		if _, again := found[r.ID]; again && r.Flags != format.FlagsRoutes {
 			return fmt.Errorf("%s was reported twice", r.ID.Short())
 		}

@@ -7,15 +7,13 @@ import (
 	"strings"
 )
 
-// History records the operations of clients and checks them for
-// linearizability: every operation must appear to take effect at one instant
-// between its call and its response. Each path is a separate register, and is
-// checked on its own. A Move is therefore two operations (on the new path, then
-// on the old one), and deleting a tree is one operation per path.
+// History records the operations of clients and checks them for linearizability: every operation must appear to
+// take effect at one instant between its call and its response. Each path is a separate register, and is checked on
+// its own. Moving a file therefore counts as two operations (on the new path, then on the old one), and deleting a
+// tree counts as one operation per path.
 //
-// An unacknowledged operation may take effect at any later time, or never. A
-// running operation may take effect several times, because it retries after
-// losing a race.
+// An unacknowledged operation may take effect at any later time, or never. A running operation may take effect
+// several times, because it retries after losing a race.
 type History struct {
 	clock int
 	paths map[string][]*Access
@@ -35,7 +33,7 @@ type Access struct {
 	Values   []Value // the values that the operation may write, or may have read
 	Not      bool    // if set, the operation read some value that is not in Values
 	Replace  []Value // if not nil, the operation writes only if it finds one of these values
-	Optional bool    // the write may have no effect
+	Optional bool    // if set, it is also valid for the write to have no effect
 }
 
 // NewHistory returns an empty history.
@@ -49,9 +47,9 @@ func (h *History) Add(path string, a Access) {
 	h.paths[path] = append(h.paths[path], &a)
 }
 
-// Linked reports whether a directory listing, taken in the interval of logical time [from, to], may show the path
-// although the file does not exist. That is possible because a name is added to its directory before its record is
-// written, and removed after the record is deleted.
+// Linked reports whether a directory listing may show the path even though the file does not exist. The listing was
+// taken in the interval [from, to] of logical time. Such a listing is possible because a name is added to its
+// directory before the file's record is written, and is removed after the record is deleted.
 func (h *History) Linked(path string, from, to int) bool {
 	return slices.ContainsFunc(h.paths[path], func(a *Access) bool {
 		return a.Write && a.Call <= to && (a.Answer >= from || a.Unknown)
@@ -160,7 +158,7 @@ func checkPath(list []*Access) *Access {
 	return nil
 }
 
-// spread adds to the set states every state that can be reached by applying pending accesses (the parameter open).
+// spread adds to the given set of states every state that can be reached by applying some of the pending accesses.
 func spread(states map[state]bool, open []*Access, once uint64) {
 	queue := make([]state, 0, len(states))
 	for s := range states {

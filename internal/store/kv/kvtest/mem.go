@@ -43,7 +43,7 @@ func NewMem(groups ...uint32) *Mem {
 // Groups implements kv.Store.
 func (s *Mem) Groups() []uint32 { return s.order }
 
-// SetDown controls whether a group fails every request with ErrDown.
+// SetDown takes a group down or brings it back up. While a group is down, all its requests fail with ErrDown.
 func (s *Mem) SetDown(group uint32, down bool) {
 	s.Lock()
 	defer s.Unlock()
@@ -81,9 +81,10 @@ func (s *Mem) MarkInSync(ctx context.Context, group uint32, lost format.Timestam
 	})
 }
 
-// SetFaults installs two hooks, either of which may be nil. The hook named fault is called for each request, with
-// op set to "read", "write", "remove", or "scan". It returns the errors to inject before and after the request is
-// executed. The hook named delay returns how long a request takes.
+// SetFaults installs two hooks, either of which may be nil. The hook "fault" is called for each request, and
+// returns the errors to inject before and after the request is executed. Its argument op is "read", "write",
+// "remove", "scan", "forget" (for ForgetID), or "remember" (for MarkInSync). The hook "delay" returns how long a
+// request takes.
 func (s *Mem) SetFaults(fault func(group uint32, op, key string) (before, after error), delay func() time.Duration) {
 	s.Lock()
 	defer s.Unlock()
@@ -205,7 +206,7 @@ func (s *Mem) Keys(group uint32, prefix string) (keys []string) {
 	return keys
 }
 
-// Damage flips a bit in the middle of the value of every key with a prefix.
+// Damage flips one bit in the middle of each of a group's values whose key begins with the given prefix.
 func (s *Mem) Damage(group uint32, prefix string) {
 	s.Lock()
 	defer s.Unlock()
@@ -218,7 +219,7 @@ func (s *Mem) Damage(group uint32, prefix string) {
 	}
 }
 
-// Snapshot returns a group's values for all keys with a prefix.
+// Snapshot returns a copy of a group's values whose keys begin with the given prefix.
 func (s *Mem) Snapshot(group uint32, prefix string) map[string]string {
 	s.Lock()
 	defer s.Unlock()
@@ -231,7 +232,7 @@ func (s *Mem) Snapshot(group uint32, prefix string) map[string]string {
 	return m
 }
 
-// Forget removes the keys with a prefix from a group.
+// Forget removes from a group all keys that begin with the given prefix.
 func (s *Mem) Forget(group uint32, prefix string) {
 	s.Lock()
 	defer s.Unlock()

@@ -23,7 +23,7 @@ type operation struct {
 	key     string
 	read    bool
 	value   string
-	replace string // if not empty, the write requires this current value
+	replace string // if not empty, the write is conditional, and the current value must equal this string
 }
 
 // lost is the output of an operation whose outcome is unknown.
@@ -90,9 +90,10 @@ func execute(ctx context.Context, s kv.Store, op operation) (string, error) {
 // ErrUnavailable is returned by a store that is temporarily unavailable.
 var ErrUnavailable = errors.New("the store is unavailable")
 
-// CheckLinearizable runs clients that concurrently read and write the same records, and requires their history to
-// be linearizable. The parameter named "each" gives the number of clients per store. After an error, the function
-// mayFail reports whether that store was allowed to fail. If so, the operation's outcome is treated as unknown.
+// CheckLinearizable runs three clients per store, which concurrently read and write the same records, and requires
+// their history to be linearizable. The parameter "each" is the number of operations per client. After an error,
+// the callback mayFail reports whether the store with that index was allowed to fail. If so, the operation's
+// outcome is treated as unknown.
 func CheckLinearizable(t *testing.T, each int, mayFail func(store int) bool, stores ...kv.Store) {
 	t.Helper()
 	var mu sync.Mutex
@@ -103,7 +104,7 @@ func CheckLinearizable(t *testing.T, each int, mayFail func(store int) bool, sto
 		at := user % len(stores)
 		rng := rand.New(rand.NewPCG(uint64(user), 7))
 		users.Go(func() {
-			last, client := "", user // last is the value that this client saw most recently
+			last, client := "", user // the variable "last" holds the value that this client read most recently
 			for i := range each {
 				op := operation{key: fmt.Sprint("k", rng.IntN(3))}
 				switch rng.IntN(8) {

@@ -18,14 +18,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Sim is a deterministic simulation of groups. Every request waits until a
-// seeded scheduler executes, loses, delays, or duplicates it. A Sim runs in a
-// testing/synctest bubble: a step begins when all goroutines are blocked, and
-// time advances only when the scheduler allows it.
+// Sim is a deterministic simulation of groups. Every request waits until a seeded scheduler executes, loses,
+// delays, or duplicates it. A Sim runs in a testing/synctest bubble: a step begins when all goroutines are blocked,
+// and time advances only when the scheduler allows it.
 //
-// The test acts as the scheduler. In a loop, it calls RunUntilBlocked, and then
-// does one of the following: Step if a request is pending, Wait, start an
-// operation, Kill a registry, Disturb a group, or sleep.
+// The test acts as the scheduler. In a loop, it calls RunUntilBlocked, and then takes one action. It can process a
+// pending request (Step), wait for a request (Wait), crash a registry (Kill), inject a fault into a group
+// (Disturb), start an operation, or sleep.
 type Sim struct {
 	// Rand is the only source of randomness. Only the scheduler may use it.
 	Rand   *rand.Rand
@@ -38,7 +37,7 @@ type Sim struct {
 	Steps    int                              // the number of steps so far
 	Trace    func(format string, args ...any) // if not nil, receives a line for each step
 	Hash     uint64                           // a hash of all scheduling decisions
-	FellBack bool                             // a group has been rolled back to an earlier state
+	FellBack bool                             // true once any group has been rolled back to an earlier state
 
 	mu      sync.Mutex
 	arrived []*request
@@ -58,11 +57,11 @@ type Faults struct {
 	Lost, Unanswered, Late, Twice float64
 	// Down is the probability that a call of Disturb changes a group's state.
 	Down float64
-	// Crash and Pass are the probabilities that a registry crashes and that
-	// time advances. Only the test's scheduler uses them.
+	// Crash is the probability that a registry crashes, and Pass is the probability that time advances. Sim itself
+	// ignores both fields; they are for the test's scheduler loop.
 	Crash, Pass float64
-	// Bad is the index of the only faulty group, which may also lose keys, be rolled back, or be corrupted. If Bad
-	// is negative, all groups can be faulty.
+	// Bad is the index of the only faulty group. In addition to the faults above, that group may lose keys, be
+	// rolled back, or be corrupted. If Bad is negative, any group can have the faults above.
 	Bad int
 }
 
@@ -98,7 +97,7 @@ var (
 // Timeout is how long a client waits for an answer.
 const Timeout = 5 * time.Second
 
-// NewSim returns a cluster of empty groups with the ids 1, 2, ….
+// NewSim returns a simulation with the given number of empty groups, whose IDs are 1, 2, and so on.
 func NewSim(seed uint64, groups int, f Faults) *Sim {
 	s := &Sim{Rand: rand.New(rand.NewPCG(seed, 2)), Faults: f, turns: make(map[int]chan struct{}), wake: make(chan struct{}, 1)}
 	for i := range groups {
@@ -167,8 +166,8 @@ func (s *Sim) giveTurn() bool {
 	return true
 }
 
-// sortLate sorts the late requests, because requests that were abandoned at the same time arrive in an
-// unpredictable order. The caller must hold s.mu.
+// sortLate sorts s.late, the requests that their clients have abandoned. Sorting is needed because requests that
+// are abandoned at the same time are added in an unpredictable order. The caller must hold s.mu.
 func (s *Sim) sortLate() {
 	sort.SliceStable(s.late, func(i, j int) bool { return s.late[i].number < s.late[j].number })
 }
@@ -257,7 +256,8 @@ func (s *Sim) runLate(i int) {
 	}
 }
 
-// Calm executes or drops all requests that their clients have abandoned.
+// Calm empties the queue of requests that their clients have abandoned. It executes or drops each request at
+// random.
 func (s *Sim) Calm() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -272,7 +272,8 @@ func (s *Sim) Calm() {
 	}
 }
 
-// Disturb may change the state of a group.
+// Disturb changes the state of a group, with the probability Faults.Down. It takes a random group down or brings it
+// back up. If Faults.Bad selects a group, only that group is affected, and its data may also be damaged.
 func (s *Sim) Disturb() {
 	if !s.Chance(s.Faults.Down) {
 		return
@@ -352,14 +353,14 @@ func (s *Sim) OnlyBad() bool {
 
 // Client is the kv.Store of one registry in a Sim.
 type Client struct {
-	ID int // see Sim.Client
+	ID int // selects the registry's entry in Sim.Priority
 
 	sim     *Sim
 	dead    bool
 	onWrite func(ctx context.Context, key string, w kv.Write)
 }
 
-// Client returns the kv.Store for one registry. The parameter id selects the registry's priority, unless WithUser
+// Client returns the kv.Store for one registry. The parameter "id" selects the registry's priority, unless WithUser
 // overrides it. If the callback onWrite is not nil, it is called before each write is sent. Calls of onWrite never
 // overlap.
 func (s *Sim) Client(id int, onWrite func(ctx context.Context, key string, w kv.Write)) *Client {
@@ -368,21 +369,20 @@ func (s *Sim) Client(id int, onWrite func(ctx context.Context, key string, w kv.
 
 type whoKey struct{}
 
-// WithUser returns a context whose requests have the priority of the given
-// user.
+// WithUser returns a context whose requests are scheduled with the priority Sim.Priority[id].
 func WithUser(ctx context.Context, id int) context.Context {
 	return context.WithValue(ctx, whoKey{}, id)
 }
 
-// Locked calls f while holding the lock that serializes onWrite.
+// Locked calls f while holding the lock that serializes the onWrite callbacks that were passed to Sim.Client.
 func (s *Sim) Locked(f func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	f()
 }
 
-// Outranked reports whether a sender with a higher priority has a pending
-// request.
+// Outranked reports whether there is a pending request whose sender has a higher priority than the sender with the
+// given ID.
 func (s *Sim) Outranked(id int) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -429,7 +429,7 @@ func (c *Client) sender(ctx context.Context) int {
 	return c.ID
 }
 
-// WaitTurn implements kv.Sequencer. Turns are given by RunUntilBlocked.
+// WaitTurn implements kv.Sequencer. It blocks until Sim.RunUntilBlocked wakes this sender.
 func (c *Client) WaitTurn(ctx context.Context) {
 	s, who := c.sim, c.sender(ctx)
 	s.mu.Lock()
