@@ -84,8 +84,8 @@ func TestHandshakeRefused(t *testing.T) {
 		"other command": {func(c *fakeConn, h wire.Header) {
 			h.Command = wire.CmdLookup
 			c.reply(h, 0, 0, routes(c.f))
-		}, "answered by LOOKUP"},
-		"no reply": {func(c *fakeConn, h wire.Header) { _, _ = c.Write(h.Append(nil)) }, "answered by REVERSE_LOOKUP"},
+		}, "answered by the unexpected command LOOKUP"},
+		"no reply": {func(c *fakeConn, h wire.Header) { _, _ = c.Write(h.Append(nil)) }, "answered by the unexpected command REVERSE_LOOKUP"},
 		"status":   {func(c *fakeConn, h wire.Header) { c.reply(h, 0, wire.ErrPermission) }, "not permitted"},
 		"too long": {func(c *fakeConn, h wire.Header) {
 			h.Flags |= wire.FlagReply

@@ -34,7 +34,7 @@ func TestUnreachableGroup(t *testing.T) {
 	require.NoError(t, s.Put(ctx, "dir/changed", []byte("after")))
 	require.NoError(t, s.Put(ctx, "dir/new", []byte("new")))
 	err := s.Remove(ctx, "dir/old")
-	require.ErrorContains(t, err, "group 1 may still have it")
+	require.ErrorContains(t, err, "group 1 may still have the file")
 	c.Restart(0)
 	require.Eventually(t, func() bool {
 		_, err := session.WithGroups(1).Lookup(ctx, session.Key("dir/changed"))
