@@ -47,18 +47,20 @@ func (g *mirrorGuide) client(t *testing.T, name string) string {
 	_, row, ok := strings.Cut(g.text, "\n| "+name)
 	require.True(t, ok, name)
 	row, _, _ = strings.Cut(row, "\n")
-	var content strings.Builder
+	var path, content string
 	for _, span := range codeSpan.FindAllStringSubmatch(row, -1) {
-		if path := span[1]; strings.HasPrefix(path, "/etc/") {
-			file := filepath.Join(t.TempDir(), path)
-			require.NoError(t, os.MkdirAll(filepath.Dir(file), 0o700))
-			require.NoError(t, os.WriteFile(file, []byte(g.replace.Replace(content.String())), 0o600))
-			return file
+		switch code := span[1]; {
+		case strings.HasPrefix(code, "/etc/"):
+			path = code
+		case strings.ContainsAny(code, "[{="): // Other spans name keys or commands.
+			content += code + "\n"
 		}
-		content.WriteString(span[1] + "\n")
 	}
-	t.Fatalf("no file for %s", name)
-	return ""
+	require.NotEmpty(t, path, "the guide names no file for %s", name)
+	file := filepath.Join(t.TempDir(), path)
+	require.NoError(t, os.MkdirAll(filepath.Dir(file), 0o700))
+	require.NoError(t, os.WriteFile(file, []byte(g.replace.Replace(content)), 0o600))
+	return file
 }
 
 // staysHere routes every non-local request of child processes to a server that
