@@ -39,7 +39,7 @@ type visitor struct {
 	name           string
 	user, password string // empty for an anonymous user
 	wrong          bool   // whether the password is wrong
-	// may lists the permitted actions, such as "pull private".
+	// may lists the actions that the rules permit for this visitor, such as "pull private".
 	may []string
 }
 
@@ -63,7 +63,7 @@ type accessTest struct {
 	dir    string   // the client's working directory
 	config string   // path of a Docker config.json with the credentials
 	image  string   // path of an archive with a small image
-	engine []string // arguments that select the test's engine, or for docker the environment
+	engine []string // arguments that select the test's engine; for docker, environment variables instead
 }
 
 // tool runs the client.
@@ -76,14 +76,14 @@ func (a *accessTest) tool(name string, args ...string) error {
 	return err
 }
 
-// deed is a client's action on an image, given as "repository:tag". Mounts use
-// mountSource as their source.
+// deed performs one action of a client program on an image, which is given as "repository:tag". A deed that mounts a
+// blob takes the blob from mountSource.
 type deed func(a *accessTest, image string) error
 
 const mountSource = "public/base:1"
 
-// These identify the images that root pushes, and that the test copies to where
-// a visitor needs them.
+// The user root pushes this image and this chart. The test then copies them into the repositories in which a visitor
+// needs them.
 const (
 	seedImage = "seed/image:1"
 	seedChart = "seed/chart:1.0.0"
@@ -92,7 +92,7 @@ const (
 // accessClient is a client program and the actions that it supports.
 type accessClient struct {
 	name string
-	// prepare starts the client's engine, and loads root's image into it.
+	// prepare starts the client's engine, and loads the image of the user root into the engine.
 	prepare func(root *accessTest)
 	login   deed // the client's own login command, if it does not use Docker's credentials file
 	deeds   map[string]deed
@@ -141,8 +141,7 @@ func containerd(verb string, args ...string) deed {
 	}
 }
 
-// chart pushes or pulls a Helm chart, which is named after the repository's
-// last component.
+// chart pushes or pulls a Helm chart, whose name is the last component of the repository name.
 func chart(verb string) deed {
 	return func(a *accessTest, image string) error {
 		repository, version, _ := strings.Cut(image, ":")
@@ -217,9 +216,8 @@ var accessClients = []accessClient{
 	}},
 }
 
-// accessRegistry starts a registry with accessRules, users whose passwords are
-// their names, and an OIDC issuer for CI jobs. It also returns the
-// configuration file and a job's token.
+// accessRegistry starts a registry with accessRules and with an OIDC issuer for CI jobs. The password of each user
+// is the user's name. It also returns the path of the configuration file, and the OIDC token of a job.
 func accessRegistry(t *testing.T) (p *process, file, job string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -295,8 +293,7 @@ func TestAccess(t *testing.T) {
 	}
 }
 
-// try performs an action, and checks that it takes effect only if the rules
-// permit it.
+// try performs an action, and checks that the action takes effect only if the rules permit it.
 func (a *accessTest) try(p *process, do deed, name, kind, unique string) {
 	repository := kind
 	if kind == "own" {
@@ -341,7 +338,7 @@ func (a *accessTest) try(p *process, do deed, name, kind, unique string) {
 	}
 }
 
-// loginFile writes a credentials file in the format of docker login.
+// loginFile writes a credentials file in the format that "docker login" uses.
 func loginFile(t *testing.T, addr, user, password string) string {
 	t.Helper()
 	logins := map[string]any{}
@@ -355,7 +352,7 @@ func loginFile(t *testing.T, addr, user, password string) string {
 	return file
 }
 
-// asRoot sends a request with root's password in Basic authentication.
+// asRoot sends a request as the user root, with Basic authentication.
 func asRoot(t *testing.T, p *process, method, path string, body []byte, header ...string) (int, []byte, http.Header) {
 	t.Helper()
 	r, err := http.NewRequest(method, p.url(path), bytes.NewReader(body))
@@ -399,9 +396,8 @@ func seed(t *testing.T, p *process, from, to string) {
 	require.Equal(t, http.StatusCreated, status, "%s", b)
 }
 
-// TestLogins checks that each client's login command rejects a wrong password
-// immediately. Docker must store the password rather than a token, because
-// Kubernetes reads that file.
+// TestLogins checks that each client's login command rejects a wrong password immediately. Docker must store the
+// password rather than a token, because Kubernetes reads the credentials from Docker's configuration file.
 func TestLogins(t *testing.T) {
 	t.Parallel()
 	p, _, _ := accessRegistry(t)

@@ -77,7 +77,8 @@ func (w *watched) use() bool {
 	return status == http.StatusOK
 }
 
-// film starts a metrics recording with ten healthy steps.
+// film starts a recording of the registry's metrics. The recording begins with ten steps in which the registry is
+// healthy.
 func (w *watched) film(t *testing.T, step time.Duration) *film {
 	t.Helper()
 	f := newFilm(t, w.metrics, step)
@@ -89,8 +90,8 @@ func (w *watched) film(t *testing.T, step time.Duration) *film {
 	return f
 }
 
-// collect runs garbage collection and makes the registry read the result, which
-// it would otherwise do within half an hour.
+// collect runs garbage collection, and makes the registry read the result immediately. On its own, the registry
+// would take up to half an hour to read the result.
 func (w *watched) collect() error {
 	w.t.Helper()
 	_, err := command(w.t, nil, "elliptics-registry", "garbage-collect", "--config", w.config)
@@ -117,7 +118,7 @@ func (w *watched) learn(t *testing.T) {
 	}
 }
 
-// damage overwrites the content that has the given size, in all groups.
+// damage corrupts the stored content that has the given size, by overwriting that content in all groups.
 func (w *watched) damage(t *testing.T, size int) {
 	t.Helper()
 	other := filepath.Join(t.TempDir(), "other")

@@ -42,8 +42,8 @@ type arena struct {
 	broken  []string   // responses that are never valid
 }
 
-// contest is a tag that clients compete for. It is replaced by a new tag before
-// its history gets too long to check, or has too many unknown outcomes.
+// contest is a tag that clients compete for. The arena replaces it by a new tag before its history has too many
+// requests, or too many requests with an unknown outcome, to be checked for linearizability.
 type contest struct {
 	tag     string
 	images  []raceImage // the images that clients have tried to push
@@ -83,7 +83,8 @@ func (a *arena) newImage() raceImage {
 
 func digestOf(b []byte) string { return fmt.Sprintf("sha256:%x", sha256.Sum256(b)) }
 
-// pick returns a tag, one of its recent images, and its probable current image.
+// pick chooses a random tag from the list. It returns the tag, one of the tag's recent images, and the digest that
+// the tag probably points to now.
 func (a *arena) pick(list []*contest, random *rand.Rand, prefix string) (c *contest, old *raceImage, now string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -103,7 +104,7 @@ type racer struct {
 	*arena
 	random  *rand.Rand
 	http    *http.Client
-	timeout time.Duration // the request timeout, or 0 for a random one each time
+	timeout time.Duration // the request timeout; if it is 0, each request gets a random timeout
 }
 
 func (a *arena) racer(number int) *racer {
@@ -160,8 +161,8 @@ func (c *racer) run(stop chan struct{}) {
 	}
 }
 
-// build simulates CI until stop is closed: it pushes new builds while another
-// job deletes old ones and further clients pull.
+// build simulates a CI system until stop is closed. One job pushes new builds, while another job deletes old builds
+// and further clients pull.
 func (c *racer) build(stop chan struct{}) {
 	for {
 		select {
@@ -180,8 +181,8 @@ func (c *racer) build(stop chan struct{}) {
 	}
 }
 
-// next pushes a build through one registry after a pause. Meanwhile an old
-// build is deleted, and the tag is pulled, through another registry.
+// next waits for the given pause, and then pushes a new build through one registry. Through another registry, it
+// concurrently deletes an old build and pulls the tag repeatedly.
 func (c *racer) next(t *contest, old raceImage, here, elsewhere int, pause time.Duration) {
 	one, other, third := c.fork(), c.fork(), c.fork()
 	var changes, pulls sync.WaitGroup
@@ -218,7 +219,8 @@ func (c *racer) push(t *contest, r request, i raceImage) result {
 	return c.put(t, r, i, nil)
 }
 
-// pushIf pushes an image if the tag points to r.match or, if that is empty, does not exist.
+// pushIf pushes an image on the condition that the tag points to r.match. If r.match is empty, the condition is that
+// the tag does not exist.
 func (c *racer) pushIf(t *contest, r request, i raceImage) result {
 	r.do, r.image = pushIf, i.digest
 	if r.match == "" {
@@ -272,8 +274,8 @@ func (c *racer) undelete(t *contest, r request) {
 	c.record(t, r)
 }
 
-// refusals lists, for each action, the statuses that mean that nothing changed
-// or that there was nothing to delete, possibly because the registry retried
+// refusals lists, for each action, the HTTP statuses that count as a refusal. Such a status means that nothing
+// changed, or that there was nothing to delete. The latter can also happen because the registry retried the deletion
 // internally.
 var refusals = map[action][]int{
 	push:        {http.StatusForbidden},
@@ -283,7 +285,7 @@ var refusals = map[action][]int{
 	deleteImage: {http.StatusNotFound, http.StatusMethodNotAllowed},
 }
 
-// send sends a request for a manifest, and records how it ended.
+// send sends a request for a manifest, and records the outcome of the request.
 func (c *racer) send(t *contest, r request, method, reference string, header http.Header, body []byte) result {
 	timeout := cmp.Or(c.timeout, []time.Duration{time.Second, 5 * time.Second, 10 * time.Second}[c.random.IntN(3)])
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
@@ -363,8 +365,8 @@ func (a *arena) prepare() error {
 	return nil
 }
 
-// patient retries requests that fail or are truncated, because the machine may
-// be busy.
+// patient is an HTTP transport that retries a request if it fails or its response is truncated, because the test
+// machine may be busy.
 type patient struct{ http.RoundTripper }
 
 func newPatientClient() *http.Client {
@@ -477,5 +479,5 @@ func (a *arena) pullAll(registry int) error {
 	return all.Wait()
 }
 
-// pullers is the number of concurrent requests of pullAll.
+// pullers is the number of requests that pullAll sends concurrently.
 const pullers = 16

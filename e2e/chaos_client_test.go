@@ -29,7 +29,7 @@ type chaosClient struct {
 	images     []*image
 	tags       map[string][]*image // the possible images of each tag; a nil image means absent
 	begun      time.Time
-	sent       int64   // bytes
+	sent       int64   // the number of bytes sent
 	rate       float64 // the push rate limit, in bytes per second
 	tally      tally
 	fault      *atomic.Pointer[string] // the active fault
@@ -65,8 +65,8 @@ func (c *chaosClient) count(what string, ok bool) {
 	}
 }
 
-// chaosTimeout exceeds the registry's own timeouts, because a request that the
-// client has abandoned could still take effect much later.
+// chaosTimeout is the client's request timeout. It is longer than the registry's own timeouts, because a request
+// that the client has abandoned could still take effect much later.
 const chaosTimeout = 3 * time.Minute
 
 func newChaosClient(number int, seed uint64, registries []string, rate float64, fault *atomic.Pointer[string]) *chaosClient {
@@ -83,16 +83,14 @@ func newChaosClient(number int, seed uint64, registries []string, rate float64, 
 	}
 }
 
-// on returns a copy of the client, with the same expected state, that talks to
-// another registry.
+// on returns a copy of the client that talks to another registry. The copy has the same expected state.
 func (c *chaosClient) on(p *process) *chaosClient {
 	other := *c
 	other.registries = []string{p.addr}
 	return &other
 }
 
-// run works until stop is closed. It returns an error if a guarantee is
-// violated.
+// run sends random requests until stop is closed. It returns an error if a guarantee is violated.
 func (c *chaosClient) run(stop chan struct{}) error {
 	for {
 		select {
@@ -226,8 +224,7 @@ func (c *chaosClient) putTag(tag string, i *image) bool {
 	return false
 }
 
-// may records that a tag points either to the image or to one of its previous
-// values.
+// may records that a tag may now point to the given image, or may still have one of its previous values.
 func (c *chaosClient) may(tag string, i *image) {
 	states, known := c.tags[tag]
 	if !known {

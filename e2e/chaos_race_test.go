@@ -52,16 +52,15 @@ var register = porcupine.Model{
 }
 
 const (
-	// racers is the number of clients, and raceTime is how long they use the
-	// same two tags. It is short because the time to check a history grows
-	// quickly with its length.
+	// racers is the number of clients. raceTime is how long these clients use the same two tags. It is short,
+	// because the time to check a history grows quickly with the length of the history.
 	racers   = 3
 	raceTime = 2 * time.Second
 	raceRepo = "chaos/race"
 )
 
-// newRacer returns a client for the shared repository. Its requests are checked
-// through the history, not against its own expected state.
+// newRacer returns a client for the shared repository. The client's requests are checked as part of the shared
+// history, and not against an expected state that the client tracks.
 func newRacer(number int, seed uint64, registries []string, fault *atomic.Pointer[string]) *chaosClient {
 	c := newChaosClient(number, seed, registries, math.Inf(1), fault)
 	c.repo = raceRepo
@@ -76,7 +75,7 @@ func (r *races) prepare(c *chaosClient) error {
 	return nil
 }
 
-// run works until stop is closed.
+// run sends random requests until stop is closed.
 func (r *races) run(c *chaosClient, began time.Time, stop chan struct{}) error {
 	for {
 		select {
@@ -165,8 +164,8 @@ func raceManifest(serial int) []byte {
 	return b
 }
 
-// judge checks all histories for linearizability. It returns their counts, and
-// an error for the first violation.
+// judge checks all histories for linearizability. It returns the numbers of tags and operations, the number of
+// histories that it could not decide, and an error for the first violation.
 func (r *races) judge() (tags, operations, undecided int, err error) {
 	for tag, history := range r.history {
 		read := make(map[any]bool)

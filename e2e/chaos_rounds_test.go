@@ -21,14 +21,13 @@ var (
 )
 
 const (
-	// roundTime is how long clients work before everything is verified and a
-	// simulated day passes.
+	// roundTime is how long the clients work in one round. After each round, everything is verified and a simulated
+	// day passes.
 	roundTime       = 40 * time.Second
 	testbedRacers   = 6
 	testbedBuilders = 3
-	// testbedRate is the push rate, in bytes per second, of the clients with
-	// their own layers. testbedBytes limits their total, because everything is
-	// pulled after each round.
+	// testbedRate is the push rate, in bytes per second, of the clients that push their own layers. testbedBytes
+	// limits the total number of bytes that they push, because everything is pulled after each round.
 	testbedRate  = 1 << 20
 	testbedBytes = 256 << 20
 )
@@ -114,8 +113,8 @@ func (w *testbed) summarize(owners []*lifeClient, arenas []*arena) {
 	w.t.Logf("clients with repositories of their own: %v", own)
 }
 
-// owners returns clients that have their own repositories and track their
-// expected contents.
+// owners returns clients that each have their own repository, and that track the expected contents of that
+// repository.
 func (w *testbed) owners() []*lifeClient {
 	rate := min(testbedRate, testbedBytes/testbedTime.Seconds())
 	owners, shared := make([]*lifeClient, 2), []blobSource(nil)
@@ -136,7 +135,7 @@ func (w *testbed) owners() []*lifeClient {
 	return owners
 }
 
-// round runs all clients while faults are injected, and returns the violations.
+// round runs all clients while faults are injected, and returns the violations of guarantees that were seen.
 func (w *testbed) round(a *arena, owners []*lifeClient, duration time.Duration) (seen []string) {
 	require.NoError(w.t, a.prepare())
 	stop := make(chan struct{})
@@ -205,8 +204,7 @@ func (w *testbed) verify(owners []*lifeClient, arenas ...*arena) (seen []string)
 	return seen
 }
 
-// requireMended runs scrub and fsck, as an operator would, and then pulls
-// everything from each group alone.
+// requireMended runs "scrub" and "fsck", as an operator would, and then pulls everything from each group alone.
 func (w *testbed) requireMended(owners []*lifeClient, arenas []*arena) {
 	w.mustTool("scrub")
 	w.mustTool("fsck", "--repair") // removes the leftovers of operations interrupted a day ago

@@ -24,18 +24,16 @@ import (
 // run with a random seed, and E2E_CHAOS_SEED repeats an earlier run.
 const chaosTime = 25 * time.Second
 
-// chaosBytes limits the total bytes that the clients push, and chaosRate the
-// bytes per second, because the nodes' file systems are in memory.
+// chaosBytes limits the total number of bytes that the clients push, and chaosRate limits the bytes per second. The
+// limits are needed because the nodes' file systems are in memory.
 const (
 	chaosBytes = 1 << 30
 	chaosRate  = 8 << 20
 )
 
-// TestChaos runs two registries on three single-node groups. Clients push,
-// pull, tag, and delete while nodes are killed, frozen, filled up, or replaced
-// by empty ones, and registries are killed. Afterwards every acknowledged image
-// must be intact and every deleted one absent, on both registries and on each
-// group alone.
+// TestChaos runs two registries on three single-node groups. Clients push, pull, tag, and delete while nodes are
+// killed, frozen, filled up, or replaced by empty ones, and registries are killed. Afterwards every acknowledged
+// image must be intact and every deleted image must be absent, on both registries and on each group alone.
 func TestChaos(t *testing.T) {
 	t.Parallel()
 	duration, seed := sizeOf(t, "E2E_CHAOS", chaosTime)
@@ -98,9 +96,8 @@ func TestChaos(t *testing.T) {
 	}
 }
 
-// sizeOf reads a test's duration from an environment variable, and its seed
-// from the same name with _SEED appended. Without them, the run is short and
-// uses a fixed seed.
+// sizeOf reads a test's duration from an environment variable. It reads the random seed from a second variable,
+// whose name has the suffix _SEED. If the variables are not set, the run is short and uses a fixed seed.
 func sizeOf(t *testing.T, variable string, small time.Duration) (duration time.Duration, seed uint64) {
 	duration, seed = small, 1
 	var err error
@@ -133,8 +130,8 @@ type chaos struct {
 	fault   atomic.Pointer[string] // the active fault
 }
 
-// replaced is the only fault that requires the registries to know the spare
-// addresses.
+// replaced names the fault in which a node is replaced. It is the only fault that requires the registries to know
+// the addresses in chaos.spare.
 const replaced = "node replaced"
 
 // startChaos starts a cluster whose disks hold little more than the given
@@ -165,7 +162,7 @@ func (c *chaos) runNode(i int, listen string) *process {
 	return runNode(c.t, "--listen", listen, "--group", fmt.Sprint(i+1), "--data", c.data(i, listen))
 }
 
-// data returns the data directory of group i's node with the given address.
+// data returns the data directory of the node that belongs to group i and listens on the given address.
 func (c *chaos) data(i int, listen string) string {
 	return filepath.Join(c.dirs[i], strings.ReplaceAll(listen, ":", "-"))
 }
@@ -195,8 +192,8 @@ func (c *chaos) breakFor(duration time.Duration, plan *rand.Rand, done chan erro
 	}
 }
 
-// breakSomething injects one fault and then repairs it. The other nodes stay
-// healthy, except in the last case, which loses the quorum for a while.
+// breakSomething injects one fault and then repairs it. The other nodes stay healthy, except in the last case of the
+// switch statement, in which the quorum is lost for a while.
 func (c *chaos) breakSomething(plan *rand.Rand, kinds []string) {
 	i, j, pause := plan.IntN(len(c.nodes)), plan.IntN(len(c.front)), time.Duration(500+plan.IntN(3000))*time.Millisecond
 	kind := kinds[plan.IntN(len(kinds))]
@@ -254,8 +251,8 @@ func (c *chaos) kill(pause time.Duration, nodes ...int) {
 	}
 }
 
-// replace adds an empty node to a group, moves its share of the keys to it, and
-// then moves the rest as the old node leaves.
+// replace replaces the node of a group in two steps. First, it adds an empty node, and moves the new node's share of
+// the keys there. Then the old node leaves, and the remaining keys are moved as well.
 func (c *chaos) replace(pause time.Duration, i int) {
 	old, listen := c.nodes[i], strings.TrimSuffix(c.nodes[i].addr, ":2")
 	joined := c.runNode(i, c.spare[i])
@@ -304,9 +301,8 @@ func (c *chaos) requireRecovered() {
 	}
 }
 
-// mend does what an operator does after an incident. While the registries run,
-// fsck must find no problems, and scrub makes the groups equal. With the
-// registries stopped, fsck finds the leftovers of interrupted operations.
+// mend does what an operator does after an incident. While the registries run, "fsck" must find no problems, and
+// "scrub" makes the groups equal. With the registries stopped, "fsck" finds the leftovers of interrupted operations.
 func (c *chaos) mend() {
 	c.t.Helper()
 	file := c.config([]int{0, 1, 2}) // omits the nodes that have left

@@ -91,9 +91,8 @@ func TestRegctl(t *testing.T) {
 	require.Contains(t, must(t, env, "regctl", "manifest", "get", name), "sha256:")
 }
 
-// A multi-platform index is copied from repository to repository by each client
-// that can copy one. At the end, the index and all of its references are
-// unchanged.
+// A multi-platform index is copied from repository to repository by each client that can copy an index. At the end,
+// the index and everything that it references are unchanged.
 func TestAnIndexThroughAllClients(t *testing.T) {
 	t.Parallel()
 	p := serve(t, "--data", t.TempDir())
@@ -121,8 +120,7 @@ func TestAnIndexThroughAllClients(t *testing.T) {
 		require.Contains(t, must(t, nil, "crane", "config", "--platform", platform, name("regctl")), `"for":"`+platform+`"`)
 	}
 
-	// A child cannot be deleted while the index references it, and is deleted
-	// with the index.
+	// A child manifest cannot be deleted while the index references it. Deleting the index also deletes the child.
 	child := must(t, nil, "crane", "digest", "--platform", "linux/arm64", name("regctl"))
 	child = p.addr + "/index/regctl@" + strings.TrimSpace(child)
 	_, err := command(t, env, "regctl", "manifest", "delete", child)

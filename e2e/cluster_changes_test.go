@@ -60,7 +60,7 @@ var (
 	runbookHostName = regexp.MustCompile(`\b(reg|new)\d\b`)
 )
 
-// follow executes all commands in a section of the page.
+// follow executes all commands in one section of docs/cluster-changes.md.
 func (r *runbook) follow(heading string) {
 	r.t.Helper()
 	page, err := os.ReadFile("../docs/cluster-changes.md")
@@ -133,7 +133,8 @@ func (r *runbook) form() {
 	require.NoError(r.t, r.push("reg1", "first"))
 }
 
-// awaitAction waits until a host advises an action for a cluster of the given size.
+// awaitAction waits until a host's cluster status lists the given number of machines and recommends the given
+// action.
 func (r *runbook) awaitAction(host, action string, machines int) {
 	r.t.Helper()
 	for deadline := time.Now().Add(r.timeout); ; time.Sleep(300 * time.Millisecond) {
@@ -201,7 +202,7 @@ func (r *runbook) requireHealthy(hosts ...string) {
 }
 
 // underLoad pushes continuously while f runs. Like a load balancer, the client tries the hosts in turn, and one of
-// them must accept each image.
+// the hosts must accept each image.
 func (r *runbook) underLoad(hosts []string, f func()) {
 	done := make(chan struct{})
 	var client sync.WaitGroup
@@ -281,8 +282,8 @@ func TestRejoinStoppedMachine(t *testing.T) {
 	r.requireHealthy(threeHosts...)
 }
 
-// Two machines are restored from backups, and continue without a push that only
-// the third one has. That push can be exported and imported again.
+// Two of three machines are restored from backups. They continue without an image that was pushed after the backups,
+// and that only the third machine has. That image can be exported from the third machine and imported again.
 func TestRunbookRestore(t *testing.T) {
 	r := newRunbook(t)
 	r.form()
@@ -309,7 +310,7 @@ func TestRunbookRestore(t *testing.T) {
 	r.requireHealthy(threeHosts...)
 }
 
-// A cluster of the first version with clusters is upgraded and downgraded while a client pushes.
+// A cluster that runs the first version to support clusters is upgraded and then downgraded, while a client pushes.
 func TestRunbookUpgrade(t *testing.T) {
 	r := newRunbook(t)
 	install := func(version string) {

@@ -93,8 +93,8 @@ func (r *runbook) backfilled(host string) int64 {
 	return 0
 }
 
-// startSteadyClient repeats an operation. The returned function waits for one more success, and returns the longest
-// time between two successes.
+// startSteadyClient repeats an operation in the background. The returned function waits for one more success, and
+// returns the longest time between two successes.
 func startSteadyClient(t *testing.T, operation func() error) (stop func() time.Duration) {
 	const interval = 50 * time.Millisecond
 	var longest time.Duration

@@ -85,8 +85,8 @@ func TestClusterLosesNodes(t *testing.T) {
 	}, 30*time.Second, 100*time.Millisecond, "the registry did not recover")
 }
 
-// If the storage is unreachable at startup, the registry still starts, answers
-// 503 with a reason, and later recovers.
+// If the storage is unreachable at startup, the registry still starts, answers with a 503 that gives the reason, and
+// later recovers.
 func TestUnreachableAtStart(t *testing.T) {
 	t.Parallel()
 	address := "127.0.0.1:" + freePort(t)

@@ -15,8 +15,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// The image runs with only a port and a volume, becomes healthy, serves a push
-// and a pull, stops cleanly, and restarts on the same volume.
+// The registry's container image needs only a port and a volume. The container becomes healthy, serves a push and a
+// pull, stops cleanly, and restarts on the same volume.
 func TestContainerImage(t *testing.T) {
 	t.Parallel()
 	archive := distFile(t, "*_image_"+runtime.GOARCH+".tar")
@@ -79,7 +79,7 @@ func TestContainerImage(t *testing.T) {
 	require.Contains(t, must(t, env, "sh", "-c", "docker logs registry 2>&1"), "held a store before, but is now empty")
 }
 
-// The steps of the CI example work with an engine that has the image.
+// The steps of the CI example work with an engine that has the registry's container image.
 func TestExampleCIJob(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile("../examples/ci-job/test.yml")

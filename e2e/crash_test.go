@@ -49,8 +49,7 @@ func TestKilledDuringPush(t *testing.T) {
 	for i, digest := range acknowledged {
 		requireBlob(t, p, "kept", digest, 300_000+int64(i))
 	}
-	// At least the acknowledged parts are stored, and the upload resumes from
-	// there.
+	// At least the acknowledged parts are stored, and the upload resumes after the stored bytes.
 	n, location := stored(t, p, u.path())
 	require.GreaterOrEqual(t, n, int64(3*part), "the acknowledged parts of the upload")
 	u.p, u.location = p, location

@@ -26,10 +26,9 @@ import (
 // seed.
 const damageRounds = 12
 
-// A file or directory in the data directory is damaged while the registry is
-// stopped. The next start either serves all remaining data, without any wrong
-// byte, or names what is missing and how to proceed. It never hangs, panics, or
-// starts empty.
+// A file or directory in the data directory is damaged while the registry is stopped. On the next start, the
+// registry either serves all remaining data, without any wrong byte, or reports what is missing and how to proceed.
+// The registry never hangs, panics, or starts empty.
 func TestDamagedDataDirectory(t *testing.T) {
 	t.Parallel()
 	rounds, seed := uint64(damageRounds), uint64(5)
@@ -66,7 +65,7 @@ func TestDamagedDataDirectory(t *testing.T) {
 	t.Logf("everything served %d, some of it lost %d, start refused %d", tally.whole.Load(), tally.lost.Load(), tally.refused.Load())
 }
 
-// damageOrigin is a data directory with known images.
+// damageOrigin is an undamaged data directory with known images. The rounds of the test damage copies of it.
 type damageOrigin struct {
 	name string
 	dir  string
@@ -140,7 +139,8 @@ type damageRound struct {
 	entry  string
 }
 
-// run reports whether the start was refused, and how many images were lost.
+// run executes one round of the test. It reports whether the registry refused to start, and how many images were
+// lost.
 func (r *damageRound) run(t *testing.T) (refused bool, lost int) {
 	r.data.do(t, r.harm, r.entry, r.rng)
 	p, err := r.start(t)
@@ -194,8 +194,8 @@ func (r *damageRound) start(t *testing.T, args ...string) (*process, error) {
 	return launch(t, registryLine, exec.Command("setpriv", args...))
 }
 
-// judge pulls every image, and returns the tags of the lost ones. An image that
-// is temporarily unavailable must soon be either served or reported as missing.
+// judge pulls every image, and returns the tags of the lost images. An image that is temporarily unavailable must
+// soon be either served or reported as missing.
 func (r *damageRound) judge(t *testing.T, p *process) (lost []string) {
 	t.Helper()
 	c := r.client(p)
@@ -218,7 +218,8 @@ func (r *damageRound) judge(t *testing.T, p *process) (lost []string) {
 	return lost
 }
 
-// client returns a copy of the origin's client, which other rounds also use.
+// client returns a copy of the damageOrigin's client. A copy is needed because other rounds use the same
+// damageOrigin.
 func (r *damageRound) client(p *process) *chaosClient {
 	c := r.origin.client.on(p)
 	c.random = r.rng

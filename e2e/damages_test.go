@@ -20,7 +20,7 @@ import (
 // stopped registry.
 type damage struct {
 	name string
-	// file transforms a file's content. If it is nil, entry is used.
+	// file transforms a file's content. If this field is nil, the function in the field entry is used instead.
 	file func(old []byte, rng *rand.Rand) []byte
 	// entry damages a file or directory as a whole.
 	entry func(t *testing.T, d *dataCopy, path string, rng *rand.Rand)
@@ -122,7 +122,7 @@ func flip(b []byte, from, to int, rng *rand.Rand) []byte {
 	return b
 }
 
-// overwrite replaces a random block of b with block.
+// overwrite replaces a randomly chosen block of b with the given block.
 func overwrite(b, block []byte, rng *rand.Rand) []byte {
 	copy(b[rng.IntN(len(b)/diskBlock+1)*diskBlock:], block)
 	return b
@@ -135,9 +135,8 @@ type dataCopy struct {
 	exchanged string // a second file that the damage affected
 }
 
-// copyData copies a data directory. It hard-links large files that are no
-// longer written, which is safe because damage replaces files instead of
-// modifying them.
+// copyData copies a data directory. It hard-links large files that are no longer written, which is safe because the
+// test damages a file by replacing it, not by modifying it in place.
 func copyData(t *testing.T, from, old string) *dataCopy {
 	t.Helper()
 	d := &dataCopy{dir: filepath.Join(t.TempDir(), "data"), old: old}
@@ -224,7 +223,7 @@ func (d *dataCopy) do(t *testing.T, harm damage, entry string, rng *rand.Rand) {
 	t.Helper()
 	path := filepath.Join(d.dir, entry)
 	if harm.entry != nil {
-		if info, err := os.Stat(path); err == nil && !info.IsDir() { // the file may be a hard link into the origin
+		if info, err := os.Stat(path); err == nil && !info.IsDir() { // the file may be a hard link into the original directory
 			replace(t, path, func(b []byte) []byte { return b })
 		}
 		harm.entry(t, d, path, rng)

@@ -21,8 +21,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// container is a container defined by a file under deploy/: its host name and
-// its command.
+// container is a container defined by a file under deploy/: its host name and its command.
 type container struct {
 	host string
 	args []string
@@ -38,9 +37,8 @@ type deployment struct {
 	cluster  []string // the registries' names, if they form a Raft cluster
 }
 
-// The files in deploy/ work as written, with their commands run as local
-// processes on other ports and directories. A node or cluster machine is killed
-// during pushes and pulls.
+// The files in deploy/ work as written, when their commands are run as local processes, with other ports and
+// directories. A node or cluster machine is killed during pushes and pulls.
 func TestDeploy(t *testing.T) {
 	t.Parallel()
 	for name, read := range map[string]func(*testing.T) deployment{
@@ -170,8 +168,8 @@ func chartDeployment(t *testing.T, values string) deployment {
 	return kubernetesDeployment(t, file)
 }
 
-// unpackChart writes what the pods of a rendered chart find in /etc/elliptics-registry
-// to a directory, for a registry on this machine.
+// unpackChart takes the files that the pods of a rendered chart find in /etc/elliptics-registry, and writes them to
+// a directory, so that a registry on this machine can use them.
 func unpackChart(t *testing.T, rendered, dir, port string) {
 	t.Helper()
 	here := strings.NewReplacer("addr: :5000", "addr: 127.0.0.1:"+port, "/etc/elliptics-registry", dir, inImage, filepath.Join(dir, "data"))
@@ -287,8 +285,7 @@ func kubernetesDeployment(t *testing.T, file string) (d deployment) {
 	}
 }
 
-// The crontab has the same commands as the systemd timers, which the package
-// test runs.
+// The crontab has the same commands as the systemd timers. TestDebianPackage runs the commands of the timers.
 func TestCrontabIsThatOfTheTimers(t *testing.T) {
 	b, err := os.ReadFile("../deploy/cron/elliptics-registry")
 	require.NoError(t, err)

@@ -23,11 +23,10 @@ const diskRounds = 4
 // empty directory, because each round pulls everything.
 const roundsOfADisk = 8
 
-// Clients push, pull, tag, and delete while the registry's disk has one of
-// diskFaults. The registry must not exit. Then the disk recovers, or the
-// registry is stopped, killed, or loses power together with the disk. All
-// acknowledged data must be served again, immediately if there was no restart,
-// and the next start must accept changes.
+// Clients push, pull, tag, and delete while the registry's disk has one of the faults in diskFaults. The registry
+// must not exit. Then the disk recovers, or the registry is stopped, killed, or loses power together with the disk.
+// All acknowledged data must be served again. If the registry was not restarted, that must happen immediately. After
+// its next start, the registry must accept changes.
 func TestDiskThatFails(t *testing.T) {
 	t.Parallel()
 	rounds, seed := uint64(diskRounds), uint64(1)

@@ -6,13 +6,13 @@
 //
 //	go test -tags e2e ./e2e
 //
-// A test whose requirements are missing fails. The randomized tests are short by
-// default. This is a long run of TestChaos, whose faults a seed reproduces:
+// A test whose requirements are missing fails. The randomized tests are short by default. The following command
+// starts a long run of TestChaos, whose faults can be reproduced from the seed:
 //
 //	E2E_CHAOS=10m go test -tags e2e -timeout 30m -v -run 'TestChaos$' ./e2e
 //
-// These are long runs of TestDamagedDataDirectory and of TestDiskThatFails, which
-// injects errors through a FUSE file system (tools/faultfs):
+// The following command starts long runs of TestDamagedDataDirectory and of TestDiskThatFails, which injects errors
+// through a FUSE file system (tools/faultfs):
 //
 //	E2E_DAMAGE=1000 E2E_DISK=200 go test -tags e2e -timeout 2h -v -run 'DamagedData|DiskThatFails' ./e2e
 //

@@ -83,8 +83,8 @@ func helloProgram(t *testing.T) []byte {
 	return b
 }
 
-// helloRoot creates a tar archive of a root file system with the program and
-// size bytes of data. There is no base image, because the tests run offline.
+// helloRoot creates a tar archive of a root file system that contains helloProgram and the given number of bytes of
+// data. There is no base image, because the tests run offline.
 func helloRoot(t *testing.T, size int64) string {
 	t.Helper()
 	root := filepath.Join(t.TempDir(), "root.tar")
@@ -103,14 +103,14 @@ func helloRoot(t *testing.T, size int64) string {
 	return root
 }
 
-// helloImage imports that root file system into the engine as an image.
+// helloImage imports the root file system from helloRoot into the engine as an image.
 func helloImage(t *testing.T, env []string, name string, size int64) {
 	t.Helper()
 	must(t, env, "docker", "import", "-c", `CMD ["/hello"]`, helloRoot(t, size), name)
 }
 
-// TestDocker follows a new user's first steps: serve without any configuration,
-// docker push, docker pull, and docker run.
+// TestDocker follows a new user's first steps: "serve" without any configuration, "docker push", "docker pull", and
+// "docker run".
 func TestDocker(t *testing.T) {
 	t.Parallel()
 	env := startDocker(t)

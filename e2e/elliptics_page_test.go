@@ -22,8 +22,8 @@ type manualPage struct {
 
 var codeBlock = regexp.MustCompile("(?ms)^```(\\w*)\n(.*?)^```$")
 
-// readManualPage reads a file of the repository. replace lists pairs of old and new
-// text, such as the addresses on the page and those of the test.
+// readManualPage reads a file of the repository. The parameter replace lists pairs of old and new text, such as the
+// addresses on the page and the addresses in the test.
 func readManualPage(t *testing.T, path string, replace ...string) *manualPage {
 	text, err := os.ReadFile(filepath.Join("..", path))
 	require.NoError(t, err)
@@ -40,7 +40,7 @@ func (p *manualPage) next(language string) string {
 	return block[2]
 }
 
-// skipTo drops the blocks before the next one in the given language.
+// skipTo skips code blocks until it reaches a block in the given language.
 func (p *manualPage) skipTo(language string) {
 	for len(p.blocks) > 0 && p.blocks[0][1] != language {
 		p.blocks = p.blocks[1:]
@@ -54,9 +54,9 @@ func (p *manualPage) save(language, path string) {
 	require.NoError(p.t, os.WriteFile(path, []byte(p.next(language)), 0o600))
 }
 
-// run runs the commands of the next block in dir, and compares their output with the
-// block's, if it shows any. A command that ends with & runs until the test ends; run
-// waits until it prints a line that matches ready.
+// run runs the commands of the next code block in dir. If the block shows output, the commands must print that
+// output. A command that ends with & keeps running until the test ends. For such a command, the method waits until a
+// line of output matches the parameter ready.
 func (p *manualPage) run(dir string, env []string, ready *regexp.Regexp) {
 	p.t.Helper()
 	var got, want string
@@ -87,8 +87,8 @@ func (p *manualPage) run(dir string, env []string, ready *regexp.Regexp) {
 	}
 }
 
-// Every file and command of docs/elliptics.md works as printed, with other ports. Only
-// ioserv.json is merely parsed, because no distribution packages dnet_ioserv.
+// Every file and command of docs/elliptics.md works as printed, with other ports. The exception is ioserv.json,
+// which is only parsed, because no Linux distribution has a package for dnet_ioserv.
 func TestEllipticsPage(t *testing.T) {
 	t.Parallel()
 	var replace []string
@@ -106,7 +106,7 @@ func TestEllipticsPage(t *testing.T) {
 		image := registry + "/my-image"
 		must(t, docker, "docker", "tag", "my-image", image)
 		must(t, docker, "docker", "push", image)
-		// Docker would not download layers that it already has.
+		// Pull with skopeo, because Docker would not download layers that it already has.
 		must(t, nil, "skopeo", "copy", "--src-tls-verify=false", "docker://"+image, "dir:"+t.TempDir())
 	}
 
@@ -137,8 +137,8 @@ func TestEllipticsPage(t *testing.T) {
 	require.Empty(t, page.blocks, "the page has blocks that this test does not run")
 }
 
-// The README's configuration stores images in all three groups, and its import line is
-// the one that TestEllipticsPage compiles.
+// The README's configuration stores images in all three groups, and the README's Go import line is the same as in
+// the code that TestEllipticsPage compiles.
 func TestEllipticsInReadme(t *testing.T) {
 	t.Parallel()
 	var nodes []*process

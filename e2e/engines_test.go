@@ -128,8 +128,7 @@ func TestContainerd(t *testing.T) {
 	require.Contains(t, has, must(t, nil, "crane", "digest", p.addr+"/ctr/index:1"))
 }
 
-// containerd accepts the configuration from docs/nodes.md, without which it
-// ignores certs.d.
+// containerd accepts the configuration from docs/nodes.md, without which containerd would ignore certs.d.
 func TestContainerdConfigPath(t *testing.T) {
 	text, err := os.ReadFile("../docs/nodes.md")
 	require.NoError(t, err)

@@ -162,7 +162,7 @@ mkdir -p /etc/elliptics-registry
 cd /etc/elliptics-registry
 `+commands)
 	}
-	// step runs the next block of the guide, and compares its output if the guide shows any.
+	// step runs the next block of the guide, and checks the output if the guide shows the expected output.
 	step := func() {
 		t.Helper()
 		commands, want := splitTranscript(page.next("console"))
@@ -248,8 +248,8 @@ func background(t *testing.T, port, name string, args ...string) {
 	}, startTimeout, 20*time.Millisecond, "%s listens", name)
 }
 
-// takesLongPasswords checks that a long OpenID Connect token passes the proxy
-// and reaches the registry, which then rejects it.
+// takesLongPasswords checks that a long OpenID Connect token passes the proxy and reaches the registry, which then
+// rejects the token.
 func (e *example) takesLongPasswords(t *testing.T, address string) {
 	client := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: e.pool}}, Timeout: commandTimeout}
 	defer client.CloseIdleConnections()
@@ -288,7 +288,7 @@ func TestExampleNginx(t *testing.T) {
 func TestExampleCaddy(t *testing.T) {
 	t.Parallel()
 	front, back := freePort(t), freePort(t)
-	// Caddy cannot obtain a certificate in a test, so supply one.
+	// Caddy cannot obtain a certificate in a test, so supply a certificate.
 	e := newExample(t, "127.0.0.1:5000", "127.0.0.1:"+back, "registry.example.com {", "https://127.0.0.1:"+front+" {\n\ttls /etc/elliptics-registry/cert.pem /etc/elliptics-registry/key.pem",
 		"# /etc/caddy/Caddyfile", "{\n\tadmin off\n\tauto_https disable_redirects\n}")
 	e.serve(t, "caddy/config.yml")
@@ -336,8 +336,8 @@ func TestExamplePullThrough(t *testing.T) {
 	pull("started while it is away")
 }
 
-// Kubernetes nodes pull through the cache with the file from the guide, even
-// while upstream is down.
+// Kubernetes nodes pull through the cache with the configuration file from the guide, even while the upstream is
+// down.
 func TestExampleKubernetesCache(t *testing.T) {
 	t.Parallel()
 	const guide = "../examples/kubernetes-cache/"

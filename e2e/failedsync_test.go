@@ -16,8 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// After a failed sync, the page cache holds data that is not on the disk. What
-// a restarted node serves must survive the eviction of that cache.
+// After a failed sync, the page cache holds data that is not on the disk. If the node serves that data after a
+// restart, it must still have the data after the page cache is evicted.
 func TestFailedSync(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

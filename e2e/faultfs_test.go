@@ -33,12 +33,12 @@ type diskFault struct {
 	name  string
 	Ops   string        // any of: create open read write alloc sync rename remove
 	Match string        `json:",omitempty"` // a regular expression for the affected paths
-	Errno syscall.Errno // 0 only delays the operation
+	Errno syscall.Errno // if 0, the operation is only delayed
 	Share int           `json:",omitempty"` // percentage of operations that fail; 0 means all
 	Once  bool          `json:",omitempty"`
 	Short bool          `json:",omitempty"` // a failing write first writes part of its data
 	Delay time.Duration `json:",omitempty"` // added to each operation
-	Below int64         `json:",omitempty"` // only reads that start below this offset fail; 0: all
+	Below int64         `json:",omitempty"` // only reads that start below this offset fail; 0 means all
 }
 
 const (
@@ -116,7 +116,7 @@ func (d *faultyDisk) heal() { d.t.Helper(); d.tell("heal") }
 // unmount unmounts the disk, keeping all written data.
 func (d *faultyDisk) unmount() { d.t.Helper(); d.end("unmount") }
 
-// losePower unmounts the disk. Any part of the unsynced data is lost or torn.
+// losePower unmounts the disk. A random part of the unsynced data is lost or torn.
 func (d *faultyDisk) losePower(seed uint64) { d.t.Helper(); d.end(fmt.Sprint("power ", seed)) }
 
 func (d *faultyDisk) end(how string) {

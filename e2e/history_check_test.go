@@ -23,7 +23,8 @@ func TestHistoryChecker(t *testing.T) {
 		changed  = "an immutable tag has changed"
 		presence = "no order of the requests explains when this image was there"
 	)
-	// Requests are sequential, except that atOnce makes neighbors concurrent.
+	// Requests are sequential, except that adjacent requests whose field end is atOnce are concurrent with each
+	// other.
 	const atOnce = -1
 	for _, c := range []struct {
 		name, tag, verdict string
@@ -159,8 +160,7 @@ func simulate(random *rand.Rand, requests int) []request {
 	return list
 }
 
-// Generated histories pass the check, and fail it if the last acknowledged push
-// is lost.
+// Generated histories pass the check, but fail the check if the last acknowledged push is lost.
 func TestCheckerFindsLostPush(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 1))

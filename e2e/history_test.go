@@ -26,15 +26,15 @@ type request struct {
 	registry int
 	tag      string   // repository:tag
 	image    string   // the digest that was pushed, deleted, restored, or read; "" if the tag was absent
-	match    string   // the digest that a condition expects; "" if the tag must be absent
+	match    string   // for a conditional request, the expected digest; "" if the tag must be absent
 	tags     []string // the tags that an undelete restored
-	restored bool     // whether tags includes this tag
+	restored bool     // whether the field tags includes the tag of this request
 	call     time.Duration
 	end      time.Duration // when the response arrived or the client timed out
 	result   result
 	status   int
 
-	// expire sets the following fields.
+	// The function expire sets the following fields.
 	passed int // the number of deadlines that had passed when the request was sent
 	late   int // the request has no effect once this many deadlines have passed; 0 means no limit
 }
@@ -89,7 +89,7 @@ func short(digest string) string {
 // tagState is the state of a tag in the sequential model.
 type tagState struct {
 	image  string
-	with   string // the image with which the tag was deleted
+	with   string // if the tag was removed by the deletion of an image, that image's digest
 	passed int    // the number of deadlines that have passed
 }
 
@@ -110,7 +110,8 @@ func change(s tagState, r request) (bool, tagState) {
 	}
 	next := tagState{passed: s.passed}
 	holds := s.image == r.match
-	// A condition may still match the image that the tag is being deleted with.
+	// The deletion of an image removes the image's tags. A concurrent conditional push that expects this image may
+	// still succeed, even though the tag already appears to be absent.
 	holdsLate := holds || s.image == "" && r.match != "" && s.with == r.match
 	switch r.do {
 	case push:
@@ -156,13 +157,13 @@ func change(s tagState, r request) (bool, tagState) {
 	return true, s
 }
 
-// expire gives each timed-out request a deadline: it cannot take effect after a
-// change that started later has been acknowledged.
+// expire gives each timed-out request a deadline, after which the request can no longer take effect. The deadline is
+// the first acknowledgment of a change that started after the request had timed out.
 func expire(list []request) []request {
 	list = slices.Clone(list)
 	deadline := func(r request) (first time.Duration) {
 		for _, o := range list {
-			// The deletion of an image may have changed nothing.
+			// Deletions of images do not set a deadline, because they may have left the tag unchanged.
 			changed := o.result == done && slices.Contains([]action{push, pushIf, untag, untagIf}, o.do)
 			if r.result == open && changed && o.call > r.end && (first == 0 || o.end < first) {
 				first = o.end
@@ -188,15 +189,14 @@ func expire(list []request) []request {
 	return list
 }
 
-// onceState is the state of an immutable tag: its permanent value, and whether
-// that has been observed.
+// onceState is the state of an immutable tag: its permanent value, and whether a client has observed that value.
 type onceState struct {
 	image string
 	shown bool
 }
 
-// once is the model of an immutable tag. A failed push may have decided the
-// value without setting the tag, in which case the next push sets it.
+// once is the model of an immutable tag. A failed push may have decided the value without setting the tag, in which
+// case the next push sets the tag.
 var once = porcupine.Model{
 	Init: func() any { return onceState{} },
 	Step: func(state, input, _ any) (bool, any) {
@@ -219,8 +219,8 @@ var once = porcupine.Model{
 	},
 }
 
-// presence models an image requested by digest. It is present, absent, or
-// undetermined until the next request.
+// presence is the model of an image that is requested by digest. The image is present, absent, or in an unknown
+// state until the next request.
 var presence = porcupine.Model{
 	Init: func() any { return gone },
 	Step: func(state, input, _ any) (bool, any) {
@@ -278,8 +278,7 @@ func (h *history) look(image string, r request) {
 	h.images[image] = append(h.images[image], r)
 }
 
-// certain returns all tags, and for each whether all of its requests were
-// answered.
+// certain returns all tags, and reports for each tag whether all of its requests were answered.
 func (h *history) certain() map[string]bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -366,8 +365,8 @@ func judge(model porcupine.Model, list []request) porcupine.CheckResult {
 		}
 		return porcupine.CheckOperationsTimeout(model, operations, judgeTimeout)
 	}
-	// Each request with an unknown outcome doubles the work. First try without
-	// those whose effect was never observed, which usually suffices.
+	// Each request with an unknown outcome doubles the work. So first check the history without the unanswered
+	// requests whose effect was never observed. That usually suffices.
 	if check(false) == porcupine.Ok {
 		return porcupine.Ok
 	}
@@ -382,8 +381,7 @@ func (r request) effect() string {
 	return r.image
 }
 
-// explain describes the requests that led to the first non-linearizable
-// response.
+// explain describes the requests that led to the first non-linearizable response.
 func explain(model porcupine.Model, list []request) string {
 	ends := slices.Clone(list)
 	slices.SortFunc(ends, func(a, b request) int { return cmp.Compare(a.end, b.end) })

@@ -24,7 +24,7 @@ type imageState int
 const (
 	there imageState = iota
 	gone
-	perhaps // unknown after a failed request
+	perhaps // the image may or may not exist, because a request failed
 )
 
 // blobSource generates the same blob content each time.
@@ -78,8 +78,8 @@ func (c *chaosClient) newBlob(size int64) blobSource {
 	return b.sum()
 }
 
-// newBlobs returns a configuration and one or two layers. Most are small enough
-// to be stored inline, and some span several chunks.
+// newBlobs returns a configuration and one or two layers. Most of these blobs are small enough to be stored inline,
+// and some span several chunks.
 func (c *chaosClient) newBlobs() []blobSource {
 	blobs := []blobSource{c.newBlob(200 + c.random.Int64N(3000))}
 	for range 1 + c.random.IntN(2) {
@@ -95,8 +95,7 @@ func (c *chaosClient) newBlobs() []blobSource {
 	return blobs
 }
 
-// newImage builds an image from blobs. subject is nil unless the image is a
-// referrer.
+// newImage builds an image from blobs. The parameter subject is nil unless the image is a referrer.
 func newImage(blobs []blobSource, subject *image) *image {
 	i := &image{blobs: blobs}
 	type descriptor struct {

@@ -37,8 +37,8 @@ type oldRegistry struct {
 	config  string
 }
 
-// startOldRegistry uses the servers in ELLIPTICS_TEST_REMOTES and the groups in
-// ELLIPTICS_TEST_GROUPS (default 1). Without them, it starts its own node.
+// startOldRegistry uses the servers in ELLIPTICS_TEST_REMOTES and the groups in ELLIPTICS_TEST_GROUPS (default 1).
+// If no servers are given, it starts its own node.
 func startOldRegistry(t *testing.T) *oldRegistry {
 	t.Helper()
 	remotes, groups := ioservtest.Given(t)
@@ -80,9 +80,8 @@ func importV1(t *testing.T, args ...string) (importv1.Report, error) {
 	return r, err
 }
 
-// The images of a v1 registry, some with every kind of defect, are imported
-// while the new registry is running. Docker and skopeo then pull the same files
-// as the source had.
+// The images of a v1 registry, which include images with every kind of defect, are imported while the new registry
+// is running. Docker and skopeo then pull the same files as the source had.
 func TestImportV1(t *testing.T) {
 	t.Parallel()
 	o, ctx := startOldRegistry(t), t.Context()
@@ -158,8 +157,8 @@ func TestImportV1(t *testing.T) {
 	require.Contains(t, must(t, nil, "crane", "manifest", p.addr+"/team/app:1.0"), "application/vnd.oci.image.manifest.v1+json")
 }
 
-// The old registry can also be specified by its own configuration file or by
-// flags. The target is the embedded node.
+// The old registry can also be specified by its own configuration file or by flags. The images are imported into a
+// registry with an embedded node.
 func TestImportV1FromElsewhere(t *testing.T) {
 	t.Parallel()
 	o, ctx := startOldRegistry(t), t.Context()
@@ -234,9 +233,8 @@ func requireContainer(t *testing.T, engine []string, image string, img *v1test.I
 	require.Contains(t, must(t, engine, "docker", "run", "--rm", "--network=none", image), helloText)
 }
 
-// An import uses less than 300 MiB, regardless of the layer size. The test
-// imports four layers concurrently, compressed and uncompressed, of
-// ELLIPTICS_IMPORT_MIB MiB each (default 96).
+// An import uses less than 300 MiB, regardless of the layer size. The test imports four layers concurrently,
+// compressed and uncompressed, whose size in MiB is set by ELLIPTICS_IMPORT_MIB (default 96).
 func TestImportV1Memory(t *testing.T) {
 	t.Parallel()
 	const limit = 300 << 20

@@ -26,8 +26,7 @@ type lifeClient struct {
 	undelete func(reference string) (string, error)
 }
 
-// run works until stop is closed. It returns an error if a guarantee is
-// violated.
+// run sends random requests until stop is closed. It returns an error if a guarantee is violated.
 func (c *lifeClient) run(stop chan struct{}) error {
 	for {
 		select {
@@ -92,7 +91,7 @@ func (c *lifeClient) pushBlobs(i *image) bool {
 	return true
 }
 
-// mount tries to mount a blob from another repository, which may not have it.
+// mount tries to mount a blob from another repository, which might not have the blob.
 func (c *lifeClient) mount(b blobSource) bool {
 	from := c.others[c.random.IntN(len(c.others))]
 	a, err := c.do("POST", c.path("blobs", "uploads/?mount="+b.digest+"&from="+from), nil, "")
@@ -189,8 +188,8 @@ func (c *lifeClient) decide() error {
 		a, err := c.do("GET", c.path("manifests", i.digest), nil, "")
 		switch {
 		case err == nil && a.status == http.StatusOK && i.deleting:
-			// Garbage collection completes a deletion that had started removing
-			// the tags.
+			// If a deletion failed after it had started to remove the image's tags, garbage collection completes
+			// that deletion.
 		case err == nil && a.status == http.StatusOK:
 			i.state = there
 		case err == nil && a.status == http.StatusNotFound:

@@ -19,15 +19,15 @@ import (
 )
 
 const (
-	// lifeTime is the default duration of the test. E2E_LIFE=10m selects a long
-	// run, and E2E_LIFE_SEED repeats an earlier one.
+	// lifeTime is the default duration of the test. E2E_LIFE=10m selects a long run, and E2E_LIFE_SEED repeats an
+	// earlier run.
 	lifeTime = 20 * time.Second
 	// lifeRate is the clients' total push rate in bytes per second, and
 	// lifeBytes limits the total bytes.
 	lifeRate  = 3 << 20
 	lifeBytes = 1 << 30
-	// goneTime limits how long garbage collection may take. A manifest, a link,
-	// and a blob wait two grace periods each.
+	// goneTime limits how long garbage collection may take. It removes a manifest, then the repository's link to a
+	// blob, and then the blob, and each step waits for two grace periods.
 	goneTime = 5 * time.Minute
 )
 
@@ -120,8 +120,8 @@ func TestLife(t *testing.T) {
 	}
 }
 
-// marksOf returns the markers of the blobs that a group holds data of, each
-// with the beginning of a record that contains it.
+// marksOf returns the markers (see markPattern) of all blobs whose data is stored in a group. It maps each marker to
+// the beginning of a record that contains the marker.
 func marksOf(node string, group int) (map[string]string, error) {
 	client, err := elliptics.New(elliptics.Config{Remotes: []string{node}, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {

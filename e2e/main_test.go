@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-// given names an existing binary to test instead of building one.
+// given is the path of an existing binary to test. If it is empty, the tests build the program.
 var given = flag.String("program", "", "the program to test, with its absolute path (default: build it)")
 
 // bin is the directory for the programs that the tests build: the registry and
@@ -52,14 +52,13 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
-// hasty is a build of the registry in which an hour lasts one second. See
-// internal/store/timescale.
+// hasty is the name of a build of the registry in which an hour lasts one second. See internal/store/timescale.
 const hasty = "elliptics-registry-hasty"
 
-// firstWithClusters is the oldest version that a cluster can be upgraded from.
+// firstWithClusters is the name of a build of the oldest version that a cluster can be upgraded from.
 const firstWithClusters = "elliptics-registry-fa26b40"
 
-// buildCommit builds the registry of an earlier commit, which needs a clone with the full history.
+// buildCommit builds the registry as of an earlier commit. It needs a Git clone with the full history.
 func buildCommit(commit, name string) error {
 	source, archive := filepath.Join(bin, name+"-source"), filepath.Join(bin, name+".tar")
 	if _, err := output("git", "-C", "..", "archive", "--prefix", filepath.Base(source)+"/", "-o", archive, commit); err != nil {
@@ -88,8 +87,8 @@ func build(module, path string, flags ...string) error {
 	return nil
 }
 
-// tools are programs that distributions do not package in a recent enough
-// version. Each is built on first use.
+// tools holds the build functions of programs that Linux distributions do not package in a recent enough version.
+// Each program is built on first use.
 var tools = map[string]func() error{
 	hasty: sync.OnceValue(func() error {
 		return build("..", "./cmd/elliptics-registry", "-tags", "shorthours", "-o", filepath.Join(bin, hasty))

@@ -20,9 +20,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// film is a recording of a registry's metrics, as Prometheus would have scraped
-// them. Its time is simulated, and the alerts of deploy/monitoring are
-// evaluated on it afterwards.
+// film is a recording of a registry's metrics, as Prometheus would have scraped them. The recording uses simulated
+// time. Afterwards, the alerts of deploy/monitoring are evaluated on the recording.
 type film struct {
 	t       *testing.T
 	address string // the metrics endpoint

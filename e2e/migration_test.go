@@ -42,8 +42,8 @@ func TestImportFromRunningRegistry(t *testing.T) {
 	})
 }
 
-// serveOther starts another registry and returns its address. config is a format for the
-// port and the data directory.
+// serveOther starts another registry and returns its address. The parameter config is a format string for the
+// configuration, with verbs for the port and the data directory.
 func serveOther(t *testing.T, path, name, config string) string {
 	port, file := freePort(t), filepath.Join(t.TempDir(), name)
 	require.NoError(t, os.WriteFile(file, fmt.Appendf(nil, config, port, t.TempDir()), 0o600))
@@ -70,7 +70,7 @@ func checkImport(t *testing.T, source string) {
 	digestOf := func(reference string) string { return strings.TrimSpace(must(t, nil, "crane", "digest", reference)) }
 	key, sbom := filepath.Join(dir, "release"), file("sbom.json", `{"spdxVersion":"SPDX-2.3","packages":[]}`)
 	require.NoError(t, runCosign(t, "generate-key-pair", "--output-key-prefix", key))
-	root := signaturetest.Cases()[0].Sign(t, v1.Descriptor{}).TrustedRoot // cosign would download one otherwise.
+	root := signaturetest.Cases()[0].Sign(t, v1.Descriptor{}).TrustedRoot // otherwise cosign would download a trusted root
 
 	formats := map[string]string{"shop/bundle": "--new-bundle-format=true", "shop/legacy": "--new-bundle-format=false"}
 	for name, format := range formats {

@@ -160,8 +160,8 @@ func pullLayer(p *process, l v1.Descriptor, compare bool) error {
 	return err
 }
 
-// timedPullsEnv is an environment variable with the address of a process, a repository and
-// the digest of a blob. If it is set, this program only runs timePulls.
+// timedPullsEnv names an environment variable that holds the address of a registry, a repository, and the digest of
+// a blob. If the variable is set, the test binary runs timePulls instead of the tests.
 const timedPullsEnv = "E2E_TIMED_PULLS"
 
 // startTimedPulls pulls a blob repeatedly from a separate process, so that the

@@ -63,8 +63,7 @@ func (g *mirrorGuide) client(t *testing.T, name string) string {
 	return file
 }
 
-// staysHere routes every non-local request of child processes to a server that
-// fails the test.
+// staysHere sends all requests that child processes make to other hosts to a local server, which fails the test.
 func staysHere(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		t.Errorf("%s %s leaves this machine", r.Method, r.Host)
@@ -78,7 +77,7 @@ func staysHere(t *testing.T) {
 	t.Setenv("no_proxy", "")
 }
 
-// dockerTakesPaths reports whether the engine accepts a mirror with a path.
+// dockerTakesPaths reports whether the Docker engine accepts a mirror URL that has a path.
 func dockerTakesPaths(t *testing.T) bool {
 	out := must(t, nil, "dockerd", "--version")
 	var major, minor, patch int
@@ -87,8 +86,8 @@ func dockerTakesPaths(t *testing.T) bool {
 	return major > 24 || major == 24 && (minor > 0 || patch >= 8)
 }
 
-// One registry holds its own images and mirrors three upstreams. Each client,
-// configured as in the guide, can use it even while all upstreams are down.
+// One registry holds its own images and mirrors three upstreams. Each client, configured as in the guide, can use
+// this registry even while all upstreams are down.
 func TestMirrorClients(t *testing.T) {
 	port, single := freePort(t), freePort(t)
 	address := "127.0.0.1:" + port
@@ -149,8 +148,7 @@ func TestMirrorClients(t *testing.T) {
 		must(t, nil, "skopeo", "inspect", "docker://"+address+"/docker.io/library/app:1")
 	}
 	t.Run("cold", pull)
-	// For a registry that is not mirrored, containerd falls back to the
-	// original.
+	// For a registry that is not mirrored, containerd falls back to pulling from that registry directly.
 	must(t, nil, "ctr", append(containerd, "images", "pull", "--plain-http", "--hosts-dir", hosts, "--snapshotter", "native", other.addr+"/other/app:1")...)
 	found := must(t, nil, "elliptics-registry", "mirror", "check", "--hosts-dir", hosts, "ghcr.io/fluxcd/app:1")
 	require.Contains(t, found, "has ghcr.io/fluxcd/app:1")
@@ -168,9 +166,8 @@ func TestMirrorClients(t *testing.T) {
 	t.Run("all upstream registries are down", pull)
 }
 
-// BuildKit, configured as in the guide, builds on an image from the mirror,
-// even while Docker Hub is down. BuildKit must be on the PATH, because building
-// it takes longer than all tests.
+// BuildKit, configured as in the guide, builds on an image from the mirror, even while Docker Hub is down. BuildKit
+// must be on the PATH, because compiling BuildKit takes longer than all tests together.
 func TestMirrorBuildKit(t *testing.T) {
 	for _, name := range []string{"buildkitd", "buildctl", "runc"} {
 		if _, err := exec.LookPath(name); err != nil {

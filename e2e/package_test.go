@@ -41,7 +41,8 @@ mount --rbind /dev "$0/root/dev"
 mount -t tmpfs tmpfs "$0/root/run"
 echo ready
 exec cat`, dir)...)
-	stdin, err := cmd.StdinPipe() // closing stdin, at the latest when the test exits, destroys the namespace
+	// The namespace is destroyed when stdin is closed, which happens at the latest when the test exits.
+	stdin, err := cmd.StdinPipe()
 	require.NoError(t, err)
 	stdout, err := cmd.StdoutPipe()
 	require.NoError(t, err)
@@ -90,8 +91,8 @@ func (h *host) serveUnit(m *manager) (*exec.Cmd, string) {
 	return cmd, ln.Addr().String()
 }
 
-// The package is installed, started as by its unit, used for a push and a pull,
-// maintained as by its timers, upgraded, removed, and purged.
+// The test installs the package, starts the registry as its systemd unit would, pushes and pulls an image, and runs
+// the maintenance commands as the timers would. Then it upgrades, removes, and purges the package.
 func TestDebianPackage(t *testing.T) {
 	t.Parallel()
 	deb := distFile(t, "*_"+runtime.GOARCH+".deb")
@@ -123,8 +124,8 @@ func TestDebianPackage(t *testing.T) {
 	require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
 	require.NoError(t, cmd.Wait())
 
-	// An upgrade keeps the edited configuration and the images. It restarts the
-	// running services, and the nodes one at a time.
+	// An upgrade keeps the edited configuration and the images. It restarts the running services. Nodes are
+	// restarted one at a time.
 	h.run("sh", "-ec", `
 echo '# mine' >> /etc/elliptics-registry/config.yml
 mkdir -p /run/systemd/system
@@ -173,7 +174,7 @@ echo '# mine' >> /etc/elliptics-registry/config.yml`)
 // rpmArch maps Go's architecture names to RPM's.
 var rpmArch = map[string]string{"amd64": "x86_64", "arm64": "aarch64"}
 
-// The RPM package has the same contents, and rpm can install it.
+// The RPM package has the same contents as the Debian package, and rpm can install it.
 func TestRPMPackage(t *testing.T) {
 	t.Parallel()
 	pkg := distFile(t, "*."+rpmArch[runtime.GOARCH]+".rpm")

@@ -31,7 +31,7 @@ type process struct {
 	done chan error
 
 	ready    chan string // receives the address once the process is ready
-	replaced atomic.Bool // a later process has better diagnostics for a failed test
+	replaced atomic.Bool // set if a later process replaced this one, whose log is then less useful
 
 	mu  sync.Mutex
 	out bytes.Buffer
@@ -227,8 +227,8 @@ func (p *process) url(path string) string { return "http://" + p.addr + path }
 // lastPort is the last port that freePort has tried.
 var lastPort atomic.Int64
 
-// freePort returns a free port below the ephemeral range, so that it stays free
-// even between a kill and a restart.
+// freePort returns a free port below the ephemeral range, so that the port stays free even between a kill and a
+// restart.
 func freePort(t *testing.T) string {
 	t.Helper()
 	for {

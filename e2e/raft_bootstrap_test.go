@@ -58,9 +58,8 @@ func (w *testbed) alone(m *machine, seed byte) (digest string) {
 	return digest
 }
 
-// Machines start late, in any order, with different seed lists and an
-// unreachable name. They report which machines they are waiting for, and serve
-// once all have started.
+// Machines start at different times and in any order. They have different seed lists, which include an unreachable
+// name. They report which machines they are waiting for, and serve once all have started.
 func TestFormLate(t *testing.T) {
 	t.Parallel()
 	w := newFormed(t, "elliptics-registry", 1)
@@ -143,7 +142,7 @@ func TestFormAroundRegistry(t *testing.T) {
 	w.requireOneCluster()
 	w.requireEverywhere(digest, 100_000)
 
-	// A machine that has lost its disk joins again by the same command.
+	// A machine that has lost its disk joins again when it is started with the same command.
 	w.replaceDisk(0, w.registries[1])
 	w.requireEverywhere(digest, 100_000)
 }
@@ -157,7 +156,8 @@ func TestFormRefuses(t *testing.T) {
 	first, second := w.alone(one, 1), w.alone(two, 2)
 	w.begin(one)
 	w.begin(two)
-	require.Eventually(t, func() bool { // the other machine then waits for it
+	// One of the machines refuses to start. The other machine keeps waiting for it.
+	require.Eventually(t, func() bool {
 		return strings.Contains(one.output()+two.output(), "have images of their own")
 	}, startTimeout, 10*time.Millisecond)
 	one.kill()
@@ -183,8 +183,8 @@ func TestFormRefuses(t *testing.T) {
 	requireBlob(t, one.process, "app", first, 100_000)
 }
 
-// Data that a command stores on a machine that is still waiting for its peers
-// survives when it joins them.
+// A command stores data on a machine that is still waiting for its peers. The data survives when the machine joins
+// them.
 func TestFormDuringImport(t *testing.T) {
 	t.Parallel()
 	w := newFormed(t, "elliptics-registry", 1)
@@ -219,8 +219,8 @@ func TestFormDuringImport(t *testing.T) {
 	}
 }
 
-// A command does not lock the directory of a stopped member, which would
-// prevent the registry from starting.
+// A command does not lock the directory of a stopped member, because the lock would prevent the registry from
+// starting.
 func TestCommandOnStoppedMachine(t *testing.T) {
 	t.Parallel()
 	w := startFormed(t, "elliptics-registry", 1)

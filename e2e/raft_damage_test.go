@@ -15,8 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// flip finds data in a machine's segment files, and changes a byte in its
-// middle.
+// flip finds the given data in a machine's segment files, and changes one byte in the middle of that data.
 func (m *machine) flip(t *testing.T, data []byte) {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(m.data, "*", "*.seg"))
@@ -38,8 +37,8 @@ func (m *machine) flip(t *testing.T, data []byte) {
 	require.Positive(t, found, m.name)
 }
 
-// Pulls and scrub repair a machine's data from another machine, as long as one
-// of the three copies is intact.
+// Both pulls and the "scrub" command repair a machine's data from another machine, as long as one of the three
+// copies is intact.
 func TestDamageOnMachines(t *testing.T) {
 	t.Parallel()
 	w := startFormed(t, "elliptics-registry", 1)
@@ -61,9 +60,8 @@ func TestDamageOnMachines(t *testing.T) {
 	}
 }
 
-// A machine that cannot tell which record it has lost refuses to start, because
-// clients and garbage collection would see a different state on it than on the
-// other machines.
+// A machine that cannot tell which record it has lost refuses to start, because clients and garbage collection would
+// see a different state on this machine than on the other machines.
 func TestUnknownLossOnAMachine(t *testing.T) {
 	t.Parallel()
 	w := startFormed(t, "elliptics-registry", 1)
@@ -100,8 +98,8 @@ func startOnFaultyDisk(t *testing.T) (*testbed, *machine, *faultyDisk) {
 	return w, m, disk
 }
 
-// dropCache makes a machine read its segments from the faulty disk again. FUSE drops the cached pages of a
-// file that is opened.
+// dropCache makes a machine read its segments from the faulty disk again. FUSE drops the cached pages of a file
+// whenever the file is opened.
 func (m *machine) dropCache(t *testing.T) {
 	files, err := filepath.Glob(filepath.Join(m.data, "*", "*.seg"))
 	assert.NoError(t, err)
@@ -113,7 +111,8 @@ func (m *machine) dropCache(t *testing.T) {
 	}
 }
 
-// requireStatus calls work until the second machine's status has all the texts.
+// requireStatus calls the given function repeatedly, until the cluster status on the second machine contains all of
+// the texts.
 func (w *testbed) requireStatus(work func(), texts ...string) {
 	w.t.Helper()
 	require.EventuallyWithT(w.t, func(t *assert.CollectT) {
@@ -125,7 +124,7 @@ func (w *testbed) requireStatus(work func(), texts ...string) {
 	}, 2*time.Minute, 500*time.Millisecond)
 }
 
-// Bad sectors return an error instead of wrong bytes. A machine fetches their
+// Reads of bad sectors fail with an error, rather than returning wrong bytes. The machine then fetches the affected
 // data from its peers.
 func TestBadSectorsOnAMachine(t *testing.T) {
 	t.Parallel()
@@ -149,7 +148,7 @@ func TestBadSectorsOnAMachine(t *testing.T) {
 	w.mustToolOn(0, "fsck", "--digests")
 	w.requireStatus(func() {}, "disk read errors: ", "Any one machine can fail")
 
-	// When every read fails, the status stops counting the machine.
+	// When every read fails, the cluster status no longer counts the machine as working.
 	disk.fail(diskFault{Ops: "read", Match: segments, Errno: syscall.EIO})
 	w.requireStatus(func() {
 		for range 20 {
@@ -164,8 +163,7 @@ func TestBadSectorsOnAMachine(t *testing.T) {
 	disk.unmount()
 }
 
-// The status names a machine whose disk hangs. The machine recovers when the
-// disk does.
+// The cluster status names a machine whose disk hangs. The machine recovers when the disk does.
 func TestHungDiskOnAMachine(t *testing.T) {
 	t.Parallel()
 	for _, op := range []string{"sync", "read"} {

@@ -16,8 +16,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// awayTime is how long clients work while a machine is down. With one-second
-// hours, this exceeds all grace periods.
+// awayTime is how long clients work while a machine is down. In the build in which an hour lasts one second, this
+// exceeds all grace periods.
 const awayTime = 12 * time.Second
 
 // One of three machines is down for a long time. The other two handle pushes,
@@ -48,8 +48,7 @@ func TestMachineDownForLong(t *testing.T) {
 		return out, nil
 	}}
 	c.shared = []blobSource{c.newBlob(100 << 10), c.newBlob(1000)}
-	// work runs the client for d, and until every kind of operation has
-	// succeeded.
+	// work runs the client for at least the duration d, and continues until every kind of operation has succeeded.
 	work := func(d time.Duration) {
 		t.Helper()
 		c.tally = make(tally)

@@ -43,13 +43,13 @@ func pushRunnable(t *testing.T, p *process, repository, tag string) string {
 	return digestOf(manifest)
 }
 
-// With two of three machines off, containerd pulls by digest from the third, and by tag after the
-// operator has opted in.
+// While two of three machines are down, containerd can pull by digest from the third machine. It can also pull by
+// tag, once the operator has opted in.
 func TestContainerdPullsWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	w := startFormed(t, "elliptics-registry", 1)
 	last := w.registries[2]
-	// A push through this machine guarantees that it has applied the changes.
+	// A push through this machine guarantees that the machine has applied the changes.
 	first, second := pushRunnable(t, last.process, "app", "a"), pushRunnable(t, last.process, "app", "b")
 	pushRunnable(t, last.process, "app", "c")
 	w.awaitComplete()

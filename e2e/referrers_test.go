@@ -35,7 +35,7 @@ func TestReferrersByEightAtOnce(t *testing.T) {
 	name := p.addr + "/referrers/image:1"
 	must(t, nil, "crane", "push", imageTar(t), name)
 	dir := t.TempDir()
-	program(t, "oras") // build it before the concurrent calls
+	program(t, "oras") // build oras before the concurrent calls
 	var g errgroup.Group
 	for i := range attached {
 		file := filepath.Join(dir, fmt.Sprint("report-", i))

@@ -45,8 +45,8 @@ func (m *manager) notice() string {
 	return string(b[:n])
 }
 
-// start runs the program like a unit of Type=notify. If ln is not nil, it is
-// passed by socket activation.
+// start runs the program like a unit of Type=notify. If ln is not nil, the listener is passed to the program by
+// socket activation.
 func (m *manager) start(ln *net.TCPListener, args ...string) *exec.Cmd {
 	m.t.Helper()
 	return m.startIn(nil, ln, append([]string{program(m.t, "elliptics-registry")}, args...)...)

@@ -125,8 +125,7 @@ func TestExampleGitHubActions(t *testing.T) {
 	require.ErrorContains(t, publish(), "denied", "the rules name acme/shop")
 }
 
-// tunnel starts an HTTPS proxy that connects every address to the test's
-// issuer.
+// tunnel starts an HTTPS proxy that connects every requested address to the test's OIDC issuer.
 func tunnel(t *testing.T, to *oidctest.Issuer) string {
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		server, err := to.Dial(r.Context(), "tcp", r.Host)

@@ -13,8 +13,8 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// barrier blocks a registry's traffic to nodes, starting at the first data that
-// contains all of a set of strings.
+// barrier blocks the traffic from a registry to the nodes. It starts to block when it sees data that contains every
+// string in a given set.
 type barrier struct {
 	reached chan struct{} // closed once every link is blocked
 	open    func()
@@ -86,8 +86,8 @@ func TestOldImageIsDeletedElsewhere(t *testing.T) {
 	var both sync.WaitGroup
 	defer both.Wait()
 
-	// The push reaches nodes 1 and 2, a majority. If the deletion writes anything about
-	// the second image, it reaches node 3.
+	// The push reaches nodes 1 and 2, a majority. If the deletion writes anything about the second image, that write
+	// reaches node 3.
 	write := []string{"tag:app:latest", third.hex()}
 	push, rest := stopAt(write, links[0][0], links[0][1]), stopAt(write, links[0][2])
 	defer push.open()

@@ -17,7 +17,8 @@ import (
 type link struct {
 	addr   string
 	target string
-	tap    atomic.Pointer[func(data []byte)] // sees the registry's data before the node receives it
+	// tap is called with the data that the registry sends, before the node receives that data.
+	tap atomic.Pointer[func(data []byte)]
 
 	mu      sync.Mutex
 	state   linkState
@@ -28,7 +29,7 @@ type link struct {
 type linkState struct {
 	delay  time.Duration // in each direction
 	cut    bool          // existing connections are closed, and new ones refused
-	silent bool          // all data is held back until this is cleared
+	silent bool          // all data is held back until this field is cleared
 }
 
 func newLink(t *testing.T, target string) *link {
@@ -47,8 +48,8 @@ func (l *link) listen(t *testing.T) *link {
 	return l
 }
 
-// accept listens on a new address, and routes each connection to the link that
-// choose returns. A nil link refuses the connection.
+// accept listens on a new address, and routes each connection to the link that the caller's function returns. If the
+// function returns nil, the connection is refused.
 func accept(t *testing.T, choose func(net.Conn) *link) (addr string) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.2:0")
@@ -120,7 +121,7 @@ type packet struct {
 	due  time.Time
 }
 
-// carry forwards data from one end to the other, until either closes.
+// carry forwards data from one connection to the other, until either connection is closed.
 func (l *link) carry(to, from net.Conn, tap *atomic.Pointer[func([]byte)]) {
 	packets := make(chan packet, 256)
 	go func() {

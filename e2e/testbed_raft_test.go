@@ -37,7 +37,8 @@ func startFormed(t *testing.T, name string, seed uint64) *testbed {
 func newFormed(t *testing.T, name string, seed uint64) *testbed {
 	t.Helper()
 	w := newTestbed(t, name, seed)
-	w.deck, w.skew = slices.Concat(deck, formedDeck), 25*time.Second // so two clocks stay within the allowed minute
+	// Limit each clock's offset, so that any two clocks differ by less than the minute that a cluster allows.
+	w.deck, w.skew = slices.Concat(deck, formedDeck), 25*time.Second
 	secret := filepath.Join(t.TempDir(), "secret")
 	require.NoError(t, os.WriteFile(secret, []byte(must(t, nil, name, "cluster", "secret")), 0o600))
 	listen := make([]string, len(w.registries))
@@ -62,9 +63,8 @@ func newFormed(t *testing.T, name string, seed uint64) *testbed {
 	return w
 }
 
-// caller returns the machine that opened a connection, or -1 if it has exited.
-// All machines share one IP address, so it asks the kernel which process owns
-// the other end.
+// caller returns the machine that opened a connection, or -1 if that machine has exited. All machines share one IP
+// address, so the method asks the kernel which process owns the other end.
 func (w *testbed) caller(c net.Conn) int {
 	hex := func(a net.Addr) string {
 		ip := a.(*net.TCPAddr).IP.To4()
@@ -86,7 +86,7 @@ func (w *testbed) caller(c net.Conn) int {
 	return -1
 }
 
-// member is a machine's entry in the output of cluster status.
+// member is a machine's entry in the output of "cluster status".
 type member struct {
 	Name                   string
 	Leads, Votes, Complete bool
@@ -94,8 +94,7 @@ type member struct {
 	Error                  string
 }
 
-// members returns the cluster's members as seen by one machine, or nil if it
-// cannot tell.
+// members returns the cluster's members as seen by one machine, or nil if that machine cannot report them.
 func (w *testbed) members(of int) []member {
 	out, status := w.tool(of, "cluster", "status", "--json")
 	var s struct {

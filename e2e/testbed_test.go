@@ -62,11 +62,10 @@ type machine struct {
 }
 
 const (
-	// clocked is a build of the program with an adjustable clock. See
-	// tools/clock.
+	// clocked is the name of a build of the program with an adjustable clock. See tools/clock.
 	clocked         = "elliptics-registry-clocked"
 	clockOffset     = "CLOCK_OFFSET"
-	maximumSkew     = 4 * time.Minute // so two clocks stay within the allowed ten minutes
+	maximumSkew     = 4 * time.Minute // keeps any two clocks within the allowed difference of ten minutes
 	immutablePrefix = "v"
 
 	// unanswered is a command's exit status when a group did not respond.
@@ -121,7 +120,7 @@ func (w *testbed) config(nodes []string, groups ...int) string {
 		strings.Join(nodes, ", "), strings.Trim(strings.ReplaceAll(fmt.Sprint(groups), " ", ", "), "[]"))))
 }
 
-// withReleases adds the rule for the immutable tags of an arena to a configuration file.
+// withReleases adds a rule to a configuration file that makes the release tags of an arena immutable.
 func withReleases(t *testing.T, file string) string {
 	t.Helper()
 	f, err := os.OpenFile(file, os.O_APPEND|os.O_WRONLY, 0)
@@ -150,7 +149,7 @@ func (w *testbed) start(machines ...*machine) {
 	}
 }
 
-// begin starts the process of a machine, and does not wait for it.
+// begin starts the process of a machine, and does not wait until the process is ready.
 func (w *testbed) begin(m *machine) {
 	w.t.Helper()
 	ready := registryLine
@@ -202,8 +201,7 @@ func exitStatus(err error) int {
 	return -1
 }
 
-// deck lists every kind of fault. Those that expose bugs only with lucky timing
-// appear several times.
+// deck lists every kind of fault. Faults that expose bugs only with lucky timing appear several times.
 var deck = []string{
 	"a registry is killed", "a registry is frozen", "a registry is frozen", "a registry is frozen",
 	"a node is killed", "a node is frozen", "two nodes are killed", "all is killed",
@@ -211,8 +209,8 @@ var deck = []string{
 	"a disk is replaced", "a clock is set", "a clock is set", "garbage is collected", "garbage is collected",
 }
 
-// breakFor injects faults one after another. Each fault is fully determined by
-// the seed and its number.
+// breakFor injects faults one after another. Each fault is fully determined by the seed and by the fault's sequence
+// number.
 func (w *testbed) breakFor(duration time.Duration) {
 	for end := time.Now().Add(duration); time.Now().Before(end); w.broken++ {
 		cards := slices.Clone(w.deck)
@@ -269,7 +267,7 @@ func (w *testbed) breakSomething(kind string, plan *rand.Rand) {
 		m := w.all()[plan.IntN(len(w.all()))]
 		m.skew = time.Duration(plan.Int64N(int64(2*w.skew))) - w.skew
 		w.kill(0, m)
-	case "garbage is collected": // runs in the background, because it takes a while
+	case "garbage is collected": // runs in the background, because a collection takes a while
 		w.collections.Go(func() {
 			if out, status := w.tool(r, "garbage-collect"); status != 0 && status != unanswered {
 				w.t.Errorf("garbage-collect: status %d: %s", status, out)
@@ -313,7 +311,7 @@ func (w *testbed) disturb(pause time.Duration, s linkState, links ...*link) {
 	}
 }
 
-// replaceDisk gives a node an empty disk, and waits until it is backfilled.
+// replaceDisk gives a node an empty disk, and waits until the disk is backfilled.
 func (w *testbed) replaceDisk(pause time.Duration, node *machine) {
 	node.kill()
 	require.NoError(w.t, os.RemoveAll(node.data))
@@ -328,9 +326,10 @@ func (w *testbed) replaceDisk(pause time.Duration, node *machine) {
 	w.awaitBackfill(before)
 }
 
-// wipeRecords makes a node lose its records, keep its ids, and return at once. Another node has
-// missed the latest writes, and the only node that has them is down for a while, so a registry
-// that counts the wiped node returns stale data.
+// wipeRecords tests that a node without its records does not count towards a quorum. First, the node named stale is
+// stopped, so that it misses the latest writes. Then the node named current, which has these writes, is stopped for
+// a while. The remaining node loses its records but keeps its ids, and restarts immediately, together with the stale
+// node. A registry that counted the wiped node would now return stale data.
 func (w *testbed) wipeRecords(node, stale, current *machine, pause time.Duration) {
 	files, err := filepath.Glob(filepath.Join(node.data, "group-*", "ids"))
 	require.NoError(w.t, err)
@@ -401,8 +400,8 @@ func (w *testbed) heal() {
 	}
 }
 
-// passDay kills all processes, as a power failure would, restarts them a
-// simulated day later, and collects garbage.
+// passDay kills all processes, as a power failure would. It restarts them with clocks that are one day later, and
+// then collects garbage.
 func (w *testbed) passDay() {
 	w.t.Helper()
 	if !w.clocks {

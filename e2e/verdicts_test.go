@@ -27,13 +27,13 @@ import (
 type placement int
 
 const (
-	asUsual      placement = iota // where the verifier of its format looks
-	onChildOnly                   // attached as usual, but the image's unsigned index is verified
+	asUsual      placement = iota // where the verifier for the signature's format looks for it
+	onChildOnly                   // attached as usual, but the test verifies the image's unsigned index
 	inWrongPlace                  // under a tag in which the verifier expects no such signature
 )
 
-// The web page calls a signature verified only if cosign or notation accepts it, and
-// rejects a signature that they accept only in the cases that are marked Stricter.
+// The web page shows a signature as verified only if cosign or notation accepts the signature. The page may reject a
+// signature that these tools accept, but only in the test cases that set Stricter.
 func TestVerdictsAgreeWithCosignAndNotation(t *testing.T) {
 	t.Parallel()
 	type trial struct {

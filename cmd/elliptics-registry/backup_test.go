@@ -40,10 +40,9 @@ type tagWrite struct {
 	begun, end time.Time     // when the request started and finished
 }
 
-// wrongTags checks that values is a state that existed at some instant between
-// begun and end, given that each write takes effect at one instant during its
-// request. It returns nil if so, and otherwise the smallest set of tags that
-// disagree.
+// wrongTags checks that the given tag values all existed together at some instant between begun and end. It assumes
+// that each write takes effect at one instant during its request. It returns nil if there is such an instant.
+// Otherwise, it returns the smallest set of tags that have the wrong value at any one instant.
 func wrongTags(history map[string][]tagWrite, values map[string]digest.Digest, begun, end time.Time) (wrong []string) {
 	at := func(tag string, moment time.Time) bool {
 		value, writes := values[tag], history[tag]
@@ -264,8 +263,7 @@ func TestBackupWhileClientsPush(t *testing.T) {
 	t.Logf("%d snapshots of %d changes of %d tags", len(snapshots), changes, len(history))
 }
 
-// openRunning opens the image store of the registry running in dir, the same
-// way as export does.
+// openRunning opens the image store of the registry running in dir, the same way as the "export" command does.
 func openRunning(t *testing.T, dir string) *images.Store {
 	t.Helper()
 	settings, err := config.Default(filepath.Join(dir, "data"))

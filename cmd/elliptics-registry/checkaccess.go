@@ -16,7 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
-// permission is the JSON output of check-access for an action.
+// permission is the JSON output of "check-access" for an action.
 type permission struct {
 	Action  policy.Action `json:"action"`
 	Allowed bool          `json:"allowed"`
@@ -103,8 +103,8 @@ clients without a login. A token may permit less than its user's rules.`,
 	return cmd
 }
 
-// whyLoginFails returns why the configuration rules out a login by a user, or "" if it
-// does not. The users of token servers and issuers are not known here.
+// whyLoginFails returns why the configuration rules out a login by a user, or "" if it does not. The users of token
+// servers and issuers cannot be checked here.
 func whyLoginFails(c *config.Config, user string) (string, error) {
 	issuer, _, hasIssuer := strings.Cut(user, ":")
 	switch {
@@ -143,7 +143,7 @@ func overridingSettings(c *config.Config, mirrored bool, list []permission) (not
 	return notes
 }
 
-// refuseGroup returns an error for a group in place of a user.
+// refuseGroup returns an error if the argument that should name a user names a group instead.
 func refuseGroup(s *config.Settings, name string) error {
 	group, isGroup := strings.CutPrefix(name, "group:")
 	members, known := s.Config.Policy.Groups[group]
@@ -158,8 +158,8 @@ func refuseGroup(s *config.Settings, name string) error {
 	return cli.Usagef("%s is a group, not a user; give one of its members: %s", name, strings.Join(members, ", "))
 }
 
-// permissions returns the user's permission for each action. Without rules, every authenticated
-// user may do everything except admin.
+// permissions returns the user's permission for each action. Without rules, every authenticated user has every
+// permission except "admin".
 func permissions(s *config.Settings, user policy.User, repository string) (list []permission) {
 	for _, action := range []policy.Action{policy.Pull, policy.Push, policy.Delete, policy.Admin} {
 		p := permission{Action: action, Rules: slices.Concat([]string{}, s.Policy.Access.Permits(user, repository, action))}

@@ -62,7 +62,7 @@ command. "serve" exits with 2 for a bad configuration.`,
 					return fmt.Errorf("%s: %w", file, err)
 				}
 			}
-			found := "" // Print this after "ok", which is printed only when nothing can fail any more.
+			found := "" // printed after "ok", which must wait until no check can fail any more
 			if connect {
 				ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
 				defer cancel()

@@ -14,7 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
-// check-config --connect finds problems that are not visible in the file alone.
+// "check-config --connect" finds problems that are not visible in the file alone.
 func TestCheckConfigConnects(t *testing.T) {
 	c := ellipticstest.Start(t, 1, 2, 3)
 	write := func(elliptics string) string {
@@ -53,9 +53,8 @@ func TestCheckConfigConnects(t *testing.T) {
 	require.ErrorContains(t, err, "holds groups [1], but not group 2")
 }
 
-// check-config rejects every configuration that serve rejects before opening
-// the storage, with the same message. Scripts rely on the exit statuses: 1 from
-// check-config and 2 from serve.
+// "check-config" rejects every configuration that "serve" rejects before it opens the storage, and prints the same
+// message. Scripts rely on the exit statuses: 1 from "check-config" and 2 from "serve".
 func TestCheckConfigRefusesAsServe(t *testing.T) {
 	dir := t.TempDir()
 	data := filepath.Join(dir, "data")
@@ -96,9 +95,8 @@ func TestCheckConfigRefusesAsServe(t *testing.T) {
 	require.Equal(t, cli.StatusUsage, runCommand(t, "serve", "--config", bad).status)
 }
 
-// check-config also rejects settings that serve accepts but that are almost
-// certainly mistakes. Each error gives the line number, whichever package
-// detects it.
+// "check-config" also rejects settings that "serve" accepts but that are almost certainly mistakes. Each error gives
+// the line number, whichever package detects the error.
 func TestCheckConfigNamesLines(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "config.yml")
 	for text, want := range map[string]string{
@@ -113,7 +111,7 @@ func TestCheckConfigNamesLines(t *testing.T) {
 	}
 }
 
-// check-config reads the password and key files.
+// "check-config" reads the password and key files.
 func TestCheckConfigReadsKeysAndPasswords(t *testing.T) {
 	dir := t.TempDir()
 	file := func(name, text string) string {
@@ -143,7 +141,7 @@ func TestCheckConfigReadsKeysAndPasswords(t *testing.T) {
 	require.NoDirExists(t, filepath.Join(dir, "data"))
 }
 
-// check-config also prints the warnings that serve would only log at startup.
+// "check-config" also prints the warnings that "serve" would only log at startup.
 func TestCheckConfigWarnsOfPasswords(t *testing.T) {
 	passwords := filepath.Join(t.TempDir(), "htpasswd")
 	require.NoError(t, os.WriteFile(passwords, []byte("a:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i\nbert\n"), 0o600))

@@ -52,7 +52,7 @@ While the cluster has a quorum, use cluster remove instead.`,
 	return cmd
 }
 
-// describeRecovery returns the report of cluster recover.
+// describeRecovery returns the report that "cluster recover" prints.
 func describeRecovery(dir string, r cluster.Recovery, dryRun bool) string {
 	var b strings.Builder
 	if dryRun {

@@ -73,8 +73,8 @@ func clusterStatusCommand() *cobra.Command {
 	return cmd
 }
 
-// waitToStop returns the first status in which a machine can be stopped safely. It also waits for a local
-// registry that is still starting.
+// waitToStop polls the cluster status until the given machine can be stopped safely, and returns that status. If the
+// local registry is still starting, it waits for that registry too.
 func waitToStop(ctx context.Context, control cluster.Control, machine string, timeout time.Duration) (cluster.Status, error) {
 	for deadline := time.Now().Add(timeout); ; {
 		s, err := control.Status(ctx)

@@ -13,8 +13,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// documents calls f for each documentation file, and for each script or unit
-// file that runs the program.
+// documents calls f for each documentation file, and for each script or unit file that runs the program.
 func documents(t *testing.T, f func(path, text string)) {
 	t.Helper()
 	const root = "../.."

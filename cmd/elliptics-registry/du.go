@@ -16,21 +16,20 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
 
-// spaceReport is the JSON output of du.
+// spaceReport is the JSON output of "du".
 type spaceReport struct {
 	Repositories []gc.Space `json:"repositories"`
 	Total        gc.Space   `json:"total"`
-	// Garbage is data that will be removed; absent if du is limited to some
-	// repositories.
+	// Garbage describes the data that will be removed. It is absent if "du" is limited to some repositories.
 	Garbage *gc.Garbage `json:"garbage,omitempty"`
-	// FreeBy is when the space of everything deleted or unused will be free;
-	// absent if there is none.
+	// FreeBy is the time by which the space of all deleted or unused data will be free. It is absent if there is no
+	// such data.
 	FreeBy *time.Time `json:"free_by,omitempty"`
-	// Unfinished are uploads that clients can still continue, oldest first;
-	// absent if du is limited to some repositories.
+	// Unfinished lists the uploads that clients can still continue, oldest first. It is absent if "du" is limited to
+	// some repositories.
 	Unfinished []gc.UnfinishedUpload `json:"unfinished_uploads,omitempty"`
-	// Mirrored are the images of other registries; absent if there are none, or
-	// if du is limited to some repositories.
+	// Mirrored describes the images that are cached from other registries. It is absent if there are no such images,
+	// or if "du" is limited to some repositories.
 	Mirrored *mirroredSpace `json:"mirrored,omitempty"`
 	// Quotas are the quotas that apply to the listed repositories, the fullest first.
 	Quotas []gc.QuotaUsage `json:"quotas,omitempty"`
@@ -167,7 +166,7 @@ func printSpace(w io.Writer, r *spaceReport, unique bool) error {
 	return nil
 }
 
-// maxPrintedQuotas limits the text output, since one rule can give every repository a quota.
+// maxPrintedQuotas limits the number of quotas in the text output, since one rule can give every repository a quota.
 const maxPrintedQuotas = 20
 
 func printQuotas(w io.Writer, list []gc.QuotaUsage) {
@@ -187,7 +186,7 @@ func printQuotas(w io.Writer, list []gc.QuotaUsage) {
 	}
 }
 
-// maxUnfinished limits the listed uploads.
+// maxUnfinished limits the number of unfinished uploads that are listed.
 const maxUnfinished = 10
 
 // printUnfinished lists unfinished uploads, oldest first.

@@ -76,7 +76,7 @@ var defaultRemote = "127.0.0.1:1025:2"
 // target is the cluster that a command uses.
 type target struct {
 	client    *elliptics.Client
-	groups    []uint32 // nil: all groups
+	groups    []uint32 // nil means all groups
 	namespace string
 	close     func() error
 }
@@ -177,8 +177,8 @@ func (f *storeFlags) connectTo(remotes []string) (*target, error) {
 	return &target{client: n, close: n.Close}, nil
 }
 
-// openStorage opens a registry's storage. If the embedded node is not running, openStorage runs it
-// until the command ends.
+// openStorage opens a registry's storage. If the embedded node is not running, openStorage runs the node until the
+// command ends.
 func (f *storeFlags) openStorage(cmd *cobra.Command, settings *config.Settings, groups []uint32, namespace string) (*target, error) {
 	section := settings.Config.Log
 	section.Level = "error" // the command's own error reports unreachable nodes
@@ -194,7 +194,7 @@ func (f *storeFlags) openStorage(cmd *cobra.Command, settings *config.Settings, 
 	return &target{client: s.Client, groups: groups, namespace: namespace, close: s.Close}, nil
 }
 
-// run wraps a function that needs a connected client as a command.
+// run turns a function that needs a connected client into the body of a command.
 func (f *storeFlags) run(do func(cmd *cobra.Command, n *elliptics.Client, s *elliptics.Session, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		store, s, err := f.open(cmd)
@@ -228,7 +228,7 @@ func (f *storeFlags) table(w io.Writer, header string) *table {
 	return t
 }
 
-// row prints the document in JSON, or the cells as text.
+// row prints one row: the document if JSON was requested, and otherwise the cells as text.
 func (t *table) row(document any, format string, cells ...any) error {
 	if t.json != nil {
 		return t.json.Encode(document)

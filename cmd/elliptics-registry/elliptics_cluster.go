@@ -21,7 +21,7 @@ var categories = map[string]wire.MonitorCategories{
 	"stats": wire.MonitorStats, "procfs": wire.MonitorProcFS, "top": wire.MonitorTop, "all": wire.MonitorAll,
 }
 
-// statDocument is what stat prints for each server.
+// statDocument is what "elliptics stat" prints for each server.
 type statDocument struct {
 	Remote     string          `json:"remote"`
 	Statistics json.RawMessage `json:"statistics"`
@@ -61,8 +61,8 @@ in "statistics".`,
 	return cmd
 }
 
-// eachServer calls do for every connected server. The returned error also names the servers that
-// are not connected.
+// eachServer calls the given function for every connected server. The returned error also names the servers that are
+// not connected.
 func eachServer(n *elliptics.Client, do func(elliptics.RemoteStatus) error) error {
 	var errs []error
 	for _, r := range n.Remotes() {
@@ -75,7 +75,7 @@ func eachServer(n *elliptics.Client, do func(elliptics.RemoteStatus) error) erro
 	return errors.Join(errs...)
 }
 
-// routeDocument is what routes prints in JSON for each backend.
+// routeDocument is what "elliptics routes" prints in JSON for each backend.
 type routeDocument struct {
 	Remote      string  `json:"remote"`
 	Connected   bool    `json:"connected"`
@@ -87,7 +87,7 @@ type routeDocument struct {
 	Error       string  `json:"error,omitempty"`
 }
 
-// ownerDocument is what routes KEY prints in JSON for each group.
+// ownerDocument is what "elliptics routes KEY" prints in JSON for each group.
 type ownerDocument struct {
 	ID      string `json:"id"`
 	Group   uint32 `json:"group"`
@@ -152,8 +152,8 @@ func (f *storeFlags) owners(cmd *cobra.Command, s *elliptics.Session, key ellipt
 	return errors.Join(append(errs, t.end())...)
 }
 
-// shareOfKeys returns the share of its group's ring that each backend owns: from
-// each of its IDs to the next ID of any backend.
+// shareOfKeys returns, for each backend, the fraction of its group's ring that the backend owns. A backend owns the
+// range from each of its IDs up to the next ID of any backend in the group.
 func shareOfKeys(remotes []elliptics.RemoteStatus) map[elliptics.BackendRef]float64 {
 	type place struct {
 		id    elliptics.Key
@@ -245,11 +245,11 @@ func (f *storeFlags) backendsCommand() *cobra.Command {
 
 const backendHeader = "SERVER\tBACKEND\tGROUP\tSTATE\tWRITES\tDEFRAGMENTATION\tLAST START\tSTART ERROR"
 
-// backendDocument is the JSON output of the command backends and its subcommands.
+// backendDocument is the JSON output of "elliptics backends" and its subcommands.
 type backendDocument struct {
 	Remote          string      `json:"remote"`
 	Backend         uint32      `json:"backend"`
-	Group           json.Number `json:"group,omitempty"` // missing if disabled
+	Group           json.Number `json:"group,omitempty"` // absent if the backend is disabled
 	State           string      `json:"state"`
 	ReadOnly        bool        `json:"read_only"`
 	Defragmentation string      `json:"defragmentation"`

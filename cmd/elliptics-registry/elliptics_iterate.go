@@ -13,7 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
-// entryDocument is what iterate prints in JSON for each record.
+// entryDocument is what "elliptics iterate" prints in JSON for each record.
 type entryDocument struct {
 	ID          string `json:"id"`
 	Group       uint32 `json:"group"`
@@ -76,7 +76,7 @@ those that were never committed are listed with --uncommitted only.`,
 					if err := t.row(doc, "%s\t%d\t%d\t%s\t%d\t%s\t%d", doc.ID, g, e.Size, doc.Timestamp, e.UserFlags, doc.Server, doc.Backend); err != nil {
 						return err
 					}
-					if t.text != nil && listed%100 == 0 { // show a long list while it grows
+					if t.text != nil && listed%100 == 0 { // flush regularly, so that a long list appears gradually
 						if err := t.text.Flush(); err != nil {
 							return err
 						}

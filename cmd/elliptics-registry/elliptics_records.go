@@ -19,10 +19,10 @@ import (
 // pieceSize is how much of a record is transferred per request, in bytes.
 const pieceSize = 4 << 20
 
-// maxInput limits input of unknown length, in bytes.
+// maxInput is the maximum size, in bytes, of an input whose length is not known in advance.
 const maxInput = 64 << 20
 
-// recordDocument is what read prints in JSON.
+// recordDocument is what "elliptics read" prints in JSON.
 type recordDocument struct {
 	ID        string `json:"id"`
 	Group     uint32 `json:"group"`
@@ -75,8 +75,8 @@ user flags, and encodes the data in base64.`,
 	return cmd
 }
 
-// part returns the size of the next request. done is the number of bytes read so far, and size is
-// the number of bytes wanted, or 0 for the entire record.
+// part returns the size of the next read request. The parameter done is the number of bytes read so far. The
+// parameter size is the number of bytes wanted, or 0 for the entire record.
 func part(done, size uint64) uint64 {
 	if size == 0 {
 		return pieceSize
@@ -84,7 +84,8 @@ func part(done, size uint64) uint64 {
 	return min(pieceSize, size-done)
 }
 
-// copyRecord writes a record to w: the piece that was already read (first), and then the remaining pieces.
+// copyRecord writes a record to w. It writes the first piece, which the caller has already read, and then reads and
+// writes the remaining pieces.
 func copyRecord(ctx context.Context, s *elliptics.Session, key elliptics.Key, w io.Writer, first *elliptics.Record, offset, size uint64) error {
 	r, done := first, uint64(0)
 	for {
@@ -149,7 +150,8 @@ read until all are written.`,
 	return cmd
 }
 
-// source returns the FILE argument, or the standard input, and its length.
+// source opens the input of a command, which is the FILE argument or else the standard input. It also returns the
+// length of the input.
 func source(cmd *cobra.Command, args []string) (io.ReadCloser, uint64, error) {
 	if len(args) == 0 || args[0] == "-" {
 		data, err := io.ReadAll(io.LimitReader(cmd.InOrStdin(), maxInput+1))
@@ -176,7 +178,7 @@ func source(cmd *cobra.Command, args []string) (io.ReadCloser, uint64, error) {
 	return file, uint64(info.Size()), nil
 }
 
-// resultDocument is what write and lookup print in JSON for each group.
+// resultDocument is what "elliptics write" and "elliptics lookup" print in JSON for each group.
 type resultDocument struct {
 	ID        string `json:"id"`
 	Group     uint32 `json:"group"`
@@ -248,7 +250,7 @@ the record. An empty record counts as missing, although it can be read.`,
 	return cmd
 }
 
-// removedDocument is what remove prints in JSON for each record.
+// removedDocument is what "elliptics remove" prints in JSON for each record.
 type removedDocument struct {
 	Removed string `json:"removed"`
 }

@@ -45,7 +45,7 @@ const exportExamples = `  elliptics-registry export images
   elliptics-registry export week2.tar --since week1.tar
   elliptics-registry export rescued --data /var/lib/elliptics --group 2`
 
-// exportFlags are the flags of export.
+// exportFlags are the flags of "export".
 type exportFlags struct {
 	settings   settingsFlags
 	report     cli.ReportFlags
@@ -114,7 +114,7 @@ func (f *exportFlags) run(cmd *cobra.Command, destination string, repositories [
 	})
 }
 
-// load loads the settings, with the groups to read.
+// load loads the settings, and selects the groups that the export reads.
 func (f *exportFlags) load() (*config.Settings, error) {
 	f.settings.findInstalled()
 	settings, err := f.settings.load()
@@ -195,8 +195,8 @@ func printExported(w io.Writer, r *backup.ExportReport, quiet bool) {
 	}
 }
 
-// withReplicas runs a read-only tool on the images of a registry, which need not be
-// running or even able to start. It tolerates missing groups.
+// withReplicas runs a read-only tool on the images of a registry, which need not be running or even able to start.
+// Some of the registry's groups may be missing.
 func withReplicas(cmd *cobra.Command, settings *config.Settings, tool func(*images.Store, *tokens.Store) error) (err error) {
 	limitMemory(toolMemoryLimit)
 	ctx := cmd.Context()

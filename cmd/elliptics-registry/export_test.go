@@ -98,7 +98,7 @@ func TestExport(t *testing.T) {
 	require.Contains(t, r.message(t), "unknown repository")
 }
 
-// Export recovers everything from the last of three replicas.
+// "export" recovers everything even if only one of three replicas is left.
 func TestExportOfOneReplica(t *testing.T) {
 	file := stored(t, "[1, 2, 3]", func(p *pusher) { p.image("shop/app", "1.0", "anna", strings.Repeat("the app ", 100_000), nil) })
 	data := filepath.Join(filepath.Dir(file), "data")
@@ -119,8 +119,7 @@ func TestExportOfOneReplica(t *testing.T) {
 	}
 }
 
-// Export recovers the remaining images of a registry that no longer starts
-// because a segment file is lost.
+// "export" recovers the remaining images of a registry that no longer starts because a segment file is lost.
 func TestExportOfALostSegment(t *testing.T) {
 	file := stored(t, "[1]", func(p *pusher) {
 		p.image("shop/app", "1.0", "anna", "the app", nil)

@@ -14,9 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
 
-// rewriteFuture is fsck --rewrite-future. It refuses to run if a registry is
-// running: its embedded node is in use, or it has collected garbage in the last
-// 40 minutes.
+// rewriteFuture implements "fsck --rewrite-future". It refuses to run while a registry is running. A registry counts
+// as running if its embedded node is in use, or if it has collected garbage in the last 40 minutes.
 func (f *repairFlags) rewriteFuture(cmd *cobra.Command, flags *settingsFlags) error {
 	settings, err := flags.loadExisting()
 	if err != nil {
@@ -36,8 +35,8 @@ func (f *repairFlags) rewriteFuture(cmd *cobra.Command, flags *settingsFlags) er
 	})
 }
 
-// requireStoppedRegistries returns an error if a registry on the cluster has
-// recently collected garbage: it would continue to write with the wrong clock.
+// requireStoppedRegistries returns an error if a registry on the cluster has recently collected garbage. Such a
+// registry is probably still running, and would continue to write with the wrong clock.
 func requireStoppedRegistries(ctx context.Context, s *backend.Storage) error {
 	records := s.Store()
 	store, err := images.New(records, images.Options{})

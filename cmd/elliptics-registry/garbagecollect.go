@@ -16,7 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
-// collectReport is what garbage-collect reports in JSON.
+// collectReport is what "garbage-collect" reports in JSON.
 type collectReport struct {
 	DryRun      bool      `json:"dry_run"`
 	Now         bool      `json:"now"`
@@ -24,22 +24,22 @@ type collectReport struct {
 	Ended       time.Time `json:"ended"`
 	Complete    bool      `json:"complete"`
 	Expired     int       `json:"expired"`     // tags and untagged manifests deleted by retention rules
-	Notes       int       `json:"notes"`       // reviews that were due
+	Notes       int       `json:"notes"`       // queued checks for references ("reviews") that were due
 	Memberships int       `json:"memberships"` // blobs removed from a repository
 	Blobs       int       `json:"blobs"`
 	Bytes       int64     `json:"bytes"` // the size of the removed blobs
 	Manifests   int       `json:"manifests"`
 	Forgotten   int       `json:"forgotten"` // deleted manifests that can no longer be restored
 	Uploads     int       `json:"uploads"`
-	Chunks      int       `json:"chunks"`    // removed from the trash
-	Condemned   int       `json:"condemned"` // unreferenced, to be removed after a grace period
-	Young       int       `json:"young"`     // too recent, to be checked again
+	Chunks      int       `json:"chunks"`    // chunks removed from the trash
+	Condemned   int       `json:"condemned"` // unreferenced objects, to be removed after a grace period
+	Young       int       `json:"young"`     // objects that changed too recently, and are checked again later
 
-	// Retention lists the first maxExpired images deleted by retention rules.
+	// Retention lists the images that retention rules deleted, up to maxExpired of them.
 	Retention []gc.Expired `json:"retention"`
 
-	Waiting int       `json:"waiting"` // reviews that are not due yet
-	First   time.Time `json:"first"`   // when the first waiting review is due
+	Waiting int       `json:"waiting"` // queued checks that are not due yet
+	First   time.Time `json:"first"`   // when the first of the waiting checks is due
 	Last    time.Time `json:"last"`
 	// FreeBy is when the disk space of everything deleted will be free.
 	FreeBy *time.Time `json:"free_by,omitempty"`
@@ -53,16 +53,16 @@ type collectReport struct {
 
 const maxExpired = 10_000
 
-// collectItem is a decision of garbage-collect.
+// collectItem describes what "garbage-collect" decided to do with one object.
 type collectItem struct {
-	Done  string     `json:"done"` // removed, condemned, kept
+	Done  string     `json:"done"` // "removed", "condemned" (to be removed after a grace period), or "kept"
 	Kind  string     `json:"kind"`
 	Name  string     `json:"name"`
 	Bytes int64      `json:"bytes,omitempty"`
 	Until *time.Time `json:"until,omitempty"`
 }
 
-// maxItems limits the size of a report.
+// maxItems limits the number of items in a report.
 const maxItems = 10_000
 
 func garbageCollectCommand() *cobra.Command {
@@ -115,7 +115,8 @@ restorable for their full day, unless you add --include-expired.` + cli.ExitHelp
 	}
 	flags.add(cmd.Flags())
 	report.AddFlags(cmd, "print nothing")
-	// Accept --offline because existing scripts pass it: other registries must be offline for garbage collection.
+	// Accept --offline, although it has no effect. Existing scripts pass it, because other registry products must be
+	// offline during garbage collection.
 	cmd.Flags().Bool("offline", false, "")
 	_ = cmd.Flags().MarkDeprecated("offline", "clients can push and pull meanwhile") // fails for unknown flags only
 	cmd.Flags().BoolVarP(&dry, "dry-run", "d", false, "only list what would be removed")

@@ -108,15 +108,16 @@ func withRunningAddress(s *config.Settings) (*config.Settings, bool) {
 	return &running, true
 }
 
-// listeningTLS is a placeholder certificate path that only selects HTTPS.
+// listeningTLS is a placeholder for the path of a certificate. Its only effect is to make the health check use
+// HTTPS.
 const listeningTLS = "unknown"
 
 func isRefusedConnection(err error) bool {
 	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT)
 }
 
-// askHealth requests /readyz. It returns an error unless the registry is ready; the
-// condition is nil if there is none in the response.
+// askHealth requests /readyz. It returns an error unless the registry is ready. The returned condition is nil if the
+// response does not contain a condition.
 func askHealth(ctx context.Context, s *config.Settings) (*server.Condition, error) {
 	network, address, base, err := selfAddress(s)
 	if err != nil {
@@ -126,7 +127,7 @@ func askHealth(ctx context.Context, s *config.Settings) (*server.Condition, erro
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, network, address)
 		},
-		// The address is local, but the certificate is for the public name.
+		// Skip the verification, because the address is local, whereas the certificate is for the public name.
 		TLSClientConfig:   &tls.Config{InsecureSkipVerify: true},
 		DisableKeepAlives: true,
 	}}
@@ -165,8 +166,8 @@ func scheme(c *config.HTTP) string {
 	return "http"
 }
 
-// selfAddress returns the address of the registry of these settings, as seen
-// from this machine, and the URL to request.
+// selfAddress returns the address at which this machine can reach the registry with the given settings. It also
+// returns the URL to request.
 func selfAddress(s *config.Settings) (network, address, base string, err error) {
 	c := s.Config.HTTP
 	const path = "/readyz" // not affected by http.prefix

@@ -19,8 +19,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
-// The health command, used as a container health check, distinguishes a healthy
-// registry, an unhealthy one, and no registry at all.
+// The "health" command, used as a container health check, distinguishes a healthy registry, an unhealthy one, and no
+// registry at all.
 func TestHealth(t *testing.T) {
 	status := http.StatusOK
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -58,7 +58,7 @@ func TestHealth(t *testing.T) {
 	}
 }
 
-// The health command prints the reason given by /readyz.
+// The "health" command prints the reason given by /readyz.
 func TestHealthReasons(t *testing.T) {
 	body, status := "", http.StatusOK
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -85,7 +85,7 @@ func TestHealthReasons(t *testing.T) {
 	require.JSONEq(t, body, r.out)
 }
 
-// The health command accepts the same --listen flag as serve.
+// The "health" command accepts the same --listen flag as "serve".
 func TestHealthWithListen(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer server.Close()
@@ -105,8 +105,7 @@ func TestHealthWithListen(t *testing.T) {
 	require.NotContains(t, runCommand(t, "health", "--listen", port).message(t), hint)
 }
 
-// The health command finds a registry by its data directory, whatever address
-// it listens on.
+// The "health" command finds a registry by its data directory, whatever address the registry listens on.
 func TestHealthOfDirectory(t *testing.T) {
 	dir := t.TempDir()
 	other := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))

@@ -15,17 +15,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
-// tagVersion is the JSON output of history for a state of a tag.
+// tagVersion is the JSON output of "history" for one version of a tag.
 type tagVersion struct {
 	Time   time.Time     `json:"time"`
 	Digest digest.Digest `json:"digest,omitempty"` // empty if the tag was deleted
 	By     string        `json:"by,omitempty"`
 	With   digest.Digest `json:"with,omitempty"` // the manifest whose deletion also deleted the tag
 	State  string        `json:"state,omitempty"`
-	Until  *time.Time    `json:"until,omitempty"` // when it can no longer be restored
+	Until  *time.Time    `json:"until,omitempty"` // when this version can no longer be restored
 }
 
-// The values of tagVersion.State in JSON.
+// These are the values of tagVersion.State in JSON.
 const (
 	stateThere   = "there"
 	stateDeleted = "deleted"
@@ -78,8 +78,7 @@ The user is shown if the registry requires authentication. Names in parentheses,
 	return cmd
 }
 
-// versionsOf returns the versions in which the tag pointed to want.Digest, or all
-// versions if that is empty.
+// versionsOf returns the versions in which the tag pointed to want.Digest, or all versions if want.Digest is empty.
 func versionsOf(list []images.TagVersion, want images.Undelete) ([]images.TagVersion, error) {
 	if want.Digest == "" {
 		return list, nil

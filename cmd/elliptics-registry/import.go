@@ -55,7 +55,7 @@ const importExamples = `  elliptics-registry import https://harbor.example.com s
   elliptics-registry import image.tar team/app
   elliptics-registry import --config config.yml`
 
-// importFlags are the flags of import.
+// importFlags are the flags of "import".
 type importFlags struct {
 	settings settingsFlags
 	report   cli.ReportFlags
@@ -132,7 +132,7 @@ func (f *importFlags) run(cmd *cobra.Command, name string, repositories []string
 // importInto opens the registry's storage, and runs an importer on it.
 func (f *importFlags) importInto(cmd *cobra.Command, importer func(*images.Store) *backup.Importer) (err error) {
 	load := f.settings.loadExisting
-	// Allow a missing store, because a restore may create one.
+	// Allow a missing store, because a restore may create the store.
 	if f.settings.given("data") || f.settings.given("config") || f.options.DryRun {
 		f.settings.findInstalled()
 		load = f.settings.load
@@ -156,8 +156,8 @@ func (f *importFlags) importInto(cmd *cobra.Command, importer func(*images.Store
 	})
 }
 
-// useTempStore replaces a data directory that does not exist yet with a temporary one,
-// so that a dry run does not create it.
+// useTempStore replaces a data directory that does not exist yet with a temporary directory, so that a dry run does
+// not create the real directory.
 func useTempStore(p *config.Parameters) (remove func() error, err error) {
 	remove = func() error { return nil }
 	if p.Embedded == "" {

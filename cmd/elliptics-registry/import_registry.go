@@ -25,14 +25,14 @@ import (
 )
 
 const (
-	// importAttempts is the number of attempts per request. They cover an outage of the source of
-	// about eight seconds.
+	// importAttempts is the number of attempts per request. Together, the attempts outlast an outage of about eight
+	// seconds at the source.
 	importAttempts = 6
-	// credentialHelperTimeout limits a run of a credential helper, which may ask for a passphrase.
+	// credentialHelperTimeout limits the run time of a credential helper, which may ask for a passphrase.
 	credentialHelperTimeout = time.Minute
 )
 
-// registryFlags are the flags of import that apply only to a running registry.
+// registryFlags are the flags of "import" that apply only if the source is a running registry.
 type registryFlags struct {
 	set                        *pflag.FlagSet
 	username, passwordFile, ca string
@@ -135,7 +135,7 @@ func (f *registryFlags) readPassword(context.Context) (user, password string, er
 	return f.username, strings.TrimRight(string(text), "\r\n"), nil
 }
 
-// dockerLogin returns the credentials that docker login has stored for a registry, if any.
+// dockerLogin returns the credentials that "docker login" has stored for a registry, if any.
 func dockerLogin(ctx context.Context, address string) (user, password string, err error) {
 	if _, err := os.UserHomeDir(); err != nil && os.Getenv("DOCKER_CONFIG") == "" {
 		return "", "", nil //nolint:nilerr // A service without a home directory has no login.
@@ -162,8 +162,8 @@ func dockerLogin(ctx context.Context, address string) (user, password string, er
 	return "", "", nil
 }
 
-// cachedLogin caches credentials, which can expire during a long import. It reads them again after
-// the source has refused them, but at most once a minute.
+// cachedLogin caches credentials, which can expire during a long import. It reads the credentials again after the
+// source registry has refused them, but at most once a minute.
 type cachedLogin struct {
 	read func(context.Context) (user, password string, err error)
 

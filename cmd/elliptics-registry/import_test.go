@@ -48,8 +48,7 @@ func writeLayout(t *testing.T, dir string) {
 	write(v1.ImageLayoutFile, `{"imageLayoutVersion":"1.0.0"}`)
 }
 
-// import copies images into a running registry, and its exit status reports the
-// missing layer.
+// "import" copies images into a running registry, and its exit status reports the missing layer.
 func TestImport(t *testing.T) {
 	dir := serving(t, func(*pusher) {})
 	writeLayout(t, filepath.Join(dir, "layout"))
@@ -94,8 +93,8 @@ func TestImport(t *testing.T) {
 	}
 }
 
-// import accepts registry:2 files in the registry's own data directory as a
-// source, as serve's warning suggests.
+// "import" accepts a source that consists of registry:2 files in the registry's own data directory. The warning that
+// "serve" prints about such files suggests this import.
 func TestImportFromOwnDataDirectory(t *testing.T) {
 	data := makeStore(t)
 	require.NoError(t, os.MkdirAll(filepath.Join(data, "docker/registry/v2/repositories"), 0o700))

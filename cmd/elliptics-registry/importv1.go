@@ -40,7 +40,7 @@ const importV1Examples = `  elliptics-registry import-v1 --config config.yml --d
   elliptics-registry import-v1 --config config.yml ubuntu team/app:1.0
   elliptics-registry import-v1 --config new.yml --source-config old.yml --rate 50MiB --report report.json`
 
-// importV1Flags are the flags of import-v1.
+// importV1Flags are the flags of "import-v1".
 type importV1Flags struct {
 	settings settingsFlags
 

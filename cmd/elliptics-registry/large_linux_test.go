@@ -30,13 +30,12 @@ import (
 )
 
 const (
-	// largeImages is the environment variable for the number of images, at
-	// least 200. Each image has nine layers of its own and one shared layer.
-	// largeData names a directory that is filled once and kept for later runs;
-	// the commands work on a copy.
+	// largeImages names the environment variable that sets the number of images, which must be at least 200. Each
+	// image has nine layers of its own and one shared layer. largeData names the variable that sets a data
+	// directory. That directory is filled once and kept for later runs, and the commands work on a copy of it.
 	largeImages = "LARGE_REGISTRY"
 	largeData   = "LARGE_REGISTRY_DATA"
-	// largeReview is set in the child process that runs TestLargeReview.
+	// largeReview names an environment variable that is set in the child process that runs TestLargeReview.
 	largeReview = "LARGE_REGISTRY_REVIEW"
 
 	// enoughMemory is the memory limit for garbage collection and fsck,
@@ -45,9 +44,9 @@ const (
 	largeDeleted = 100
 )
 
-// Maintenance commands need no more memory for a large registry than for a
-// small one, and garbage collection reads an amount proportional to what was
-// deleted. The node and each command run in separate processes.
+// Maintenance commands need no more memory for a large registry than for a small one, and garbage collection reads
+// an amount of data that is proportional to the number of deleted images. The node and each command run in separate
+// processes.
 func TestLargeRegistry(t *testing.T) {
 	many, err := strconv.Atoi(os.Getenv(largeImages))
 	if err != nil {
@@ -84,20 +83,20 @@ func TestLargeRegistry(t *testing.T) {
 	said := runLarge(t, review, "read ")
 	_, err = fmt.Sscanf(said, "read %d records", &reads)
 	require.NoError(t, err, said)
-	// About half of the reads are of lists that each of the 200 runs reads even
-	// when idle.
+	// About half of the reads are a fixed cost: each of the 200 collection runs reads some lists even if it has
+	// nothing to do.
 	require.Less(t, reads, 2000*largeDeleted)
 }
 
-// forLong returns a copy of cmd without the deadline that program sets.
+// forLong returns a copy of cmd without the deadline that the function named program sets.
 func forLong(ctx context.Context, cmd *exec.Cmd) *exec.Cmd {
 	long := exec.CommandContext(ctx, cmd.Path, cmd.Args[1:]...)
 	long.Dir, long.Env = cmd.Dir, cmd.Env
 	return long
 }
 
-// runLarge runs a command, requires it to succeed, and monitors its memory use.
-// It returns the output starting at the string from.
+// runLarge runs a command, requires it to succeed, and monitors its memory use. It returns the part of the output
+// that begins with the text in the parameter from.
 func runLarge(t *testing.T, tool *exec.Cmd, from string) string {
 	t.Helper()
 	cmd := forLong(t.Context(), tool)
@@ -136,7 +135,7 @@ func TestLargeReview(t *testing.T) {
 	if dir == "" {
 		t.Skip("a part of TestLargeRegistry")
 	}
-	limitMemory(toolMemoryLimit) // as garbage-collect does
+	limitMemory(toolMemoryLimit) // as "garbage-collect" does
 	var ahead atomic.Int64
 	now := func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
 	var reads atomic.Int64
@@ -173,7 +172,7 @@ func TestLargeReview(t *testing.T) {
 	})
 }
 
-// onLarge opens the image store with the given clock and calls do.
+// onLarge opens the image store with the given clock and passes the store to the given function.
 func onLarge(t *testing.T, dir string, now func() time.Time, trace kv.Tracer, do func(*images.Store)) {
 	t.Helper()
 	settings, err := config.Default(dir)

@@ -12,7 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
-// logFormat is the value of --log-format. If it is empty, the configuration decides.
+// logFormat is the value of --log-format. If the value is empty, the configuration decides.
 type logFormat string
 
 const logFormatFlag = "log-format"
@@ -50,8 +50,7 @@ func startLog(cmd *cobra.Command, section server.LogSection) (*slog.Logger, erro
 	return log, nil
 }
 
-// startToolLog is startLog without informational messages, for commands other
-// than servers.
+// startToolLog is like startLog, but omits informational messages. It is for commands other than servers.
 func startToolLog(cmd *cobra.Command, section server.LogSection) (*slog.Logger, error) {
 	if section.Level == "info" {
 		section.Level = "warn"
@@ -59,7 +58,7 @@ func startToolLog(cmd *cobra.Command, section server.LogSection) (*slog.Logger, 
 	return startLog(cmd, section)
 }
 
-// errorsOnly discards everything below errors.
+// errorsOnly is a log handler that discards all messages below the error level.
 type errorsOnly struct{ slog.Handler }
 
 func (h errorsOnly) Enabled(ctx context.Context, level slog.Level) bool {

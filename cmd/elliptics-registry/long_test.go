@@ -23,7 +23,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/v1"
 )
 
-// onStore calls do with a session on the store in a data directory.
+// onStore calls the given function with a session on the store in a data directory.
 func onStore(t *testing.T, dir string, do func(ctx context.Context, s *elliptics.Session)) {
 	t.Helper()
 	settings, err := config.Default(dir)
@@ -37,8 +37,9 @@ func onStore(t *testing.T, dir string, do func(ctx context.Context, s *elliptics
 	do(ctx, opened.Client.NewSession(settings.Storage.Groups...).WithNamespace(settings.Storage.Namespace))
 }
 
-// newStore creates a store with the cursors of garbage collection, as the first start of a
-// registry does. Without them, each maintenance command queries every hour since timescale.Epoch.
+// newStore creates a store, including the cursors that record how far garbage collection has got, as the first start
+// of a registry does. Without the cursors, each maintenance command would send a query for every hour since
+// timescale.Epoch.
 func newStore(t *testing.T, p config.Parameters) {
 	t.Helper()
 	opened, err := backend.Open(t.Context(), p, slog.New(slog.DiscardHandler))

@@ -16,7 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
-// imageList is the JSON output of ls: repositories, or the tags of one.
+// imageList is the JSON output of "ls". It lists either repositories, or the tags of one repository.
 type imageList struct {
 	Repositories []string    `json:"repositories,omitzero"`
 	Repository   string      `json:"repository,omitempty"`
@@ -27,7 +27,7 @@ type listedTag struct {
 	Name      string        `json:"name"`
 	Digest    digest.Digest `json:"digest"`
 	MediaType string        `json:"media_type"`
-	Size      int64         `json:"size"` // the size of its manifests and their blobs, in bytes
+	Size      int64         `json:"size"` // the size of the image's manifests and their blobs, in bytes
 	Set       time.Time     `json:"set"`
 	By        string        `json:"by,omitempty"`
 }
@@ -158,7 +158,7 @@ func describeTag(ctx context.Context, store *images.Store, repository string, t 
 	row := listedTag{Name: t.Name, Digest: t.Digest, Set: t.Set.UTC(), By: t.By}
 	m, err := store.Manifest(ctx, repository, t.Digest)
 	if errors.Is(err, images.ErrManifestUnknown) {
-		return row, nil // fsck reports the details
+		return row, nil // "fsck" reports the details
 	}
 	if err == nil {
 		row.MediaType = m.MediaType

@@ -105,8 +105,7 @@ func TestListAndRemove(t *testing.T) {
 	require.NotContains(t, list("ls", "shop/app"), "leak")
 }
 
-// Tables fit a narrow terminal, and other commands accept the shortened
-// digests.
+// Tables fit a narrow terminal, and other commands accept the shortened digests from these tables.
 func TestNarrowTerminal(t *testing.T) {
 	dir := serving(t, func(p *pusher) {
 		p.image("shop/app", "1.0", "anna", "the first app", nil)

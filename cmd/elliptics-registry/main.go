@@ -34,7 +34,7 @@ func setLocalTime() {
 	}
 }
 
-// run runs the command of args and returns the exit status.
+// run runs the command that the arguments select, and returns the exit status.
 func run(args []string) int {
 	// The second signal kills the process.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
@@ -43,7 +43,8 @@ func run(args []string) int {
 	return execute(ctx, command(), args)
 }
 
-// execute runs a subcommand of root. If it fails, execute writes the reason to root's standard error.
+// execute runs a subcommand of the root command. If the subcommand fails, execute writes the reason to the root
+// command's standard error.
 func execute(ctx context.Context, root *cobra.Command, args []string) (status int) {
 	root.SetArgs(translateOldArguments(root, args))
 	err := root.ExecuteContext(ctx)
@@ -83,7 +84,7 @@ To try it: elliptics-registry serve`,
 	return root
 }
 
-// addGroup adds commands to root, and lists them under a common title in its help.
+// addGroup adds commands to the root command, and lists them under a common title in the help.
 func addGroup(root *cobra.Command, title string, commands ...*cobra.Command) {
 	root.AddGroup(&cobra.Group{ID: title, Title: title + ":"})
 	for _, cmd := range commands {

@@ -23,7 +23,8 @@ func TestMain(m *testing.M) {
 	if os.Getenv(asProgram) != "" {
 		os.Exit(run(os.Args[1:]))
 	}
-	// The parallel tests mostly wait for other processes. The command line takes precedence.
+	// Run several tests in parallel, because they mostly wait for other processes. A -parallel flag on the command
+	// line overrides this value.
 	_ = flag.Set("test.parallel", "6")
 	os.Exit(m.Run())
 }

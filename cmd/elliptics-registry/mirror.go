@@ -17,7 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
-// mirrorPullReport is the JSON output of mirror pull.
+// mirrorPullReport is the JSON output of "mirror pull".
 type mirrorPullReport struct {
 	Images []pulledImage `json:"images"`
 }
@@ -25,7 +25,7 @@ type mirrorPullReport struct {
 type pulledImage struct {
 	Image     string        `json:"image"`
 	Digest    digest.Digest `json:"digest,omitempty"`
-	Manifests int           `json:"manifests"` // including the manifests of its platforms
+	Manifests int           `json:"manifests"` // includes the manifests of the image's platforms
 	Bytes     int64         `json:"bytes"`     // the size of all blobs
 	Error     string        `json:"error,omitempty"`
 }
@@ -102,7 +102,7 @@ their tags move.` + cli.ExitHelp,
 	return cmd
 }
 
-// pullImages fetches one image after the other, and continues if one fails.
+// pullImages fetches one image after the other, and continues if an image cannot be fetched.
 func pullImages(cmd *cobra.Command, cache mirror.Cache, list []mirror.Pull, flags *cli.ReportFlags) error {
 	show := cli.StartProgress(cmd, flags.Quiet)
 	defer show.End()

@@ -22,7 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
-// upstream starts an upstream registry and fills it by calling push.
+// upstream starts an upstream registry and fills it by calling the given function.
 func upstream(t *testing.T, push func(p *pusher)) (address string) {
 	records, err := store.New(kvtest.NewMem(1), store.Options{})
 	require.NoError(t, err)

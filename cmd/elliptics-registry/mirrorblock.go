@@ -17,12 +17,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
-// blockList is the JSON output of mirror blocked.
+// blockList is the JSON output of "mirror blocked".
 type blockList struct {
 	Blocked []blockEntry `json:"blocked"`
 }
 
-// blockEntry is the JSON output of mirror block and mirror unblock.
+// blockEntry is the JSON output of "mirror block" and "mirror unblock".
 type blockEntry struct {
 	Image string `json:"image"`
 	// Digest is the image that the tag pointed to in the cache. That image is blocked too.
@@ -30,7 +30,7 @@ type blockEntry struct {
 	Reason  string        `json:"reason,omitempty"`
 	By      string        `json:"by,omitempty"`
 	Since   *time.Time    `json:"since,omitempty"`
-	Removed bool          `json:"removed,omitempty"`   // true if mirror block removed the cached image
+	Removed bool          `json:"removed,omitempty"`   // true if "mirror block" removed the cached image
 	Needed  string        `json:"needed_by,omitempty"` // the index that still uses the image's content
 }
 
@@ -102,10 +102,10 @@ not stopped: block their way to it.` + cli.ExitHelp,
 	return cmd
 }
 
-// awaitBlocks waits until running registries know a new block. Tests change it.
+// awaitBlocks waits until running registries have noticed a newly blocked image. Tests replace this function.
 var awaitBlocks = mirror.AwaitBlocks
 
-// blockImage blocks an image, so that the mirror does not fetch it again, and then removes it from the cache.
+// blockImage blocks an image, so that the mirror does not fetch it again, and then removes the image from the cache.
 func blockImage(ctx context.Context, store *images.Store, image mirror.Image, reason string) (done blockEntry, err error) {
 	if image.Digest != "" {
 		image.Tag = ""
@@ -122,7 +122,7 @@ func blockImage(ctx context.Context, store *images.Store, image mirror.Image, re
 		return done, err
 	}
 	done = entryOfBlock(&block)
-	if err := awaitBlocks(ctx); err != nil { // otherwise a running registry could fetch it again
+	if err := awaitBlocks(ctx); err != nil { // otherwise a running registry could fetch the image again
 		return done, fmt.Errorf("%s is blocked, but was not removed: %w", block.Image, err)
 	}
 	d := image.Digest

@@ -143,7 +143,8 @@ any one.`,
 // nodePort is the usual port of nodes.
 const nodePort = "1025"
 
-// nodeAddress completes the value of --listen. It adds localhost to a bare port, and nodePort to a bare host.
+// nodeAddress completes the value of --listen. If the value is only a port, the host is localhost. If it is only a
+// host, the port is nodePort.
 func nodeAddress(s string) (string, error) {
 	if s == "" {
 		return "", nil

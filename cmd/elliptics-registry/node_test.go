@@ -56,8 +56,8 @@ func TestNodeRefusedStarts(t *testing.T) {
 	}
 }
 
-// A node that is reachable only by its own user explains how to listen for
-// other clients.
+// If a node can be reached only by the system user who runs it, the node explains how to make it listen for other
+// clients.
 func TestNodeSaysHowToListen(t *testing.T) {
 	for _, c := range []struct {
 		args []string

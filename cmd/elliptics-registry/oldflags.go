@@ -8,9 +8,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// translateOldArguments translates flags that have changed their meaning: fsck
-// --json FILE and scrub --json FILE are now --report FILE, and elliptics iterate
-// --data is now --with-data.
+// translateOldArguments translates flags whose meaning has changed. For "fsck" and "scrub", "--json FILE" is now
+// "--report FILE". For "elliptics iterate", "--data" is now "--with-data".
 func translateOldArguments(root *cobra.Command, args []string) []string {
 	cmd, _, err := root.Find(args)
 	if err != nil {
@@ -45,7 +44,7 @@ func translateOldArguments(root *cobra.Command, args []string) []string {
 	return now
 }
 
-// acceptOldFlags lets garbage-collect accept obsolete flags, with a hint.
+// acceptOldFlags lets "garbage-collect" accept obsolete flags, and print a hint for each.
 func acceptOldFlags(collect *cobra.Command) {
 	f := collect.Flags()
 	f.BoolP("delete-untagged", "m", false, "")

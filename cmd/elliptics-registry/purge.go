@@ -17,14 +17,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
-// purgeReport is what purge reports in JSON.
+// purgeReport is what "purge" reports in JSON.
 type purgeReport struct {
 	DryRun    bool            `json:"dry_run"`
 	Reference string          `json:"reference"`
 	Complete  bool            `json:"complete"`
 	Manifest  bool            `json:"manifest"` // whether the digest is that of a manifest
-	Tags      []string        `json:"tags"`     // removed with the manifest
-	Blobs     []digest.Digest `json:"blobs"`    // removed from the repository
+	Tags      []string        `json:"tags"`     // tags that were removed with the manifest
+	Blobs     []digest.Digest `json:"blobs"`    // blobs that were removed from the repository
 	Gone      []digest.Digest `json:"gone"`     // the entries of Blobs whose content was removed
 	Bytes     int64           `json:"bytes"`    // the total size of the objects in Gone
 	Shared    []sharedBlob    `json:"shared"`   // blobs that are still used

@@ -108,7 +108,8 @@ func fileSums(t *testing.T, dir string) map[string][32]byte {
 	return sums
 }
 
-// A stopped member can be read. No command changes its files, whether it succeeds or is refused.
+// Commands can read the data of a stopped cluster member. No command changes the member's files, whether the command
+// succeeds or is refused.
 func TestCommandsOnStoppedMember(t *testing.T) {
 	t.Parallel()
 	members, _ := startTestCluster(t, 3)
@@ -141,8 +142,9 @@ func TestCommandsOnStoppedMember(t *testing.T) {
 	require.Equal(t, before, fileSums(t, m.data))
 }
 
-// A frame with a damaged header hides which record it changed. A member with peers must not start then,
-// but the only member of a cluster continues, as a standalone registry does.
+// If the header of a frame in a segment file is damaged, it is unknown which record the frame changed. A member that
+// has peers must then refuse to start. However, the only member of a cluster starts anyway, as a standalone registry
+// does.
 func TestOnlyMemberStartsAfterDamagedFrame(t *testing.T) {
 	t.Parallel()
 	members, image := startTestCluster(t, 1)
@@ -169,7 +171,7 @@ func TestOnlyMemberStartsAfterDamagedFrame(t *testing.T) {
 	}
 }
 
-// get sends a GET request, with a password unless that is empty.
+// get sends a GET request. It authenticates with the password, unless the password is empty.
 func (m *testMember) get(path, password string) (status int, body, warning string) {
 	m.t.Helper()
 	r, err := http.NewRequestWithContext(m.t.Context(), http.MethodGet, m.base+path, nil)
@@ -197,8 +199,8 @@ func (m *testMember) restart(edit func(string) string) {
 	m.await("/startupz")
 }
 
-// Without a quorum, passwords work, and stored tokens only after the operator has opted in. A mirror
-// keeps its blocks, and passes images through that it has not cached.
+// Without a quorum, logins with a password still work. Stored tokens work only after the operator has opted in. A
+// mirror still refuses blocked images, and passes images that it has not cached through from the upstream.
 func TestAccessWithoutQuorum(t *testing.T) {
 	t.Parallel()
 	upstream, image := startTestCluster(t, 1)
@@ -263,7 +265,7 @@ func TestQuorumLossManual(t *testing.T) {
 		require.Contains(t, body, noQuorum, path)
 	}
 
-	// Commands that need a quorum give the advice of cluster status.
+	// Commands that need a quorum fail with the same advice that "cluster status" gives.
 	var commands sync.WaitGroup
 	for _, args := range [][]string{{"ls"}, {"rm", "app:latest"}, {"fsck"}, {"fsck", "--repair"}, {"scrub"}, {"token", "list"}} {
 		commands.Go(func() {
@@ -285,7 +287,7 @@ func TestQuorumLossManual(t *testing.T) {
 		case block[1] == "stopped":
 			m.kill()
 			running = false
-			// An operator may have tried to rejoin first. The recovery must cancel that.
+			// An operator may have run "cluster rejoin" first. The recovery must cancel the pending rejoin.
 			r := runProgram(t, nil, "cluster", "rejoin", "--accept-loss", "--config", m.config)
 			require.Zero(t, r.status, r.errOut)
 		case !running:
@@ -309,7 +311,8 @@ func TestQuorumLossManual(t *testing.T) {
 	}
 }
 
-// An earlier version let the command node change a member's directory. scrub finds such a member.
+// An earlier version allowed the "node" command to change a cluster member's data directory. "scrub" detects a
+// member that has diverged in this way.
 func TestScrubFindsDivergedMember(t *testing.T) {
 	t.Parallel()
 	members, _ := startTestCluster(t, 3)
@@ -325,7 +328,8 @@ func TestScrubFindsDivergedMember(t *testing.T) {
 	require.Zero(t, r.status, r.errOut)
 	require.NoError(t, os.Rename(identity+".hidden", identity))
 	m.start()
-	// On a slow machine, the comparison in the background can stop the member before scrub does.
+	// On a slow machine, the background comparison of the members' records can stop the diverged member before
+	// "scrub" does.
 	require.Eventually(t, func() bool {
 		r = runProgram(t, nil, "scrub", "--config", members[0].config)
 		return strings.Contains(runProgram(t, nil, "cluster", "status", "--config", members[0].config).out, "diverged")

@@ -22,7 +22,8 @@ const referenceIntroduction = `# Commands
 This page lists the commands of ~elliptics-registry~ and their flags. ~elliptics-registry help COMMAND~ and the man pages explain each command in detail, and [Operations](operations.md) describes the exit statuses. For shell completions, run ~elliptics-registry completion --help~.
 `
 
-// commonUses is the number of commands that must share a flag for the reference to describe it only once.
+// commonUses is a threshold for the command reference: a flag that at least this many commands share is described
+// only once.
 const commonUses = 4
 
 // markdownText escapes help text for a paragraph or a table cell.
@@ -31,7 +32,7 @@ var markdownText = strings.NewReplacer(`|`, `\|`, `*`, `\*`, `<`, `\<`, "\n", " 
 // flagEntry is a row in a table of flags.
 type flagEntry struct{ name, syntax, meaning string }
 
-// ownFlags returns the visible flags that cmd defines itself.
+// ownFlags returns the visible flags that the command defines itself, rather than inherits.
 func ownFlags(cmd *cobra.Command) (entries []flagEntry) {
 	cmd.LocalFlags().VisitAll(func(f *pflag.Flag) {
 		if f.Hidden {
@@ -50,7 +51,7 @@ func ownFlags(cmd *cobra.Command) (entries []flagEntry) {
 	return entries
 }
 
-// withSubcommands returns cmd and its descendants in depth-first order, without the hidden ones.
+// withSubcommands returns cmd and its descendants in depth-first order, without the hidden commands.
 func withSubcommands(cmd *cobra.Command) []*cobra.Command {
 	if !cmd.IsAvailableCommand() {
 		return nil
@@ -62,7 +63,7 @@ func withSubcommands(cmd *cobra.Command) []*cobra.Command {
 	return all
 }
 
-// flagTable renders flags as a Markdown table, or as nothing if there are none.
+// flagTable renders flags as a Markdown table, or as an empty string if there are no flags.
 func flagTable(entries []flagEntry) string {
 	if len(entries) == 0 {
 		return ""
@@ -113,7 +114,7 @@ func commandSection(cmd *cobra.Command, common []flagEntry) string {
 	return fmt.Sprintf("\n### %s\n\n%s\n%s", strings.TrimPrefix(cmd.CommandPath(), prefix), text, flagTable(specific))
 }
 
-// commandReference renders docs/commands.md, with the commands in the groups of the help.
+// commandReference renders docs/commands.md, with the commands grouped in the same way as in the help.
 func commandReference(root *cobra.Command) string {
 	common := commonFlags(root)
 	page := strings.ReplaceAll(referenceIntroduction, "~", "`")

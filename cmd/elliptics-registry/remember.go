@@ -12,9 +12,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 )
 
-// markerFile is the value of --remember. A mount point looks like a new, empty data
-// directory while its disk is not mounted. The marker file is on another disk, and
-// records the path of the data directory once that holds a store.
+// markerFile is the value of --remember. A mount point looks like a new, empty data directory while its disk is not
+// mounted. The marker file is on another disk, and records the path of the data directory as soon as the data
+// directory holds a store.
 type markerFile string
 
 func (m *markerFile) add(flags *pflag.FlagSet) {
@@ -40,7 +40,7 @@ func (m markerFile) check(dir string) error {
 	return fmt.Errorf("%s held a store before, but is now empty: mount its disk or restore it; for a new, empty store, remove %s", dir, m)
 }
 
-// write records dir, which must hold a store, in the marker file.
+// write records the path of the data directory in the marker file. The directory must hold a store.
 func (m markerFile) write(dir string, log *slog.Logger) {
 	if m == "" || dir == "" {
 		return

@@ -19,7 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 )
 
-// repairFlags are the common flags of fsck and scrub.
+// repairFlags are the common flags of "fsck" and "scrub".
 type repairFlags struct {
 	options fsck.Options
 	rate    cli.ByteRate

@@ -49,8 +49,8 @@ func makeStore(t *testing.T) (dir string) {
 	return dir
 }
 
-// A group's subdirectory is rejected as a data directory, because it would look
-// like an empty registry.
+// A group's subdirectory is rejected as a data directory, because the subdirectory would look like an empty
+// registry.
 func TestFolderOfAGroup(t *testing.T) {
 	dir := makeStore(t)
 	group := filepath.Join(dir, "group-1")
@@ -68,8 +68,8 @@ func TestFolderOfAGroup(t *testing.T) {
 	refused()
 }
 
-// Maintenance commands fail on a directory without a store. Creating one and
-// reporting it as healthy would hide that the path is wrong.
+// Maintenance commands fail on a directory without a store. Creating a store and reporting it as healthy would hide
+// that the path is wrong.
 func TestToolsNeedAStore(t *testing.T) {
 	for _, tool := range []string{"fsck", "scrub", "garbage-collect", "import-v1"} {
 		t.Run(tool, func(t *testing.T) {
@@ -101,7 +101,8 @@ func TestToolsNeedAStore(t *testing.T) {
 
 func TestToolsOnAnEmptyRegistry(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
-	onStore(t, dir, func(context.Context, *elliptics.Session) {}) // not even the cursors of makeStore
+	// Create a store that lacks even the garbage collection cursors that makeStore writes.
+	onStore(t, dir, func(context.Context, *elliptics.Session) {})
 	report := filepath.Join(t.TempDir(), "report.json")
 	for _, tool := range []string{"fsck", "scrub"} {
 		out, err := output(tool, "--data", dir, "--report", report)
@@ -164,8 +165,8 @@ func TestMergeLeave(t *testing.T) {
 	}
 }
 
-// The exit status tells whether a node can be stopped safely. It cannot while
-// it holds data, even data of other programs.
+// The exit status tells whether a node can be stopped safely. Stopping is not safe while the node holds data, even
+// if that data belongs to other programs.
 func TestMergeLeaveStatus(t *testing.T) {
 	c := ellipticstest.Start(t, 1, 1)
 	client, err := elliptics.New(elliptics.Config{Remotes: c.Remotes()})

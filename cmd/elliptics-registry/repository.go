@@ -15,14 +15,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
-// removalReport is what repository rm reports in JSON.
+// removalReport is what "repository rm" reports in JSON.
 type removalReport struct {
 	DryRun     bool       `json:"dry_run"`
 	Repository string     `json:"repository"`
 	Complete   bool       `json:"complete"`
 	Manifests  int        `json:"manifests"`
 	Tags       int        `json:"tags"`
-	Until      *time.Time `json:"until,omitempty"` // when it can no longer be restored
+	Until      *time.Time `json:"until,omitempty"` // when the repository can no longer be restored
 }
 
 func repositoryCommand() *cobra.Command {

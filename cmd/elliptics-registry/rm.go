@@ -18,16 +18,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
-// imageRemovalReport is what rm reports in JSON for each image.
+// imageRemovalReport is what "rm" reports in JSON for each image.
 type imageRemovalReport struct {
 	DryRun    bool          `json:"dry_run"`
 	Reference string        `json:"reference"`
 	Complete  bool          `json:"complete"`
 	Digest    digest.Digest `json:"digest"`              // the image's digest
-	Removed   bool          `json:"removed"`             // the image itself, not just a tag
+	Removed   bool          `json:"removed"`             // whether the image itself was removed, not just a tag
 	NeededBy  string        `json:"needed_by,omitempty"` // the tag or index that still uses the image
 	Tags      []string      `json:"tags"`                // removed tags
-	Until     *time.Time    `json:"until,omitempty"`     // when it can no longer be restored
+	Until     *time.Time    `json:"until,omitempty"`     // when the image can no longer be restored
 }
 
 func rmCommand() *cobra.Command {
@@ -76,8 +76,8 @@ Registries can run meanwhile.` + cli.ExitHelp,
 	return cmd
 }
 
-// removeImages continues after a problem with one image, but stops at a failure
-// that would affect all remaining images.
+// removeImages removes several images. It continues after a problem with one image, but stops at a failure that
+// would affect all remaining images.
 func removeImages(cmd *cobra.Command, settings *config.Settings, store *images.Store, wanted []images.Undelete, dry bool, flags *cli.ReportFlags) error {
 	var reports []any
 	var failed []error

@@ -19,7 +19,7 @@ type screen struct {
 	onLive func(keyboard io.Writer)
 }
 
-// after holds the exit status and the terminal's contents after a run.
+// after is the result of a run on a terminal. It holds the exit status and the terminal's final contents.
 type after struct {
 	status int
 	lines  []string // without trailing empty lines

@@ -19,22 +19,22 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
-// These are the soft memory limits in bytes: one for serve and import-v1, and one for tools that
-// process an entire store.
+// These are the soft memory limits in bytes: the first is for "serve" and "import-v1", and the second is for tools
+// that process an entire store.
 const (
 	memoryLimit     = 280 << 20
 	toolMemoryLimit = 100 << 20
 )
 
-// limitMemory sets a soft memory limit, unless GOMEMLIMIT does.
+// limitMemory sets a soft memory limit, unless GOMEMLIMIT has already set a limit.
 func limitMemory(bytes int64) {
 	if os.Getenv("GOMEMLIMIT") == "" {
 		debug.SetMemoryLimit(bytes)
 	}
 }
 
-// garbagePercent is the default for GOGC. The live heap is only tens of MiB, while
-// requests produce much garbage.
+// garbagePercent is the default for GOGC. It is high because the live heap is only tens of MiB, while requests
+// produce much garbage.
 const garbagePercent = 300
 
 func serveCommand() *cobra.Command {
@@ -122,7 +122,7 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 	return cmd
 }
 
-// unlessStopped returns a startup error, or nil if a signal interrupted the startup.
+// unlessStopped returns the given startup error, or nil if a signal interrupted the startup.
 func unlessStopped(ctx context.Context, err error) error {
 	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
 		return nil
@@ -146,7 +146,8 @@ func setListen(s *config.Settings, listen string) (err error) {
 	return nil
 }
 
-// listenAddress parses --listen: host:port, or a port alone on localhost.
+// listenAddress parses the value of --listen, which is either host:port or only a port. A port alone means that port
+// on localhost.
 func listenAddress(s string) (string, error) {
 	if _, err := strconv.ParseUint(s, 10, 16); err == nil {
 		return net.JoinHostPort("127.0.0.1", s), nil

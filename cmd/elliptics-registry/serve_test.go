@@ -23,7 +23,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
-// greeting returns the lines that serve prints at startup.
+// greeting returns the lines that "serve" prints at startup.
 func greeting(t *testing.T, data, network, addr string) []string {
 	s, err := config.Default(data)
 	require.NoError(t, err)
@@ -64,7 +64,7 @@ func TestListenAddress(t *testing.T) {
 	}
 }
 
-// --listen with only a port listens on this machine.
+// If --listen has only a port, the registry listens on localhost.
 func TestServeOnPort(t *testing.T) {
 	cmd := program(t, nil, "serve", "--listen", "0")
 	out, err := cmd.StdoutPipe()
@@ -107,8 +107,7 @@ func TestTracesOnConsole(t *testing.T) {
 	require.Contains(t, rest.String(), `"Value":"elliptics-registry"`)
 }
 
-// When serve refuses to start, it prints the reason in one line and creates no
-// files.
+// When "serve" refuses to start, it prints the reason in one line and creates no files.
 func TestRefusedStarts(t *testing.T) {
 	busy, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
@@ -182,8 +181,8 @@ func TestStopWhileStarting(t *testing.T) {
 	require.Equal(t, err, unlessStopped(t.Context(), err), "it was not stopped")
 }
 
-// A second registry on the same directory reports the first registry, rather
-// than a busy port.
+// A second registry on the same data directory reports that the first registry is running, rather than that the port
+// is in use.
 func TestServeTwice(t *testing.T) {
 	data := t.TempDir()
 	s, err := config.Default(data)

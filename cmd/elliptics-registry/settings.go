@@ -39,12 +39,12 @@ func (f *settingsFlags) add(flags *pflag.FlagSet) {
 	f.given = flags.Changed
 }
 
-// installedConfig is the configuration file of the packages and their service.
+// installedConfig is the path of the configuration file that the deb and RPM packages install for their service.
 // Tests change it.
 var installedConfig = "/etc/elliptics-registry/config.yml"
 
-// findInstalled makes a tool without --config and --data use the registry of the
-// installed package, unless the default data directory exists.
+// findInstalled selects the configuration of the installed package (installedConfig) if neither --config nor --data
+// was given and the default data directory does not exist.
 func (f *settingsFlags) findInstalled() {
 	if f.given("config") || f.given("data") || os.Getenv(directoryVariable) != "" {
 		return
@@ -57,7 +57,8 @@ func (f *settingsFlags) findInstalled() {
 	}
 }
 
-// directoryVariable names the data directory of a registry without a configuration.
+// directoryVariable is the environment variable that sets the data directory of a registry that has no configuration
+// file.
 const directoryVariable = "REGISTRY_STORAGE_ELLIPTICS_EMBEDDED"
 
 func (f *settingsFlags) load() (*config.Settings, error) {
@@ -139,8 +140,8 @@ func openTool(cmd *cobra.Command, settings *config.Settings) (*backend.Storage, 
 	return s, log, explainPermission(err)
 }
 
-// onlyReads reports whether a command changes nothing with the flags that it was given. Such a
-// command also works on a stopped machine of a cluster.
+// onlyReads reports whether a command is read-only, given its flags. Such a command also works on a stopped machine
+// of a cluster.
 func onlyReads(cmd *cobra.Command) bool {
 	isSet := func(flag string) bool { return cmd.Flag(flag).Value.String() == "true" }
 	switch strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ") {

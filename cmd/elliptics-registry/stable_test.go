@@ -25,7 +25,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
-// eachCommand calls f for every command but the root, with its name.
+// eachCommand calls f with each command and its name, except for the root command.
 func eachCommand(cmd *cobra.Command, f func(cmd *cobra.Command, name string)) {
 	for _, sub := range cmd.Commands() {
 		f(sub, strings.TrimPrefix(sub.CommandPath(), sub.Root().Name()+" "))
@@ -102,7 +102,7 @@ var jsonDocuments = map[string]struct {
 	"token revoke":                   {"token revoke TOKEN", tokenEntry{}},
 	"undelete":                       {"undelete shop/gone@DELETED", undeleteReport{}},
 	"elliptics backends":             {"elliptics backends", backendDocument{}},
-	"elliptics backends defrag":      {"", backendDocument{}}, // not run, like the following commands, because it changes the store
+	"elliptics backends defrag":      {"", backendDocument{}}, // not run, like the next commands: it changes the store
 	"elliptics backends disable":     {"", backendDocument{}},
 	"elliptics backends enable":      {"", backendDocument{}},
 	"elliptics backends read-only":   {"", backendDocument{}},

@@ -28,8 +28,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 )
 
-// storeContents holds the responses that an earlier version gave for a store
-// that it had filled. See testdata/stores.
+// storeContents describes an archived store that an earlier version filled. It holds the responses that the earlier
+// version gave for the store. See testdata/stores.
 type storeContents struct {
 	Answers   []storeAnswer
 	Deleted   []storeAnswer
@@ -84,8 +84,7 @@ func storeOf(t *testing.T, commit string) (dir string, contents storeContents) {
 // storeTimeout limits the run time of a registry on an unpacked store.
 var storeTimeout = 3 * time.Minute
 
-// serveStore runs serve in a directory until stop is called, and returns the
-// registry's address.
+// serveStore runs "serve" in a directory, and returns the registry's address and a function that stops the registry.
 func serveStore(t *testing.T, dir string) (address string, stop func()) {
 	t.Helper()
 	exe, err := os.Executable()
@@ -157,7 +156,7 @@ func requireAnswers(t *testing.T, address string, answers []storeAnswer) {
 	}
 }
 
-// requireUpload completes the upload that was in progress.
+// requireUpload completes the upload that was in progress when the store was archived.
 func requireUpload(t *testing.T, address string, want storeContents) {
 	t.Helper()
 	u := want.Upload
@@ -174,9 +173,9 @@ func requireUpload(t *testing.T, address string, want storeContents) {
 	require.Equal(t, u.Digest, fmt.Sprintf("sha256:%x", sha256.Sum256(body)))
 }
 
-// Stores written since commit ee2d9e7 open with all their data: images, tag
-// histories, referrers, immutable tags, restorable deletions, and an unfinished
-// upload. Since d687163 this includes tokens and mirrored images.
+// Stores that were written by commit ee2d9e7 or later open with all their data: images, tag histories, referrers,
+// immutable tags, restorable deletions, and an unfinished upload. For stores of commit d687163 or later, this
+// includes tokens and mirrored images.
 func TestStoreOfEarlierVersion(t *testing.T) {
 	t.Parallel()
 	for _, commit := range []string{"ee2d9e7", "d687163", "fa26b40"} {
@@ -188,8 +187,8 @@ func TestStoreOfEarlierVersion(t *testing.T) {
 	}
 }
 
-// A single member of a cluster that commit fa26b40 wrote has all data, and serves it after
-// "cluster recover". The data was pushed through another member.
+// The test uses one member of an archived cluster that commit fa26b40 wrote. The member has all data, although the
+// data was pushed through another member, and serves it after "cluster recover".
 func TestRecoverMemberOfEarlierVersion(t *testing.T) {
 	t.Parallel()
 	dir, want := storeOf(t, "fa26b40-cluster")
@@ -209,7 +208,8 @@ func TestRecoverMemberOfEarlierVersion(t *testing.T) {
 	testEarlierStore(t, dir, want)
 }
 
-// The stopped cluster that commit fa26b40 wrote resumes in other directories and under other addresses.
+// An archived cluster, which commit fa26b40 wrote, starts again in different directories and with different
+// addresses.
 func TestClusterOfEarlierVersion(t *testing.T) {
 	t.Parallel()
 	dir, want := storeOf(t, "fa26b40-cluster")
@@ -245,7 +245,7 @@ func TestClusterOfEarlierVersion(t *testing.T) {
 	inStore(t, filepath.Join(dir, "reg3"), "fsck", "--digests")
 }
 
-// testEarlierStore serves the unpacked store in dir, and checks everything that want records.
+// testEarlierStore serves the unpacked store in dir, and checks everything that is recorded in the parameter want.
 func testEarlierStore(t *testing.T, dir string, want storeContents) {
 	run := func(args ...string) string { return inStore(t, dir, args...) }
 	address, stop := serveStore(t, dir)
@@ -290,8 +290,8 @@ func TestStoreOfEarlierVersionAfterYears(t *testing.T) {
 	stop()
 }
 
-// withoutRepository returns the responses expected after all images of a
-// repository have expired and it has left the catalog.
+// withoutRepository returns the responses expected after all images of a repository have expired and the repository
+// is no longer in the catalog.
 func withoutRepository(t *testing.T, answers []storeAnswer, repository string) []storeAnswer {
 	t.Helper()
 	answers = slices.Clone(answers)
@@ -312,8 +312,8 @@ func inStore(t *testing.T, dir string, args ...string) string {
 	return r.out
 }
 
-// A store of commit af6ed6b uses the layout of CNCF Distribution. The first
-// start converts it in place, keeping all data, including an unfinished upload.
+// A store that commit af6ed6b wrote uses the layout of CNCF Distribution. The first start converts it in place,
+// keeping all data, including an unfinished upload.
 func TestStoreOfDistribution(t *testing.T) {
 	t.Parallel()
 	dir, want := storeOf(t, "af6ed6b")
@@ -338,8 +338,7 @@ func TestStoreOfDistribution(t *testing.T) {
 	stop()
 }
 
-// The import command also converts the store, after warning that the conversion
-// is irreversible.
+// The "import" command also converts the store, after warning that the conversion is irreversible.
 func TestImportConverts(t *testing.T) {
 	t.Parallel()
 	dir, want := storeOf(t, "af6ed6b")

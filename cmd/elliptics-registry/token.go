@@ -19,12 +19,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
-// tokenList is the JSON output of token list.
+// tokenList is the JSON output of "token list".
 type tokenList struct {
 	Tokens []tokenEntry `json:"tokens"`
 }
 
-// tokenEntry is the JSON output of token revoke.
+// tokenEntry is the JSON output of "token revoke".
 type tokenEntry struct {
 	ID           string          `json:"id"`
 	Name         string          `json:"name,omitempty"`
@@ -38,7 +38,7 @@ type tokenEntry struct {
 	Ended        bool            `json:"ended,omitempty"`
 }
 
-// newToken is the JSON output of token create.
+// newToken is the JSON output of "token create".
 type newToken struct {
 	tokenEntry
 	Secret string `json:"secret"`
@@ -86,8 +86,8 @@ func withTokens(cmd *cobra.Command, settings *config.Settings, tool func(*tokens
 	})
 }
 
-// localOwners returns a tokens.Options.Check that knows only the users of auth.htpasswd.
-// It returns nil if they cannot be read.
+// localOwners returns a function for tokens.Options.Check that knows only the users in auth.htpasswd. It returns nil
+// if these users cannot be read.
 func localOwners(settings *config.Settings) func(context.Context, access.Identity) error {
 	passwords := settings.Config.Auth.HTPasswd
 	if passwords == nil || settings.Config.Auth.Token != nil {

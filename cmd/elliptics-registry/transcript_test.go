@@ -54,7 +54,7 @@ func (p *pusher) put(repository, tag, by string, manifest any) v1.Descriptor {
 	return v1.Descriptor{MediaType: m.MediaType, Digest: m.Digest, Size: m.Size}
 }
 
-// image pushes an image with a layer of its own.
+// image pushes an image whose layer no other image shares.
 func (p *pusher) image(repository, tag, by, layer string, subject *v1.Descriptor) v1.Descriptor {
 	config := p.blob(repository, "{}")
 	config.MediaType = v1.MediaTypeImageConfig
@@ -70,9 +70,8 @@ func (p *pusher) delete(repository string, d v1.Descriptor, by string) {
 	require.NoError(p.t, p.store.DeleteManifest(p.t.Context(), repository, d.Digest, by))
 }
 
-// transcripts maps the name of each transcript in docs/operations.md and
-// docs/policies.md to the function that sets up its registry. The name is in a
-// comment above the transcript.
+// transcripts maps the name of each transcript in docs/operations.md and docs/policies.md to the function that sets
+// up its registry. In these pages, a comment above each transcript gives its name.
 var transcripts = map[string]func(p *pusher){
 	"undelete": func(p *pusher) {
 		p.image("shop/app", "1.0", "anna", "the first app", nil)
@@ -118,8 +117,7 @@ func TestTranscripts(t *testing.T) {
 	require.Len(t, transcripts, shown)
 }
 
-// play compares the transcripts on a page with the program's output, and
-// returns their number.
+// play compares the transcripts on a page with the program's output, and returns the number of transcripts.
 func play(t *testing.T, page string) int {
 	text, err := os.ReadFile(page)
 	require.NoError(t, err)
@@ -201,7 +199,7 @@ func serving(t *testing.T, before func(p *pusher)) (dir string) {
 	return dir
 }
 
-// The undelete, history, and repository commands report errors in one line.
+// The commands "undelete", "history", and "repository" report errors in one line.
 func TestUndeleteRefuses(t *testing.T) {
 	t.Parallel()
 	dir := serving(t, func(p *pusher) { p.image("shop/app", "1.0", "anna", "the app", nil) })

@@ -18,7 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
-// undeleteReport is what undelete reports in JSON.
+// undeleteReport is what "undelete" reports in JSON.
 type undeleteReport struct {
 	DryRun    bool            `json:"dry_run"`
 	Reference string          `json:"reference"`
@@ -72,8 +72,8 @@ Registries can keep running. An interrupted run can be repeated.` + cli.ExitHelp
 // withAddress matches the name of an image with a registry's address and port.
 var withAddress = regexp.MustCompile(`^[^/@]+:[0-9]+/(.+)$`)
 
-// refuseAddress returns an error if an image name begins with a registry's address. Users often
-// copy such names from docker push.
+// refuseAddress returns an error if an image name begins with a registry's address. Users often copy such names from
+// a "docker push" command.
 func refuseAddress(name string) error {
 	if m := withAddress.FindStringSubmatch(name); m != nil {
 		return cli.Usagef("%q: omit the address of the registry: %s", name, m[1])
@@ -155,8 +155,8 @@ func undelete(cmd *cobra.Command, store *images.Store, want images.Undelete, fla
 	return errors.Join(asProblem(err), flags.Write(cmd.OutOrStdout(), report))
 }
 
-// asProblem marks errors about missing or protected images as problems (exit status 1).
-// They are definite answers, unlike a failure to read the storage.
+// asProblem marks errors about missing or protected images as problems (exit status 1). Such errors are definite
+// answers, unlike a failure to read the storage.
 func asProblem(err error) error {
 	for _, e := range []error{images.ErrTooLate, images.ErrNotDeleted, images.ErrManifestUnknown, images.ErrBlobUnknown, images.ErrTagUnknown, images.ErrNameUnknown, images.ErrDenied, images.ErrPrecondition} {
 		if errors.Is(err, e) {

@@ -8,8 +8,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// version and commit are set by release builds:
-// -ldflags "-X main.version=v1.2.3 -X main.commit=0123456789ab".
+// version and commit are variables that are set by release builds: -ldflags "-X main.version=v1.2.3 -X
+// main.commit=0123456789ab".
 var version, commit string
 
 // programVersion returns the release, or the commit that the program was built

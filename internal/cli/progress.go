@@ -21,8 +21,8 @@ type Stage struct {
 	Done  int64
 	Total int64  // 0 if unknown
 	Unit  string // unit of Done and Total, such as UnitBytes; if it is empty, no numbers are shown
-	// Left is the remaining time for all stages. If it is 0, the time for this stage is
-	// estimated from its rate.
+	// Left is the remaining time for all stages. If it is 0, the remaining time of this stage is estimated from the
+	// stage's rate.
 	Left time.Duration
 	Note string // additional text
 }
@@ -31,7 +31,7 @@ type Stage struct {
 const UnitBytes = "bytes"
 
 const (
-	// lineInterval is the time between lines of progress without a terminal.
+	// lineInterval is the time between two progress lines if the output is not a terminal.
 	lineInterval = 10 * time.Second
 	// pollInterval is how often Follow updates the progress.
 	pollInterval = 200 * time.Millisecond
@@ -41,12 +41,12 @@ const (
 	barWidth = 22
 )
 
-// Progress shows the progress of a command. On a terminal it draws a status line that
-// disappears at the end; elsewhere it prints a line periodically. The command's other
-// output must go through Stdout and Stderr, so that it appears above the status line.
+// Progress shows the progress of a command. On a terminal it draws a status line that disappears at the end;
+// elsewhere it prints a line periodically. The command's other output must go through Stdout and Stderr, so that
+// this output appears above the status line.
 type Progress struct {
 	name string
-	bars *mpb.Progress // nil without a terminal, or if quiet
+	bars *mpb.Progress // nil if the output is not a terminal, or in quiet mode
 	bar  *mpb.Bar
 	out  io.Writer
 	err  io.Writer
@@ -148,7 +148,7 @@ func (p *Progress) Update(s Stage) {
 	p.now = s
 }
 
-// Follow calls the function now regularly, and updates the progress with its result.
+// Follow regularly calls the function that the caller passes, and updates the progress with the result.
 func (p *Progress) Follow(now func() Stage) {
 	p.Update(now())
 	p.running.Go(func() {
@@ -165,8 +165,7 @@ func (p *Progress) Follow(now func() Stage) {
 	})
 }
 
-// at returns the current stage and its average rate in units per second, or 0 if that is
-// not known yet.
+// at returns the current stage and its average rate in units per second. The rate is 0 if it is not known yet.
 func (p *Progress) at() (Stage, float64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -21,7 +21,7 @@ type ReportFlags struct {
 	Quiet bool
 }
 
-// stdoutReport is the value of --report for the standard output.
+// stdoutReport is the value of --report that selects the standard output.
 const stdoutReport = "-"
 
 // AddFlags defines the flags. The parameter quiet is the help text that describes the effect of --quiet.
@@ -61,8 +61,8 @@ func (f *ReportFlags) checkPlace() error {
 	return atomicfile.CheckWritable(path)
 }
 
-// Write prints the reports one after the other, or replaces the file with them
-// atomically.
+// Write prints the reports one after the other. If --report names a file, Write atomically replaces that file with
+// the reports instead.
 func (f *ReportFlags) Write(out io.Writer, reports ...any) error {
 	if f.file == "" && !f.JSON {
 		return nil
@@ -108,9 +108,8 @@ func replaceFile(name string, b []byte) error {
 	return atomicfile.Write(path, b, 0o644)
 }
 
-// reportPlace returns the path to write a report to. It resolves symbolic links, because a rename
-// would replace the link itself. direct is true for a device or a pipe, which must be written
-// without a rename.
+// reportPlace returns the path to write a report to. It resolves symbolic links, because a rename would replace the
+// link itself. The result direct is true for a device or a pipe, which must be written without a rename.
 func reportPlace(name string) (path string, direct bool, err error) {
 	path = name
 	if resolved, err := filepath.EvalSymlinks(name); err == nil {

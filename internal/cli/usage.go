@@ -14,15 +14,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
 )
 
-// The exit statuses. Commands that use WithExitStatus distinguish all of them. Other
-// commands fail with StatusUsage or StatusProblems.
+// These are the exit statuses. Commands that use WithExitStatus distinguish all of them. Other commands fail with
+// StatusUsage or StatusProblems.
 const (
 	StatusProblems   = 1 // problems were found
 	StatusUsage      = 2 // the command line or the configuration is wrong
 	StatusIncomplete = 3 // not everything could be checked
 )
 
-// ExitHelp explains the statuses in the help of commands that check something.
+// ExitHelp explains the exit statuses. It is part of the help text of commands that check something.
 const ExitHelp = `
 
 Exit status: 0 success, 1 the command finished but reported problems, 2 wrong usage
@@ -38,7 +38,7 @@ func (e UsageError) Unwrap() error { return e.Err }
 // Usagef returns a UsageError with a message formatted as by fmt.Errorf.
 func Usagef(format string, args ...any) error { return UsageError{Err: fmt.Errorf(format, args...)} }
 
-// ProblemsError means that problems remain.
+// ProblemsError means that a command found problems, and that they remain unresolved.
 type ProblemsError struct{ Err error }
 
 func (e ProblemsError) Error() string { return e.Err.Error() }
@@ -65,9 +65,8 @@ func ExitStatus(err error) int {
 	return StatusProblems
 }
 
-// WithExitStatus wraps the RunE of a command that checks something. It turns every error
-// other than a UsageError or a ProblemsError into an IncompleteError. It prefixes all but
-// usage errors with the command's name.
+// WithExitStatus wraps the RunE of a command that checks something. It turns every error other than a UsageError or
+// a ProblemsError into an IncompleteError. It also prefixes every error except a UsageError with the command's name.
 func WithExitStatus(run func(cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		err := run(cmd, args)
@@ -84,8 +83,8 @@ func WithExitStatus(run func(cmd *cobra.Command, args []string) error) func(*cob
 	}
 }
 
-// CheckUsage makes root and all its subcommands report usage errors in one line,
-// with a suggestion and a hint to the help.
+// CheckUsage makes the root command and all its subcommands report usage errors in one line, with a suggestion and a
+// pointer to the help.
 func CheckUsage(root *cobra.Command) {
 	root.SetFlagErrorFunc(flagError)
 	var each func(*cobra.Command)
@@ -122,8 +121,8 @@ func CheckUsage(root *cobra.Command) {
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return noEmptyValues(cmd.Flags()) }
 }
 
-// strayArgument rejects two common mistakes: a flag with a typographic dash, and a
-// configuration file given without --config, as registry:2 expects it.
+// strayArgument rejects two common mistakes: a flag with a typographic dash, and a configuration file that is given
+// as an argument, as for registry:2, rather than with --config.
 func strayArgument(cmd *cobra.Command, args []string) error {
 	for _, arg := range args {
 		if dash, size := utf8.DecodeRuneInString(arg); cmd.ArgsLenAtDash() < 0 && size > 1 && unicode.Is(unicode.Pd, dash) {
@@ -189,7 +188,7 @@ func flagError(cmd *cobra.Command, err error) error {
 	return Usagef("%w %s", err, SeeHelp(cmd))
 }
 
-// otherNames maps the flag names of other programs to ours.
+// otherNames maps the flag names of other programs to the corresponding flags of this program.
 var otherNames = map[string]string{
 	"port": "listen", "addr": "listen", "address": "listen", "bind": "listen", "host": "listen",
 	"dir": "data", "directory": "data", "storage": "data", "root": "data",
