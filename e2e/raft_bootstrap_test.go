@@ -156,7 +156,7 @@ func TestFormRefuses(t *testing.T) {
 	first, second := w.alone(one, 1), w.alone(two, 2)
 	w.begin(one)
 	w.begin(two)
-	// One of the machines refuses to start. The other machine keeps waiting for it.
+	// Wait until one of the machines has refused to form the cluster. The other machine keeps waiting for it.
 	require.Eventually(t, func() bool {
 		return strings.Contains(one.output()+two.output(), "have images of their own")
 	}, startTimeout, 10*time.Millisecond)

@@ -18,7 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/benchmarks/http/memory"
 )
 
-// caches compares pull-through caches of the same slow registry.
+// caches compares several pull-through caches of the same slow upstream registry.
 type caches struct {
 	kinds   []kind
 	address string // the address of the slow upstream registry
@@ -38,7 +38,7 @@ const (
 // slow is a registry whose responses are delayed, throttled, and counted.
 type slow struct {
 	http.Handler
-	sent atomic.Int64 // bytes
+	sent atomic.Int64 // the number of bytes sent
 }
 
 func (s *slow) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -113,7 +113,7 @@ func serveOn(address string, h http.Handler) (*http.Server, error) {
 	return s, nil
 }
 
-// one measures a cache that starts empty, with a new registry and new images.
+// one measures a single cache. The cache starts empty, and the upstream registry and its images are new.
 func (c *caches) one(ctx context.Context, k kind) (p pulls, err error) {
 	registry := memory.New()
 	upstream := &slow{Handler: registry}

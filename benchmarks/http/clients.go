@@ -15,13 +15,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/benchmarks/http/load"
 )
 
-// client transfers the image of a fixture over TLS. addr is the registry's host and port.
-// Only push and pull are timed.
+// client transfers the image of a fixture over TLS. In each method, addr is the registry's host and port. Only the
+// methods push and pull are timed.
 type client interface {
 	// prepare makes the image available for a push.
 	prepare(ctx context.Context, addr string) error
 	push(ctx context.Context, addr string) error
-	// forget removes the client's copies of the image, so that a pull downloads all of it.
+	// forget removes the client's copies of the image, so that a pull downloads the entire image.
 	forget(ctx context.Context, addr string) error
 	// pull downloads the image and verifies it.
 	pull(ctx context.Context, addr string) error
@@ -54,7 +54,7 @@ func (l *loadClient) connect(addr string) *load.Client {
 	return load.NewTLSClient("https://"+addr, l.cert.clientConfig(), l.protocol)
 }
 
-// eachBlob calls do concurrently for the blobs of the image.
+// eachBlob calls the given function concurrently for all blobs of the image.
 func (l *loadClient) eachBlob(do func(*load.Blob) error) error {
 	var g errgroup.Group
 	for _, b := range append([]*load.Blob{l.image.Config}, l.image.Layers...) {
@@ -84,15 +84,15 @@ func (l *loadClient) pull(ctx context.Context, addr string) error {
 // program is a real client with its default settings.
 type program struct {
 	fixture *fixture
-	dir     string   // for the state of the client
+	dir     string   // the directory for the client's state
 	command []string // the executable and its global flags
-	daemon  *process // nil if the client has none
+	daemon  *process // nil if the client has no daemon
 
 	// These functions return the arguments of a command for an image reference.
 	pushArgs, pullArgs func(ref string) []string
 	// These functions return the arguments of several commands. They may be nil.
 	prepareArgs, forgetArgs func(ref string) [][]string
-	// configure writes the client's settings for a registry. It may be nil.
+	// configure writes the client's settings for a registry. This field may be nil.
 	configure func(addr string) error
 }
 
@@ -114,7 +114,8 @@ func (p *program) output() string { return p.in("pulled") }
 func (p *program) run(ctx context.Context, args []string) error {
 	cmd := exec.CommandContext(ctx, p.command[0], slices.Concat(p.command[1:], args)...)
 	cmd.Dir = p.fixture.layout
-	// The user's credentials are hidden, and loopback needs no proxy.
+	// Use a minimal environment. It hides the user's credentials, and omits proxy settings, which loopback does not
+	// need.
 	cmd.Env = append(p.fixture.cert.trustEnv(), "HOME="+p.dir, "PATH="+os.Getenv("PATH"))
 	if text, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("%s: %w: %s", cmd, err, text[max(0, len(text)-500):])
@@ -162,7 +163,7 @@ func (p *program) stop() (err error) {
 	return errors.Join(err, os.RemoveAll(p.dir))
 }
 
-// startDaemon starts the daemon of a client, and waits until the client can reach it.
+// startDaemon starts the daemon of a client, and waits until the client can reach the daemon.
 func (p *program) startDaemon(ctx context.Context, name string, args ...string) (err error) {
 	if p.daemon, err = startProcess(p.dir, name, p.fixture.cert.trustEnv(), name, args...); err != nil {
 		return errors.Join(err, p.stop())

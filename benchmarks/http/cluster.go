@@ -12,9 +12,9 @@ import (
 	"strings"
 )
 
-// clustered is a cluster of this project's registry, whose members reach each other over TCP with
-// TLS. Requests go to the leader if toLeader is set. Otherwise they go to a follower, which needs
-// another round trip for each step.
+// clustered returns a kind that runs a cluster of this project's registry, whose members reach each other over TCP
+// with TLS. Requests go to the leader if toLeader is set. Otherwise they go to a follower, which needs another round
+// trip for each step.
 func clustered(name, binary string, members int, toLeader bool) kind {
 	return kind{name, func(ctx context.Context, with setup) (*server, error) {
 		if with != (setup{dir: with.dir}) {
@@ -79,7 +79,8 @@ func (c *cluster) start(ctx context.Context, members int) error {
 	return nil
 }
 
-// choose sets the URL for requests to the leader's URL if leader is set, and otherwise to a follower's.
+// choose selects the member that receives the requests: the leader if the parameter leader is true, and otherwise a
+// follower.
 func (c *cluster) choose(ctx context.Context, leader bool) error {
 	text, err := exec.CommandContext(ctx, c.binary, "cluster", "status", "--json", "--config", c.config(0)).Output()
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/benchmarks/http/load"
 )
 
-// sample is the result of one row on one registry in one round.
+// sample is the result of running one benchmark (a load.Row) on one registry in one round.
 type sample struct {
 	load.Result
 	Error string `json:",omitempty"` // set if there is no result
@@ -25,17 +25,17 @@ type sample struct {
 	Read, Written uint64  // bytes that the server read and wrote, on files and sockets
 }
 
-// measurement is all samples of one row on one registry.
+// measurement holds all samples of one benchmark row on one registry.
 type measurement struct {
 	Row     string
 	Server  string
 	Samples []sample
 }
 
-// rowTimeout bounds one row, including preparation and verification.
+// rowTimeout limits the run time of one benchmark row, including preparation and verification.
 const rowTimeout = 20 * time.Minute
 
-// comparison measures rows on registries.
+// comparison runs a set of benchmark rows on a set of registries.
 type comparison struct {
 	kinds  []kind
 	rows   []load.Row
@@ -46,9 +46,8 @@ type comparison struct {
 	say    func(format string, args ...any)
 }
 
-// run interleaves the registries: in each round it runs a row once on every
-// registry, starting with a different one. It restarts the registry with an
-// empty store each time.
+// run interleaves the registries. In each round, it runs a row once on every registry, and each round starts with a
+// different registry. For every run, the registry is restarted with an empty store.
 func (c *comparison) run(ctx context.Context) ([]measurement, error) {
 	var all []measurement
 	for _, row := range c.rows {
@@ -68,8 +67,8 @@ func (c *comparison) run(ctx context.Context) ([]measurement, error) {
 	return all, nil
 }
 
-// interleave yields the number of a round and the index of a registry, for all of n
-// registries in each round. Each round starts with a different registry.
+// interleave yields the number of a round and the index of a registry, for each of the n registries in each round.
+// Each round starts with a different registry.
 func interleave(first, rounds, n int) iter.Seq2[int, int] {
 	return func(yield func(round, registry int) bool) {
 		for round := first; round < first+rounds; round++ {
@@ -95,8 +94,8 @@ func (c *comparison) once(ctx context.Context, k kind, row load.Row) (s sample, 
 	return s, err
 }
 
-// withServer calls use while a registry runs with an empty store, which is in a temporary
-// directory below with.dir.
+// withServer starts a registry with an empty store, calls the given function, and stops the registry. The store is
+// in a temporary directory below with.dir.
 func withServer(ctx context.Context, k kind, with setup, use func(*server) error) (err error) {
 	if with.dir, err = os.MkdirTemp(with.dir, "store-"); err != nil {
 		return err
@@ -117,8 +116,8 @@ func unique() string {
 	return "80x" + hex.EncodeToString(b)
 }
 
-// measure runs a row on a server. Errors of the server are part of the sample;
-// measure returns an error if this program fails or is interrupted.
+// measure runs a row on a server. An error of the server is recorded in the sample. measure returns an error only if
+// this program fails or is interrupted.
 func measure(ctx context.Context, s *server, row load.Row, scale load.Scale, grown string) (sample, error) {
 	runtime.GC() // exclude garbage of earlier rows
 	limited, cancel := context.WithTimeout(ctx, rowTimeout)

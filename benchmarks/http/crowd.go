@@ -15,7 +15,7 @@ import (
 type crowd struct {
 	kinds    []kind
 	pushes   int
-	duration time.Duration // of the load, after all pushes have started
+	duration time.Duration // how long the load lasts after all pushes have started
 	dir      string
 }
 
@@ -74,7 +74,8 @@ func (c *crowd) measure(ctx context.Context, s *server, cert *certificate, proto
 		pushes = append(pushes, behavior.start(ctx, client))
 	}
 	defer func() {
-		for _, p := range s.processes { // a graceful stop would store gigabytes from the socket buffers
+		// Kill the processes, because a graceful stop would first store gigabytes from the socket buffers.
+		for _, p := range s.processes {
 			_ = p.cmd.Process.Kill()
 		}
 		for _, p := range pushes {

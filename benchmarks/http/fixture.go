@@ -21,15 +21,15 @@ import (
 
 const (
 	fixtureLayers = 4
-	// fixtureName is the name that docker and containerd import the image as.
+	// fixtureName is the name under which docker and containerd import the image.
 	fixtureName = "localhost/benchmark:1"
 )
 
-// fixture holds the files that the clients of a comparison over TLS need.
+// fixture holds the files that the clients need when registries are compared over TLS.
 type fixture struct {
 	dir  string
 	cert *certificate
-	size int64 // of the image, in bytes
+	size int64 // the size of the image, in bytes
 
 	layout  string   // directory with the image as an OCI layout
 	layers  []string // files of the layers, relative to layout
@@ -93,8 +93,8 @@ func (f *fixture) writeLayout() error {
 	return errors.Join(errs...)
 }
 
-// newLayer returns a gzip layer with one file of the given size in bytes, and the digest
-// of its uncompressed content.
+// newLayer returns a gzip layer with one file of the given size in bytes, and the digest of the layer's uncompressed
+// content.
 func newLayer(name string, size int64) (content []byte, diffID digest.Digest, err error) {
 	var layer bytes.Buffer
 	zipped, err := gzip.NewWriterLevel(&layer, gzip.NoCompression)

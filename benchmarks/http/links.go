@@ -12,7 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/benchmarks/http/load"
 )
 
-// hop is a connection that a long link can be part of.
+// hop identifies the connection on which a benchmark adds network latency.
 type hop int
 
 const (
@@ -21,8 +21,8 @@ const (
 	nodeHop                // between the registry and its Elliptics nodes
 )
 
-// route is a way to transfer an image: a client, and a link with some latency. Each route
-// results in a row for the push and a row for the pull.
+// route is a way to transfer an image: it combines a client with a network link that has some latency. Each route
+// results in two rows of the table, one for the push and one for the pull.
 type route struct {
 	key, title string
 	client     func(ctx context.Context, f *fixture) (client, error)
@@ -58,13 +58,13 @@ func selectRoutes(expression string) ([]route, error) {
 	return selectByKey(allRoutes(), func(r route) string { return r.key }, expression)
 }
 
-// links compares registries over TLS and links with latency.
+// links is the benchmark that compares registries over TLS, through network links with latency.
 type links struct {
 	comparison
 	routes []route
 }
 
-// transferTimeout bounds the push and pull of one image.
+// transferTimeout limits the time to push and pull one image.
 const transferTimeout = 5 * time.Minute
 
 // run measures all routes and prints the table.
@@ -115,8 +115,8 @@ func (l *links) measureRoute(ctx context.Context, f *fixture, r route) (pushes, 
 	return pushes, pulls, nil
 }
 
-// transfer pushes the image to an empty registry and pulls it again. Failures of the
-// client are part of the samples.
+// transfer pushes the image to an empty registry and pulls it again. A failure of the client is recorded in the
+// samples.
 func transfer(ctx context.Context, f *fixture, r route, c client, k kind) (push, pull sample, err error) {
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
@@ -128,7 +128,8 @@ func transfer(ctx context.Context, f *fixture, r route, c client, k kind) (push,
 		return sample{Result: load.Result{Ops: 1, Rate: float64(f.size) / (1 << 20) / time.Since(began).Seconds()}}
 	}
 	with := setup{dir: f.dir, cert: f.cert}
-	// pushAndPull takes the address that receives the push; "" means the registry of k.
+	// The parameter of pushAndPull is the address that receives the push. If it is "", the push goes to the registry
+	// under test.
 	pushAndPull := func(source string) error {
 		return withServer(ctx, k, with, func(s *server) (err error) {
 			addr := s.addr()

@@ -155,8 +155,8 @@ func TestFlags(t *testing.T) {
 	require.Error(t, err)
 }
 
-// The slow registry stands in for its own cache. A registry that is not a cache lacks the
-// images, which is an error.
+// In the first run, the slow upstream registry also plays the role of the cache. In the second run, that role goes
+// to a registry that is not a cache. It lacks the images, so the run fails.
 func TestCaches(t *testing.T) {
 	address, err := freeAddress()
 	require.NoError(t, err)
@@ -170,7 +170,7 @@ func TestCaches(t *testing.T) {
 	require.ErrorContains(t, c.run(t.Context(), &out), "404")
 }
 
-// The in-memory registry supports only the routes with a long link to the client.
+// The in-memory registry supports only the routes that add latency between the client and the registry.
 func TestLinks(t *testing.T) {
 	k, err := inMemory()
 	require.NoError(t, err)

@@ -22,7 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/benchmarks/http/memory"
 )
 
-// kind is a registry in the comparison.
+// kind describes one of the registries that are compared, and how to start it.
 type kind struct {
 	name string
 	// start starts the registry. It returns errors.ErrUnsupported if the registry cannot
@@ -39,7 +39,7 @@ func names(kinds []kind) (all []string) {
 
 // setup describes how a registry runs in one measurement.
 type setup struct {
-	dir           string        // is empty, or holds the data of an earlier run
+	dir           string        // the data directory, which is empty or holds the data of an earlier run
 	cert          *certificate  // nil for plain HTTP
 	upstream      string        // URL of the registry to cache; "" for none
 	nodeRoundTrip time.Duration // latency between the registry and its Elliptics nodes
@@ -69,8 +69,8 @@ func running(name, url string) kind {
 	}}
 }
 
-// ours is this project's registry. For one group it uses an embedded node. For several
-// groups, or for nodes behind a long link, it uses one node process per group.
+// ours returns the kind for this project's registry. For one group it uses an embedded node. For several groups, or
+// for nodes behind a link with latency, it uses one node process per group.
 func ours(name, binary string, groups int) kind {
 	return kind{name, func(ctx context.Context, with setup) (*server, error) {
 		s := &server{}
@@ -106,7 +106,8 @@ func (s *server) startNode(with setup, binary, group string) (string, error) {
 	return s.behindLink(addr, with.nodeRoundTrip)
 }
 
-// behindLink returns an address that reaches addr with the given latency, until s stops.
+// behindLink returns an address that forwards to addr with the given latency. The address works until the server
+// stops.
 func (s *server) behindLink(addr string, roundTrip time.Duration) (string, error) {
 	if roundTrip == 0 {
 		return addr, nil
@@ -119,8 +120,8 @@ func (s *server) behindLink(addr string, roundTrip time.Duration) (string, error
 	return link.Addr(), nil
 }
 
-// distribution is CNCF Distribution with its unmodified filesystem driver. Like its image,
-// it sends no traces and keeps descriptors of blobs in memory.
+// distribution returns the kind for CNCF Distribution with its unmodified filesystem driver. As in the configuration
+// of Distribution's official container image, tracing is off and blob descriptors are cached in memory.
 func distribution(binary string) kind {
 	return kind{"filesystem", func(ctx context.Context, with setup) (*server, error) {
 		if with.nodeRoundTrip > 0 {
@@ -132,7 +133,8 @@ func distribution(binary string) kind {
 	}}
 }
 
-// zot is zot with its local storage. It syncs files, as this project's registry does.
+// zot returns the kind for the zot registry with its local storage. zot is configured to sync files, as this
+// project's registry does.
 func zot(binary string) kind {
 	return kind{"zot", func(ctx context.Context, with setup) (*server, error) {
 		if with.nodeRoundTrip > 0 || with.upstream != "" {
@@ -187,9 +189,9 @@ func inMemory() (kind, error) {
 	}}, err
 }
 
-// memoryEnv is an environment variable with an address. If it is set, this program runs
-// as an in-memory registry at that address. Its optional arguments are then the files of
-// a TLS certificate and its key.
+// memoryEnv names an environment variable that holds an address. If the variable is set, this program runs as an
+// in-memory registry at that address. The program's optional arguments are then the files of a TLS certificate and
+// its key.
 const memoryEnv = "BENCHMARKS_HTTP_MEMORY"
 
 // serveMemory runs the in-memory registry if memoryEnv is set. Otherwise it
@@ -207,8 +209,8 @@ func serveMemory() {
 	os.Exit(1)
 }
 
-// configuration returns a configuration file in Distribution's format. storage is the
-// driver's section.
+// configuration returns a configuration file in Distribution's format. The parameter storage is the section of the
+// storage driver.
 func (s setup) configuration(addr, storage string) []byte {
 	var tls, proxy string
 	if s.cert != nil {
@@ -280,7 +282,7 @@ func (p *process) await(ctx context.Context, url string, cert *certificate) erro
 	}
 }
 
-// stop stops the started processes, the registry before its nodes.
+// stop stops the processes that this program has started. It stops the registry before the registry's nodes.
 func (s *server) stop() error {
 	if s.shared {
 		return nil
@@ -305,8 +307,7 @@ var (
 	portsTaken atomic.Int64
 )
 
-// freeAddress returns an unused address. If another process takes it first, the
-// server fails to start.
+// freeAddress returns an unused address. If another process takes the address first, the server fails to start.
 func freeAddress() (addr string, err error) {
 	for range 100 {
 		addr = fmt.Sprint("127.0.0.1:", firstPort+(portOffset+portsTaken.Add(1))%ports)

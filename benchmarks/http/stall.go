@@ -74,7 +74,7 @@ func (s *stalls) one(ctx context.Context, k kind) (err error) {
 	return s.show(ctx, k, server, "after them", nil)
 }
 
-// show waits until memory usage has settled, and prints the RSS.
+// show waits until memory usage is stable, and prints the RSS.
 func (s *stalls) show(ctx context.Context, k kind, server *server, when string, stalled *load.Stalled) error {
 	if err := s.wait(ctx, stalled); err != nil {
 		return err
@@ -92,7 +92,7 @@ func (s *stalls) show(ctx context.Context, k kind, server *server, when string, 
 	return nil
 }
 
-// wait waits until the number of settled requests no longer changes.
+// wait waits until the number of requests that have reached their final state no longer changes.
 func (s *stalls) wait(ctx context.Context, stalled *load.Stalled) error {
 	const timeout, interval = 2 * time.Minute, 100 * time.Millisecond
 	var settled int64
@@ -109,7 +109,7 @@ func (s *stalls) wait(ctx context.Context, stalled *load.Stalled) error {
 	return nil
 }
 
-// others reports the performance of a normal client in the meantime.
+// others reports the performance that a normal client gets while the other clients are stalled.
 func (s *stalls) others(ctx context.Context, k kind, server *server) {
 	const timeout = 30 * time.Second
 	ctx, cancel := context.WithTimeout(ctx, timeout)

@@ -38,7 +38,7 @@ func median(values []float64) float64 {
 	return (values[(n-1)/2] + values[n/2]) / 2
 }
 
-// values returns the values of the rounds with a result.
+// values returns one value for each round that produced a result.
 func (m measurement) values(of func(sample) float64) (values []float64) {
 	for _, s := range m.Samples {
 		if s.Error == "" {

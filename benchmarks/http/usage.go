@@ -10,8 +10,7 @@ import (
 	"strings"
 )
 
-// usage measures the resources that the processes of a server use between Begin
-// and End.
+// usage measures the resources that the processes of a server use between the calls of Begin and End.
 type usage struct {
 	server *server
 
@@ -42,7 +41,7 @@ func (u *usage) End() {
 	u.err = errors.Join(u.err, err)
 }
 
-// counters returns the total of all processes.
+// counters returns the sum of the resource counters of all of the server's processes.
 func (s *server) counters() (sum counters, err error) {
 	for _, p := range s.processes {
 		c, e := processCounters(p.cmd.Process.Pid)
@@ -65,8 +64,8 @@ func processCounters(pid int) (c counters, err error) {
 	if err != nil {
 		return c, err
 	}
-	// The name in parentheses may contain any characters. utime and stime are
-	// the 12th and 13th fields after it.
+	// The process name in parentheses may contain any characters. utime and stime are the 12th and 13th fields after
+	// the name.
 	fields := bytes.Fields(stat[bytes.LastIndexByte(stat, ')')+1:])
 	if len(fields) < 13 {
 		return c, fmt.Errorf("/proc/%d/stat has too few fields: %q", pid, stat)

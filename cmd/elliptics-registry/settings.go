@@ -43,8 +43,8 @@ func (f *settingsFlags) add(flags *pflag.FlagSet) {
 // Tests change it.
 var installedConfig = "/etc/elliptics-registry/config.yml"
 
-// findInstalled selects the configuration of the installed package (installedConfig) if neither --config nor --data
-// was given and the default data directory does not exist.
+// findInstalled selects the configuration of the installed package (installedConfig), if that file exists. It does
+// so only if no flag or environment variable selects a store, and the default data directory holds no store.
 func (f *settingsFlags) findInstalled() {
 	if f.given("config") || f.given("data") || os.Getenv(directoryVariable) != "" {
 		return

@@ -37,7 +37,7 @@ func value(t *testing.T, s *config.Settings, key string) string {
 	return fmt.Sprint(v.Interface())
 }
 
-// withStorage adds what a section needs to be a complete configuration.
+// withStorage adds the keys that are needed to turn a section into a complete configuration.
 func withStorage(section string) string {
 	if !strings.HasPrefix(section, "storage:") {
 		section += "\nstorage: {elliptics: {embedded: /data}}"
@@ -45,8 +45,7 @@ func withStorage(section string) string {
 	return "version: 0.1\n" + section + "\n"
 }
 
-// Every syntax that a configuration once accepted is still accepted, with the
-// same meaning.
+// Every syntax that an earlier version accepted in a configuration is still accepted, with the same meaning.
 func TestAcceptedForms(t *testing.T) {
 	text, err := os.ReadFile("testdata/accepted.txt")
 	require.NoError(t, err)

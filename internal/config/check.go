@@ -118,7 +118,7 @@ func (d *decoder) checkHTTP(h *HTTP) {
 	}
 }
 
-// TrustUnix is the value of http.trustedproxies for a unix socket.
+// TrustUnix is the entry of http.trustedproxies that trusts all connections to a Unix socket.
 const TrustUnix = "unix"
 
 // Trusted parses TrustedProxies into networks, skipping TrustUnix. It fails if
@@ -143,10 +143,10 @@ func (h *HTTP) Trusted() (networks []netip.Prefix, err error) {
 	return networks, nil
 }
 
-// TLSVersions maps the values of http.tls.minimumtls.
+// TLSVersions maps the values of http.tls.minimumtls to the constants of crypto/tls.
 var TLSVersions = map[string]uint16{"": tls.VersionTLS12, "tls1.2": tls.VersionTLS12, "tls1.3": tls.VersionTLS13}
 
-// ClientAuth maps the values of http.tls.clientauth.
+// ClientAuth maps the values of http.tls.clientauth to the constants of crypto/tls.
 var ClientAuth = map[string]tls.ClientAuthType{
 	"":                               tls.RequireAndVerifyClientCert,
 	"request-client-cert":            tls.RequestClientCert,
@@ -155,9 +155,9 @@ var ClientAuth = map[string]tls.ClientAuthType{
 	"require-and-verify-client-cert": tls.RequireAndVerifyClientCert,
 }
 
-// CipherSuite returns the ID of a cipher suite in http.tls.ciphersuites, and
-// whether it is allowed. For old clients, the suites that Go considers insecure
-// are allowed as in Distribution: all except RC4 and CBC with SHA-256.
+// CipherSuite returns the ID of a cipher suite in http.tls.ciphersuites, and whether it is allowed. As in
+// Distribution, the suites that Go considers insecure are allowed for the sake of old clients, except for those that
+// use RC4, or CBC with SHA-256.
 func CipherSuite(name string) (id uint16, ok bool) {
 	for _, s := range slices.Concat(tls.CipherSuites(), tls.InsecureCipherSuites()) {
 		if s.Name == name {
@@ -167,7 +167,7 @@ func CipherSuite(name string) (id uint16, ok bool) {
 	return 0, false
 }
 
-// checkTLS checks the section and the files that it names.
+// checkTLS checks the http.tls section and the files that it names.
 func (d *decoder) checkTLS(t *TLS) {
 	acme := t.LetsEncrypt.CacheFile != ""
 	switch given := t.Certificate != "" || t.Key != ""; {
@@ -197,8 +197,8 @@ func (d *decoder) checkTLS(t *TLS) {
 	}
 }
 
-// checkAuth checks that at most one of htpasswd and token is configured, that
-// it has its required keys, and that its files exist.
+// checkAuth checks that at most one of auth.htpasswd and auth.token is configured. It also checks that the
+// configured section has its required keys, and that the files that it names exist.
 func (d *decoder) checkAuth(a *Auth) {
 	// A section whose keys are all commented out must not disable authentication.
 	if d.has("auth.htpasswd") && a.HTPasswd == nil {
@@ -327,8 +327,8 @@ func (d *decoder) checkMirror(c *Config) {
 	}
 }
 
-// checkUpstreamNames rejects repository patterns that begin with the name of their upstream
-// registry. Commands take names in that form, but as patterns they would match nothing.
+// checkUpstreamNames rejects repository patterns that begin with the name of their upstream registry. Commands
+// accept repository names in that form, but such a pattern would match nothing.
 func (d *decoder) checkUpstreamNames(key, registry string, repositories []string) {
 	for _, name := range repositories {
 		if rest, ok := strings.CutPrefix(name, registry+"/"); ok {

@@ -14,8 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
 )
 
-// The node flags of the Elliptics C++ library that apply to a client, under
-// their original names.
+// These are the node flags of the Elliptics C++ library that apply to a client. They keep their original names.
 const (
 	// FlagMixStates prefers faster groups for reading content.
 	FlagMixStates = "mix_states"
@@ -35,7 +34,7 @@ func flagNames() []string {
 	return []string{FlagMixStates, FlagNoChecksum, FlagNoRouteList, FlagRandomizeStates}
 }
 
-// CheckFlag returns an error unless name is a flag of a client.
+// CheckFlag returns an error unless the given name is a node flag that a client can use.
 func CheckFlag(name string) error {
 	switch {
 	case slices.Contains(flagNames(), name):
@@ -46,9 +45,8 @@ func CheckFlag(name string) error {
 	return fmt.Errorf("unknown flag %s%s", name, suggest.DidYouMean(name, flagNames()))
 }
 
-// ClientConfig returns the configuration of the Elliptics client for these parameters. The client
-// logs to logger, unless loglevel or logfile is set. ClientConfig fails if the log file cannot be
-// written.
+// ClientConfig returns the configuration of the Elliptics client for these parameters. The client uses the given
+// logger, unless the key loglevel or logfile is set. ClientConfig fails if the log file cannot be written.
 func (p *Parameters) ClientConfig(logger *slog.Logger) (elliptics.Config, error) {
 	own, err := p.clientLogger()
 	if own != nil {
@@ -89,7 +87,7 @@ func (p *Parameters) clientLogger() (*slog.Logger, error) {
 	return slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: level, ReplaceAttr: nameLevel})), nil
 }
 
-// nameLevel prints the client's own levels by their names in the configuration,
+// nameLevel makes the log show the Elliptics client's custom log levels by the names that the configuration uses,
 // instead of as DEBUG+3 and DEBUG+2.
 func nameLevel(_ []string, a slog.Attr) slog.Attr {
 	if a.Key != slog.LevelKey {
@@ -104,8 +102,8 @@ func nameLevel(_ []string, a slog.Attr) slog.Attr {
 	return a
 }
 
-// CheckLogFile returns the error that ClientConfig would return, without leaving
-// a file behind.
+// CheckLogFile returns the error that ClientConfig would return for the log file. It does not leave a new file
+// behind.
 func (p *Parameters) CheckLogFile() error {
 	if p.LogFile == "" {
 		return nil

@@ -28,7 +28,7 @@ func newClients(c *Config) *clients {
 	}
 	if h := c.Auth.HTPasswd; h != nil {
 		k.file = h.Path
-		users, _, _ := credentials.ReadPasswords(h.Path) // the registry reports errors
+		users, _, _ := credentials.ReadPasswords(h.Path) // ignore the error, which the registry reports elsewhere
 		k.local = sortedKeys(users)
 	}
 	return k
@@ -40,9 +40,9 @@ var everybody = regexp.MustCompile(`(?i)^(anonymous|users|everyone|everybody|any
 
 var robotName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._/-]{0,99}$`)
 
-// nobody returns why an entry of a rule matches no client, or "" if the entry
-// is fine. mayChange reports whether it could match later without a
-// configuration change, as when a user is added.
+// nobody explains why an entry of an access rule matches no client. It returns "" if the entry is fine. The result
+// mayChange reports whether the entry could match later without a configuration change, for example when a user is
+// added.
 func (k *clients) nobody(entry string) (why string, mayChange bool) {
 	name, isGroup := strings.CutPrefix(entry, "group:")
 	by, rest, vouched := strings.Cut(name, ":")
@@ -91,7 +91,8 @@ func (k *rulesChecker) checkClients(key string, list []string) {
 	if slices.ContainsFunc(list, policy.Excludes) && !slices.ContainsFunc(list, func(entry string) bool { return !policy.Excludes(entry) }) {
 		return
 	}
-	first, missing := "", 0 // Users who may be added later share one warning, since there can be thousands.
+	// Report all users who may be added later in a single warning, because there can be thousands of them.
+	first, missing := "", 0
 	for i, entry := range list {
 		k.item = k.lineOf(key, i, len(list))
 		why, mayChange := k.clients.nobody(entry)

@@ -32,7 +32,7 @@ const (
 	// DistributionRoot is the volume in which the images registry:2 and registry:3 store data.
 	DistributionRoot = "/var/lib/registry"
 
-	// maxPage limits a page of tags or of the catalog.
+	// maxPage limits the number of entries in a page of the tag list or of the catalog.
 	maxPage = 10000
 
 	// defaultDrain is how long requests may take after a stop signal. It is less
@@ -52,21 +52,21 @@ type Settings struct {
 	// Ignored lists the keys of an old configuration file that have no effect
 	// here, with the reason.
 	Ignored []string
-	// Tolerated lists mistakes that an earlier version accepted: values that have no effect, or
-	// not the effect that they suggest. The registry reports them but still starts.
+	// Tolerated lists mistakes that an earlier version accepted: values that have no effect, or a different effect
+	// than the operator would expect. The registry reports them but still starts.
 	Tolerated []string
 	// Warnings lists keys and variables that probably do not have the intended
 	// effect.
 	Warnings []string
 
-	root      *yaml.Node // the document, with the overrides of the environment
-	places    places     // nil if the file was converted
+	root      *yaml.Node // the YAML document, after environment variables have been applied
+	places    places     // where each key was set; nil if the file was converted from the old format
 	tolerated mistakes
 	warnings  mistakes
 }
 
-// InFile prefixes err with the configuration file and, if the error text begins
-// with a key, that key's line or environment variable. It returns nil for nil.
+// InFile prefixes err with the name of the configuration file. If the error text begins with a key, it also adds the
+// line or the environment variable that set the key. It returns nil if err is nil.
 func (s *Settings) InFile(err error) error {
 	if err == nil {
 		return nil
@@ -84,8 +84,8 @@ func (s *Settings) NeedRestart(newer *Settings) []string {
 	})
 }
 
-// changedKeys returns the keys whose values differ between the documents old and newer. The
-// parameter where is the path of the section that is being compared.
+// changedKeys returns the keys whose values differ between two YAML documents. The parameter where is the path of
+// the section that is being compared.
 func changedKeys(old, newer *yaml.Node, where string) (keys []string) {
 	if isNull(old) || isNull(newer) || old.Kind != yaml.MappingNode || newer.Kind != yaml.MappingNode {
 		if !reflect.DeepEqual(native(old), native(newer)) {
@@ -188,8 +188,8 @@ func inFile(path string, err error) error {
 	return errors.New(m.in(path))
 }
 
-// read applies the environment to a document, and then decodes and validates it. If the function
-// complete is not nil, read calls it before decoding, to add defaults.
+// read applies the environment variables to a YAML document, and then decodes and validates the document. If the
+// caller passes a function, read calls that function before decoding, so that it can add defaults.
 func read(root *yaml.Node, environ []string, complete func(*yaml.Node)) (*Settings, mistakes) {
 	switch {
 	case root == nil:
@@ -249,7 +249,7 @@ func isZot(root *yaml.Node) bool {
 	return get(root, "distSpecVersion") != nil || get(get(root, "storage"), "rootDirectory") != nil
 }
 
-// applyDefaults sets missing values.
+// applyDefaults sets each missing value to its default.
 func applyDefaults(c *Config) {
 	if c.Log.Level == "" {
 		c.Log.Level = cmp.Or(c.LogLevel, "info")

@@ -18,14 +18,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
 )
 
-// ellipticsKeys is the placeholder type of storage.elliptics. The keys of that section are defined
-// in the variable parameters.
+// ellipticsKeys is the placeholder type of storage.elliptics. The keys of that section are defined in the
+// package-level map named parameters.
 type ellipticsKeys struct{}
 
 // field describes a key of a section.
 type field struct {
 	typ   reflect.Type
-	is    string // the "is" struct tag; see kinds
+	is    string // the "is" struct tag; see the variable kinds
 	want  string // describes valid values; empty if the fields above imply them
 	index int    // the field's index in the struct
 }
@@ -62,7 +62,7 @@ type place struct {
 // places maps each key to the place where it was set.
 type places map[string]place
 
-// of returns the place of a key or, if it is missing, of its section.
+// of returns the place where a key was set. If the key is missing, it returns the place of the key's section.
 func (p places) of(key string) place {
 	for ; key != ""; key = key[:max(strings.LastIndexAny(key, ".["), 0)] {
 		if found, ok := p[key]; ok {
@@ -87,7 +87,7 @@ type decoder struct {
 	decoded int
 }
 
-// add records a mistake, with the place of the key or of its section.
+// add records a mistake, together with the place where the key or its section was set.
 func (d *decoder) add(to *mistakes, key, text string) {
 	p := d.places.of(key)
 	if d.item > 0 && p.variable == "" {
@@ -121,7 +121,7 @@ func (d *decoder) bad(key string, value any, want string) {
 	d.refuse(key, "bad value"+shown(key, value)+"; expected "+want)
 }
 
-// missing reports a required key.
+// missing reports that a required key is missing.
 func (d *decoder) missing(key, why string) { d.refuse(key, "missing"+why) }
 
 // has reports whether a key exists, with or without a value.
@@ -144,14 +144,15 @@ func shown(key string, value any) string {
 		return ""
 	}
 	s := fmt.Sprint(value)
-	// A malformed URL cannot be parsed to remove only its password or its query.
+	// Hide the entire URL. It may be malformed, and then it cannot be parsed to remove only its password or its
+	// query.
 	if strings.ContainsAny(s, "@?") && (strings.Contains(s, "://") || strings.HasSuffix(key, "url") || strings.HasSuffix(key, "uri")) {
 		return ""
 	}
 	return fmt.Sprintf(" %q", s)
 }
 
-// decode decodes the value of a key. null counts as missing.
+// decode decodes the value of a key. A null value counts as a missing key.
 func (d *decoder) decode(n *yaml.Node, to reflect.Value, f field, key string) {
 	if isNull(n) && to.Type() != reflect.TypeFor[ellipticsKeys]() {
 		return
@@ -230,7 +231,8 @@ func (d *decoder) scalar(n *yaml.Node, to reflect.Value, f field, key string) {
 	case reflect.Int:
 		if thousandWithDot.MatchString(s) {
 			report := d.tolerate
-			if isBelow(key, "policy") { // A limit that is a thousand times too low refuses or deletes images.
+			// A policy limit that is a thousand times too low would make the registry refuse or delete images.
+			if isBelow(key, "policy") {
 				report = d.refuse
 			}
 			report(key, fmt.Sprintf("%s is ambiguous; write %s or %s", s, strings.TrimSuffix(s, ".000"), strings.Replace(s, ".", "", 1)))
@@ -251,7 +253,7 @@ func (d *decoder) scalar(n *yaml.Node, to reflect.Value, f field, key string) {
 	}
 }
 
-// kind validates a string against the kind of its key, and returns the
+// kind validates a string according to the kind of value that its key takes (see the type kind), and returns the
 // normalized value.
 func (d *decoder) kind(s string, f field, key string) string {
 	k := kindOf(f.is)
@@ -356,7 +358,7 @@ func (d *decoder) headers(n *yaml.Node, key string) http.Header {
 	return h
 }
 
-// groups decodes named lists.
+// groups decodes a mapping from names to lists.
 func (d *decoder) groups(n *yaml.Node, f field, key string) map[string][]string {
 	if n.Kind != yaml.MappingNode {
 		d.bad(key, n, expected(f))
@@ -376,8 +378,8 @@ func (d *decoder) groups(n *yaml.Node, f field, key string) map[string][]string 
 	return groups
 }
 
-// minBareSize is the smallest size, in bytes, that needs no unit. A smaller
-// number, such as 500, almost certainly lacks its unit.
+// minBareSize is the smallest size, in bytes, that is accepted without a unit. A smaller number, such as 500, almost
+// certainly lacks its unit.
 const minBareSize = 1_000_000
 
 // nanosecondsFrom is the smallest number without a unit that is read as
@@ -465,7 +467,7 @@ func (d *decoder) section(n *yaml.Node, to reflect.Value, f field, key string) {
 	}
 }
 
-// importAdvice ends the errors for the storage settings of another registry.
+// importAdvice is the advice at the end of errors about the storage settings of another registry product.
 const importAdvice = "copy existing images with elliptics-registry import (see docs/migration.md)"
 
 func slip(name string, fields map[string]field) bool {
@@ -504,8 +506,8 @@ func (d *decoder) placeOf(name string) (found string) {
 	return found
 }
 
-// belongsBelow reports whether a key belongs to the empty section on the line before it, which
-// means that the key is not indented enough.
+// belongsBelow reports whether a key is not indented enough. That is the case if the line before it opens an empty
+// section, and the key is valid in that section.
 func belongsBelow(section field, value *yaml.Node, name string) bool {
 	if section.typ == nil || section.typ.Kind() != reflect.Struct || !isNull(value) {
 		return false
@@ -514,7 +516,7 @@ func belongsBelow(section field, value *yaml.Node, name string) bool {
 	return ok
 }
 
-// otherNames maps common synonyms, and the keys of other programs, to our keys.
+// otherNames maps common synonyms, and the keys of other programs, to the keys of this registry.
 var otherNames = map[string]string{
 	"address": "addr", "listen": "addr", "port": "addr", "bind": "addr",
 	"cert": "certificate", "crt": "certificate", "privatekey": "key", "ca": "clientcas", "cacert": "clientcas",

@@ -33,8 +33,8 @@ func readFile(path string) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, maxFile+1))
 }
 
-// readDocument reads the YAML document of a configuration. The result has no
-// aliases, no merge keys, and no key twice. It is nil if the document is empty.
+// readDocument reads the YAML document of a configuration. The result has no aliases, merge keys, or duplicate keys.
+// The result is nil if the document is empty.
 func readDocument(text []byte) (*yaml.Node, error) {
 	if len(text) > maxFile {
 		return nil, fmt.Errorf("the file is larger than %d MiB, too large for a configuration", maxFile>>20)
@@ -107,7 +107,7 @@ func toUTF8(text []byte) ([]byte, error) {
 // YAML treats as letters.
 const invisible = "\u00a0\u2007\u202f\u200b\u2060\ufeff\u3000"
 
-// resolver copies a document without its aliases and merge keys.
+// resolver copies a YAML document, and expands its aliases and merge keys.
 type resolver struct {
 	nodes  int
 	within map[*yaml.Node]bool // the anchors that are being copied
@@ -141,8 +141,7 @@ func (r *resolver) resolve(n *yaml.Node) (*yaml.Node, error) {
 	return &to, nil
 }
 
-// mapping copies the keys and values of a mapping. Explicit keys take
-// precedence over merged ones (<<: *other).
+// mapping copies the keys and values of a mapping. Explicit keys take precedence over merged keys (<<: *other).
 func (r *resolver) mapping(to *yaml.Node, content []*yaml.Node) error {
 	lines := make(map[string]int, len(content)/2)
 	var merged []*yaml.Node

@@ -20,16 +20,16 @@ import (
 // Distribution.
 const variablePrefix = "REGISTRY_"
 
-// foreignVariable matches the variables of podman and skopeo, and those that
-// Kubernetes sets in every pod for services whose name begins with "registry".
+// foreignVariable matches REGISTRY_ variables that are not meant for this program: those of podman and skopeo, and
+// those that Kubernetes sets in every pod for a service whose name begins with "registry".
 var foreignVariable = regexp.MustCompile(`^REGISTRY_(AUTH_FILE=|(.*_)?(SERVICE_HOST=|SERVICE_PORT(_[A-Z0-9_]+)?=|PORT=[a-z]+://|PORT_[0-9]+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?=))`)
 
-// override applies the environment to a document. An unknown variable that
-// resembles a key is an error: if it was meant to enable authentication,
-// ignoring it would leave the registry open. Other unknown REGISTRY_ variables
-// cause a warning.
+// override applies the environment to a document. An unknown variable that resembles a key is an error. If the
+// variable was meant to enable authentication, ignoring it would leave the registry open. Other unknown REGISTRY_
+// variables cause a warning.
 func (d *decoder) override(root *yaml.Node, environ []string) {
-	// Sorting applies a section before the keys in it.
+	// Sort the variables, so that the variable for a section is applied before the variables for the keys in that
+	// section.
 	for _, variable := range slices.Sorted(slices.Values(environ)) {
 		name, value, _ := strings.Cut(variable, "=")
 		rest, ours := strings.CutPrefix(name, variablePrefix)
@@ -72,8 +72,9 @@ type overrider struct {
 	variables     map[*yaml.Node]string
 }
 
-// set applies the variable to the key at path, relative to the node in the parameter now, and
-// returns the updated node. The parameter where is the key of that node.
+// set applies the environment variable to a key, and returns the updated YAML node. The parameter "now" is the
+// current node, and the parameter "where" is that node's key. The parameter "path" leads from that node to the key
+// to set.
 func (o *overrider) set(f field, now *yaml.Node, path []string, where string) (*yaml.Node, error) {
 	for f.typ.Kind() == reflect.Pointer {
 		f.typ = f.typ.Elem()
@@ -173,8 +174,7 @@ func (o *overrider) unknown(section reflect.Type, path []string, where string) e
 
 var number = regexp.MustCompile(`^[0-9]+$`)
 
-// variablesOf returns the paths of all keys below a section, in the form of
-// variables.
+// variablesOf returns the paths of all keys below a section, spelled as in the names of environment variables.
 func variablesOf(t reflect.Type, index string) (list []string) {
 	below := make(map[string]reflect.Type)
 	switch {
@@ -257,7 +257,8 @@ func isScalar(t reflect.Type) bool {
 	return t == reflect.TypeFor[time.Duration]()
 }
 
-// mark records that the variable has set a value and everything below it.
+// mark records that the environment variable is the source of a YAML node and of all nodes below it, so that errors
+// can name the variable.
 func (o *overrider) mark(n *yaml.Node) {
 	o.variables[n] = o.name
 	for _, below := range n.Content {
@@ -265,7 +266,8 @@ func (o *overrider) mark(n *yaml.Node) {
 	}
 }
 
-// unquoted removes the quotes around an entire value. docker --env-file passes such quotes on literally.
+// unquoted removes the quotes around an entire value. That is needed because "docker run --env-file" passes such
+// quotes on literally.
 func unquoted(s string) string {
 	if len(s) < 2 || s[0] != s[len(s)-1] || s[0] != '"' && s[0] != '\'' {
 		return s

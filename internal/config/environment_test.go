@@ -60,7 +60,7 @@ notifications: {endpoints: [{name: first, url: "http://a.example/", timeout: 1s}
 		// Variables that users' scripts commonly set are ignored.
 		"REGISTRY_TAG": "1", "REGISTRY_HTTPS": "true", "REGISTRY_HOST": "a", "REGISTRY_URL": "b", "REGISTRY_USER": "c", "REGISTRIES_HTTP": "d",
 
-		// So are the variables of Kubernetes, podman, and skopeo.
+		// The variables of Kubernetes, podman, and skopeo are ignored too.
 		"REGISTRY_PORT": "tcp://10.0.0.1:5000", "REGISTRY_SERVICE_HOST": "10.0.0.1", "REGISTRY_SERVICE_PORT_HTTP": "5000",
 		"REGISTRY_PORT_5000_TCP_ADDR": "10.0.0.1", "REGISTRY_UI_PORT_80_TCP": "tcp://10.0.0.2:80", "REGISTRY_AUTH_FILE": "/a/auth.json",
 	} {
@@ -116,8 +116,8 @@ func TestUnknownVariables(t *testing.T) {
 	}
 }
 
-// An accidentally empty variable is an error, because it would otherwise erase
-// a setting from the file, here the passwords.
+// An accidentally empty variable is an error, because it would otherwise erase a setting from the file. In this
+// test, that setting is the password file.
 func TestEmptyVariables(t *testing.T) {
 	password := filepath.Join(t.TempDir(), "htpasswd")
 	require.NoError(t, os.WriteFile(password, nil, 0o600))

@@ -14,7 +14,7 @@ const patternMarks = `*?[]{}\`
 
 var actions = []string{"pull", "push", "mount", "delete"} // the actions of notification events
 
-// checkIgnored reports filters of an endpoint that match no event.
+// checkIgnored reports those filters of a notification endpoint that can match no event.
 func (d *decoder) checkIgnored(key string, e *Endpoint) {
 	for _, a := range e.Ignore.Actions {
 		if !slices.Contains(actions, a) {

@@ -23,18 +23,18 @@ type FollowedRegistry struct {
 	PasswordFile string `is:"path"`
 	Exec         *struct {
 		Command  string
-		Lifetime *time.Duration // nil: until the registry refuses the password
+		Lifetime *time.Duration // how long the password is reused; nil: until the source refuses it
 	}
 	CA           string        `is:"path"`         // PEM file with additional CA certificates
-	Repositories []string      `is:"repositories"` // names at the source; default: all
+	Repositories []string      `is:"repositories"` // names as at the source; default: all
 	Tags         []string      `is:"tags"`         // default: all
 	Into         string        // prefix of the local names; default: none
 	Check        time.Duration // the polling interval; default: one minute
 	Rate         Size          // bytes per second; 0 means no limit
 	// FollowDeletions deletes tags that the source has deleted.
 	FollowDeletions bool
-	// MaxChanged is the percentage of the tags that may be moved or deleted within a day
-	// without confirmation; default: 25.
+	// MaxChanged is the percentage of tags that this registry may move or delete within a day, in order to follow
+	// the source, before an operator must confirm the changes. The default is 25.
 	MaxChanged int
 }
 
@@ -43,13 +43,13 @@ func (f *FollowedRegistry) HasLogin() bool {
 	return f.Username+f.Password+f.PasswordFile != "" || f.Exec != nil
 }
 
-// Selects reports whether a local repository name may follow this source.
+// Selects reports whether the fields Into and Repositories select the local repository with the given name.
 func (f *FollowedRegistry) Selects(repository string) bool {
 	name, below := strings.CutPrefix(repository, f.Into+"/")
 	return (below || f.Into == "") && (len(f.Repositories) == 0 || policy.Patterns(f.Repositories).Match(name))
 }
 
-// minFollowCheck keeps a misplaced unit from flooding the source with requests.
+// minFollowCheck is the shortest polling interval. It keeps a wrong unit from flooding the source with requests.
 const minFollowCheck = 100 * time.Millisecond
 
 var (

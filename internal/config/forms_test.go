@@ -12,11 +12,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
-// typed lists ways to write each kind of value, with one key per kind. Each
-// maps to the parsed value, or to "error: " and a part of the expected message.
+// typed lists ways to write each kind of value, with one key per kind. Each spelling maps to the parsed value, or to
+// "error: " followed by a part of the expected message.
 var typed = []struct {
 	kind, key string
-	section   string // with %s for the value
+	section   string // the configuration text, with %s for the value
 	forms     map[string]string
 	variable  map[string]string // results that differ for environment variables, which have no YAML quotes or tags
 }{
@@ -205,7 +205,7 @@ func TestListsOfFiles(t *testing.T) {
 	}
 }
 
-// null unsets a key, wherever it was set.
+// A null value unsets a key, wherever the key was set.
 func TestNull(t *testing.T) {
 	set := "version: 0.1\nstorage: {elliptics: {embedded: /data, groups: [3], namespace: N, waittimeout: 7s}}\n"
 	for _, key := range []string{"GROUPS", "NAMESPACE", "WAITTIMEOUT"} {
@@ -277,8 +277,8 @@ func TestMistakesInYAML(t *testing.T) {
 	}
 }
 
-// Files are accepted in any encoding that they declare. Others are rejected
-// with the line, the cause, and the remedy.
+// Files are accepted in any encoding that they declare. Other files are rejected with an error that gives the line,
+// the cause, and the remedy.
 func TestDocuments(t *testing.T) {
 	const good = "version: 0.1\nhttp:\n  secret: grün\nstorage: {elliptics: {embedded: /data}}\n"
 	wide := func(high, low int) string {
@@ -336,8 +336,8 @@ func TestManyKeys(t *testing.T) {
 	}
 }
 
-// An error gives the line of its key, the line of the section if the key is
-// missing, or the environment variable.
+// An error gives the line of its key. If the key is missing, the error gives the line of the section. If an
+// environment variable set the key, the error names that variable.
 func TestErrorLocations(t *testing.T) {
 	path := file(t, `version: 0.1
 storage: {elliptics: {embedded: /data}}
@@ -356,7 +356,7 @@ notifications:
 		path+":9: notifications.endpoints[1].name: missing")
 }
 
-// Settings with a surprising effect, or none, cause a warning but are accepted.
+// Settings with a surprising effect, or with no effect, cause a warning but are accepted.
 func TestWarnings(t *testing.T) {
 	path := file(t, embedded+`proxy: {remoteurl: "https://r", ttl: 604800000000000}
 log: {hooks: [{type: mail, levels: [error]}]}
@@ -379,8 +379,8 @@ middleware: {storage: [{name: redirect, options: {baseurl: "https://cdn"}}]}
 	}, s.Warnings)
 }
 
-// Without a configuration file, an environment variable can set the data
-// directory, and a flag overrides it.
+// Without a configuration file, an environment variable can set the data directory, and a flag overrides the
+// variable.
 func TestDefaultDirectory(t *testing.T) {
 	for _, c := range []struct{ variable, flag, want string }{
 		{"", "", config.DefaultData}, {"", "/flag", "/flag"}, {"/data", "", "/data"}, {"/data", "/flag", "/flag"}, {"null", "", config.DefaultData},
@@ -394,8 +394,7 @@ func TestDefaultDirectory(t *testing.T) {
 	}
 }
 
-// Versions that did not expand ~ created a directory with that name, which may
-// hold images.
+// Earlier versions did not expand ~, so they created a directory named "~". That directory may hold images.
 func TestDirectoryCalledTilde(t *testing.T) {
 	t.Chdir(t.TempDir())
 	t.Setenv("HOME", "/home/alice")

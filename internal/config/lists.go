@@ -9,9 +9,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// A list is a YAML list, or text with spaces or commas between the items,
-// optionally in brackets. This holds for every key except headers and claims, whose
-// values are free text.
+// In a configuration, a list is written either as a YAML sequence, or as text with spaces or commas between the
+// items, optionally in brackets. This holds for every key except headers and claims, whose values are free text.
 
 // listItem is the syntax of list items, which determines where text is split.
 type listItem int
@@ -20,7 +19,7 @@ const (
 	aWord    listItem = iota // contains no spaces, commas, or quotes
 	aPattern                 // may contain separators in braces, as in {a,b}/*
 	freeText                 // may contain separators anywhere: paths, regular expressions
-	aClient                  // like freeText, because an issuer's groups can have any name
+	aClient                  // like freeText, because the groups of an OIDC issuer can have any name
 	aClaim                   // like freeText, but a scalar is split only if all parts are numbers
 )
 
@@ -143,7 +142,7 @@ func separates(s string, i int) bool {
 	return i+1 == len(s) || strings.IndexByte(separators+"/~^", s[i+1]) >= 0
 }
 
-// ofIssuer matches the beginning of a client with a prefix: robot:ci, company:ann.
+// ofIssuer matches the prefix in a client name such as robot:ci or company:ann.
 var ofIssuer = regexp.MustCompile(`^[a-z0-9-]+:`)
 
 // separatesClients reports whether a comma without a following space ends a client entry. A comma
@@ -152,9 +151,8 @@ func separatesClients(before, after string) bool {
 	return !strings.Contains(before, ":") || strings.HasPrefix(strings.Trim(before, separators), "robot:") || ofIssuer.MatchString(after)
 }
 
-// splitAtColon finds the first list entry that YAML parsed as a mapping because
-// of a space after the colon, such as "group: leads". It returns the entry
-// without that space, or "" if there is none.
+// splitAtColon finds the first list entry that YAML parsed as a mapping because of a space after the colon, such as
+// "group: leads". It returns the entry without that space, or "" if there is no such entry.
 func splitAtColon(list *yaml.Node) string {
 	for _, entry := range list.Content {
 		if entry.Kind == yaml.MappingNode && len(entry.Content) == 2 && entry.Content[1].Value != "" {

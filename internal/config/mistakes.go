@@ -19,10 +19,10 @@ type mistakes []mistake
 
 func (m mistakes) Error() string { return m.in("") }
 
-// maxMistakes limits the mistakes in an error.
+// maxMistakes limits the number of mistakes that an error lists.
 const maxMistakes = 50
 
-// in formats the mistakes of a file.
+// in formats the mistakes as an error message that names the given file.
 func (m mistakes) in(file string) string {
 	lines := m[:min(len(m), maxMistakes)].lines(file)
 	if more := len(m) - maxMistakes; more > 0 {

@@ -18,7 +18,7 @@ type OIDC struct {
 	Audience string
 	Claims   map[string][]string `is:"claims"` // required claims with their possible values
 	CA       string              `is:"path"`
-	JWKS     string              `is:"path"` // file or address of the signing keys; default: discovered
+	JWKS     string              `is:"path"` // file or URL of the signing keys; default: found by discovery
 	User     string
 	Groups   string
 	// SignIn enables sign-in with a browser.
@@ -27,9 +27,8 @@ type OIDC struct {
 	Scopes       []string `is:"words"`
 }
 
-// publicIssuers lists issuers that give tokens to anyone, for any audience.
-// Each entry names the claim that identifies a token's owner, which the
-// configuration must restrict.
+// publicIssuers lists issuers that give tokens to anyone, for any audience. Each entry names the claim that
+// identifies a token's owner, and the configuration must restrict that claim.
 var publicIssuers = map[string]struct{ claim, example string }{
 	"token.actions.githubusercontent.com": {"repository_owner_id", `the number of your organization, which https://api.github.com/users/NAME has as "id"`},
 	"gitlab.com":                          {"namespace_id", "the number of your group"},

@@ -32,7 +32,7 @@ auth:
 	}, s.Config.Auth.OIDC)
 }
 
-// An issuer that admits everyone is rejected, as is one that admits no one.
+// The configuration of an OIDC issuer is rejected if it would let everyone log in, or no one.
 func TestBadOIDC(t *testing.T) {
 	const good = "name: a, issuer: 'https://i.example', audience: r"
 	for text, want := range map[string]string{

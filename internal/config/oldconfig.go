@@ -20,7 +20,7 @@ import (
 // can include other flavors, and a value can refer to the environment
 // (_env:VARIABLE:default).
 
-// flavorVariable selects the flavor; the default is defaultFlavor.
+// flavorVariable is the environment variable that selects the flavor. The default is defaultFlavor.
 const (
 	flavorVariable = "SETTINGS_FLAVOR"
 	defaultFlavor  = "dev"
@@ -34,9 +34,9 @@ type Converted struct {
 	Ignored []string // keys without an effect here, with the reason
 }
 
-// IsOld reports whether a file is a configuration of docker-registry: it has no
-// version key, and the storage key of the file or of a flavor is a plain name.
-// It fails if the file is not valid YAML or is a configuration of zot.
+// IsOld reports whether a file is a configuration of docker-registry. Such a file has no "version" key, and the
+// "storage" key of the file or of one of its flavors is a plain name. IsOld fails if the file is not valid YAML or
+// is a configuration of zot.
 func IsOld(text []byte) (bool, error) {
 	root, err := readDocument(text)
 	if isZot(root) {
@@ -115,7 +115,7 @@ func (o *oldFile) choose() (map[string]any, error) {
 	if err != nil || name == commonFlavor {
 		return flavor, err
 	}
-	// Before 0.8 every flavor included the common one implicitly.
+	// Before docker-registry 0.8, every flavor implicitly included the flavor named "common".
 	if _, ok := o.file[commonFlavor]; ok {
 		common, err := o.inherit(commonFlavor, nil)
 		return merged(flavor, common), err
@@ -123,13 +123,12 @@ func (o *oldFile) choose() (map[string]any, error) {
 	return flavor, nil
 }
 
-// maxIncludes limits the flavors that one flavor includes, directly or
-// indirectly.
+// maxIncludes limits the number of flavors that one flavor includes, directly or indirectly.
 const maxIncludes = 1000
 
-// inherit returns a flavor merged with the flavors that it includes by name. YAML merge keys (<<:
-// *common) have already been resolved. The parameter within is the chain of flavors that include
-// this one, for detecting cycles.
+// inherit returns a flavor merged with the flavors that it includes by name. YAML merge keys (<<: *common) have
+// already been resolved. The last parameter lists the chain of flavors that led to this flavor, and is used to
+// detect cycles.
 func (o *oldFile) inherit(name string, within []string) (map[string]any, error) {
 	flavor, ok := o.file[name].(map[string]any)
 	switch {
@@ -160,7 +159,7 @@ func (o *oldFile) inherit(name string, within []string) (map[string]any, error) 
 		if !isList {
 			list = []any{v}
 		}
-		for _, e := range slices.Backward(list) { // the last one wins
+		for _, e := range slices.Backward(list) { // the last included flavor takes precedence
 			switch e := e.(type) {
 			case map[string]any: // such as include: *common
 				result = merged(result, e)
@@ -305,9 +304,8 @@ func (o *oldFile) storage() (map[string]any, error) {
 // familyOption is the old option that set the address family of all nodes, before each node had its own family.
 const familyOption = "elliptics_addr_family"
 
-// nodes appends the address family to nodes that lack one. Files for drivers
-// before 0.1 have such nodes, either as a list of host:port or as a mapping of
-// hosts to ports.
+// nodes appends the address family to nodes that lack one. Files for versions of the Python driver before 0.1 have
+// such nodes, either as a list of host:port or as a mapping of hosts to ports.
 func (o *oldFile) nodes(v any) (any, error) {
 	family := "2"
 	if f, ok := o.settings[familyOption]; ok && f != nil {
@@ -341,8 +339,8 @@ func (o *oldFile) inFlavor() string {
 	return " in flavor " + o.flavor
 }
 
-// known maps the other keys of docker-registry 0.9 to the reason why they have no effect here. A
-// key has no reason if it is converted, or if it enables something that this registry always does.
+// known maps the other keys of docker-registry 0.9 to the reason why they have no effect here. The reason is empty
+// if the key is converted, or if it enables something that this registry always does.
 var known = map[string]string{
 	"storage": "", "flavor": "", "loglevel": "", "secret_key": "", familyOption: "", "issue": "",
 	"debug":                     "see log.level",
@@ -375,7 +373,7 @@ var switches = map[string]string{
 // drivers.
 var otherStorages = []string{"s3_", "boto_", "gs_", "swift_", "glance_", "azure_", "oss_"}
 
-// ignored returns the keys that had an effect but no longer have one.
+// ignored returns the keys that had an effect in docker-registry, but have no effect in this registry.
 func (o *oldFile) ignored() (list []string) {
 	for _, key := range sortedKeys(o.settings) {
 		why, isKnown := known[key]
@@ -392,8 +390,8 @@ func (o *oldFile) ignored() (list []string) {
 	return list
 }
 
-// works reports whether a key had any effect in docker-registry. Its presence
-// is not enough, because the sample files contain every key.
+// works reports whether a key had any effect in docker-registry. The mere presence of the key does not show that,
+// because the sample files contain every key.
 func (o *oldFile) works(key string) bool {
 	v := o.settings[key]
 	switch key {
@@ -440,13 +438,12 @@ func (o *oldFile) oldAddress() string {
 	return host + ":" + port
 }
 
-// isOldVariable reports whether an environment variable set the address of the
-// old registry.
+// isOldVariable reports whether an environment variable is one of those that set the old registry's address.
 func isOldVariable(variable string) bool {
 	return strings.HasPrefix(variable, "REGISTRY_HOST=") || strings.HasPrefix(variable, "REGISTRY_PORT=")
 }
 
-// oldLevels maps Python's log levels to ours.
+// oldLevels maps Python's log levels to the log levels of this registry.
 var oldLevels = map[string]string{"debug": "debug", "info": "info", "warning": "warn", "warn": "warn", "error": "error", "critical": "error", "fatal": "error"}
 
 // print returns the text of the converted file.

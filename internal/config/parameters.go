@@ -28,8 +28,8 @@ const Name = "elliptics"
 // StaleReads is the value of storage.elliptics.stalereads.
 type StaleReads string
 
-// The values of StaleReads, which select what a cluster member serves from its
-// local data while it has no quorum.
+// These are the values of StaleReads. They select what a cluster member serves from its local data while it has no
+// quorum.
 const (
 	StaleNone    StaleReads = "none"    // nothing
 	StaleDigests StaleReads = "digests" // blobs, and manifests by digest
@@ -44,21 +44,19 @@ type Parameters struct {
 	Nodes []string
 	// Embedded is the data directory of the embedded node.
 	Embedded string
-	// Listen is a loopback address for TCP connections to the embedded node; ""
-	// means only its socket.
+	// Listen is a loopback address for TCP connections to the embedded node; if it is "", the node listens only on
+	// its Unix socket.
 	Listen string
 	// Sync is the sync mode of the embedded node: always (default), interval or
 	// none.
 	Sync string
-	// Cluster lists the members of a Raft cluster, including this one, as host or
-	// host:port. The embedded node then holds this member's replica. It is empty
-	// if the registry is not part of a cluster.
+	// Cluster lists the members of a Raft cluster, including this one, as host or host:port. The embedded node then
+	// holds this member's replica. The list is empty if the registry is not part of a cluster.
 	Cluster []string
 	// Secret is the file with the secret of the cluster.
 	Secret string
-	// ClusterListen is the address on which this member accepts connections from
-	// its peers. The default, "", means all addresses, with this member's port in
-	// Cluster.
+	// ClusterListen is the address on which this member accepts connections from its peers. The default, "", means
+	// all addresses, at the port that Cluster gives for this member.
 	ClusterListen string
 	// StaleReads selects what a cluster member serves without a quorum. "" means
 	// StaleDigests.
@@ -67,8 +65,8 @@ type Parameters struct {
 	// comes from a command-line flag and applies to one start; it is not a
 	// configuration key.
 	AcceptLoss bool
-	// Progress, if not nil, is called about once a second while the embedded node
-	// reads its data at startup. done and total are in bytes.
+	// Progress, if not nil, is called about once a second while the embedded node reads its data at startup. Its
+	// parameters done and total are in bytes.
 	Progress func(group uint32, done, total int64)
 	// Waits, if not nil, is called periodically while startup is blocked on other
 	// cluster members.
@@ -85,9 +83,8 @@ type Parameters struct {
 	// ReadMemory limits the read-ahead of all pulls. Both are in bytes, and
 	// default to 128 MiB.
 	WriteMemory, ReadMemory int64
-	// Hosts lists the host names, besides localhost and IP addresses, that
-	// clients may use for a registry on loopback without authentication. "*"
-	// allows any name.
+	// Hosts lists the host names, besides localhost and IP addresses, by which clients may address a registry that
+	// listens on loopback and has no authentication. "*" allows any name.
 	Hosts []string
 	// KeepDeleted is how long deleted images can be restored; at least 3 h,
 	// default 24 h.
@@ -95,8 +92,7 @@ type Parameters struct {
 	// ReviewWindow is the time of day when garbage may be collected. If it is nil, garbage is
 	// collected at any time.
 	ReviewWindow *Window
-	// ReviewRate limits how many objects garbage collection reviews per second.
-	// Zero means no limit.
+	// ReviewRate limits how many objects per second garbage collection checks for references. Zero means no limit.
 	ReviewRate int
 	// LogLevel is the minimum level of the Elliptics client's messages. If it is
 	// nil, the level is that of the process, or warning if LogFile is set.
@@ -108,8 +104,8 @@ type Parameters struct {
 	Driver
 }
 
-// Driver is the part of Parameters for the storage driver. It converts to
-// driver.Parameters, which documents the fields.
+// Driver is the part of Parameters for the storage driver. It can be converted to the type driver.Parameters, which
+// documents the fields.
 type Driver struct {
 	Groups               []uint32
 	Namespace            string
@@ -122,7 +118,7 @@ type Driver struct {
 	TrashGrace           time.Duration
 }
 
-// WithDefaults returns d with the default of each field that is zero.
+// WithDefaults returns a copy of d in which each zero field is set to its default.
 func (d Driver) WithDefaults() Driver {
 	set := func(field *int, def int) {
 		if *field == 0 {
@@ -158,7 +154,8 @@ const (
 type parameter struct {
 	form reflect.Type // textForm or listForm
 	want string
-	set  func(p *Parameters, n *yaml.Node) error // If it returns errUnexpected, the error message shows the field want.
+	// set parses the value. If it returns errUnexpected, the error message shows the text in the field want.
+	set func(p *Parameters, n *yaml.Node) error
 }
 
 var (
@@ -247,8 +244,8 @@ var parameters = map[string]parameter{
 	}},
 }
 
-// badHost reports whether an entry of storage.elliptics.hosts is invalid: * is
-// only allowed alone, or before a domain.
+// badHost reports whether an entry of storage.elliptics.hosts is invalid. The wildcard * is allowed only as the
+// entire entry, or before a domain.
 func badHost(name string) bool {
 	return strings.ContainsAny(name, "/@") || name != "*" && strings.Contains(strings.TrimPrefix(name, "*."), "*")
 }
@@ -302,7 +299,8 @@ func setNumber(to *int, n *yaml.Node, most int64) error {
 	return unexpectedIf(!ok || i < 1 || i > most)
 }
 
-// setSeconds parses a duration with a unit, or the old driver's whole seconds.
+// setSeconds parses a duration with a unit. As in the old Python driver, a whole number without a unit means
+// seconds.
 func setSeconds(to *time.Duration, n *yaml.Node, least time.Duration) error {
 	s, _ := text(n)
 	d, ok := ParseDuration(s)
@@ -501,9 +499,8 @@ func (p *Parameters) checkTogether(d *decoder, prefix string) {
 	}
 }
 
-// CheckCluster returns an error if the cluster settings are incomplete or
-// inconsistent. It is separate from decoding because the flags of serve may
-// supply settings that the configuration lacks.
+// CheckCluster returns an error if the cluster settings are incomplete or inconsistent. It is separate from decoding
+// because the flags of "serve" may supply settings that the configuration lacks.
 func (p *Parameters) CheckCluster() error {
 	switch {
 	case len(p.Cluster) == 0 && p.Secret == "" && p.ClusterListen == "":

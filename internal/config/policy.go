@@ -33,8 +33,8 @@ func cacheRules(ttl time.Duration) *policy.Rules {
 	return &policy.Rules{Retention: []policy.Retention{{Name: "proxy.ttl", Repositories: all, Tags: all, Pushed: ttl, Pulled: ttl, Untagged: ttl}}}
 }
 
-// minPulled is the minimum of Retention.Pulled, because only the day of the
-// last pull is recorded.
+// minPulled is the smallest allowed value of Retention.Pulled. Shorter periods cannot be enforced, because only the
+// day of the last pull is recorded.
 const minPulled = 48 * time.Hour
 
 // rules validates the policy section and converts it to policy.Rules.
@@ -125,9 +125,8 @@ func (k *rulesChecker) warnOfPasswords(c *Config) {
 	}
 }
 
-// access validates and converts policy.access. It returns nil if the key is
-// missing. An empty section, whose rules may be commented out, still denies
-// everything.
+// access validates and converts policy.access. It returns nil if the key is missing. If the section is present but
+// empty, for example because its rules are commented out, all access is denied.
 func (k *rulesChecker) access(c *Config) *policy.Access {
 	p := &c.Policy
 	for _, name := range sortedKeys(p.Groups) {
@@ -263,7 +262,8 @@ func (k *rulesChecker) needs(key string, patterns []string) {
 	k.missing(k.at+key, "; give patterns, such as "+example)
 }
 
-// exceptions warns about a tag in the list except that the rule would not match anyway, which suggests a typo.
+// exceptions warns about a tag in a rule's "except" list if the rule would not match that tag anyway, which suggests
+// a typo.
 func (k *rulesChecker) exceptions(tags, except []string) {
 	for _, tag := range except {
 		if !strings.ContainsAny(tag, patternMarks) && !policy.Patterns(tags).Match(tag) {

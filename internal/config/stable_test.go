@@ -14,14 +14,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
 )
 
-// For compatibility, no key is removed or accepts fewer values. The names of
-// the REGISTRY_ variables are derived from the keys.
+// For compatibility, no key may be removed, and no key may accept fewer values than before. This also covers the
+// REGISTRY_ variables, because their names are derived from the keys.
 func TestKeysAreStable(t *testing.T) {
 	var schema map[string]any
 	require.NoError(t, json.Unmarshal(config.Schema(), &schema))
 	lines := keys(nil, schema, "")
 	require.Greater(t, len(lines), 100)
-	// An ignored key accepts any value, including all that it accepted before.
+	// An ignored key accepts any value, including all values that it accepted before.
 	listed, err := os.ReadFile("../../testdata/stable/configuration.txt")
 	require.NoError(t, err)
 	for _, line := range strings.Split(strings.TrimSpace(string(listed)), "\n") {
@@ -32,8 +32,8 @@ func TestKeysAreStable(t *testing.T) {
 	stabletest.Check(t, "configuration", lines)
 }
 
-// isIgnored reports whether a line of the list refers to a key that accepts any
-// value, or to something under such a key.
+// isIgnored reports whether a line of the stored list of keys refers to a key that accepts any value, or to
+// something under such a key.
 func isIgnored(schema map[string]any, line string) bool {
 	for _, name := range strings.Split(strings.ReplaceAll(strings.Fields(line)[0], "[]", ""), ".") {
 		properties, _ := schema["properties"].(map[string]any)

@@ -19,8 +19,8 @@ auth:
     - {name: github, issuer: "https://ci.example.com", audience: r}
 `
 
-// Probable mistakes are reported with their line, but do not prevent a registry
-// that started with them before from starting.
+// Probable mistakes are reported with their line. They do not prevent a start, because an earlier version started
+// despite them.
 func TestTolerated(t *testing.T) {
 	passwords := filepath.Join(t.TempDir(), "htpasswd")
 	require.NoError(t, os.WriteFile(passwords, []byte("alice:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i\n"), 0o600))
@@ -148,8 +148,8 @@ func TestClientsThatExist(t *testing.T) {
 	require.Empty(t, s.Warnings)
 }
 
-// Exclusions in a list are refused, because the list would be read as allowing
-// bob what the exclusion was meant to prevent.
+// Exclusions such as "!bob" are refused in a list of clients. If the exclusion were ignored, the list would give bob
+// the access that it was meant to deny.
 func TestExclusionsAreRefused(t *testing.T) {
 	for _, text := range []string{
 		"access: [{name: a, repositories: [b], push: [users, '!bob']}]",
@@ -161,8 +161,8 @@ func TestExclusionsAreRefused(t *testing.T) {
 	}
 }
 
-// A rule whose exceptions can match nothing would delete the tags that they
-// were meant to keep.
+// If a retention rule's exceptions can match nothing, the rule would delete the tags that the exceptions were meant
+// to keep.
 func TestRetentionWithDoubtfulExceptions(t *testing.T) {
 	for except, rules := range map[string]int{"release-*": 1, "{v*, release-*}": 1, "release-.*": 0} {
 		s, err := config.Load(file(t, embedded+"policy: {retention: [{name: a, repositories: ['**'], tags: ['*'], newest: 1, except: ['"+except+"']}]}\n"))

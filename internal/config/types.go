@@ -29,8 +29,7 @@ type Config struct {
 	Validation    Validation
 	Policy        Policy
 	Metrics       Metrics
-	// Signatures lists the trusted keys and CAs. The web pages show their
-	// signatures as verified.
+	// Signatures lists the trusted keys and CAs. The web pages show signatures by these keys and CAs as verified.
 	Signatures []Authority
 }
 
@@ -62,8 +61,7 @@ type Storage struct {
 	Redirect, Cache, Tag Ignored
 }
 
-// UploadPurging sets how long an upload can be resumed after its last byte was
-// received.
+// UploadPurging sets how long an upload can be resumed after the registry last received data for it.
 type UploadPurging struct {
 	Enabled          bool          // default true
 	Age              time.Duration // 0: the default
@@ -158,9 +156,8 @@ type HTTP struct {
 	// MaxChunk is the maximum upload chunk size that is advertised to clients, in
 	// bytes. Zero means no limit.
 	MaxChunk Size
-	// TrustedProxies are the addresses and networks of trusted proxies, whose
-	// X-Forwarded-For and X-Request-Id are used; "unix" means all connections to
-	// a unix socket.
+	// TrustedProxies lists the addresses and networks of trusted proxies. The registry uses the X-Forwarded-For and
+	// X-Request-Id headers that these proxies send. The entry "unix" means all connections to a Unix socket.
 	TrustedProxies []string `is:"words"`
 }
 
@@ -200,7 +197,7 @@ type Endpoint struct {
 	Ignore            struct {
 		MediaTypes []string `is:"words"`
 		Actions    []string `is:"words"`
-		Untagged   bool     // ignores events without a tag, which include all blob events
+		Untagged   bool     // ignore events without a tag; this includes all blob events
 	}
 }
 
@@ -249,7 +246,7 @@ type Proxy struct {
 	PasswordFile string `is:"path"`
 	Exec         *struct {
 		Command  string
-		Lifetime *time.Duration // nil means until the upstream registry refuses the password
+		Lifetime *time.Duration // how long the password is reused; nil: until the upstream refuses it
 	}
 	TTL               *time.Duration // nil selects the default, and 0 means forever
 	CacheWriteTimeout Ignored
@@ -284,7 +281,7 @@ type Mirror struct {
 	Platforms []string `is:"words"`
 }
 
-// MirroredRegistry is one of Mirror.Registries.
+// MirroredRegistry is an entry of Mirror.Registries.
 type MirroredRegistry struct {
 	Name     string // the prefix of its repositories in this registry, such as docker.io
 	URL      string `is:"url"` // default: https:// followed by Name
@@ -294,7 +291,7 @@ type MirroredRegistry struct {
 	PasswordFile string `is:"path"`
 	Exec         *struct {
 		Command  string
-		Lifetime *time.Duration // nil means until the upstream registry refuses the password
+		Lifetime *time.Duration // how long the password is reused; nil: until the upstream refuses it
 	}
 	Repositories []string `is:"repositories"` // default: all
 	// Private lists private upstream repositories that the cache may serve,
@@ -335,13 +332,12 @@ type Validation struct {
 
 // Metrics is the metrics section.
 type Metrics struct {
-	// Repositories is how many of the most used repositories get their own
-	// series. The default is 20, and 0 disables these series.
+	// Repositories is how many of the most used repositories get their own metric series. The default is 20, and 0
+	// disables these series.
 	Repositories int
 }
 
-// Authority is an entry of the signatures section. It converts to
-// signature.Source.
+// Authority is an entry of the signatures section. It can be converted to the type signature.Source.
 type Authority struct {
 	File       string   `is:"path"`
 	Timestamps string   `is:"path"`
@@ -352,8 +348,8 @@ type Authority struct {
 // Policy is the policy section.
 type Policy struct {
 	Repository Ignored
-	// Access contains the access rules. An empty list denies everything, unlike a
-	// missing one; see Settings.Policy.
+	// Access contains the access rules. An empty list denies everything, whereas a missing list means that no access
+	// rules apply; see Settings.Policy.
 	Access []struct {
 		Name         string
 		Repositories []string `is:"userrepositories"`

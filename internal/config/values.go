@@ -19,7 +19,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
-// Each kind of value has a single parser, for files, variables and flags.
+// Each kind of value has a single parser, which is used for configuration files, environment variables, and flags
+// alike.
 
 // text returns a scalar as it was written. For example, it does not parse 1.10 or 007 as a number,
 // or !secret as a YAML tag.
@@ -79,7 +80,7 @@ func parseNumber(s string) (int64, bool) {
 	return int64(f), err == nil && f == math.Trunc(f) && math.Abs(f) < 1<<53
 }
 
-// longUnits matches the units that time.ParseDuration lacks.
+// longUnits matches weeks and days, the units that time.ParseDuration lacks.
 var longUnits = regexp.MustCompile(`^(?:([0-9]{1,4})w)?(?:([0-9]{1,5})d)?(.*)$`)
 
 // ParseDuration parses a duration such as 90s, 1h30m, 7d, or 2w. It returns
@@ -122,8 +123,8 @@ func ParseSize(s string) (int64, bool) {
 	return int64(n), err == nil && n <= math.MaxInt64
 }
 
-// native returns a value in its YAML type, unless that would change its text. For example, 5000
-// becomes a number, but 1.10 stays a string.
+// native converts a value to the Go type that corresponds to its YAML type, unless the conversion would change how
+// the value is spelled. For example, 5000 becomes a number, but 1.10 stays a string.
 func native(n *yaml.Node) any {
 	switch {
 	case isNull(n):
@@ -159,7 +160,7 @@ func native(n *yaml.Node) any {
 	return s
 }
 
-// toNode converts a value from another parser.
+// toNode converts a value that another YAML parser has decoded into a YAML node.
 func toNode(v any) *yaml.Node {
 	var items []any
 	switch v := v.(type) {
@@ -185,8 +186,7 @@ func toNode(v any) *yaml.Node {
 	return list
 }
 
-// kind describes a class of string values. A field selects one with its "is"
-// tag.
+// kind describes a class of string values. A field selects its kind with its "is" tag.
 type kind struct {
 	want string
 	read func(string) (string, error) // validates and normalizes; nil accepts any text
@@ -226,7 +226,8 @@ func unexpectedIf(bad bool) error {
 	return nil
 }
 
-// kindOf returns the kind that an "is" struct tag names. The tag is a key of kinds, or a choice such as a|b.
+// kindOf returns the kind that an "is" struct tag names. The tag is either a key of the map named kinds, or a list
+// of choices such as a|b.
 func kindOf(is string) kind {
 	k, ok := kinds[is]
 	if ok {

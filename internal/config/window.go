@@ -6,13 +6,13 @@ import (
 )
 
 // Window is a daily time span in local time. It may cross midnight.
-type Window struct{ From, To time.Duration } // since midnight
+type Window struct{ From, To time.Duration } // both are offsets from midnight
 
 // shortestWindow is the minimum length of a Window. It leaves enough time for a job that runs
 // about three times per hour.
 const shortestWindow = time.Hour
 
-// parseWindow parses 22:00-06:00.
+// parseWindow parses a window such as 22:00-06:00.
 func parseWindow(s string) (w Window, ok bool) {
 	from, to, ok := strings.Cut(s, "-")
 	if !ok {
@@ -33,8 +33,7 @@ func parseWindow(s string) (w Window, ok bool) {
 
 func (w Window) length() time.Duration { return (w.To - w.From + 24*time.Hour) % (24 * time.Hour) }
 
-// Left returns how much of the window remains at the time now, or 0 outside the
-// window.
+// Left returns how much of the window remains at the given time, or 0 outside the window.
 func (w Window) Left(now time.Time) time.Duration {
 	hour, minute, second := now.Local().Clock()
 	clock := time.Duration(hour)*time.Hour + time.Duration(minute)*time.Minute + time.Duration(second)*time.Second

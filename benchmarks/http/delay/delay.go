@@ -17,10 +17,10 @@ import (
 const (
 	// packetSize is the size of the largest read, in bytes.
 	packetSize = 256 << 10
-	// maxPackets limits the reads that are in transit in one direction of a connection.
+	// maxPackets limits the number of packets that are in transit in one direction of a connection.
 	maxPackets = 4096
-	// maxBuffers limits the full-size buffers in transit, to 32 MiB. That is the largest
-	// TCP receive window that Linux uses by default.
+	// maxBuffers limits the number of full-size buffers in transit. They total 32 MiB, which is the largest TCP
+	// receive window that Linux uses by default.
 	maxBuffers = 128
 )
 
@@ -86,7 +86,7 @@ func (l *Link) serve(ctx context.Context, client net.Conn) {
 	directions.Wait()
 }
 
-// packet is the result of one read.
+// packet holds the data from one read of a connection.
 type packet struct {
 	due    time.Time
 	data   []byte
@@ -105,7 +105,7 @@ func (l *Link) forward(to, from net.Conn) {
 		for {
 			n, err := from.Read(buffer[:])
 			p := packet{due: time.Now().Add(l.oneWay)}
-			if n < packetSize/4 { // a copy avoids holding a mostly empty buffer
+			if n < packetSize/4 { // copy the data, to avoid holding a mostly empty buffer
 				p.data = append(p.data, buffer[:n]...)
 			} else {
 				inTransit <- struct{}{}

@@ -8,6 +8,6 @@ import (
 )
 
 func main() {
-	// Execute prints errors; the command sets the exit status.
+	// Ignore the error: Execute prints errors itself, and the command sets the exit status.
 	_ = registry.RootCmd.Execute()
 }

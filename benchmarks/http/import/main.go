@@ -1,7 +1,7 @@
-// Command import measures a first copy of many images from CNCF Distribution into a running
-// elliptics-registry, with "import", regsync, and skopeo sync. The rounds of the tools are
-// interleaved, each with an empty target, and every image is pulled and verified afterwards.
-// The result is a Markdown table on standard output.
+// Command import measures a first copy of many images from CNCF Distribution into a running elliptics-registry, with
+// "elliptics-registry import", regsync, and "skopeo sync". The rounds of the tools are interleaved, each with an
+// empty target, and every image is pulled and verified afterwards. The result is a Markdown table on standard
+// output.
 //
 //	go build -o /tmp/bin/ ./cmd/elliptics-registry
 //	go -C benchmarks/http build -o /tmp/bin/ ./distribution
@@ -42,7 +42,7 @@ var (
 // tool is a program that copies images.
 type tool struct {
 	name string
-	// command returns the tool's command line. It may write files to the target's directory.
+	// command returns the tool's command line. The function may write files to the target's directory.
 	command func(source, target *registry) ([]string, error)
 }
 
@@ -50,16 +50,16 @@ var tools = []tool{
 	{"import", func(source, target *registry) ([]string, error) {
 		return []string{"elliptics-registry", "import", "--data", target.data(), "http://" + source.addr}, nil
 	}},
-	{"regsync", func(source, target *registry) ([]string, error) { // It copies referrers, as import does.
+	{"regsync", func(source, target *registry) ([]string, error) { // regsync copies referrers, as "import" does.
 		config := fmt.Sprintf("version: 1\ncreds: [{registry: %[1]q, tls: disabled, reqConcurrent: 32}, {registry: %[2]q, tls: disabled, reqConcurrent: 32}]\n"+
 			"defaults: {parallel: 4, referrers: true, skipDockerConfig: true}\nsync:\n", source.addr, target.addr)
-		for i := range *repositories { // Only separate entries run in parallel.
+		for i := range *repositories { // regsync works in parallel only across separate entries.
 			config += fmt.Sprintf("- {type: repository, source: %q, target: %q}\n", source.addr+"/"+repository(i), target.addr+"/"+repository(i))
 		}
 		file := filepath.Join(target.dir, "regsync.yml")
 		return []string{"regsync", "-v", "error", "-c", file, "once"}, os.WriteFile(file, []byte(config), 0o600)
 	}},
-	{"skopeo sync", func(source, target *registry) ([]string, error) { // It cannot copy referrers.
+	{"skopeo sync", func(source, target *registry) ([]string, error) { // skopeo cannot copy referrers.
 		config := fmt.Sprintf("%q:\n  tls-verify: false\n  images:\n", source.addr)
 		for i := range *repositories {
 			config += "    " + repository(i) + ": []\n"
@@ -191,7 +191,7 @@ func (r *registry) command(ctx context.Context, args []string) *exec.Cmd {
 	return cmd
 }
 
-// start runs the command line that configure returns, and waits until the registry responds.
+// start runs the command line that the caller's function returns, and waits until the registry responds.
 func start(ctx context.Context, configure func(*registry) ([]string, error)) (_ *registry, err error) {
 	listener, err := net.Listen("tcp4", "127.0.0.1:0")
 	if err != nil {

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Scale is the amount of work of each row.
+// Scale sets how much work each benchmark row does.
 type Scale struct {
 	Size    int64 // the size of a large blob, in bytes
 	Chunk   int64 // the size of each chunk of a chunked upload, in bytes
@@ -35,7 +35,7 @@ var FullScale = Scale{
 	Images: 400, Tags: 2000, Listed: 1000, Repositories: 500, Page: 100, Heads: 8000, Deletes: 800, Resumes: 40, Mounts: 2000, Walks: 300,
 }
 
-// Times returns a scale with multiplied counts and the same sizes.
+// Times returns a copy of the scale in which all counts are multiplied by the factor. The sizes are unchanged.
 func (s Scale) Times(factor float64) Scale {
 	for _, n := range []*int{&s.Images, &s.Tags, &s.Listed, &s.Repositories, &s.Heads, &s.Deletes, &s.Resumes, &s.Mounts, &s.Walks} {
 		*n = max(1, int(float64(*n)*factor))
@@ -44,7 +44,7 @@ func (s Scale) Times(factor float64) Scale {
 	return s
 }
 
-// clients is the number of parallel small requests.
+// clients is the number of small requests that are sent in parallel.
 const clients = 8
 
 // Meter is called at the start and the end of the measured part of a row.
@@ -60,7 +60,7 @@ type Result struct {
 	Ops      float64            // operations that succeeded
 	Failed   int                // operations that failed
 	Failure  string             // the first error
-	Received uint64             // bytes at the client's sockets
+	Received uint64             // bytes that arrived at the client's sockets
 	Ratios   map[string]float64 // additional results of the row
 }
 
@@ -91,7 +91,7 @@ func (b *Bench) Run(ctx context.Context, row Row) (Result, error) {
 	return b.result, err
 }
 
-// repo returns a repository of this row.
+// repo returns the name of a repository that belongs to the current row.
 func (b *Bench) repo(name string) string {
 	return fmt.Sprintf("bench/%s/%s/%s", b.Unique, b.row, name)
 }
@@ -112,9 +112,8 @@ func (b *Bench) seed(what string, n int) string {
 // sort next to each other.
 func (b *Bench) tag(n int) string { return fmt.Sprintf("%s-%s-%06d", b.Unique, b.row, n) }
 
-// measure runs the measured part of a row: n operations, spread over parallel workers. amount is
-// the work of one operation, in the row's unit. A failed operation is recorded and does not stop
-// the others.
+// measure runs the measured part of a row: n operations, spread over parallel workers. The parameter amount is the
+// work of one operation, in the row's unit. A failed operation is recorded and does not stop the other operations.
 func (b *Bench) measure(ctx context.Context, workers, n int, amount float64, operation func(ctx context.Context, i int) error) error {
 	if b.Meter != nil {
 		b.Meter.Begin()
@@ -134,13 +133,13 @@ func (b *Bench) measure(ctx context.Context, workers, n int, amount float64, ope
 	return ctx.Err()
 }
 
-// all runs n operations that must succeed, for preparation or verification.
+// all runs n operations, which must all succeed. It is used for preparation and verification.
 func all(ctx context.Context, n int, operation func(ctx context.Context, i int) error) error {
 	_, err := parallel(ctx, clients, n, operation)
 	return err
 }
 
-// parallel returns the number of failed operations and the first error.
+// parallel runs n operations on several workers. It returns the number of failed operations and the first error.
 func parallel(ctx context.Context, workers, n int, operation func(ctx context.Context, i int) error) (failed int, first error) {
 	var next atomic.Int64
 	var mu sync.Mutex

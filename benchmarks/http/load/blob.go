@@ -11,12 +11,11 @@ import (
 	"math/rand/v2"
 )
 
-// period is the number of bytes after which content repeats. It is prime, so
-// that content that is shifted or lacks a part of a common size never matches.
+// period is the number of bytes after which content repeats. It is a prime number, so that the verification fails if
+// the content is shifted, or if a part of a common size is missing.
 const period = 1<<20 - 3
 
-// Blob is incompressible, reproducible content. Its memory does not depend on
-// its size.
+// Blob is incompressible, reproducible content. Its memory use does not depend on the size of the content.
 type Blob struct {
 	Digest string
 	Size   int64
@@ -40,8 +39,8 @@ func textBlob(text []byte) *Blob {
 	return b
 }
 
-// numberedBlob returns a variant of b whose repeating unit begins with number. A variant is cheap,
-// because it needs a new hash but no new random data.
+// numberedBlob returns a variant of b whose repeating unit begins with the given number. A variant is cheap, because
+// it needs a new hash but no new random data.
 func numberedBlob(b *Blob, number uint64) *Blob {
 	unit := bytes.Clone(b.unit)
 	binary.BigEndian.PutUint64(unit, number)
@@ -62,7 +61,7 @@ func (b *Blob) next(at int64) []byte {
 	return piece[:min(int64(len(piece)), b.Size-at)]
 }
 
-// Reader returns a reader for length bytes from an offset.
+// Reader returns a reader for the given number of bytes, starting at an offset.
 func (b *Blob) Reader(offset, length int64) *Reader {
 	return &Reader{b: b, at: offset, end: min(offset+length, b.Size)}
 }
@@ -87,7 +86,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// WriteTo writes the rest without copying it.
+// WriteTo writes the remaining content to w, without an intermediate copy.
 func (r *Reader) WriteTo(w io.Writer) (total int64, err error) {
 	for r.at < r.end {
 		n, err := w.Write(r.piece())
@@ -100,8 +99,8 @@ func (r *Reader) WriteTo(w io.Writer) (total int64, err error) {
 	return total, nil
 }
 
-// Check reads length bytes and compares them with the blob from offset on. If
-// exact is set, the reader must end after them.
+// Check reads the given number of bytes from r, and compares them with the blob's content at the offset. If the
+// parameter exact is true, r must have no further bytes.
 func (b *Blob) Check(r io.Reader, offset, length int64, exact bool) error {
 	buffer := make([]byte, min(length, 256<<10)+1)
 	for at, end := offset, offset+length; ; {

@@ -18,7 +18,7 @@ import (
 	"time"
 )
 
-// Media types of pushed content.
+// These are the media types of pushed content.
 const (
 	mediaManifest = "application/vnd.oci.image.manifest.v1+json"
 	mediaConfig   = "application/vnd.oci.image.config.v1+json"
@@ -41,7 +41,7 @@ func NewClient(base string) *Client { return NewTLSClient(base, nil, HTTP1) }
 // Protocol is a version of HTTP.
 type Protocol string
 
-// The protocols that a client can use.
+// These are the protocols that a client can use.
 const (
 	HTTP1 Protocol = "HTTP/1.1"
 	HTTP2 Protocol = "HTTP/2"
@@ -84,13 +84,13 @@ func (e *StatusError) Error() string {
 	return text
 }
 
-// request is one request. wants lists the expected statuses.
+// request describes one HTTP request. The field wants lists the expected statuses.
 type request struct {
 	method string
 	path   string // or a full URL, such as a Location
 	header map[string]string
 	body   io.Reader
-	length int64 // of the body; -1 for chunked encoding
+	length int64 // the length of the body; -1 for chunked encoding
 	wants  []int
 }
 
@@ -134,7 +134,8 @@ func (c *Client) do(ctx context.Context, r request) (*http.Response, error) {
 	return nil, &StatusError{r.method, req.URL.Path, resp.StatusCode, strings.TrimSpace(string(body))}
 }
 
-// writerTo uses the WriteTo of a Reader, and copies other readers.
+// writerTo implements io.WriterTo for any reader. It uses the reader's own WriteTo method if there is one, and
+// otherwise copies the data.
 type writerTo struct{ r io.Reader }
 
 func (w writerTo) WriteTo(to io.Writer) (int64, error) { return io.Copy(to, w.r) }
@@ -186,7 +187,7 @@ func location(resp *http.Response, err error) (string, error) {
 	return l.String(), nil
 }
 
-// patch sends a part of a blob. If streamed is set, it uses chunked encoding, as docker does.
+// patch sends a part of a blob. If the parameter streamed is true, it uses chunked encoding, as docker does.
 // Otherwise it sends the part's length and range.
 func (c *Client) patch(ctx context.Context, at string, b *Blob, offset, length int64, streamed bool) (string, error) {
 	r := request{method: http.MethodPatch, path: at, body: b.Reader(offset, length), length: length,
@@ -222,8 +223,8 @@ func checkDigest(resp *http.Response, err error, want string) error {
 	return nil
 }
 
-// PushBlob pushes a blob in parts of chunk bytes, or in one streamed PATCH, as
-// docker does, if chunk is 0.
+// PushBlob pushes a blob in several parts. The parameter chunk is the size of each part in bytes. If it is 0, the
+// blob is sent in one streamed PATCH, as docker does.
 func (c *Client) PushBlob(ctx context.Context, repo string, b *Blob, chunk int64) error {
 	if _, err := c.HasBlob(ctx, repo, b); err != nil {
 		return err
@@ -279,7 +280,7 @@ func (c *Client) PullBlob(ctx context.Context, repo string, b *Blob) error {
 	return wrap(resp, b.Check(resp.Body, 0, b.Size, true))
 }
 
-// PullRange pulls and verifies length bytes from an offset.
+// PullRange pulls and verifies the given number of bytes, starting at an offset.
 func (c *Client) PullRange(ctx context.Context, repo string, b *Blob, offset, length int64) error {
 	resp, err := c.ranged(ctx, repo, b, fmt.Sprintf("bytes=%d-%d", offset, offset+length-1))
 	if err != nil {
@@ -289,7 +290,7 @@ func (c *Client) PullRange(ctx context.Context, repo string, b *Blob, offset, le
 	return wrap(resp, b.Check(resp.Body, offset, length, true))
 }
 
-// PullOpen requests a blob from an offset to the end, verifies length bytes and
+// PullOpen requests a blob from an offset to its end. It reads and verifies only the given number of bytes, and then
 // closes the connection.
 func (c *Client) PullOpen(ctx context.Context, repo string, b *Blob, offset, length int64) error {
 	resp, err := c.ranged(ctx, repo, b, fmt.Sprintf("bytes=%d-", offset))
@@ -342,8 +343,8 @@ func (c *Client) Resume(ctx context.Context, repo string, b *Blob, cut int64) er
 	}
 }
 
-// resume requests the offset of an upload and sends the rest. It does nothing
-// while the offset is 0.
+// resume asks the registry for the offset of an upload, and sends the rest of the blob. It sends nothing if the
+// reported offset is still 0.
 func (c *Client) resume(ctx context.Context, at string, b *Blob) (bool, error) {
 	resp, err := c.call(ctx, request{method: http.MethodGet, path: at, wants: []int{http.StatusNoContent}})
 	if err != nil {
@@ -358,7 +359,7 @@ func (c *Client) resume(ctx context.Context, at string, b *Blob) (bool, error) {
 		return false, fmt.Errorf("GET %s: invalid Range header %q", resp.Request.URL.Path, resp.Header.Get("Range"))
 	}
 	if offset == 0 {
-		return false, nil // 0-0 means no data
+		return false, nil // the range 0-0 means that no data is stored
 	}
 	if at, err = c.patch(ctx, at, b, offset+1, b.Size-offset-1, false); err != nil {
 		return false, err

@@ -5,22 +5,22 @@ import (
 	"fmt"
 )
 
-// FilledRepository is the repository with the tags of Fill.
+// FilledRepository is the repository in which Fill creates its tags.
 const FilledRepository = "filled/tags"
 
-// Fill is the content for filling a registry through its API.
+// Fill specifies how many objects to create when a registry is filled through its API.
 type Fill struct {
 	Tags         int // the number of tags in one repository, a hundred per manifest
 	Repositories int
 	Blobs        int // the number of tiny blobs, spread over at most a thousand repositories
 }
 
-// Union returns the larger of both values for each field.
+// Union returns a Fill in which each field has the larger of the two values.
 func (f Fill) Union(other Fill) Fill {
 	return Fill{max(f.Tags, other.Tags), max(f.Repositories, other.Repositories), max(f.Blobs, other.Blobs)}
 }
 
-// FillOf returns a Fill with n objects of one kind, as reported by Run.
+// FillOf returns a Fill with n objects of one kind. The kind is a name that Run passes to its progress callback.
 func FillOf(what string, n int) (f Fill) {
 	switch what {
 	case fillTags:
@@ -33,7 +33,7 @@ func FillOf(what string, n int) (f Fill) {
 	return f
 }
 
-// Kinds of objects that Run reports.
+// These are the kinds of objects whose progress Run reports.
 const (
 	fillTags         = "tags"
 	fillRepositories = "repositories"
@@ -47,8 +47,8 @@ const tagsOfOne = 100
 // these names sort both before and after the names that the measured rows create.
 func spread(i int) string { return fmt.Sprintf("%02x-%08d", i%256, i) }
 
-// Run fills a registry that already has the content of has. It calls report
-// periodically with its progress, if report is not nil.
+// Run fills a registry. The parameter has describes the content that the registry already holds. If the function
+// report is not nil, Run calls it periodically with the progress.
 func (f Fill) Run(ctx context.Context, c *Client, has Fill, report func(what string, done int)) error {
 	b := &Bench{Client: c, Unique: "fill"}
 	base := NewImage("fill", 1, 100)

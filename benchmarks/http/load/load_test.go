@@ -28,7 +28,7 @@ func testContext(t *testing.T) context.Context {
 	return ctx
 }
 
-// bench uses an in-memory registry behind a handler that may inject faults.
+// bench returns a Bench for an in-memory registry. The registry is behind a handler that may inject faults.
 func bench(t *testing.T, spoil func(http.Handler) http.Handler) *Bench {
 	s := httptest.NewServer(spoil(memory.New()))
 	t.Cleanup(s.Close)
@@ -110,7 +110,7 @@ func spoiled(change func(answer)) func(http.Handler) http.Handler {
 	}
 }
 
-// ignored returns a success response without executing the request.
+// ignored returns a fault that answers the selected requests with a success status, without executing them.
 func ignored(status int, which func(*http.Request) bool) func(http.Handler) http.Handler {
 	return func(h http.Handler) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -243,7 +243,7 @@ func TestContent(t *testing.T) {
 	require.ErrorIs(t, b.Check(bytes.NewReader(part[:10]), period-5, int64(len(part)), false), io.ErrUnexpectedEOF)
 }
 
-// Bytes that the client does not read from its socket count as received.
+// Bytes that arrive at the client's socket count as received, even if the client never reads them.
 func TestReceivedCountsWhatWasNotRead(t *testing.T) {
 	b := bench(t, honest)
 	ctx := testContext(t)

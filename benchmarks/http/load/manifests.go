@@ -71,8 +71,8 @@ func (c *Client) PushImage(ctx context.Context, repo, tag string, i *Image) erro
 	return c.PutManifest(ctx, repo, tag, i)
 }
 
-// PullImage pulls an image as docker does: by its tag, then by digest, then its
-// blobs.
+// PullImage pulls an image as docker does: it requests the manifest by tag, then the manifest by digest, and then
+// the blobs.
 func (c *Client) PullImage(ctx context.Context, repo, tag string, i *Image) error {
 	if err := c.HeadManifest(ctx, repo, tag, i); err != nil {
 		return err
@@ -179,8 +179,8 @@ func (c *Client) walk(ctx context.Context, path, last string, size, pages int, k
 	return names, nil
 }
 
-// Tags returns the tags of a repository after last, in pages of the given size;
-// 0 means the registry's default. It reads all pages if pages is 0.
+// Tags returns the tags of a repository that sort after the parameter last. It requests pages of the given size,
+// where 0 means the registry's default. It reads the given number of pages, or all pages if that number is 0.
 func (c *Client) Tags(ctx context.Context, repo, last string, size, pages int) ([]string, error) {
 	return c.walk(ctx, "/v2/"+repo+"/tags/list", last, size, pages, "tags")
 }

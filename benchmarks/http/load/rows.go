@@ -6,14 +6,14 @@ import (
 	"math/rand/v2"
 )
 
-// Row is one line of the table.
+// Row is one benchmark. Its results form one row of the printed table.
 type Row struct {
 	Key   string // the name that selects this row in the -rows flag
 	Title string
 	Unit  string
-	// Large rows transfer a blob of Scale.Size.
+	// Large is true if the row transfers a blob of Scale.Size bytes.
 	Large bool
-	// Grown rows measure the cost of a large registry.
+	// Grown is true if the row measures how much a large registry slows requests down.
 	Grown bool
 
 	run func(ctx context.Context, b *Bench) error
@@ -52,8 +52,7 @@ func pushChunks(ctx context.Context, b *Bench) error { return b.pushLarge(ctx, 1
 
 func pushFour(ctx context.Context, b *Bench) error { return b.pushLarge(ctx, 4, 0) }
 
-// pushLarge pushes a large blob, or several of the same total size, and reads
-// them back.
+// pushLarge pushes a large blob, or several blobs with the same total size, and reads them back.
 func (b *Bench) pushLarge(ctx context.Context, n int, chunk int64) error {
 	repo := b.repo("large")
 	size := b.Scale.Size / int64(n)
@@ -114,7 +113,7 @@ func ranges(ctx context.Context, b *Bench) error {
 	})
 }
 
-// openRanges sends the requests of containerd's parallel layer fetch.
+// openRanges sends range requests without an end offset, as containerd does when it fetches a layer in parallel.
 func openRanges(ctx context.Context, b *Bench) error {
 	repo, blob, err := b.large(ctx)
 	if err != nil {

@@ -2,9 +2,9 @@ package load
 
 import "context"
 
-// The rows in this file measure small writes by few clients. Few requests then share a sync, and a repository
-// is too small to slow down a registry that scans it, so the rates show how many syncs and round trips each
-// request waits for.
+// The rows in this file measure small writes by few clients. With few clients, requests rarely share a sync. The
+// repositories are also too small to slow down a registry that scans them. The rates therefore show how many syncs
+// and round trips each request waits for.
 
 const (
 	fewClients   = 4

@@ -20,8 +20,8 @@ func (b *Bench) smallImages(n int) []*Image {
 	return images
 }
 
-// smallRepo returns the repository for a small image, one of a few, because
-// concurrent builds usually push to different repositories.
+// smallRepo returns the repository for the small image with index i. The images are spread over a few repositories,
+// because concurrent builds usually push to different repositories.
 func (b *Bench) smallRepo(i int) string { return b.shared("app-" + strconv.Itoa(i%clients)) }
 
 func pushSmall(ctx context.Context, b *Bench) error {
@@ -52,7 +52,7 @@ func pullSmall(ctx context.Context, b *Bench) error {
 	})
 }
 
-// one pushes one small image with a tag that no other row uses.
+// one pushes a single small image with a tag that no other row uses.
 func (b *Bench) one(ctx context.Context, repo string) (*Image, error) {
 	i := NewImage(b.seed("image", 0), 1, b.Scale.Layer)
 	return i, b.Client.PushImage(ctx, repo, b.Unique+"-"+b.row, i)
@@ -73,7 +73,7 @@ func putTags(ctx context.Context, b *Bench) error {
 	return all(ctx, b.Scale.Tags, func(ctx context.Context, n int) error { return b.Client.GetManifest(ctx, repo, b.tag(n), i) })
 }
 
-// tagged pushes n tags for one manifest. If Bench.Grown is set, they go to that repository, which
+// tagged pushes n tags for one manifest. If Bench.Grown is set, the tags go to the repository that it names, which
 // already has other tags.
 func (b *Bench) tagged(ctx context.Context, n int) (repo string, i *Image, err error) {
 	repo = b.shared("tagged")
@@ -113,7 +113,7 @@ func list(ctx context.Context, b *Bench) error { return b.listTags(ctx, 0) }
 
 func listPages(ctx context.Context, b *Bench) error { return b.listTags(ctx, b.Scale.Page) }
 
-// listTags pushes tags and measures listing them. In a grown repository, the list also has other tags.
+// listTags pushes tags and measures listing them. If Bench.Grown is set, the list also has other tags.
 func (b *Bench) listTags(ctx context.Context, size int) error {
 	repo, _, err := b.tagged(ctx, b.Scale.Listed)
 	if err != nil {
@@ -197,7 +197,7 @@ func deleteManifests(ctx context.Context, b *Bench) error {
 	return b.deleteTagged(ctx, clients, b.Scale.Deletes)
 }
 
-// deleteTagged deletes manifests with a tag each.
+// deleteTagged deletes manifests that have one tag each.
 func (b *Bench) deleteTagged(ctx context.Context, workers, manifests int) error {
 	repo := b.shared("deleted")
 	first, err := b.one(ctx, repo)

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 )
 
-// Stalled is a set of requests that have started and do not end until Release.
+// Stalled is a set of requests that have started and do not end until Release is called.
 type Stalled struct {
 	Begun   atomic.Int64 // started as intended
 	Refused atomic.Int64 // rejected with 503 or 429
@@ -46,7 +46,7 @@ func stall(ctx context.Context, n int, one func(ctx context.Context, s *Stalled,
 	return s
 }
 
-// StallPushes starts n uploads that send some bytes each and then stall.
+// StallPushes starts n uploads that each send some bytes and then stall.
 func (c *Client) StallPushes(ctx context.Context, repo string, n int, sent int64) *Stalled {
 	blob := NewBlob("stalled", sent)
 	return stall(ctx, n, func(ctx context.Context, s *Stalled, _ int) error {
@@ -75,8 +75,7 @@ func (c *Client) FloodPushes(ctx context.Context, repo string, n int) *Stalled {
 	})
 }
 
-// waiting is a reader for the rest of a body, which blocks until it is
-// released.
+// waiting is a reader that stands for the rest of a request body. It blocks until the request is released.
 type waiting struct {
 	ctx context.Context
 	s   *Stalled

@@ -1,7 +1,6 @@
-// Package memory is an in-memory registry for benchmarks. It measures only the
-// cost of HTTP, hashing and the clients, and so the upper limit for other
-// registries. It has no limits, authentication or referrers, and validates
-// requests only as far as the benchmarks need.
+// Package memory is an in-memory registry for benchmarks. Its results show only the cost of HTTP, hashing, and the
+// clients, so they are an upper limit for other registries. It has no limits, authentication or referrers, and
+// validates requests only as far as the benchmarks need.
 package memory
 
 import (
@@ -103,8 +102,9 @@ func insert(sorted []string, name string) []string {
 	return slices.Insert(sorted, at, name)
 }
 
-// page returns a copy of the names after last, up to n if n is positive, and
-// sets a Link header to the next page. The caller must hold the lock.
+// page returns a copy of the names that sort after the query parameter "last". If the query parameter "n" is
+// positive, it returns at most that many names, and sets a Link header if there is a next page. The caller must hold
+// the lock.
 func page(w http.ResponseWriter, r *http.Request, names []string) []string {
 	q := r.URL.Query()
 	if last := q.Get("last"); last != "" {

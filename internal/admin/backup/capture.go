@@ -22,9 +22,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 )
 
-// capture is the first phase of an export: it writes all manifests and tags of a
-// point-in-time snapshot. This takes seconds or minutes, so data that clients delete
-// meanwhile is still readable. The second phase copies the blobs, and may take hours.
+// capture is the first phase of an export: it writes all manifests and tags of a point-in-time snapshot. This phase
+// takes only seconds or minutes, so any data that clients delete in the meantime is still readable. The second phase
+// copies the blobs, and may take hours.
 type capture struct {
 	*Exporter
 	moment  *images.Snapshot
@@ -32,14 +32,15 @@ type capture struct {
 	state   *stateWriter
 
 	mu       sync.Mutex
-	names    []string        // repositories that are not empty
+	names    []string        // the names of the repositories that are not empty
 	mirrored map[string]bool // set of mirrored manifests, as REPOSITORY@DIGEST
 	// omitted lists the blobs that were left out because an earlier export has them; see
 	// ExportOptions.Since.
 	omitted map[digest.Digest]bool
 }
 
-// maxCaptures limits how often the capture restarts because a tag changes too quickly.
+// maxCaptures limits how often the first phase of an export (see capture) restarts because a tag changes too
+// quickly.
 const maxCaptures = 20
 
 func (ex *Exporter) capture(ctx context.Context, dir string, earlier []string) (c *capture, err error) {
@@ -64,7 +65,7 @@ func (ex *Exporter) capture(ctx context.Context, dir string, earlier []string) (
 	return c, err
 }
 
-// retry calls the function try, and repeats the call while the storage is unavailable.
+// retry calls the function that the caller passes, and repeats the call while the storage is unavailable.
 func (ex *Exporter) retry(ctx context.Context, try func() error) error {
 	return transfer.Retry(ctx, transfer.FirstPause, func(err error) bool { return !images.IsUnavailable(err) }, try)
 }
@@ -125,8 +126,8 @@ type repositoryCapture struct {
 	name string
 
 	mu sync.Mutex
-	// found holds the untagged index entry of each manifest. The value is nil while the manifest is
-	// being read, or if it is missing.
+	// found maps the digest of each manifest to its entry, without a tag, in the layout's index.json. The entry is
+	// nil while the manifest is being read, or if the manifest is missing.
 	found map[digest.Digest]*ocilayout.Entry
 }
 
@@ -174,7 +175,8 @@ func (c *capture) repository(ctx context.Context, name string) error {
 	}
 	var entries []ocilayout.Entry
 	manifests := 0
-	for _, d := range slices.Sorted(maps.Keys(r.found)) { // list the children of indexes too, because zot serves only listed manifests
+	// List the children of indexes too, because zot serves only the manifests that index.json lists.
+	for _, d := range slices.Sorted(maps.Keys(r.found)) {
 		if e := r.found[d]; e != nil {
 			if manifests++; !tagged[d] {
 				entries = append(entries, *e)
@@ -377,7 +379,7 @@ func (c *capture) read(ctx context.Context, b *images.Blob, w io.Writer) error {
 	return errors.Join(err, r.Close())
 }
 
-// end completes the state file.
+// end writes the final lines of the state file (see stateFile).
 func (c *capture) end(ctx context.Context) error {
 	var err error
 	if c.opt.Tokens != nil && len(c.opt.Repositories) == 0 {

@@ -83,7 +83,8 @@ func openDestination(dir string, snapshots bool) (_ *destination, err error) {
 	return d, d.findInterrupted()
 }
 
-// findInterrupted collects the directories of interrupted exports, and frees the name currentDir.
+// findInterrupted collects the directories of interrupted exports. If one of them is still named currentDir,
+// findInterrupted renames it, so that the new export can use that name.
 func (d *destination) findInterrupted() error {
 	unfinished := filepath.Join(d.dir, unfinishedDir)
 	files, err := os.ReadDir(unfinished)
@@ -117,7 +118,7 @@ func (d *destination) earlier() []string {
 	return append([]string{d.base}, d.interrupted...)
 }
 
-// list returns the names of the snapshots, the newest last.
+// list returns the names of the snapshots, from oldest to newest.
 func (d *destination) list() (names []string, err error) {
 	files, err := os.ReadDir(d.dir)
 	for _, f := range files {
@@ -129,9 +130,9 @@ func (d *destination) list() (names []string, err error) {
 	return names, err // ReadDir has already sorted the names
 }
 
-// finish makes the export durable and visible. If keep is not 0, it removes all but the
-// newest keep snapshots. It returns the path of the export and the names of the removed
-// snapshots.
+// finish makes the export durable and visible. If the parameter keep is not 0, only that many of the newest
+// snapshots are kept, and the older snapshots are removed. It returns the path of the export and the names of the
+// removed snapshots.
 func (d *destination) finish(moment time.Time, keep int) (at string, removed []string, err error) {
 	if err := d.sync(); err != nil {
 		return "", nil, err
@@ -157,7 +158,7 @@ func (d *destination) finish(moment time.Time, keep int) (at string, removed []s
 			return at, removed, err
 		}
 	}
-	if err := d.sync(); err != nil { // the new snapshot must be durable before old ones are deleted
+	if err := d.sync(); err != nil { // the new snapshot must be durable before old snapshots are deleted
 		return at, removed, err
 	}
 	return at, removed, errors.Join(d.clear(), d.close())
@@ -191,8 +192,8 @@ func (d *destination) sync() error {
 // close releases the lock. The unfinished export stays for the next run to reuse.
 func (d *destination) close() error { return d.lock.Close() }
 
-// prune moves all but the newest keep snapshots into unfinishedDir. They are deleted from
-// there, by a later export if this process is killed.
+// prune keeps the given number of the newest snapshots, and moves the older snapshots into unfinishedDir. They are
+// then deleted from there. If this process is killed first, a later export deletes them.
 func (d *destination) prune(keep int) (removed []string, err error) {
 	all, err := d.list()
 	if err != nil {

@@ -83,7 +83,7 @@ func (d *distribution) blob(repository, content string, algorithm digest.Algorit
 	return x
 }
 
-// manifest pushes a manifest under a tag or, if that is empty, its digest.
+// manifest pushes a manifest under a tag. If the tag is empty, it pushes the manifest by digest.
 func (d *distribution) manifest(repository, tag, mediaType string, m any) v1.Descriptor {
 	d.t.Helper()
 	content, err := json.MarshalIndent(m, "", "   ") // indented, as Docker writes manifests
@@ -221,7 +221,8 @@ func TestImportRegistry2(t *testing.T) {
 	require.Equal(t, all, contentsOf(t, again))
 }
 
-// A crash may leave an empty link. That manifest is reported, and all others are imported.
+// A crash of Distribution may leave an empty link file. The affected manifest is reported, and all other manifests
+// are imported.
 func TestImportDamagedLinks(t *testing.T) {
 	d := startDistribution(t)
 	config := d.blob("app", "{}", digest.SHA256)

@@ -20,16 +20,16 @@ import (
 
 // ExportOptions configure an export.
 type ExportOptions struct {
-	// Repositories selects the repositories to export, including those nested below them.
-	// If it is empty, all are exported.
+	// Repositories selects the repositories to export, including those nested below them. If it is empty, all
+	// repositories are exported.
 	Repositories []string
-	// Snapshots creates a new subdirectory in the destination, in which unchanged blobs
-	// are hard links to the previous snapshot.
+	// Snapshots makes each export create a new subdirectory of the destination. In that subdirectory, unchanged
+	// blobs are hard links to the files of the previous snapshot.
 	Snapshots bool
-	// Keep is the number of snapshots to keep, including the new one; 0 keeps all. No
-	// snapshot is removed if the export is empty or has problems.
+	// Keep is the number of snapshots to keep, including the new one; 0 keeps all snapshots. No snapshot is removed
+	// if the export is empty or has problems.
 	Keep int
-	// Since, if not nil, makes the export incremental: it leaves out these blobs.
+	// Since, if not nil, makes the export incremental: the export leaves out the blobs that are in this map.
 	Since Base
 	// DryRun only counts what would be exported.
 	DryRun bool
@@ -61,7 +61,7 @@ type Exporter struct {
 	afterMoment, afterBlob func() // for tests
 }
 
-// NewExporter returns an exporter; Run runs it.
+// NewExporter returns an Exporter. Call its Run method to perform the export.
 func NewExporter(store *images.Store, opt ExportOptions) *Exporter {
 	opt.Jobs = cmp.Or(opt.Jobs, 4)
 	return &Exporter{
@@ -127,7 +127,7 @@ func (ex *Exporter) toDirectory(ctx context.Context, name string) (err error) {
 	return err
 }
 
-// dryRun captures the registry into a temporary directory, and counts the blobs.
+// dryRun writes the manifests and tags to a temporary directory, and only counts the blobs.
 func (ex *Exporter) dryRun(ctx context.Context) (err error) {
 	dir, err := os.MkdirTemp("", "elliptics-registry-export-")
 	if err != nil {
@@ -154,7 +154,7 @@ func (ex *Exporter) dryRun(ctx context.Context) (err error) {
 	return errors.Join(err, c.end(ctx))
 }
 
-// toTar streams the export to a temporary tar archive, which it renames when it is complete.
+// toTar streams the export to a temporary tar archive, and renames the archive when it is complete.
 func (ex *Exporter) toTar(ctx context.Context, name string) (err error) {
 	dir, remove, err := newWorkDir(filepath.Dir(name))
 	if err != nil {
@@ -200,7 +200,7 @@ func (ex *Exporter) toTar(ctx context.Context, name string) (err error) {
 	return os.Rename(file.Name(), name)
 }
 
-// verify reads back what was written.
+// verify reads the finished export back, to check it.
 func (ex *Exporter) verify(ctx context.Context, name string) error {
 	r, err := ocilayout.Open(ctx, name)
 	if err != nil {

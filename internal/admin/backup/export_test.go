@@ -32,7 +32,7 @@ func runExport(t testing.TB, s *images.Store, destination string, opt ExportOpti
 	return report
 }
 
-// fill pushes one object of every kind, and returns the manifests that no tag reaches.
+// fill pushes one object of every kind, and returns the manifests that cannot be reached from any tag.
 func fill(t testing.TB, s *images.Store) (untagged []v1.Descriptor) {
 	t.Helper()
 	app := pusher{t, s, "team/app"}
@@ -67,7 +67,7 @@ func TestExportAndImport(t *testing.T) {
 	}
 }
 
-// Importing an incomplete backup reports the losses, also in a dry run.
+// Importing an incomplete backup reports what is missing, also in a dry run.
 func TestBackupWithLosses(t *testing.T) {
 	s := registry(t)
 	fill(t, s)
@@ -186,8 +186,7 @@ func TestExportsDoNotOverlap(t *testing.T) {
 	require.NoError(t, next.close())
 }
 
-// An export to a tar removes the work directories of killed exports, but not those of
-// running ones.
+// An export to a tar archive removes the work directories of killed exports, but not those of running exports.
 func TestExportRemovesWhatAKilledOneLeft(t *testing.T) {
 	s := registry(t)
 	fill(t, s)
@@ -213,8 +212,8 @@ func TestExportRemovesWhatAKilledOneLeft(t *testing.T) {
 	require.Equal(t, contentsOf(t, s), contentsOf(t, next))
 }
 
-// A backup of a mirror is complete without the layers that were never pulled. Restored
-// images follow their upstream again, and blocked images stay blocked.
+// A backup of a mirror counts as complete even though it lacks the layers that were never pulled. After a restore,
+// mirrored tags are compared with their upstream again, and blocked images stay blocked.
 func TestBackupOfMirror(t *testing.T) {
 	s := registry(t)
 	hub := pusher{t, s, "docker.io/library/app"}
@@ -327,8 +326,8 @@ func TestExportIsPointInTime(t *testing.T) {
 	require.Equal(t, want, contentsOf(t, next))
 }
 
-// A tag keeps 50 states. If it changes more often during the capture, the capture
-// restarts and reads that tag first.
+// The history of a tag holds 50 states. If a tag changes more often than that during the first phase of an export,
+// the phase restarts and reads that tag first.
 func TestExportOfBusyTags(t *testing.T) {
 	s := registry(t)
 	app := pusher{t, s, "app"}
@@ -410,8 +409,8 @@ func TestTransferThroughFaults(t *testing.T) {
 	require.Greater(t, requests.Load(), int64(500))
 }
 
-// zot serves only the manifests in index.json. It must therefore list the children of
-// indexes, including nested ones, and tag only the tagged manifests.
+// zot serves only the manifests that index.json lists. That file must therefore list the children of indexes,
+// including nested indexes. It must name a tag only for the manifests that are tagged.
 func TestExportListsAllManifests(t *testing.T) {
 	s := registry(t)
 	app := pusher{t, s, "app"}

@@ -198,8 +198,7 @@ func openSource(t testing.TB, name string) Source {
 	return s
 }
 
-// layout is an OCI layout written by the test, standing in for those of other
-// programs.
+// layout is an OCI layout written by the test, standing in for the layouts that other programs write.
 type layout struct {
 	t       testing.TB
 	dir     string

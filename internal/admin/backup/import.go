@@ -20,11 +20,11 @@ import (
 
 // ImportOptions configure an import.
 type ImportOptions struct {
-	// Repositories selects the repositories to import, including those nested below them.
-	// If it is empty, all are imported.
+	// Repositories selects the repositories to import, including those nested below them. If it is empty, all
+	// repositories are imported.
 	Repositories []string
-	// As is the target repository if the source does not name its repository. It replaces the
-	// placeholder Unnamed, including where Unnamed is the prefix of a longer name.
+	// As names the target repository if the source does not name its repository. This name replaces the placeholder
+	// Unnamed, including where Unnamed is the prefix of a longer name.
 	As string
 	// Overwrite also replaces tags that were not set by an import.
 	Overwrite bool
@@ -42,11 +42,11 @@ type ImportOptions struct {
 	Tokens func(ctx context.Context, stored []byte) (restored bool, err error)
 }
 
-// by is the user name that an import records in the history of a tag.
+// by is the pseudo user name that an import records in the history of a tag.
 const by = "(import)"
 
-// manifestsAtOnce is how many manifests of a repository are imported at once, and
-// repositoriesAtOnce how many repositories.
+// manifestsAtOnce limits how many manifests of one repository are imported concurrently. repositoriesAtOnce limits
+// how many repositories are imported concurrently.
 const (
 	manifestsAtOnce    = 8
 	repositoriesAtOnce = 4
@@ -60,9 +60,9 @@ type Importer struct {
 	copier *transfer.Copier
 	opt    ImportOptions
 	filter Filter
-	// salvage makes the import store an index even if some of its children are damaged. It applies to
-	// imports from files, which may be the last copy of an image, whereas a running registry's failure
-	// is usually temporary.
+	// salvage makes the import store an index even if some of its children are damaged. It is set for imports from
+	// files, because the files may be the last copy of an image. It is not set for imports from a running registry,
+	// whose failures are usually temporary.
 	salvage bool
 	// origins maps the mirrored manifests of a backup, as REPOSITORY@DIGEST, to their
 	// upstream registries.
@@ -77,7 +77,7 @@ type Importer struct {
 	moved  map[string]images.Tag // the previous states of the tags that were moved, by REPOSITORY:TAG
 }
 
-// NewImporter returns an importer that reads files; Run runs it.
+// NewImporter returns an Importer that reads from files. Call its Run method to perform the import.
 func NewImporter(source Source, target *images.Store, opt ImportOptions) *Importer {
 	omitted := Base{}
 	im := newImporter(source, fileContent{source, omitted}, target, opt)
@@ -140,8 +140,8 @@ func (im *Importer) Run(ctx context.Context) (*ImportReport, error) {
 	return &im.report, err
 }
 
-// within reports whether the repository called name equals, or is nested below, one of the listed
-// repositories. An empty list matches every name.
+// within reports whether the given repository equals, or is nested below, one of the listed repositories. An empty
+// list matches every name.
 func within(name string, some []string) bool {
 	return len(some) == 0 || slices.ContainsFunc(some, func(s string) bool { return name == s || strings.HasPrefix(name, s+"/") })
 }
@@ -206,7 +206,8 @@ func (im *Importer) repository(ctx context.Context, from string) error {
 	return err
 }
 
-// checkWritable refuses a repository that has an invalid name or follows another registry.
+// checkWritable returns an error if the import must not write to a repository, because its name is invalid or
+// because it is replicated from another registry (see package follow).
 func (im *Importer) checkWritable(ctx context.Context, name string) error {
 	if err := images.CheckRepository(name); err != nil {
 		return err
@@ -238,8 +239,8 @@ func (r *repositoryImport) copyImages(ctx context.Context, from string) error {
 	return r.copyAttached(ctx, attached)
 }
 
-// add records an entry of the source, whose name may be empty. It reports whether this is the
-// first entry for its manifest.
+// add records an entry of the source. The entry's tag name may be empty. add reports whether this is the first entry
+// for that manifest.
 func (r *repositoryImport) add(t tag) (first bool) {
 	switch err := images.CheckTag(t.name); {
 	case t.name == "":
@@ -256,9 +257,8 @@ func (r *repositoryImport) add(t tag) (first bool) {
 	return first
 }
 
-// copyAttached imports attached tags, such as cosign signatures, if the target has the image that they
-// belong to. It makes two passes, because an attachment such as an SBOM can have a signature of its
-// own.
+// copyAttached imports attached tags, such as cosign signatures, if the target has the image that they belong to.
+// copyAttached makes two passes, because an attachment such as an SBOM can have a signature of its own.
 func (r *repositoryImport) copyAttached(ctx context.Context, tags []tag) error {
 	for range 2 {
 		for _, t := range tags {
@@ -278,7 +278,7 @@ func (r *repositoryImport) copyAttached(ctx context.Context, tags []tag) error {
 // Retention rules that keep the newest tags depend on that order.
 const tagsInOrder = 1000
 
-// setTags sets the tags whose manifests were imported, the newest last.
+// setTags sets the tags whose manifests were imported, from oldest to newest.
 func (r *repositoryImport) setTags(ctx context.Context) error {
 	early := max(0, len(r.tags)-tagsInOrder)
 	g, gctx := errgroup.WithContext(ctx)
@@ -332,7 +332,8 @@ func (r *repositoryImport) reportRefused() {
 // tagAttempts limits the attempts to set a tag that clients are changing concurrently.
 const tagAttempts = 10
 
-// setTag sets a tag, unless a client has pushed that tag or its manifest was not imported.
+// setTag sets a tag in the target. It does nothing if a client has pushed that tag, or if the tag's manifest could
+// not be imported.
 func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 	r.mu.Lock()
 	_, refused := r.refused[t.digest]

@@ -15,8 +15,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 )
 
-// readState reads the state file of a backup to learn which manifests are mirrored, and reports
-// repositories that the backup should have but lacks. names lists the repositories that the backup
+// readState reads the state file of a backup (see stateFile) to learn which manifests are mirrored. It also reports
+// repositories that the backup should have but lacks. The parameter names lists the repositories that the backup
 // actually contains.
 func (im *Importer) readState(ctx context.Context, names []string) error {
 	im.origins = make(map[string]string)
@@ -60,7 +60,7 @@ func (im *Importer) readState(ctx context.Context, names []string) error {
 	return nil
 }
 
-// recordMove records the previous state of a moved tag for noteRollbacks.
+// recordMove records the previous state of a moved tag so that noteRollbacks can examine it later.
 func (im *Importer) recordMove(repository string, old images.Tag) {
 	im.mu.Lock()
 	defer im.mu.Unlock()
@@ -69,9 +69,10 @@ func (im *Importer) recordMove(repository string, old images.Tag) {
 	}
 }
 
-// noteRollbacks warns about tags that an older export has moved back. It is no error, because a
-// restore does that on purpose. The target knows only when it imported an image, so the evidence
-// is that the replaced image is absent from the tag's history in the export.
+// noteRollbacks warns about tags that were moved back to an earlier image because an older export was imported. This
+// is not an error, because a restore does it on purpose. The target knows only when it imported an image, not when
+// the image was first pushed. A rollback is therefore detected by the fact that the replaced image is absent from
+// the tag's history in the export.
 func (im *Importer) noteRollbacks(ctx context.Context) {
 	if len(im.moved) == 0 {
 		return
@@ -80,7 +81,8 @@ func (im *Importer) noteRollbacks(ctx context.Context) {
 		return slices.ContainsFunc(states, func(s images.TagChange) bool { return s.Digest == wanted.Digest })
 	}
 	var moment time.Time
-	_ = readState(ctx, im.source, func(l stateLine) error { // The first reading has reported any damage.
+	// Ignore the error: any damage to the file was reported when it was first read.
+	_ = readState(ctx, im.source, func(l stateLine) error {
 		if l.Moment != nil {
 			moment = *l.Moment
 		}
@@ -96,8 +98,8 @@ func (im *Importer) noteRollbacks(ctx context.Context) {
 	})
 }
 
-// restoreState restores the data of the state file: tag histories, the digests of
-// immutable tags, blocked images, and tokens.
+// restoreState restores the data that the backup's state file holds: tag histories, the digests of immutable tags,
+// blocked images, and tokens.
 func (im *Importer) restoreState(ctx context.Context) error {
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(manifestsAtOnce)
@@ -132,7 +134,7 @@ func (im *Importer) restoreState(ctx context.Context) error {
 	return nil
 }
 
-// block restores a blocked image, unless the target already blocks it.
+// block restores the entry that blocks an image in the mirror, unless the target already blocks that image.
 func (im *Importer) block(ctx context.Context, b *stateBlock) error {
 	if err := images.CheckRepository(b.repository()); err != nil {
 		return err
@@ -167,7 +169,7 @@ func (im *Importer) tagState(ctx context.Context, t *stateTag) error {
 		return nil
 	}
 	if isProblem(ctx, im.checkWritable(ctx, t.Repository)) {
-		return nil // The refusal of the repository has been reported.
+		return nil // The problem with this repository has already been reported.
 	}
 	return transfer.RetryStorage(ctx, func() error { return im.target.DecideTag(ctx, t.Repository, t.Name, t.Immutable) })
 }

@@ -25,7 +25,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
-// counted counts the blob reads from a source.
+// counted is a Source that counts how many blobs are read from it.
 type counted struct {
 	Source
 	opened atomic.Int64
@@ -51,7 +51,7 @@ func TestImportLayouts(t *testing.T) {
 	signed := app.manifest(signature, digest.SHA256)
 	long := app.manifest(image(config, app.blob("of a long digest")), digest.SHA512, "sha512")
 
-	// A manifest that a push would reject.
+	// Add a manifest that a push would reject.
 	wrong := layer
 	wrong.Size++
 	sized := app.manifest(image(config, wrong), digest.SHA256, "wrong-size")
@@ -136,7 +136,7 @@ func TestImportProblems(t *testing.T) {
 	require.Equal(t, map[string]digest.Digest{"good": good.Digest, "index": index.Digest}, contentsOf(t, target)["app"].Tags)
 }
 
-// Concurrent imports of the same images do not mistake each other's tags for pushed ones.
+// Concurrent imports of the same images do not mistake each other's tags for tags that a client has pushed.
 func TestConcurrentImports(t *testing.T) {
 	dir := t.TempDir()
 	l := newLayout(t, filepath.Join(dir, "app"))
@@ -172,8 +172,8 @@ func TestImportFromLink(t *testing.T) {
 	require.Equal(t, []string{"app"}, keys(contentsOf(t, target)))
 }
 
-// Tags that were pushed to the target are kept; those of an earlier import follow
-// the source.
+// An import keeps the tags that clients pushed to the target. It updates the tags that an earlier import set, so
+// that they match the source.
 func TestImportKeepsTags(t *testing.T) {
 	dir := t.TempDir()
 	l := newLayout(t, dir)
@@ -269,7 +269,7 @@ func TestImportResumes(t *testing.T) {
 	require.Len(t, contentsOf(t, target)["app"].Tags, 6)
 }
 
-// stopping cancels an import after some reads.
+// stopping is a Source that cancels the import after some reads.
 type stopping struct {
 	Source
 	after int64
@@ -310,8 +310,8 @@ func TestImportForRetention(t *testing.T) {
 	}
 }
 
-// docker save and ctr put an image's tag in one annotation and its full name in
-// another. Images with the same tag must keep their separate names.
+// "docker save" and ctr put an image's tag in one annotation and its full name in another. Images with the same tag
+// must keep their separate names.
 func TestImportArchiveWithOneTagTwice(t *testing.T) {
 	dir := t.TempDir()
 	l := newLayout(t, dir)
@@ -369,8 +369,8 @@ func TestImportFromRunningZot(t *testing.T) {
 	}
 }
 
-// sparseTar writes the files of a layout to a tar as GNU tar --sparse and programs on
-// Windows do: without the zeros at the beginning of a file, and with backslashes.
+// sparseTar writes the files of a layout to a tar archive. Like GNU "tar --sparse", it omits the zeros at the
+// beginning of a file. Like programs on Windows, it uses backslashes in file names.
 func sparseTar(t *testing.T, dir string) string {
 	t.Helper()
 	var all bytes.Buffer

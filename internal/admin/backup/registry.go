@@ -16,8 +16,8 @@ import (
 
 // Filter narrows an import from a running registry. The zero value selects everything.
 type Filter struct {
-	// Tags, if not empty, selects tags. Attached tags, such as cosign's signatures, are
-	// imported with their images in any case.
+	// Tags, if not empty, selects the tags to import. Attached tags, such as cosign's signatures, are always
+	// imported with their images.
 	Tags policy.Patterns
 	// Exclude names repositories to skip.
 	Exclude policy.Patterns
@@ -25,8 +25,8 @@ type Filter struct {
 
 func (f Filter) selects(tag string) bool { return len(f.Tags) == 0 || f.Tags.Match(tag) }
 
-// NewRegistryImporter returns an importer that reads a running registry; Run runs it. Run fails
-// with mirror.ErrNoCatalog if opt.Repositories is empty and the registry lists no repositories.
+// NewRegistryImporter returns an Importer that reads from a running registry. Call its Run method to perform the
+// import. Run fails with mirror.ErrNoCatalog if opt.Repositories is empty and the registry lists no repositories.
 func NewRegistryImporter(client *mirror.Client, filter Filter, target *images.Store, opt ImportOptions) *Importer {
 	source := &registryCatalog{client: client}
 	source.importer = newImporter(source, client, target, opt)
@@ -87,7 +87,7 @@ func (c *registryCatalog) Entries(ctx context.Context, repository string, f func
 	return nil
 }
 
-// resolve looks up tags, and reports those that fail as problems.
+// resolve looks up the digests of tags. A tag whose lookup fails is reported as a problem.
 func (c *registryCatalog) resolve(ctx context.Context, repository string, names []string) ([]mirror.Tag, error) {
 	tags := make([]mirror.Tag, len(names))
 	g, ctx := errgroup.WithContext(ctx)
@@ -105,7 +105,7 @@ func (c *registryCatalog) resolve(ctx context.Context, repository string, names 
 	return slices.DeleteFunc(tags, func(t mirror.Tag) bool { return t.Digest == "" }), err
 }
 
-// sort orders tags by the time of their push, as far as the registry reveals it.
+// sort orders tags by the time of their push, as far as the registry reveals that time.
 func (c *registryCatalog) sort(ctx context.Context, repository string, tags []mirror.Tag) {
 	if len(tags) < 2 {
 		return

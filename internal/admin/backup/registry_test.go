@@ -63,8 +63,8 @@ func TestImportFromRegistry(t *testing.T) {
 	})
 }
 
-// Without the referrers API, the index under the fallback tag lists the referrers. It may
-// also list deleted ones, and the image itself.
+// Without the referrers API, the index under the fallback tag lists the referrers. It may also list deleted
+// referrers, and the image itself.
 func TestImportReferrersFromFallbackTag(t *testing.T) {
 	withRemote(t, func(t *testing.T, source *remote, target *images.Store) {
 		app := source.push("app")
@@ -181,8 +181,8 @@ func TestImportKeepsPushOrder(t *testing.T) {
 	}
 }
 
-// A faulty response fails one image with a report of the cause. Its tag keeps the old image,
-// other repositories are imported, and the next run completes the import.
+// A faulty response makes the import of one image fail, and the report gives the cause. The image's tag keeps
+// pointing to the old image, other repositories are imported, and the next run completes the import.
 func TestImportFromFaultyRegistry(t *testing.T) {
 	var pages atomic.Int64
 	endlessPages := func(w http.ResponseWriter, r *http.Request) {
@@ -287,7 +287,8 @@ func TestImportLimitsImages(t *testing.T) {
 	})
 }
 
-// A short failure is retried. A long one ends the import, instead of failing each image.
+// A short outage of the source is bridged by retries. A long outage ends the import, instead of making each image
+// fail separately.
 func TestImportDuringOutage(t *testing.T) {
 	for name, failure := range map[string]http.HandlerFunc{
 		"unavailable": respond(503, ""),

@@ -26,7 +26,7 @@ type remote struct {
 	closed  chan struct{}
 
 	mu       sync.Mutex
-	faults   map[string]http.HandlerFunc // by a part of "METHOD PATH"
+	faults   map[string]http.HandlerFunc // keyed by a substring of "METHOD PATH"
 	requests []string                    // "METHOD PATH RANGE"
 }
 
@@ -37,7 +37,7 @@ func newRemote(t *testing.T) *remote {
 	go func() { _ = server.Serve(r) }()
 	t.Cleanup(func() {
 		require.NoError(t, server.Close())
-		time.Sleep(time.Hour) // Sleeping handlers must end before the bubble does.
+		time.Sleep(time.Hour) // Sleeping handlers must end before the synctest bubble ends.
 	})
 	return r
 }
@@ -68,7 +68,8 @@ func (r *remote) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	handler.ServeHTTP(w, req)
 }
 
-// fail lets handler respond to the requests that contain part. A nil handler removes the fault.
+// fail makes the given handler respond to all requests that contain the given substring. A nil handler removes the
+// fault.
 func (r *remote) fail(part string, handler http.HandlerFunc) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -77,7 +78,7 @@ func (r *remote) fail(part string, handler http.HandlerFunc) {
 	}
 }
 
-// takeRequests returns the requests since the last call that contain part.
+// takeRequests returns those requests since the last call that contain the given substring.
 func (r *remote) takeRequests(part string) (found []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -119,7 +120,7 @@ func (r *remote) importTo(target *images.Store, opt ImportOptions) *ImportReport
 	return report
 }
 
-// respond returns a handler with a fixed response. header holds pairs of names and values.
+// respond returns a handler with a fixed response. The parameter header holds pairs of names and values.
 func respond(status int, body string, header ...string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		for i := 0; i < len(header); i += 2 {
@@ -130,7 +131,7 @@ func respond(status int, body string, header ...string) http.HandlerFunc {
 	}
 }
 
-// endless returns a handler that sends a chunk after each pause until the client gives up.
+// endless returns a handler that repeatedly pauses and sends a chunk, until the client disconnects.
 func endless(status int, chunk string, pause time.Duration) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(status)

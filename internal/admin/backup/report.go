@@ -17,14 +17,14 @@ type ImportReport struct {
 	Repositories []ImportedRepository `json:"repositories"`
 	Total        ImportedRepository   `json:"total"`
 	Tokens       int                  `json:"tokens,omitempty"` // number of restored tokens
-	// Notes describes limits of the source that did not make the import fail.
+	// Notes describes limitations of the source that did not make the import fail.
 	Notes []string `json:"notes,omitempty"`
 	// Kept lists the tags that were left unchanged because a client had pushed them to
 	// the target.
 	Kept []Problem `json:"kept,omitempty"`
 	// Problems lists the items that could not be imported, with the reasons.
 	Problems []Problem `json:"problems"`
-	// ProblemCount is larger than the number of Problems if there are too many to list.
+	// ProblemCount is the total number of problems. It exceeds the length of Problems if there are too many to list.
 	ProblemCount int `json:"problem_count"`
 }
 
@@ -36,7 +36,7 @@ type ImportedRepository struct {
 	Unchanged  int    `json:"unchanged"` // tags that already had the right digest
 	Blobs      int    `json:"blobs"`     // blobs that were transferred
 	Bytes      int64  `json:"bytes"`     // total size of the transferred blobs
-	// Sparse counts the manifests that an index references but the source lacks.
+	// Sparse counts the manifests that are referenced by an index but missing from the source.
 	Sparse int `json:"sparse,omitempty"`
 }
 
@@ -135,7 +135,7 @@ type ExportReport struct {
 	Removed []string `json:"removed,omitempty"` // old snapshots that were removed; see ExportOptions.Keep
 	// Problems lists the items that are missing from the export, with the reasons.
 	Problems []Problem `json:"problems"`
-	// ProblemCount is larger than the number of Problems if there are too many to list.
+	// ProblemCount is the total number of problems. It exceeds the length of Problems if there are too many to list.
 	ProblemCount int `json:"problem_count"`
 }
 
@@ -144,7 +144,7 @@ type ExportCounts struct {
 	Repositories int   `json:"repositories"`
 	Manifests    int   `json:"manifests"`
 	Tags         int   `json:"tags"`
-	Blobs        int   `json:"blobs"` // blobs that were copied instead of linked
+	Blobs        int   `json:"blobs"` // blobs that were copied, rather than hard-linked
 	Bytes        int64 `json:"bytes"` // total size of the copied blobs
 	// Omitted counts the blobs that were left out because an earlier export has them.
 	Omitted int `json:"omitted,omitempty"`

@@ -27,7 +27,7 @@ type exportName struct {
 	Moment time.Time `json:"moment"`
 }
 
-// explain returns the error that tells the user to find a missing blob in this export.
+// explain returns an error that tells the user to look for a missing blob in the export e.
 func (e exportName) explain() error {
 	return fmt.Errorf("%w, because it is in the earlier export %s of %s; import that export first", transfer.ErrOmitted, e.File, e.Moment.Format(time.RFC3339))
 }
@@ -35,8 +35,9 @@ func (e exportName) explain() error {
 // Base maps the blobs that an incremental export can leave out to the exports that have them.
 type Base map[digest.Digest]exportName
 
-// ReadBase lists the blobs of an export. If that export is incremental too, the result includes
-// the blobs that it left out. It fails if the new export, at destination, would replace that export.
+// ReadBase lists the blobs of an earlier export, on which an incremental export is to be based. If the earlier
+// export is incremental too, the result includes the blobs that it left out. ReadBase fails if the new export, at
+// the given destination, would replace the earlier export.
 func ReadBase(ctx context.Context, name, destination string) (_ Base, err error) {
 	if name, err = filepath.Abs(Newest(name)); err != nil {
 		return nil, err
@@ -79,7 +80,7 @@ func isSameFile(a, b string) bool {
 	return errFirst == nil && errSecond == nil && os.SameFile(first, second)
 }
 
-// omit reports whether a blob is left out of the export, and records that in the state file.
+// omit reports whether a blob is left out of the export, and records the omission in the state file.
 func (c *capture) omit(d digest.Digest) (bool, error) {
 	export, omitted := c.opt.Since[d]
 	if !omitted {

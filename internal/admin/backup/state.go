@@ -18,10 +18,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// stateFile holds the data of an export that OCI layouts cannot represent. It is in JSON
-// Lines format, with one stateLine on each line. The first line has Version, and the last
-// has End. Readers ignore unknown fields and lines, so data that must not be ignored
-// needs a new version.
+// stateFile is the name of the file that holds the data of an export that OCI layouts cannot represent. It is in
+// JSON Lines format, with one stateLine on each line. The first line sets the field Version, and the last line sets
+// the field End. Readers ignore unknown fields and lines, so data that must not be ignored needs a new version.
 const stateFile = "_registry.jsonl"
 
 const stateVersion = 1
@@ -41,15 +40,15 @@ type stateLine struct {
 	End   *ExportCounts   `json:"end,omitempty"` // last line only; proves that the file is complete
 }
 
-// stateMirrored records the upstream registry of a mirrored manifest. Only manifests with such a
-// record keep following their upstream, and only they may lack layers that were never pulled.
+// stateMirrored records the upstream registry of a mirrored manifest. After a restore, only manifests with such a
+// record are treated as mirrored, and only these manifests may lack layers that were never pulled.
 type stateMirrored struct {
 	Repository string        `json:"repository"`
 	Digest     digest.Digest `json:"digest"`
 	Origin     string        `json:"origin"`
 }
 
-// stateBlock is an images.Block.
+// stateBlock is the form in which the state file stores an images.Block.
 type stateBlock struct {
 	Image  string          `json:"image"`
 	Digest digest.Digest   `json:"digest,omitempty"`
@@ -69,8 +68,7 @@ func (b *stateBlock) repository() string {
 type stateTag struct {
 	Repository string `json:"repository"`
 	Name       string `json:"name"`
-	// States holds the current and earlier values, newest first. It is empty if the tag
-	// was deleted.
+	// States holds the tag's current and earlier values, newest first. It is empty if the tag was deleted.
 	States []images.TagChange `json:"states,omitempty"`
 	// Immutable is the digest that an immutability rule has pinned the tag to.
 	Immutable digest.Digest `json:"immutable,omitempty"`
@@ -107,7 +105,8 @@ func (w *stateWriter) write(l stateLine) error {
 
 func (w *stateWriter) close() error { return errors.Join(w.buf.Flush(), w.file.Close()) }
 
-// maxStateLine limits a line, in bytes. The longest is a tag with 50 states.
+// maxStateLine limits the length of a line in the state file, in bytes. The longest possible line describes a tag
+// with 50 states.
 const maxStateLine = 1 << 20
 
 // errNoState means that a source has no state file.
@@ -118,8 +117,8 @@ type fileSource interface {
 	File(name string) (io.ReadCloser, int64, error)
 }
 
-// readState calls f for each line of a source's state file. It fails with errNoState if
-// there is none.
+// readState calls f for each line of a source's state file. It fails with errNoState if the source has no state
+// file.
 func readState(ctx context.Context, source catalog, f func(stateLine) error) error {
 	files, ok := source.(fileSource)
 	if !ok {

@@ -14,8 +14,8 @@ import (
 // Action is what a rule permits.
 type Action string
 
-// The actions that rules can permit. Push includes Pull. Admin applies to the
-// registry as a whole, and permits neither pulls nor pushes.
+// These are the actions that rules can permit. Push includes Pull. Admin applies to the registry as a whole, and
+// permits neither pulls nor pushes.
 const (
 	Pull   Action = "pull"
 	Push   Action = "push"
@@ -23,7 +23,7 @@ const (
 	Admin  Action = "admin"
 )
 
-// Includes reports whether permission for a is also permission for b.
+// Includes reports whether the permission for action a implies the permission for action b.
 func (a Action) Includes(b Action) bool { return a == b || a == Push && b == Pull }
 
 // User is a client to which rules apply. The zero value is an anonymous client.
@@ -32,7 +32,7 @@ type User struct {
 	// "keycloak:ann" for a user of the issuer "keycloak". A local name has no
 	// colon.
 	Name string
-	// Groups are the issuer's groups, such as "keycloak:staff".
+	// Groups lists the user's groups at the OIDC issuer, such as "keycloak:staff".
 	Groups []string
 }
 
@@ -72,7 +72,7 @@ const (
 	userInPath  = "{user}"
 )
 
-// Permits returns the names of the rules that permit an action, or none. For
+// Permits returns the names of the rules that permit an action. The result is empty if the action is denied. For
 // Admin, the repository is ignored.
 func (a *Access) Permits(u User, repository string, action Action) (rules []string) {
 	if a == nil {
@@ -113,7 +113,8 @@ func (a *Access) permits(r *AccessRule, u User, repository string, action Action
 	return false
 }
 
-// component matches one path component of a repository name. Such text needs no escaping in a pattern.
+// component matches one path component of a repository name. A string that matches contains no glob metacharacters,
+// so it can be inserted into a glob pattern without escaping.
 var component = regexp.MustCompile(`^[a-z0-9]+(?:(?:\.|_|__|-+)[a-z0-9]+)*$`)
 
 // covers reports whether the rule applies to a repository.
@@ -181,8 +182,7 @@ func matchesName(pattern, name string) bool {
 	return ok && err == nil
 }
 
-// CheckAccessRepositories returns an error for a pattern of an access rule that
-// matches no repository.
+// CheckAccessRepositories returns an error if a repository pattern of an access rule cannot match any repository.
 func CheckAccessRepositories(pattern string) error {
 	for part := range strings.SplitSeq(pattern, "/") {
 		if part != userInPath && strings.Contains(part, userInPath) {
@@ -249,8 +249,8 @@ func CheckGroup(name string) error {
 // issuer matches the name of an issuer.
 var issuer = regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,31}$`)
 
-// CheckIssuer checks the name of an issuer, which prefixes its users and groups
-// and must not be ambiguous.
+// CheckIssuer checks the name of an OIDC issuer. The name must not be ambiguous, because it is the prefix of the
+// issuer's users and groups.
 func CheckIssuer(name string) error {
 	switch {
 	case !issuer.MatchString(name):

@@ -136,8 +136,8 @@ func FuzzAccess(f *testing.F) {
 	})
 }
 
-// Neither a name nor a pattern makes the decision panic, and a name that cannot be a
-// component never gets a namespace.
+// No user name and no pattern makes the access check panic. A user name that is not a valid component of a
+// repository name never gets a personal namespace through {user}.
 func FuzzAccessNames(f *testing.F) {
 	f.Add("alice", "home/alice/x", "home/{user}/**", "alice")
 	f.Add("*", "home/bob", "home/{user}", "users")

@@ -10,7 +10,7 @@ import (
 	"github.com/bmatcuk/doublestar/v4"
 )
 
-// maxPattern limits a pattern, in bytes. No name is longer.
+// maxPattern limits the length of a pattern, in bytes. No repository name or tag is longer than this.
 const maxPattern = 512
 
 // Doubt is the error for an entry that is syntactically valid but almost
@@ -93,10 +93,9 @@ func CheckTags(pattern string) error {
 // notRegular is the message for a pattern that looks like a regular expression.
 const notRegular = "this is a glob pattern, not a regular expression: * matches any characters"
 
-// checkCharacters returns an error if a pattern cannot match any name made of
-// the given characters. It returns a Doubt if only one alternative cannot
-// match, or if the pattern looks like a regular expression. kind is
-// "repository" or "tag".
+// checkCharacters returns an error if a pattern cannot match any name made of the given characters. It returns a
+// Doubt if only one alternative cannot match, or if the pattern looks like a regular expression. The parameter kind
+// is "repository" or "tag".
 func checkCharacters(pattern, kind, characters string) error {
 	if c, found := unmatched(pattern, characters, false); found {
 		return errors.New(whyUnmatched(pattern, c, kind))
@@ -127,7 +126,7 @@ var (
 	singleAlternative = regexp.MustCompile(`\{[^{},]*\}`)
 )
 
-// whyUnmatched explains why a part of a pattern matches no name of a kind.
+// whyUnmatched explains why a part of a pattern cannot match any repository name or tag.
 func whyUnmatched(pattern, part, kind string) string {
 	lower := strings.ToLower(part)
 	switch {
@@ -143,9 +142,9 @@ func whyUnmatched(pattern, part, kind string) string {
 	return fmt.Sprintf("no %s name contains %q", kind, part)
 }
 
-// unmatched returns a part of a valid pattern that matches none of the given characters. If the
-// parameter each is true, one such alternative in braces is enough. Otherwise all alternatives
-// must fail to match.
+// unmatched finds a part of a valid pattern that cannot match any of the given characters. The last parameter
+// applies to alternatives in braces. If it is true, a single alternative that cannot match is enough. Otherwise, all
+// alternatives must be unable to match.
 func unmatched(pattern, characters string, each bool) (part string, found bool) {
 	for pattern != "" {
 		size := 1
@@ -194,8 +193,7 @@ func class(pattern string) int {
 	return len(pattern)
 }
 
-// braces returns the alternatives and the length of {a,b} at the beginning of a
-// pattern.
+// braces parses the {a,b} expression at the beginning of a pattern, and returns its alternatives and its length.
 func braces(pattern string) (alternatives []string, size int) {
 	depth, from := 0, 1
 	for i := 0; i < len(pattern); i++ {

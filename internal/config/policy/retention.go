@@ -17,15 +17,15 @@ type Tag struct {
 // Expired is a tag that retention rules delete unless it was pulled recently.
 type Expired struct {
 	Tag
-	// Pulled is the period within which a pull of the manifest keeps the tag; 0
-	// means that pulls do not matter.
+	// Pulled is a period. If the tag's manifest was pulled within this period, the tag must be kept. Zero means that
+	// pulls do not matter.
 	Pulled time.Duration
 	Rule   string // names of the rules
 	Why    string
 }
 
-// Expire returns the tags of a repository that the rules do not keep at the given time, oldest
-// first. It does not know when they were last pulled, so the caller must check Expired.Pulled.
+// Expire returns the tags of a repository that the rules do not keep at the given time, oldest first. It does not
+// know when the tags were last pulled, so the caller must check Expired.Pulled.
 func Expire(rules []*Retention, tags []Tag, now time.Time) (expired []Expired) {
 	newest := slices.Clone(tags)
 	slices.SortFunc(newest, func(a, b Tag) int {

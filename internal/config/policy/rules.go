@@ -27,16 +27,15 @@ type Immutable struct {
 // Quota limits the contents of repositories.
 type Quota struct {
 	Name string
-	// The quota applies to each of Repositories, or to the total of all
-	// repositories at or below Prefix: "team" includes team and team/app.
+	// The quota applies either to each repository that matches Repositories separately, or to the total of all
+	// repositories at or below Prefix. For example, the prefix "team" includes team and team/app.
 	Repositories Patterns
 	Prefix       string
 	Bytes        int64 // total size of distinct blobs and manifests; 0 means no limit
 	Tags         int64 // 0 means no limit
 }
 
-// Retention is a retention rule. A tag is kept if any of its rules keeps it, or
-// if it has no rule.
+// Retention is a retention rule. A tag is kept if any rule that applies to it keeps it, or if no rule applies to it.
 type Retention struct {
 	Name         string
 	Repositories Patterns
@@ -47,8 +46,8 @@ type Retention struct {
 	// within that period. A zero field keeps no tags.
 	Newest         int
 	Pushed, Pulled time.Duration
-	// Untagged is how long to keep manifests that have no tag and no subject
-	// and are in no index; 0 means that the rule does not apply to them.
+	// Untagged is how long to keep manifests that have no tag, have no subject, and are not in an index. Zero means
+	// that the rule does not apply to such manifests.
 	Untagged time.Duration
 }
 
@@ -87,12 +86,12 @@ func (r *Rules) ImmutableTag(repository, tag string) *Immutable {
 	return nil
 }
 
-// Scope is the set of repositories that share quotas: one repository, or all at
-// or below a prefix.
+// Scope is a set of repositories whose usage counts towards the same quotas. It is either a single repository, or
+// all repositories at or below a prefix.
 type Scope struct {
 	Name   string // the repository name or the prefix
 	Prefix bool
-	Quotas []*Quota // all of them apply
+	Quotas []*Quota // the scope must stay within all of these quotas
 }
 
 // String returns the name of the repository, or the prefix with a trailing slash.
@@ -108,7 +107,7 @@ func (s *Scope) Has(repository string) bool {
 	return repository == s.Name || s.Prefix && strings.HasPrefix(repository, s.Name+"/")
 }
 
-// Scopes returns the scopes with quotas that a repository belongs to.
+// Scopes returns the scopes that contain a repository and have quotas.
 func (r *Rules) Scopes(repository string) (scopes []Scope) {
 	if r == nil {
 		return nil

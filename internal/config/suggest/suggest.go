@@ -1,5 +1,4 @@
-// Package suggest finds the closest known name for a mistyped one, for error
-// messages.
+// Package suggest finds the closest known name for a mistyped name, for error messages.
 package suggest
 
 import (
@@ -10,8 +9,8 @@ import (
 	"github.com/agnivade/levenshtein"
 )
 
-// DidYouMean returns the end of an error message about an unknown name: the
-// most similar known name or, if none is similar, all of them.
+// DidYouMean returns the end of an error message about an unknown name. The text suggests the most similar known
+// name. If no known name is similar, the text lists all known names.
 func DidYouMean(name string, known []string) string {
 	if len(known) == 0 {
 		return ""
@@ -23,8 +22,8 @@ func DidYouMean(name string, known []string) string {
 	return "; known are " + strings.Join(sorted, ", ")
 }
 
-// Nearest returns the known name that is most similar to name, or false if none
-// is similar enough.
+// Nearest returns the known name that is most similar to the given name. It returns false if no known name is
+// similar enough.
 func Nearest(name string, known []string) (string, bool) {
 	if len(known) == 0 {
 		return "", false
@@ -45,8 +44,8 @@ func distance(a, b string) int {
 	return levenshtein.ComputeDistance(strings.ToLower(a), strings.ToLower(b))
 }
 
-// Slip returns the known name that differs from name by a single typo: one letter is missing,
-// wrong, or extra, or two letters are swapped. A plural is a different word, not a typo.
+// Slip returns the known name that differs from the given name by a single typo: one letter is missing, wrong, or
+// extra, or two letters are swapped. A plural is a different word, not a typo.
 func Slip(name string, known []string) (string, bool) {
 	for _, k := range known {
 		if !strings.EqualFold(name+"s", k) && !strings.EqualFold(name, k+"s") && (distance(name, k) == 1 || swapped(strings.ToLower(name), strings.ToLower(k))) {

@@ -14,8 +14,8 @@ const (
 	// maxPendingAttachments limits the queue of images whose attachments are fetched in
 	// the background. Attachments of further images are fetched on demand.
 	maxPendingAttachments = 1000
-	// maxReferrers limits the referrers that are fetched for an image, and maxAttachment
-	// the size of each of their blobs in bytes.
+	// maxReferrers limits the number of referrers that are fetched for an image. maxAttachment limits the size of
+	// each blob of these referrers, in bytes.
 	maxReferrers  = 50
 	maxAttachment = 16 << 20
 )

@@ -5,16 +5,16 @@ import (
 	"time"
 )
 
-// minPause is the minimum backoff after a failure, during which upstream is not asked about cached
-// content.
+// minPause is the minimum backoff after a failure. During the backoff, the mirror sends no upstream requests about
+// cached content.
 const minPause = 10 * time.Second
 
 // allKeys is the backoff key that applies to all cached content.
 const allKeys = ""
 
-// backOff suppresses requests about a cached item for an interval, which is at least
-// minPause after a failure. If upstream is unreachable or rate-limits requests, it also
-// suppresses requests about all other cached items.
+// backOff suppresses upstream requests about a cached item for the given interval. After a failure, the interval is
+// at least minPause. If upstream is unreachable or is rate-limiting requests, backOff also suppresses requests about
+// all other cached items.
 func (u *upstream) backOff(key string, interval time.Duration, failed *Error) {
 	if failed == nil {
 		u.backoffs.put(key, false, interval)

@@ -12,8 +12,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// blobsOf lists the blobs of a manifest, except for foreign layers. It tolerates invalid manifests,
-// because the mirror passes them on to clients even though the storage refuses them.
+// blobsOf lists the blobs of a manifest, except for foreign layers. It tolerates invalid manifests, because the
+// mirror passes such manifests on to clients even though the storage refuses to store them.
 func blobsOf(m *images.Manifest) []v1.Descriptor {
 	doc := m.Document()
 	list := doc.Blobs()
@@ -31,7 +31,7 @@ func isBlobType(mediaType string) bool {
 	return strings.Contains(mediaType, ".tar") || strings.HasPrefix(mediaType, "application/vnd.buildkit.cacheconfig.")
 }
 
-// fetchBlobs stores the blobs of a manifest, skipping blobs that are larger than limit bytes.
+// fetchBlobs stores the blobs of a manifest, skipping blobs whose size in bytes exceeds the given limit.
 func (m *Mirror) fetchBlobs(ctx context.Context, repository string, of *images.Manifest, limit int64) error {
 	for _, b := range blobsOf(of) {
 		if b.Size > limit {
@@ -44,8 +44,8 @@ func (m *Mirror) fetchBlobs(ctx context.Context, repository string, of *images.M
 	return nil
 }
 
-// fetchBlob waits until a blob is stored, and calls the function cached with the number of bytes that
-// have arrived.
+// fetchBlob waits until a blob is stored. Meanwhile, it reports the number of bytes that have arrived to the
+// function that the caller passes.
 func (m *Mirror) fetchBlob(ctx context.Context, repository string, d digest.Digest, cached func(int64)) error {
 	b, err := m.Blob(ctx, repository, d)
 	if err != nil {
@@ -62,7 +62,7 @@ func (m *Mirror) fetchBlob(ctx context.Context, repository string, d digest.Dige
 	return m.download(repository, d, b.Size).watch(ctx, cached)
 }
 
-// watch waits for the whole blob, and reports its progress.
+// watch waits until the whole blob is downloaded, and reports the progress of the download.
 func (d *download) watch(ctx context.Context, cached func(int64)) error {
 	for offset := int64(0); ; {
 		part, err := d.after(ctx, offset)

@@ -61,7 +61,7 @@ func TestBlockedImages(t *testing.T) {
 	refused("library/app/manifests/bad", "blocked")
 	served("library/app/manifests/" + string(clean))
 
-	// A tag that moves to blocked content.
+	// Move a tag to blocked content.
 	hub.image(t, "library/app:good", []byte("a worm"))
 	refused("library/app/manifests/good", "blocked")
 
@@ -101,8 +101,8 @@ func TestBlockedImages(t *testing.T) {
 	require.ErrorIs(t, s.store.Unblock(t.Context(), "docker.io/library/app:bad"), images.ErrNotBlocked)
 }
 
-// A block created by another process takes effect after a delay. The image is
-// then not fetched again, although clients keep requesting it.
+// If another process blocks an image, the block takes effect after a delay. The image is then not fetched again,
+// although clients keep requesting it.
 func TestBlocksFromOtherProcesses(t *testing.T) {
 	t.Parallel()
 	hub := newOrigin(t)

@@ -16,17 +16,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
-// platformKey identifies an entry of an index across the versions of a tag. It is empty
-// for an artifact that has no platform.
+// platformKey identifies an entry of an index by its platform, so that the entry can be matched across successive
+// versions of a tag. It is empty for an artifact that has no platform.
 type platformKey string
 
-// keyOf returns the key of a platform, which may be nil.
+// keyOf returns the platformKey of a platform. The argument may be nil.
 func keyOf(p *v1.Platform) platformKey {
 	if p == nil || p.OS == "" {
 		return ""
 	}
 	name := p.OS + "/" + p.Architecture
-	// Omit the default variant from the key, because some builders state it and others do not.
+	// Omit the default variant from the key, because some builders state that variant and others do not.
 	if p.Variant != "" && (p.Architecture != "arm64" || p.Variant != "v8") {
 		name += "/" + p.Variant
 	}
@@ -38,7 +38,8 @@ func keyOf(p *v1.Platform) platformKey {
 	return platformKey(name)
 }
 
-// withoutVariant returns the key of the same system, architecture, and Windows build.
+// withoutVariant returns the key without the architecture variant. The operating system, the architecture, and the
+// Windows build stay the same.
 func (k platformKey) withoutVariant() platformKey {
 	name, build, _ := strings.Cut(string(k), ":")
 	parts := strings.SplitN(name, "/", 3)
@@ -64,7 +65,7 @@ func entriesOf(m *images.Manifest) []indexEntry {
 	}
 	var entries []indexEntry
 	for _, d := range index.Manifests {
-		// Skip the blobs that BuildKit's cache indexes list; blobsOf returns those.
+		// Skip the blobs that a BuildKit cache index lists, because blobsOf returns them.
 		if d.Digest.Validate() != nil || isBlobType(d.MediaType) {
 			continue
 		}
@@ -77,7 +78,7 @@ func entriesOf(m *images.Manifest) []indexEntry {
 	return entries
 }
 
-// cachedPlatforms returns the platforms for which an image can be pulled without upstream.
+// cachedPlatforms returns the platforms for which an image can be pulled without contacting upstream.
 func (m *Mirror) cachedPlatforms(ctx context.Context, repository string, image *images.Manifest) (map[platformKey]bool, error) {
 	platforms := make(map[platformKey]bool)
 	entries := entriesOf(image)
@@ -91,8 +92,8 @@ func (m *Mirror) cachedPlatforms(ctx context.Context, repository string, image *
 	return platforms, err
 }
 
-// addCachedPlatforms adds the keys of the entries that are cached with all their blobs.
-// visited holds the nested indexes that were already read.
+// addCachedPlatforms adds the platform keys of those index entries that are cached with all their blobs. The
+// parameter visited holds the nested indexes that were already read.
 func (m *Mirror) addCachedPlatforms(ctx context.Context, repository string, entries []indexEntry, platforms map[platformKey]bool, visited map[digest.Digest]bool, depth int) error {
 	for _, e := range entries {
 		if e.isIndex && (depth == 1 || visited[e.digest]) {
@@ -139,8 +140,8 @@ func (m *Mirror) hasBlobs(ctx context.Context, repository string, manifest *imag
 	return true, nil
 }
 
-// configuredPlatform returns the platform in the cached configuration of an image that is not part of
-// an index. The platform is needed when the next version of the tag is an index.
+// configuredPlatform returns the platform of an image that is not part of an index. It reads the platform from the
+// image's cached configuration blob. The platform is needed when the next version of the tag is an index.
 func (m *Mirror) configuredPlatform(ctx context.Context, repository string, image *images.Manifest) platformKey {
 	var manifest v1.Manifest
 	if json.Unmarshal(image.Content, &manifest) != nil {
@@ -159,9 +160,9 @@ func (m *Mirror) configuredPlatform(ctx context.Context, repository string, imag
 	return keyOf(&platform)
 }
 
-// entriesFor returns the nested indexes of an index, and its entries for the given platforms. If a
-// platform has no entry, clients may choose another variant of the architecture, so entriesFor returns
-// the entries for all variants.
+// entriesFor returns those entries of an index that are for the given platforms, and those that are nested indexes.
+// If a platform has no entry, clients may choose another variant of the architecture, so entriesFor returns the
+// entries for all variants.
 func entriesFor(index *images.Manifest, platforms map[platformKey]bool) []indexEntry {
 	entries := entriesOf(index)
 	missing := maps.Clone(platforms)

@@ -28,12 +28,12 @@ import (
 )
 
 const (
-	// requestTimeout limits the duration of a request, excluding the transfer of a blob's content. It
-	// also limits the wait for a rate limit. listTimeout limits the time to read all pages of a
-	// catalog or a tag list.
+	// requestTimeout limits the duration of a request, excluding the transfer of a blob's content. It also limits
+	// how long a request waits for a rate limit to end. listTimeout limits the time to read all pages of a catalog
+	// or a tag list.
 	requestTimeout = 2 * time.Minute
 	listTimeout    = 10 * time.Minute
-	// firstRetryPause is doubled for each further attempt of a request.
+	// firstRetryPause is the pause before the first retry of a request. The pause doubles for each further attempt.
 	firstRetryPause = 250 * time.Millisecond
 	// minClientProgress is how many bytes of a blob must arrive within stallTimeout.
 	minClientProgress = 16 << 10
@@ -41,10 +41,11 @@ const (
 )
 
 var (
-	// ErrNoCatalog means that a registry does not list its repositories, or not for this login.
+	// ErrNoCatalog means that a registry does not list its repositories, either at all or for the credentials in
+	// use.
 	ErrNoCatalog = errors.New("the registry does not list its repositories")
-	// ErrUnavailable means that other requests to the registry would fail too. Test a Client's errors
-	// for it with errors.Is.
+	// ErrUnavailable means that other requests to the registry would fail too. Use errors.Is to test whether an
+	// error from a Client matches ErrUnavailable.
 	ErrUnavailable = errors.New("the registry is unavailable")
 )
 
@@ -56,14 +57,14 @@ type ClientOptions struct {
 	LoginHint string
 	RootCAs   *x509.CertPool // nil selects the system's root CAs
 	Header    http.Header    // added to every request
-	// Attempts is how often a request is sent if it fails temporarily; default 1.
+	// Attempts is the maximum number of times that a request is sent if it fails temporarily. The default is 1.
 	Attempts int
 	// Dial replaces the dialer in tests.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
-// Client reads from any registry without caching, and implements transfer.Source. It has the
-// authentication, rate limits, and redirect guard of a Mirror, and it limits the duration and
+// Client reads from any registry without caching, and implements transfer.Source. It authenticates, respects rate
+// limits, and refuses redirects to private addresses in the same way as a Mirror. It also limits the duration and
 // the size of every response. It is safe for concurrent use.
 type Client struct {
 	up       *upstream
@@ -143,7 +144,7 @@ func (c *Client) list(ctx context.Context, repository, path string, parse func([
 type Tag struct {
 	Name   string
 	Digest digest.Digest
-	Pushed time.Time // zero if the registry does not reveal it
+	Pushed time.Time // zero if the registry does not reveal the time of the push
 }
 
 // Resolve looks up a tag or a digest. It fails with images.ErrManifestUnknown only if the
@@ -204,7 +205,8 @@ func (c *Client) Manifest(ctx context.Context, repository string, d digest.Diges
 	return m.Content, m.MediaType, nil
 }
 
-// Referrers lists the referrers of a manifest, from the referrers API or the fallback tag.
+// Referrers lists the referrers of a manifest, using the referrers API or, if the registry lacks that API, the
+// fallback tag.
 func (c *Client) Referrers(ctx context.Context, repository string, d digest.Digest) (all []v1.Descriptor, err error) {
 	err = c.call(ctx, requestTimeout, func(ctx context.Context) (err error) {
 		all, err = c.up.referrers(ctx, repository, d)
@@ -213,7 +215,7 @@ func (c *Client) Referrers(ctx context.Context, repository string, d digest.Dige
 	return all, c.unexplained(err)
 }
 
-// Size returns the size of a blob in bytes. It fails with fs.ErrNotExist if there is none.
+// Size returns the size of a blob in bytes. It fails with fs.ErrNotExist if the blob does not exist.
 func (c *Client) Size(ctx context.Context, repository string, blob images.Reference) (size int64, err error) {
 	err = c.call(ctx, requestTimeout, func(ctx context.Context) (err error) {
 		size, err = c.up.size(ctx, repository, blob.Digest)
@@ -225,8 +227,8 @@ func (c *Client) Size(ctx context.Context, repository string, blob images.Refere
 	return size, c.blobError(err)
 }
 
-// Blob opens a blob at an offset, or fails with fs.ErrNotExist. The reader fails if the blob
-// arrives at less than 16 KiB in 30 seconds, or is longer than its reference states.
+// Blob opens a blob at an offset, or fails with fs.ErrNotExist. The returned reader fails if less than 16 KiB arrive
+// within 30 seconds, or if the blob is longer than its reference states.
 func (c *Client) Blob(ctx context.Context, repository string, blob images.Reference, offset int64) (io.ReadCloser, error) {
 	var content io.ReadCloser
 	err := c.call(ctx, requestTimeout, func(context.Context) (err error) { // The content has its own deadlines.
@@ -265,7 +267,8 @@ func (c *Client) blobError(err error) error {
 	return c.unexplained(err)
 }
 
-// unexplained converts errors that could be mistaken for proof that content is missing.
+// unexplained converts errors that a caller could mistake for proof that content is missing, such as a 404 without a
+// registry error code, into errors that do not suggest this.
 func (c *Client) unexplained(err error) error {
 	switch {
 	case errors.Is(err, errNotFound):
@@ -276,9 +279,9 @@ func (c *Client) unexplained(err error) error {
 	return err
 }
 
-// Get reads up to limit bytes from a path below the registry's URL, with the permission to
-// pull from a repository or, if that is empty, to list the catalog. For any status but 200, it
-// returns an *Error.
+// Get reads a path below the registry's URL, up to the given limit in bytes. The request is authorized to pull from
+// the given repository. If the repository is "", it is authorized to list the catalog instead. For any status but
+// 200, Get returns an *Error.
 func (c *Client) Get(ctx context.Context, repository, path string, query url.Values, header http.Header, limit int64) (content []byte, responseHeader http.Header, err error) {
 	target := c.up.url.JoinPath(path)
 	target.RawQuery = query.Encode()
@@ -300,7 +303,7 @@ func (c *Client) Get(ctx context.Context, repository, path string, query url.Val
 	return content, responseHeader, err
 }
 
-// call runs the function request with a deadline, and repeats the call after temporary failures.
+// call runs the function that the caller passes with a deadline, and repeats the call after temporary failures.
 func (c *Client) call(ctx context.Context, timeout time.Duration, request func(context.Context) error) error {
 	for attempt, pause := 1, firstRetryPause; ; attempt, pause = attempt+1, 2*pause {
 		limited, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the registry sent no complete response within %s", timeout))
@@ -330,7 +333,8 @@ func (c *Client) call(ctx context.Context, timeout time.Duration, request func(c
 	}
 }
 
-// isDown reports whether a request for the root of the registry's API fails too.
+// isDown reports whether a request for the root of the registry's API fails. It is called after another request has
+// failed.
 func (c *Client) isDown(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, headerTimeout)
 	defer cancel()
@@ -354,7 +358,7 @@ func SortByPush(tags []Tag) {
 	})
 }
 
-// compareNaturally compares two names, and the sequences of digits in them as numbers.
+// compareNaturally compares two names in natural order: sequences of digits are compared as numbers.
 func compareNaturally(a, b string) int {
 	const digits = "0123456789"
 	for a != "" && b != "" {

@@ -18,7 +18,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 )
 
-// Callers delete tags and skip children that are missing, so no other failure may look alike.
+// When a Client reports content as missing, its callers delete tags or skip the children of an index. No other
+// failure may therefore look like missing content.
 func TestClientReportsAbsenceOnlyWithProof(t *testing.T) {
 	t.Parallel()
 	o := newOrigin(t)

@@ -36,9 +36,8 @@ func (o *origin) index(t testing.TB, name string, child digest.Digest) digest.Di
 	return pushed.Digest
 }
 
-// An image deleted upstream stays cached, with its platforms, layers, and
-// signature, as long as clients pull it. This holds even if they only request
-// the tag.
+// An image deleted upstream stays cached, with its platforms, layers, and signature, as long as clients pull it.
+// This holds even if the clients request only the tag.
 func TestImageDeletedUpstreamStaysCached(t *testing.T) {
 	t.Parallel()
 	for _, follow := range []bool{false, true} {
@@ -76,8 +75,8 @@ func TestImageDeletedUpstreamStaysCached(t *testing.T) {
 	}
 }
 
-// Cached images expire proxy.ttl after their last pull, and no earlier. A
-// request for only the tag keeps the entire image cached for the next client.
+// Cached images expire when the duration proxy.ttl has passed since their last pull, and no earlier. A request for
+// only the tag keeps the entire image cached for the next client.
 func TestTTL(t *testing.T) {
 	t.Parallel()
 	const day = 24 * time.Hour
@@ -174,8 +173,8 @@ func TestCheckInterval(t *testing.T) {
 	}
 }
 
-// If upstream answers after the clients of a cached tag have stopped waiting,
-// its answer is still used.
+// If upstream answers the check of a cached tag only after the clients have stopped waiting, the answer is still
+// used.
 func TestSlowComparison(t *testing.T) {
 	t.Parallel()
 	o := newOrigin(t)

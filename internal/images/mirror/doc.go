@@ -7,18 +7,17 @@
 // follows only after the new image is cached (update.go). Content that is requested by
 // digest is served from the cache without contacting upstream.
 //
-// A missing blob is downloaded once for all clients, into an upload of this registry
-// (download.go). Clients read the upload while it grows (reader.go), so a slow client
-// delays nobody, and a broken download can be resumed. The last part is withheld until the
-// digest is verified. After a digest mismatch, the blob is only proxied for an hour,
-// because each pull would otherwise leave garbage. Ranges far ahead of the download are
-// proxied too, as is everything while the storage fails.
+// A missing blob is downloaded once for all clients, into an upload of this registry (download.go). Clients read the
+// upload while it grows (reader.go), so a slow client does not delay other clients, and a broken download can be
+// resumed. The last part is withheld until the digest is verified. For an hour after a digest mismatch, the blob is
+// proxied without being stored, because each pull would otherwise leave garbage. Ranges far ahead of the download
+// are proxied too, and all content is proxied while the storage is failing.
 //
-// Images can be fetched in advance (pull.go, prefetch.go) and blocked (blocks.go). Images
-// that were cached for a single registry are reused after a switch to a cache of several
-// registries (legacy.go).
+// Images can be fetched in advance (pull.go, prefetch.go) and blocked (blocks.go). If a cache of a single registry
+// is reconfigured to cache several registries, the images that it already has are reused (legacy.go).
 //
-// A Client (client.go) reads from a registry without caching, to import or follow it.
+// A Client (client.go) reads from a registry without caching, in order to import from that registry or to replicate
+// it.
 //
 // The package never writes to upstream, and deletes tags only if Options.FollowDeletions
 // is set. Package gc evicts images that are no longer pulled.

@@ -15,35 +15,34 @@ import (
 )
 
 const (
-	// smallBlob is the maximum size in bytes of a blob that is stored in a single part. If the first
-	// request for such a blob fails, it is stored in several parts instead.
+	// smallBlob is the maximum size in bytes of a blob that is stored in a single part. If the first request for
+	// such a blob fails, the blob is stored in several parts instead.
 	smallBlob = 1 << 20
-	// A part ends after partSize bytes or after a time between minPartTime and
-	// maxPartTime. Clients see data only when its part ends. The time grows with the
-	// duration of the download, because each part costs a record.
+	// A download is stored in parts, and clients can read a part only after it has ended. A part ends after partSize
+	// bytes, or after a time limit between minPartTime and maxPartTime. The time limit grows with the duration of
+	// the download, because each part costs a record.
 	partSize    = 32 << 20
 	minPartTime = 200 * time.Millisecond
 	maxPartTime = 5 * time.Second
-	// retryTimeout is how long a download is retried before it has received any data.
-	// resumeTimeout applies afterwards, and is long enough for upstream to restart.
+	// retryTimeout is how long a download is retried if it has not received any data yet. Once data has arrived,
+	// resumeTimeout applies instead, which is long enough for upstream to restart.
 	retryTimeout  = time.Second
 	resumeTimeout = 30 * time.Second
 	// minRetryPause and maxRetryPause limit the exponential backoff between requests that
 	// make no progress.
 	minRetryPause = 200 * time.Millisecond
 	maxRetryPause = 3 * time.Second
-	// mismatchTTL and storageErrorTTL are how long a blob is only proxied after a digest
-	// mismatch or a storage error. Otherwise, each pull would leave another partial copy
-	// as garbage.
+	// mismatchTTL is how long a blob is proxied without being stored after a digest mismatch. storageErrorTTL is the
+	// same period after a storage error. Without these periods, each pull would leave another partial copy as
+	// garbage.
 	mismatchTTL     = time.Hour
 	storageErrorTTL = time.Minute
 	// resumableTTL is how long an interrupted download can be resumed.
 	resumableTTL = 24 * time.Hour
 )
 
-// download fetches a blob into an upload of this registry, which clients read while it
-// grows. Clients therefore wait neither for each other nor for the end of the download,
-// and a broken connection loses no data.
+// download fetches a blob into an upload of this registry, and clients read that upload while it grows. Clients
+// therefore wait neither for each other nor for the end of the download, and a broken connection loses no data.
 type download struct {
 	m          *Mirror
 	repository string
@@ -106,7 +105,7 @@ func (d *download) run(ctx context.Context) (*images.Blob, error) {
 	}
 	defer d.m.downloadSlots.Release(1)
 	if b, err := d.m.cache.blob(ctx, d.repository, d.digest); err == nil {
-		return b, nil // Another download has just stored it.
+		return b, nil // Another download has just stored the blob.
 	}
 	u := d.begin(ctx)
 	b, err := d.m.cache.withReservation(ctx, d.repository, d.digest, d.size, func() (*images.Blob, error) { return u.requests(ctx) })
@@ -139,7 +138,7 @@ type upload struct {
 	storePartial bool // store even a small blob in parts, since a request has failed
 }
 
-// begin resumes the upload of a broken download, or starts a new one.
+// begin resumes the upload that an interrupted download left behind, or starts a new upload.
 func (d *download) begin(ctx context.Context) *upload {
 	u := &upload{download: d, started: time.Now()}
 	if id, ok := d.m.resumable.get(d.key()); ok {
@@ -166,8 +165,7 @@ func (u *upload) grown(part *images.Blob) {
 	}
 }
 
-// requests sends requests until the blob is complete, an error is permanent, or the
-// retries time out.
+// requests sends upstream requests until the blob is complete, a permanent error occurs, or the retries time out.
 func (u *upload) requests(ctx context.Context) (*images.Blob, error) {
 	pause, since := minRetryPause, time.Time{}
 	for {
@@ -215,7 +213,7 @@ func (u *upload) request(ctx context.Context) (*images.Blob, error) {
 	return u.finish(ctx, nil)
 }
 
-// finish completes the blob with a last part if the digest matches.
+// finish stores the last part and completes the blob, provided that the digest matches.
 func (u *upload) finish(ctx context.Context, rest io.Reader) (*images.Blob, error) {
 	b, err := u.m.cache.finish(ctx, u.repository, u.id, u.have, rest, u.digest)
 	if errors.Is(err, images.ErrDigestMismatch) {
@@ -242,13 +240,13 @@ func (u *upload) store(ctx context.Context, r io.Reader) error {
 	}
 }
 
-// part is a reader that ends after a number of bytes or at a deadline.
+// part is a reader for one part of a download. It ends after a given number of bytes, or at a deadline.
 type part struct {
 	r        io.Reader
 	left     int64
 	until    time.Time
 	nonEmpty bool
-	full     bool // more data may follow
+	full     bool // the part ended at its limit, so more data may follow
 }
 
 func (p *part) Read(b []byte) (int, error) {
@@ -286,8 +284,7 @@ func (e *exactReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// after waits until more than offset bytes are available, and returns a blob with the data received so
-// far.
+// after waits until the download has passed the given offset, and returns a blob with the data received so far.
 func (d *download) after(ctx context.Context, offset int64) (*images.Blob, error) {
 	return d.await(ctx, offset, func(int64) bool { return false })
 }
@@ -296,8 +293,8 @@ func (d *download) after(ctx context.Context, offset int64) (*images.Blob, error
 // download.
 var errTooFarAhead = errors.New("the range is too far ahead of the download")
 
-// afterIfNear is like the method after, but returns errTooFarAhead if the wait would be long. The
-// parameter whole says that the client needs the entire blob, and therefore accepts a longer wait.
+// afterIfNear is like download.after, but returns errTooFarAhead if the wait would be long. If the last parameter is
+// true, the client needs the entire blob, and therefore accepts a longer wait.
 func (d *download) afterIfNear(ctx context.Context, offset int64, whole bool) (*images.Blob, error) {
 	return d.await(ctx, offset, func(have int64) bool {
 		ahead, since := offset-have, have-d.first
@@ -308,8 +305,8 @@ func (d *download) afterIfNear(ctx context.Context, offset int64, whole bool) (*
 	})
 }
 
-// await is like the method after, but returns errTooFarAhead as soon as isFar returns true for the
-// number of available bytes.
+// await is like download.after, but returns errTooFarAhead as soon as the function isFar returns true. That function
+// receives the number of bytes that are available so far.
 func (d *download) await(ctx context.Context, offset int64, isFar func(have int64) bool) (*images.Blob, error) {
 	for {
 		d.mu.Lock()

@@ -23,8 +23,8 @@ var errNotFound = errors.New("not found")
 // errManifestUnknown is a 404 with the code MANIFEST_UNKNOWN.
 var errManifestUnknown = fmt.Errorf("%w", errNotFound)
 
-// errProxyNotFound is a 404 whose body is not in a registry's error format. Reverse
-// proxies send it when the registry behind them is down.
+// errProxyNotFound is a 404 whose body is not in a registry's error format. Reverse proxies send such a response
+// when the registry behind them is down.
 var errProxyNotFound = fmt.Errorf("%w, but the response is not from a registry", errNotFound)
 
 // errDeleted is the 404 for a cached tag that upstream has deleted.
@@ -58,7 +58,7 @@ func (e *Error) Error() string { return e.Upstream + ": " + e.Err.Error() }
 
 func (e *Error) Unwrap() error { return e.Err }
 
-// Failure returns the response for a client of the mirror. A 401 from upstream becomes a
+// Failure returns the response that the mirror sends to its client for this error. A 401 from upstream becomes a
 // 403, because it concerns the mirror's credentials and not the client's.
 func (e *Error) Failure() (status int, message, retryAfter string) {
 	mirrored := "the upstream registry " + e.Upstream
@@ -93,7 +93,7 @@ func (e *Error) fault() string {
 	return "cannot be reached"
 }
 
-// describeContent describes content that upstream sent instead of the expected kind.
+// describeContent describes, for an error message, content from upstream that is not of the expected kind.
 func describeContent(content []byte, instead string) string {
 	if text := bytes.TrimSpace(content); len(text) > 0 && text[0] == '<' { // such as a login or maintenance page
 		return "a web page instead of " + instead
@@ -134,8 +134,8 @@ func (e *Error) timeout() bool {
 	return errors.Is(e.Err, context.DeadlineExceeded) || errors.As(e.Err, &timeout) && timeout.Timeout()
 }
 
-// failed converts an error of the HTTP client. It removes the URL, which may be signed and
-// grant access to a blob.
+// failed converts an error of the HTTP client into an *Error. It removes the URL from the error, because the URL may
+// be signed and grant access to a blob.
 func (u *upstream) failed(err error) *Error {
 	e := &Error{Upstream: u.url.Host, Err: err}
 	var named *url.Error
@@ -148,7 +148,9 @@ func (u *upstream) failed(err error) *Error {
 		if response.URL != nil {
 			e.RetryAfter, _ = u.retryAfter.get(response.URL.Host + response.URL.Path)
 		}
-		for i := range response.Errors { // Codes are printed in lower case, which would hide a secret from redact.
+		// Redact the error codes now. They are printed in lower case, and redact would no longer recognize a secret
+		// in that form.
+		for i := range response.Errors {
 			response.Errors[i].Code = u.redact(response.Errors[i].Code, nil)
 		}
 		e.Status, e.Err = response.StatusCode, fmt.Errorf("its token server responds with %s: %w", http.StatusText(response.StatusCode), response.Errors)

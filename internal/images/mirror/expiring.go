@@ -5,8 +5,8 @@ import (
 	"time"
 )
 
-// maxExpiring limits the entries of an expiringMap, each of which takes a few hundred
-// bytes. Update checkers can request thousands of tags per minute.
+// maxExpiring limits the number of entries in an expiringMap. Each entry takes a few hundred bytes. The limit is
+// needed because tools that check for image updates can request thousands of tags per minute.
 const maxExpiring = 10_000
 
 // expiringMap is a map whose entries expire. The zero value is ready to use.

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/semaphore"
 )
 
-// ShortenTimeouts makes a mirror time out quickly on a silent upstream.
+// ShortenTimeouts makes a mirror time out quickly if upstream does not respond.
 func (m *Mirror) ShortenTimeouts(limit time.Duration) {
 	m.knownTagTimeout, m.up.stall, m.resumeTimeout, m.mismatchTTL = limit, limit, 2*limit, time.Nanosecond
 	m.up.transport().ResponseHeaderTimeout = limit
@@ -20,7 +20,7 @@ func (m *Mirror) ShortenTimeouts(limit time.Duration) {
 // RestoreMismatchTTL undoes the effect of ShortenTimeouts on mismatchTTL.
 func (m *Mirror) RestoreMismatchTTL() { m.mismatchTTL = mismatchTTL }
 
-// Wait makes clients that read a blob in parts wait for a slow download.
+// Wait overrides maxPartWait, which is how long clients that read a blob in several ranges wait for a slow download.
 func (m *Mirror) Wait(limit time.Duration) { m.partWait = limit }
 
 // ClearBackoffs lets a mirror contact upstream again immediately.
@@ -31,7 +31,7 @@ func (m *Mirror) ClearBackoffs() {
 	m.up.limits.until = [requestKinds]time.Time{}
 }
 
-// ClearLastList discards the cached list.
+// ClearLastList discards the cached list of tags or referrers (see cachedList).
 func (m *Mirror) ClearLastList() {
 	m.lastList.mu.Lock()
 	defer m.lastList.mu.Unlock()
@@ -62,7 +62,8 @@ func (m *Mirror) Resolve(address string) {
 	}
 }
 
-// Secure makes a mirror trust a server, and wraps the connections to it.
+// Secure makes a mirror use the given TLS configuration, so that it trusts a test server. It also wraps each
+// connection to that server with the given function.
 func (m *Mirror) Secure(c *tls.Config, wrap func(net.Conn) net.Conn) {
 	t := m.up.transport()
 	t.TLSClientConfig = c.Clone()

@@ -30,7 +30,7 @@ func respondsWith(status int, headers ...string) fault {
 	}
 }
 
-// on limits a fault to one method, or to paths that contain a substring.
+// on limits a fault to the requests with a given method, or to the requests whose path contains a given substring.
 func on(what string, f fault) fault {
 	return func(w http.ResponseWriter, r *http.Request) bool {
 		return (r.Method == what || strings.Contains(r.URL.Path, what)) && f(w, r)
@@ -81,8 +81,8 @@ func TestFaults(t *testing.T) {
 		name  string
 		fault func(o *origin) fault
 		known string
-		// tag and blob are the expected statuses for uncached content. 0 means
-		// that the connection is closed.
+		// The fields tag and blob are the expected statuses for an uncached tag and an uncached blob. 0 means that
+		// the connection is closed.
 		tag, blob    int
 		retryAfter   string
 		respondsWith string // the expected result for the cached tag
@@ -185,8 +185,8 @@ func TestFaults(t *testing.T) {
 	}
 }
 
-// cache is a mirror set up through either of the two configuration sections,
-// together with the prefix of its repository names.
+// cache is a mirror together with the prefix of its repository names. The mirror is set up either as the
+// configuration section "proxy" would do it, or as the section "mirror" would.
 type cache struct {
 	*testMirror
 	prefix string

@@ -9,9 +9,8 @@ import (
 	"net/netip"
 )
 
-// dialGuard prevents server-side request forgery. Upstream directs the mirror to other
-// hosts, such as its token server and its object store. A public upstream must not be able
-// to direct it into the private network.
+// dialGuard prevents server-side request forgery. Upstream directs the mirror to other hosts, such as its token
+// server and its object store. A public upstream must not be able to direct the mirror into the private network.
 type dialGuard struct {
 	up   *upstream
 	dial func(ctx context.Context, network, address string) (net.Conn, error)
@@ -44,7 +43,7 @@ func (g *dialGuard) connect(ctx context.Context, network, address string) (net.C
 			return nil, fmt.Errorf("%w: %s", errPrivate, host)
 		}
 	}
-	// Connect to the verified addresses, without another lookup.
+	// Connect to the verified addresses, without another DNS lookup.
 	var errs []error
 	for _, a := range addresses {
 		conn, err := g.dial(ctx, network, net.JoinHostPort(a.String(), port))

@@ -11,8 +11,9 @@ import (
 )
 
 const (
-	// exhaustedPause is the backoff after upstream reports that no pulls are left. Upstream does not
-	// say when its window started, so the mirror tries again before the whole window has passed.
+	// exhaustedPause is the backoff after upstream reports that its rate limit allows no more pulls. Upstream does
+	// not say when the window of the rate limit started, so the mirror tries again before the whole window has
+	// passed.
 	exhaustedPause = 5 * time.Minute
 	// maxRetryAfter caps the Retry-After header.
 	maxRetryAfter = time.Hour
@@ -22,7 +23,7 @@ const (
 	maxDownloads   = 500
 )
 
-// Limit is the rate limit of a registry for pulls.
+// Limit is a registry's rate limit for pulls.
 type Limit struct {
 	Registry         string // Options.Name, or the host of upstream if that is empty
 	Total, Remaining int64
@@ -34,10 +35,10 @@ type requestKind int
 const (
 	// tagRequest is a request for a tag or a list, which starts a pull.
 	tagRequest requestKind = iota
-	// digestRequest is a request for a manifest by digest. Docker Hub counts it as part of
-	// the request for the index, so it is sent even if no pulls are left.
+	// digestRequest is a request for a manifest by digest. Docker Hub counts it as part of the request for the
+	// index, so it is sent even if the rate limit allows no more pulls.
 	digestRequest
-	// blobRequest is a request for a blob, whose pull has already been counted.
+	// blobRequest is a request for a blob. The pull that it belongs to has already been counted.
 	blobRequest
 	requestKinds
 )
@@ -82,8 +83,7 @@ func (l *limits) refused(kind requestKind, retryAfter string) {
 	}
 }
 
-// observe reads Docker Hub's rate limit headers. If no pulls are left, it returns how long to back
-// off.
+// observe reads Docker Hub's rate limit headers. If the limit allows no more pulls, it returns how long to back off.
 func (l *limits) observe(h http.Header) (pause time.Duration) {
 	remaining, window, ok := parseLimit(h.Get("Ratelimit-Remaining"))
 	if !ok {
@@ -104,17 +104,17 @@ func (l *limits) observe(h http.Header) (pause time.Duration) {
 	return pause
 }
 
-// last returns the last known limit, unless it is outdated.
+// last returns the rate limit that upstream reported last, unless that report is outdated.
 func (l *limits) last() (reported Limit, ok bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.reported, time.Now().Before(l.reportedUntil)
 }
 
-// maxWindow caps the window that upstream reports, to prevent overflows.
+// maxWindow caps the rate limit window that upstream reports, to prevent overflows.
 const maxWindow = 30 * 24 * time.Hour
 
-// parseLimit parses "100;w=21600", which is 100 in six hours.
+// parseLimit parses a rate limit header such as "100;w=21600", which means 100 pulls in six hours.
 func parseLimit(s string) (n int64, window time.Duration, ok bool) {
 	number, pause, _ := strings.Cut(s, ";")
 	n, err := strconv.ParseInt(strings.TrimSpace(number), 10, 64)

@@ -18,8 +18,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
-// left adds Docker Hub's rate limit headers with n pulls remaining, and lets
-// the request proceed.
+// left returns a fault that adds Docker Hub's rate limit headers with n pulls remaining, and lets the request
+// proceed.
 func left(n int, window time.Duration) fault {
 	return func(w http.ResponseWriter, _ *http.Request) bool {
 		w.Header().Set("Ratelimit-Limit", fmt.Sprintf("100;w=%d", window/time.Second))

@@ -24,21 +24,21 @@ import (
 )
 
 const (
-	// maxList limits the size of a list in bytes, and maxPages the number of its pages.
+	// maxList limits the size of a list in bytes. maxPages limits the number of pages in a list.
 	maxList  = 8 << 20
 	maxPages = 1000
-	// maxNames limits the names in a list, and maxValues the JSON values in a manifest or a page of
-	// referrers. The limits are needed because a few bytes of JSON can decode into a large struct.
+	// maxNames limits the number of names in a list. maxValues limits the number of JSON values in a manifest or a
+	// page of referrers. The limits are needed because a few bytes of JSON can decode into a large struct.
 	maxNames  = 1_000_000
 	maxValues = 150_000
-	// maxListedReferrers limits the referrers of a manifest.
+	// maxListedReferrers limits the number of referrers that are listed for one manifest.
 	maxListedReferrers = 50_000
 	// listTTL is how long a list is cached, so that a client can page through it.
 	listTTL = 10 * time.Second
 )
 
-// cachedList is the last requested list. Registries differ in the order and the
-// paging of lists, so the whole list is read, and paged here.
+// cachedList holds the list that was requested most recently. Upstream registries differ in how they order and page
+// lists, so the mirror reads the whole list and pages it itself.
 type cachedList struct {
 	mu   sync.Mutex
 	key  string
@@ -46,7 +46,8 @@ type cachedList struct {
 	list any
 }
 
-// fetchList returns the cached list for key, or calls the function read and caches its result.
+// fetchList returns the cached list for a key. If that list is not cached, it calls the function that the caller
+// passes, and caches the result.
 func fetchList[T any](ctx context.Context, m *Mirror, limit time.Duration, key string, read func(context.Context) ([]T, error)) ([]T, error) {
 	r := &m.lastList
 	r.mu.Lock()
@@ -86,7 +87,7 @@ func (e *incompleteList) Warning() string {
 	return why + ": the list has only the tags that were pulled here"
 }
 
-// cachedTags lists the cached tags; ok is false if there are none.
+// cachedTags lists the cached tags. The result ok is false if no tags are cached.
 func (m *Mirror) cachedTags(ctx context.Context, repository, after string, n int) (page []string, more, ok bool) {
 	if first, _, err := m.cache.tags(ctx, repository, "", 1); err != nil || len(first) == 0 {
 		return nil, false, false
@@ -151,8 +152,9 @@ func (m *Mirror) Tags(ctx context.Context, repository, after string, n int) (pag
 	return page, more, nil
 }
 
-// parseTagList returns the tags in a page of a tag list. An empty list can be null, and some registries omit it,
-// but JSON with neither tags nor a name is some other document, such as a proxy's status message.
+// parseTagList returns the tags in a page of a tag list. If the list is empty, the "tags" field may be null, and
+// some registries omit the field. However, JSON with neither "tags" nor "name" is some other document, such as a
+// proxy's status message.
 func parseTagList(content []byte) (tags []string, err error) {
 	var page struct{ Name, Tags json.RawMessage }
 	switch err := json.Unmarshal(content, &page); {
@@ -167,9 +169,9 @@ func parseTagList(content []byte) (tags []string, err error) {
 	return nil, nil
 }
 
-// Referrers merges the referrers upstream with the cached ones, so that an image can still
-// be verified after upstream has deleted its signature. If upstream is unavailable and
-// none are cached, it returns an error instead of an empty list.
+// Referrers merges the referrers that upstream lists with the cached referrers, so that an image can still be
+// verified after upstream has deleted the image's signature. If upstream is unavailable and no referrers are cached,
+// it returns an error instead of an empty list.
 func (m *Mirror) Referrers(ctx context.Context, repository string, d digest.Digest, artifactType string, after digest.Digest, n int) (page []v1.Descriptor, more bool, err error) {
 	repository = m.up.name(repository)
 	if err := errors.Join(m.blocked(ctx, repository, "", ""), m.checkNamespace(ctx, repository, images.ErrNameUnknown)); err != nil {
@@ -217,8 +219,8 @@ func sortUnique(all []v1.Descriptor) []v1.Descriptor {
 	return slices.CompactFunc(all, func(a, b v1.Descriptor) bool { return a.Digest == b.Digest })
 }
 
-// referrersTag returns the tag with the list of referrers in a registry without
-// the referrers API (Referrers Tag Schema).
+// referrersTag returns the tag under which a registry without the referrers API stores the list of referrers. The
+// OCI specification calls this the Referrers Tag Schema.
 func referrersTag(d digest.Digest) string {
 	algorithm, encoded := d.Algorithm().String(), d.Encoded()
 	return strings.Map(func(r rune) rune {
@@ -232,8 +234,8 @@ func referrersTag(d digest.Digest) string {
 // errNoIndex means that the response to a request for referrers is not an index.
 var errNoIndex = errors.New("the response is not an image index")
 
-// lacksReferrersAPI reports whether a registry lacks the referrers API. Some send a web page
-// instead of an error, or redirect to one.
+// lacksReferrersAPI reports whether an error shows that a registry lacks the referrers API. Some such registries
+// send a web page instead of an error response, or redirect to a web page.
 func lacksReferrersAPI(err error) bool {
 	var refused *Error
 	return errors.Is(err, errNotFound) || errors.Is(err, errNoIndex) || errors.Is(err, errRedirectTarget) ||
@@ -271,7 +273,8 @@ func (u *upstream) referrers(ctx context.Context, repository string, d digest.Di
 		}
 		return add(content)
 	})
-	down := errors.Is(err, errProxyNotFound) // Upstream is down if the fallback request fails in the same way.
+	// A 404 from a proxy means that upstream is down only if the request for the fallback tag fails in the same way.
+	down := errors.Is(err, errProxyNotFound)
 	if len(all) == 0 && lacksReferrersAPI(err) {
 		err = u.pages(ctx, repository, "manifests/"+referrersTag(d), func(_ http.Header, content []byte) error {
 			if d.Algorithm().FromBytes(content) == d { // GitLab treats the tag as a digest, and sends the image itself.
@@ -290,10 +293,10 @@ func (u *upstream) referrers(ctx context.Context, repository string, d digest.Di
 	return sortUnique(all), err
 }
 
-// nextPage finds the address of the next page in a Link (RFC 8288).
+// nextPage finds the address of the next page in a Link header (RFC 8288).
 var nextPage = regexp.MustCompile(`<([^>]+)>\s*;[^,]*rel="?next"?`)
 
-// pages calls add for each page of a list. The repository is empty for the catalog.
+// pages calls the given function for each page of a list. To list the catalog, pass "" as the repository.
 func (u *upstream) pages(ctx context.Context, repository, path string, add func(h http.Header, content []byte) error) error {
 	name := u.name(repository)
 	target, left := u.url.JoinPath("v2", name, path), int64(maxList)

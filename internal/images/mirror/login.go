@@ -14,8 +14,7 @@ import (
 	"oras.land/oras-go/v2/registry/remote/auth"
 )
 
-// IdentityToken is the user name with which credential helpers and docker login
-// mark an identity token.
+// IdentityToken is the user name with which credential helpers and "docker login" mark an identity token.
 const IdentityToken = "<token>"
 
 // authorized returns an authenticating client. It discards cached tokens when the credentials change.
@@ -51,9 +50,9 @@ func (u *upstream) authorized(ctx context.Context, refused bool) (*auth.Client, 
 	return u.client, nil
 }
 
-// refusedNetworks returns the networks in which token servers are not contacted, because
-// upstream could otherwise send requests to local services. Loopback is allowed if
-// upstream itself is on loopback.
+// refusedNetworks returns the networks in which the mirror refuses to contact a token server. Without this
+// restriction, upstream could make the mirror send requests to local services. Loopback is allowed if upstream
+// itself is on loopback.
 func (u *upstream) refusedNetworks(ctx context.Context) ([]netip.Prefix, error) {
 	refused := auth.DefaultBlockedRealmPrefixes()
 	if proxy, err := http.ProxyFromEnvironment(&http.Request{URL: u.url}); err != nil || proxy != nil {
@@ -75,8 +74,8 @@ func (u *upstream) refusedNetworks(ctx context.Context) ([]netip.Prefix, error) 
 // authorization matches the value of an Authorization header, but not prose such as "basic authentication".
 var authorization = regexp.MustCompile(`\b(Basic|Bearer) [\w.~+/=-]{16,}`)
 
-// redact prepares text from upstream for an error message. It joins the lines, and removes the
-// credentials, which some servers echo. sent is the header of the request, or nil.
+// redact prepares text from upstream for an error message. It joins the lines, and removes the credentials, which
+// some servers echo. The parameter sent is the header of the request, or nil.
 func (u *upstream) redact(text string, sent http.Header) string {
 	u.mu.Lock()
 	login := u.login

@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// origin is the upstream: a real registry with injectable faults.
+// origin is the upstream registry in tests: a real registry with injectable faults.
 type origin struct {
 	*images.Store
 	url      string
@@ -59,7 +59,7 @@ func newOrigin(t testing.TB) *origin {
 	return serve(t, store)
 }
 
-// serve starts another server of the same images, with faults of its own.
+// serve starts another upstream server for the same images. Its faults are independent of those of other servers.
 func serve(t testing.TB, store *images.Store) *origin {
 	o := newHandler(store)
 	server := httptest.NewServer(o)

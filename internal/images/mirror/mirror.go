@@ -31,7 +31,7 @@ type Options struct {
 	// Private reports whether a repository may be served even though upstream refuses it
 	// to anonymous clients. If it is nil, all repositories may be served.
 	Private func(repository string) bool
-	// Dial replaces the dialer, and Lookup the resolver, in tests.
+	// Dial and Lookup let tests replace the dialer and the DNS resolver.
 	Dial   func(ctx context.Context, network, address string) (net.Conn, error)
 	Lookup func(ctx context.Context, network, host string) ([]netip.Addr, error)
 	URL    string // the upstream registry's URL, such as https://registry-1.docker.io
@@ -152,7 +152,7 @@ func (m *Mirror) background(f func(context.Context)) bool {
 	return !m.closed
 }
 
-// Pulled records the day of a pull.
+// Pulled records that an image was pulled today.
 func (m *Mirror) Pulled(repository string, d digest.Digest) {
 	m.cache.pulled(m.up.name(repository), d)
 }
@@ -213,9 +213,9 @@ func (m *Mirror) fetch(ctx context.Context, repository, reference string, tags .
 	return m.storeManifest(ctx, repository, got, nil, tags...), nil
 }
 
-// storeManifest stores the manifest got, and points the given tags to it. The parameter have is the
-// manifest that the tags pointed to before, or nil for new tags. storeManifest returns the manifest
-// even if storing fails, so that clients still get it.
+// storeManifest stores a manifest that was received from upstream (the parameter got), and points the given tags to
+// it. The parameter "have" is the manifest that the tags pointed to before, or nil for new tags. storeManifest
+// returns the manifest even if storing fails, so that clients still receive it.
 func (m *Mirror) storeManifest(ctx context.Context, repository string, got, have *images.Manifest, tags ...string) *images.Manifest {
 	if m.opt.ReadOnly || m.cache.check(ctx) != nil {
 		return got
@@ -230,7 +230,8 @@ func (m *Mirror) storeManifest(ctx context.Context, repository string, got, have
 		}
 	}
 	if slices.Contains(manifestTypes, got.MediaType) {
-		// Some registries send application/json, in which case the manifest's mediaType field is used.
+		// Some registries send the content type application/json. In that case, the manifest's mediaType field is
+		// used instead.
 		put.MediaType = got.MediaType
 	}
 	kept, err := m.cache.putManifest(ctx, repository, put)
@@ -241,16 +242,16 @@ func (m *Mirror) storeManifest(ctx context.Context, repository string, got, have
 	return kept
 }
 
-// logStorageError logs a failed read of the storage, unless err is the expected "not
-// found". Callers continue with upstream.
+// logStorageError logs a failed read of the storage, unless err is the expected "not found". The callers then fall
+// back to upstream.
 func (m *Mirror) logStorageError(err, expected error) {
 	if !errors.Is(err, expected) && !errors.Is(err, context.Canceled) {
 		m.opt.Logger.Warn("cannot read the storage; using the upstream registry", "error", err)
 	}
 }
 
-// coalesce runs f once for all concurrent callers with the same key (singleflight). Each
-// caller waits for at most limit. f keeps running when its callers stop waiting.
+// coalesce runs f once for all concurrent callers with the same key (singleflight). Each caller waits no longer than
+// the given limit. The function f keeps running when its callers stop waiting.
 func (m *Mirror) coalesce(ctx context.Context, limit time.Duration, key string, f func(context.Context) (any, error)) (any, error) {
 	started := time.Now()
 	answer := m.flights.DoChan(key, func() (any, error) {
@@ -278,7 +279,8 @@ func (m *Mirror) coalesce(ctx context.Context, limit time.Duration, key string, 
 	}
 }
 
-// Blob returns a blob from the cache, or one that is fetched while it is read.
+// Blob returns a blob from the cache. If the blob is not cached, the returned blob is fetched from upstream while it
+// is read.
 func (m *Mirror) Blob(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
 	repository = m.up.name(repository)
 	if err := m.blocked(ctx, repository, "", d); err != nil {
@@ -332,9 +334,9 @@ func (m *Mirror) Blob(ctx context.Context, repository string, d digest.Digest) (
 	}), nil
 }
 
-// mounted links a blob from another cached repository of the same upstream, and returns
-// nil if there is none. Blobs of other origins are excluded, because upstream could expose
-// any of them by claiming to have it.
+// mounted links a blob from another cached repository of the same upstream. It returns nil if no such repository has
+// the blob. Blobs that came from elsewhere are excluded, because upstream could otherwise expose any stored blob by
+// claiming to have it.
 func (m *Mirror) mounted(ctx context.Context, repository string, d digest.Digest) *images.Blob {
 	if m.cache.check(ctx) != nil {
 		return nil
@@ -346,12 +348,12 @@ func (m *Mirror) mounted(ctx context.Context, repository string, d digest.Digest
 	return b
 }
 
-// Stats are counters since the start of the mirror.
+// Stats holds counters that cover the time since the mirror started.
 type Stats struct {
 	Hits   uint64 // manifests and blobs from the cache
 	Misses uint64 // manifests and blobs from upstream
 	Stale  uint64 // cached tags served because upstream failed
-	Bytes  uint64 // received from upstream
+	Bytes  uint64 // bytes received from upstream
 	Limits []Limit
 }
 

@@ -29,8 +29,8 @@ func random(n int, seed uint64) []byte {
 	return b
 }
 
-// A pulled image is cached. A second pull queries upstream only for the tag,
-// and works without upstream if that is unreachable.
+// A pulled image is cached. A second pull queries upstream only for the tag, and also works if upstream is
+// unreachable.
 func TestPullOnce(t *testing.T) {
 	o := newOrigin(t)
 	layer := random(3<<20, 1)
@@ -216,8 +216,8 @@ func TestUpstreamTimeout(t *testing.T) {
 	m.gets("app/blobs/"+l.Digest.String(), layer)
 }
 
-// A blob is fetched once for any number of clients, and a client that stops
-// reading does not block the rest.
+// A blob is fetched once for any number of clients, and a client that stops reading does not block the other
+// clients.
 func TestManyClientsOneDownload(t *testing.T) {
 	t.Parallel()
 	o := newOrigin(t)

@@ -14,7 +14,7 @@ const dockerHub = "registry-1.docker.io"
 // hubNames are names for Docker Hub in references, configurations and clients.
 var hubNames = []string{"docker.io", "index.docker.io", "registry.hub.docker.com", "hub.docker.com", dockerHub}
 
-// hostName returns the canonical name of a registry's host for a scheme.
+// hostName returns the canonical form of a registry's host name, for the given URL scheme.
 func hostName(host, scheme string) string {
 	host = strings.ToLower(host)
 	switch scheme {
@@ -29,8 +29,8 @@ func hostName(host, scheme string) string {
 	return host
 }
 
-// LoginNames returns the names under which a credential helper may store the password for
-// a registry. For Docker Hub, docker login uses the address of the old v1 API.
+// LoginNames returns the names under which a credential helper may store the password for a registry. For Docker
+// Hub, "docker login" uses the address of the old v1 API.
 func LoginNames(address string) []string {
 	u, err := parse(address)
 	if err != nil {
@@ -55,9 +55,10 @@ func namesOf(address *url.URL, aliases []string) []string {
 // otherRegistry is a context key. It marks a request for a registry that is not mirrored.
 type otherRegistry struct{}
 
-// Namespace returns the context for a request about an image of the registry ns, and reports whether
-// ns is this mirror's upstream. If it is not, tags are reported as unknown, so that the client falls
-// back to ns. Requests by digest are served from the cache but never fetched.
+// Namespace handles the ns query parameter, in which a client names the registry that an image comes from. It
+// returns the context for such a request, and reports whether the named registry is this mirror's upstream. If it is
+// another registry, tags are reported as unknown, so that the client falls back to that registry. Requests by digest
+// are then served from the cache, but never fetched.
 func (m *Mirror) Namespace(ctx context.Context, ns string) (context.Context, bool) {
 	if slices.Contains(m.up.names, hostName(ns, m.up.url.Scheme)) {
 		return ctx, true
@@ -65,8 +66,8 @@ func (m *Mirror) Namespace(ctx context.Context, ns string) (context.Context, boo
 	return context.WithValue(ctx, otherRegistry{}, true), false
 }
 
-// checkNamespace wraps err if the request is for a registry other than upstream, and
-// otherwise returns nil.
+// checkNamespace returns nil unless the client has named a registry other than this mirror's upstream (see
+// Namespace). In that case, it returns an error that wraps err.
 func (m *Mirror) checkNamespace(ctx context.Context, name string, err error) error {
 	if ctx.Value(otherRegistry{}) == nil {
 		return nil

@@ -22,7 +22,7 @@ func TestImagesOfOtherRegistries(t *testing.T) {
 	for _, c := range []struct {
 		url     string
 		aliases []string
-		own     []string // values of ns for the mirrored registry
+		own     []string // values of the ns parameter that name the mirrored registry
 		other   []string
 	}{
 		{

@@ -14,9 +14,10 @@ import (
 )
 
 const (
-	// harborPageSize is the largest page of Harbor's API.
+	// harborPageSize is the largest page size that Harbor's API allows.
 	harborPageSize = 100
-	// maxInventory limits the inventory of a repository, in bytes.
+	// maxInventory limits the size, in bytes, of a repository's inventory, which is the list of tags that another
+	// elliptics-registry provides.
 	maxInventory = 32 << 20
 )
 
@@ -50,7 +51,7 @@ func (c *Client) PushTimes(ctx context.Context, repository string) (map[string]t
 }
 
 func (c *Client) harborPushTimes(ctx context.Context, project, name string) (map[string]time.Time, error) {
-	// Harbor's own API sends no challenge, and requires the name to be escaped twice.
+	// Harbor's own API sends no authentication challenge, and requires the repository name to be escaped twice.
 	login := &http.Request{Header: http.Header{}}
 	if c.up.credentials != nil {
 		user, password, err := c.up.credentials(ctx, false)

@@ -75,7 +75,7 @@ func (n *network) refuse(on bool) {
 	n.refuses = on
 }
 
-// within calls a handler without a network.
+// within is an HTTP transport that calls a handler directly, without a network.
 type within struct{ http.Handler }
 
 func (h within) RoundTrip(r *http.Request) (*http.Response, error) {

@@ -19,8 +19,8 @@ const (
 	prefetchRetry    = time.Minute
 )
 
-// Prefetch fetches images in the background, and again whenever their tags move, until
-// Close. Each upstream registry has its own goroutine, so a slow one delays no other.
+// Prefetch fetches images in the background, and fetches them again whenever their tags move, until Close is called.
+// Each upstream registry has its own goroutine, so a slow registry does not delay the others.
 func (r *Registries) Prefetch(list []Pull) error {
 	of := make(map[*mirrored][]Pull)
 	for _, p := range list {

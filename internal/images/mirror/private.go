@@ -13,9 +13,9 @@ import (
 // for it has succeeded.
 const publicTTL = 24 * time.Hour
 
-// checkPublic returns an error for a repository that upstream shows only to the mirror's login, unless
-// Options.Private allows it. The error wraps the "not found" error in the parameter unknown, so that
-// the repository appears not to exist.
+// checkPublic returns an error for a private repository, that is, one that upstream shows only with the mirror's
+// credentials. Options.Private can allow such a repository. The returned error wraps the "not found" error that the
+// caller passes, so that the repository appears not to exist.
 func (m *Mirror) checkPublic(ctx context.Context, repository string, unknown error) error {
 	if m.anonymous == nil || m.opt.Private(repository) {
 		return nil

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	// maxConcurrentBlobs limits the blobs that one Pull fetches concurrently.
+	// maxConcurrentBlobs limits the number of blobs that one Pull fetches concurrently.
 	maxConcurrentBlobs = 4
 	// maxNesting limits the depth of nested indexes.
 	maxNesting = 3
@@ -80,7 +80,7 @@ var architectureAliases = map[string]v1.Platform{
 	"aarch64": {Architecture: "arm64"}, "armhf": {Architecture: "arm", Variant: "v7"}, "armv7l": {Architecture: "arm", Variant: "v7"}, "armel": {Architecture: "arm", Variant: "v6"},
 }
 
-// Cache is the interface that commands use. Mirror and Registries implement it.
+// Cache is the interface through which commands use a mirror. Mirror and Registries implement it.
 type Cache interface {
 	Mirrored(repository string) (string, error)
 	Pull(ctx context.Context, p Pull) (Pulled, error)
@@ -89,18 +89,18 @@ type Cache interface {
 
 var _, _ Cache = (*Mirror)(nil), (*Registries)(nil)
 
-// Pull is an image to fetch in advance.
+// Pull describes an image to fetch in advance.
 type Pull struct {
 	Image                   // if it has no tag, the tag is "latest"
 	Platforms []v1.Platform // selects entries of an index; empty selects all
-	// Progress, if not nil, is called with the cached and the total bytes of the image's
-	// blobs.
+	// Progress, if not nil, is called with the number of bytes of the image's blobs that are cached so far, and with
+	// their total size.
 	Progress func(cached, all int64)
 
 	last digest.Digest // the image whose attachments have already been fetched
 }
 
-// Pulled is the result of Pull.
+// Pulled is the result of the method Pull.
 type Pulled struct {
 	Digest    digest.Digest   // the digest of the image or the index
 	Manifests []digest.Digest // Digest, followed by the manifests of the selected platforms
@@ -110,8 +110,7 @@ type Pulled struct {
 // ErrNotKept means that content was fetched, but cannot be stored.
 var ErrNotKept = errors.New("the image cannot be stored: mirror.space is used up, or the storage has failed (see the log)")
 
-// Mirrored returns the name that a repository has in the storage, or an error if it is not
-// mirrored.
+// Mirrored returns the name that a repository has in the storage, or an error if the repository is not mirrored.
 func (m *Mirror) Mirrored(repository string) (string, error) {
 	if host, rest, ok := strings.Cut(repository, "/"); ok && slices.Contains(m.up.names, hostName(host, m.up.url.Scheme)) {
 		repository = rest
@@ -128,8 +127,7 @@ func (m *Mirror) Pull(ctx context.Context, p Pull) (Pulled, error) {
 	return m.pull(ctx, name, p)
 }
 
-// Mirrored returns the name that a repository has in the storage, or an error if it is not
-// mirrored.
+// Mirrored returns the name that a repository has in the storage, or an error if the repository is not mirrored.
 func (r *Registries) Mirrored(repository string) (string, error) {
 	m, name := r.find(context.Background(), repository)
 	switch {
@@ -150,7 +148,7 @@ func (r *Registries) Pull(ctx context.Context, p Pull) (Pulled, error) {
 	return m.pull(ctx, m.up.name(name), p)
 }
 
-// pull implements Pull. repository is the name upstream.
+// pull implements Pull. The parameter repository is the repository's name in the upstream registry.
 func (m *Mirror) pull(ctx context.Context, repository string, p Pull) (done Pulled, err error) {
 	newest, err := m.newest(ctx, repository, p.Image)
 	if err != nil {
@@ -307,8 +305,8 @@ func platformName(p *v1.Platform) string {
 	return name
 }
 
-// isFor reports whether an image's platform matches a wanted one. A wanted platform
-// without a variant matches all variants. arm64 images without a variant are v8.
+// isFor reports whether an image's platform matches a wanted platform. A wanted platform without a variant matches
+// all variants. An arm64 image without a variant counts as v8.
 func isFor(has, want *v1.Platform) bool {
 	variant := has.Variant
 	if variant == "" && has.Architecture == "arm64" {

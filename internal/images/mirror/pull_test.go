@@ -21,9 +21,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 )
 
-// platforms pushes a signed index with an image and an attestation for each
-// platform. It returns the digests by platform, with the index under the key
-// "".
+// platforms pushes a signed index with an image and an attestation for each platform. It returns the digests by
+// platform, with the index under the key "".
 func (o *origin) platforms(t testing.TB, name string, list ...string) map[string]digest.Digest {
 	repository, tag, _ := strings.Cut(name, ":")
 	all, err := mirror.ParsePlatforms(list)

@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	// maxWaitAhead is how far, in bytes, a requested range may lie ahead of the download for the
-	// client to wait for it. Ranges further ahead are proxied, because lazy-pulling clients start at
-	// the end of an archive.
+	// maxWaitAhead is the largest distance, in bytes, between the progress of a download and the start of a
+	// requested range at which the client still waits for the download. Ranges further ahead are proxied, because
+	// lazy-pulling clients start reading at the end of an archive.
 	maxWaitAhead = 8 << 20
-	// maxPiece is the largest range that a lazy-pulling client reads. A client with a larger range is
-	// downloading the whole blob in parallel. Such a client waits for up to maxPartWait, so that the
-	// blob is not fetched twice.
+	// maxPiece is the largest range that a lazy-pulling client reads. A client that requests a larger range is
+	// assumed to be downloading the whole blob in parallel ranges. Such a client waits for up to maxPartWait, so
+	// that the blob is not fetched twice.
 	maxPiece    = 4 << 20
 	maxPartWait = 20 * time.Second
 )
@@ -29,10 +29,10 @@ type reader struct {
 	from   *download
 	offset int64
 	left   int64
-	now    images.BlobReader // the current part; nil if next must be called
+	now    images.BlobReader // reads the current part; nil if the method next must be called first
 }
 
-// next waits for data at the current offset, and opens it.
+// next waits for data at the current offset, and opens a reader for that data.
 func (r *reader) next() error {
 	d := r.from
 	b, err := d.afterIfNear(r.ctx, r.offset, r.left > maxPiece || images.HasParts(r.ctx))

@@ -18,13 +18,13 @@ import (
 // Registry configures one of several upstream registries.
 type Registry struct {
 	Options // Name is required
-	// Has reports whether a repository is mirrored. If it is nil, all repositories are.
+	// Has reports whether a repository is mirrored. If Has is nil, all repositories are mirrored.
 	Has func(repository string) bool
 }
 
-// Registries is a Store that caches several upstream registries in addition to storing
-// pushed images. Mirrored names begin with their registry, as in docker.io/library/alpine.
-// Images that were pushed under such a name earlier are never replaced.
+// Registries is a Store that caches several upstream registries in addition to storing pushed images. The name of a
+// mirrored repository begins with the name of its upstream registry, as in docker.io/library/alpine. Images that
+// were pushed under such a name earlier are never replaced.
 type Registries struct {
 	*images.Store
 	mirrors []*mirrored
@@ -43,8 +43,8 @@ func (m *mirrored) has(repository string) bool {
 	return m.listed(name) || m.up.isHub && m.listed(strings.TrimPrefix(name, "library/"))
 }
 
-// NewRegistries returns a Store that caches the listed registries. own lists the host
-// names of this registry.
+// NewRegistries returns a Store that caches the listed registries. The parameter own lists the host names of this
+// registry.
 func NewRegistries(store *images.Store, list []Registry, own ...string) (*Registries, error) {
 	r := &Registries{Store: store}
 	shared := &blocks{store: store, log: slog.New(slog.DiscardHandler)}
@@ -76,9 +76,9 @@ func (r *Registries) Close() {
 // requestedRegistry is the context key for the upstream registry that a client named.
 type requestedRegistry struct{}
 
-// Namespace returns the context for a request about an image of the registry ns, and reports whether
-// that registry is served here. ns is only compared with known names, and never used as an address to
-// connect to.
+// Namespace handles the ns query parameter, in which a client names the registry that an image comes from. It
+// returns the context for such a request, and reports whether the named registry is served here. The value of ns is
+// only compared with known names, and is never used as an address to connect to.
 func (r *Registries) Namespace(ctx context.Context, ns string) (context.Context, bool) {
 	host := hostName(ns, "https")
 	if slices.Contains(r.own, host) {
@@ -120,9 +120,9 @@ func (r *Registries) find(ctx context.Context, repository string) (*mirrored, st
 	return nil, repository
 }
 
-// source returns the mirror that serves a repository, and the repository's name upstream. For a
-// repository that is not mirrored, it returns nil and the name in the storage. If the client named a
-// registry that is not mirrored, the error wraps the "not found" error in the parameter unknown.
+// source returns the mirror that serves a repository, and the repository's name upstream. For a repository that is
+// not mirrored, it returns nil and the name in the storage. If the client named a registry that is not mirrored, the
+// error wraps the "not found" error that the caller passes.
 func (r *Registries) source(ctx context.Context, repository string, unknown error) (m *mirrored, name string, err error) {
 	if ns, ok := ctx.Value(otherRegistry{}).(string); ok {
 		return nil, "", fmt.Errorf("%s: %w here: %s is not among mirror.registries", repository, unknown, ns)
@@ -133,8 +133,8 @@ func (r *Registries) source(ctx context.Context, repository string, unknown erro
 	return m, name, nil
 }
 
-// explain adds the reason to a "not found" error for a repository that is excluded from
-// its registry's mirror.
+// explain adds the reason to a "not found" error if the repository belongs to a mirrored registry, but the
+// configuration excludes it from mirroring.
 func (r *Registries) explain(ctx context.Context, repository string, err error) error {
 	m, _ := r.find(ctx, repository)
 	if m == nil || !errors.Is(err, images.ErrManifestUnknown) && !errors.Is(err, images.ErrNameUnknown) {
@@ -177,7 +177,7 @@ func (r *Registries) Pulled(repository string, d digest.Digest) {
 	r.Store.Pulled(repository, d)
 }
 
-// Blob returns a stored blob, or one that is fetched from upstream while it is read.
+// Blob returns a stored blob. A mirrored blob that is not stored yet is fetched from upstream while it is read.
 func (r *Registries) Blob(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
 	m, name, err := r.source(ctx, repository, images.ErrBlobUnknown)
 	if err != nil {
@@ -202,9 +202,9 @@ func (r *Registries) Tags(ctx context.Context, repository, after string, n int) 
 	return m.Tags(ctx, name, after, n)
 }
 
-// Referrers lists the referrers of a manifest. See Mirror.Referrers. A private repository appears to
-// have none, unless the client named the upstream registry: in that case, an error makes the client
-// fall back to upstream.
+// Referrers lists the referrers of a manifest. See Mirror.Referrers. A private repository appears to have no
+// referrers. However, if the client named the upstream registry, Referrers returns an error instead, which makes the
+// client fall back to upstream.
 func (r *Registries) Referrers(ctx context.Context, repository string, d digest.Digest, artifactType string, after digest.Digest, n int) ([]v1.Descriptor, bool, error) {
 	m, name, err := r.source(ctx, repository, images.ErrNameUnknown)
 	if err != nil {
@@ -220,8 +220,9 @@ func (r *Registries) Referrers(ctx context.Context, repository string, d digest.
 	return page, more, err
 }
 
-// refuseMirrored refuses writes to every name that begins with a mirrored registry, even if that
-// repository is not mirrored, because clients would mistake its images for upstream's images.
+// refuseMirrored refuses writes to every repository whose name begins with the name of a mirrored registry. This
+// applies even if the repository itself is not mirrored, because clients would mistake the pushed images for
+// upstream's images.
 func (r *Registries) refuseMirrored(ctx context.Context, repository string) error {
 	if m, _ := r.find(ctx, repository); m != nil {
 		return &images.PolicyError{Rule: "mirror", Message: fmt.Sprintf("%s has the name of the mirrored registry %s: push under another name", repository, m.opt.Name)}

@@ -69,8 +69,8 @@ func named(name string, o *origin, change ...func(*mirror.Registry)) mirror.Regi
 	return r
 }
 
-// Images of different upstreams are kept apart, even under the same name, and
-// so are pushed images.
+// Images of different upstreams are kept apart, even if they have the same name. They are also kept apart from
+// pushed images.
 func TestSeveralRegistries(t *testing.T) {
 	hub, quay := newOrigin(t), newOrigin(t)
 	_, ofHub := hub.image(t, "library/app:1", []byte("of Docker Hub"))
@@ -109,8 +109,8 @@ func TestSeveralRegistries(t *testing.T) {
 	s.refused("docker.io/library/other/blobs/"+string(ofQuay.Digest), http.StatusBadGateway, "UNAVAILABLE")
 }
 
-// A repositories list may omit library/, as commands may, but only for Docker
-// Hub.
+// For Docker Hub only, the configured list of repositories may omit the prefix library/, as the arguments of
+// commands may.
 func TestOfficialImages(t *testing.T) {
 	hub, quay := newOrigin(t), newOrigin(t)
 	for _, o := range []*origin{hub, quay} {
@@ -125,8 +125,8 @@ func TestOfficialImages(t *testing.T) {
 	s.refused("quay.io/library/app/manifests/1", http.StatusNotFound, "MANIFEST_UNKNOWN")
 }
 
-// Pushes to mirrored names are refused, so that they cannot pose as upstream
-// images. Images pushed under such a name earlier are kept.
+// Pushes to mirrored names are refused, so that pushed images cannot pose as upstream images. Images pushed under
+// such a name earlier are kept.
 func TestPushesAndMirrors(t *testing.T) {
 	hub := newOrigin(t)
 	hub.image(t, "team/app:1", []byte("theirs"))

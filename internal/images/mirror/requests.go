@@ -16,15 +16,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// isInconclusive reports whether GET may succeed after HEAD has failed. Some registries
-// and object stores refuse HEAD, and some caches respond to it with 404 for content that
-// they have not fetched yet.
+// isInconclusive reports whether a GET might still succeed after a HEAD has failed with this error. Some registries
+// and object stores refuse HEAD, and some caches respond to HEAD with 404 for content that they have not fetched
+// yet.
 func isInconclusive(err error) bool {
 	var refused *Error
 	return errors.Is(err, errNotFound) || errors.As(err, &refused) && refused.Status != 0 && refused.Status != http.StatusTooManyRequests
 }
 
-// resolve returns the digest of a tag, or "" if a HEAD request does not reveal it.
+// resolve returns the digest of a tag, or "" if a HEAD request does not reveal the digest.
 func (u *upstream) resolve(ctx context.Context, repository, tag string) (digest.Digest, error) {
 	resp, err := u.do(ctx, http.MethodHead, repository, "manifests/"+tag, nil, http.Header{"Accept": manifestTypes})
 	if isInconclusive(err) {
@@ -84,7 +84,7 @@ func isManifest(content []byte) bool {
 	return json.Unmarshal(content, &m) == nil && m.SchemaVersion > 0
 }
 
-// size returns the size of a blob in bytes, or -1 if upstream does not state it.
+// size returns the size of a blob in bytes, or -1 if upstream does not state the size.
 func (u *upstream) size(ctx context.Context, repository string, d digest.Digest) (int64, error) {
 	resp, err := u.do(ctx, http.MethodHead, repository, "blobs/"+d.String(), nil, nil)
 	if err == nil {
@@ -166,8 +166,8 @@ type body struct {
 	stop  context.CancelCauseFunc
 	timer *time.Timer // runs only during Read
 	up    *upstream
-	// The fields waited and received measure the time and the bytes since their last reset, which
-	// happens whenever upstream.minProgress bytes have arrived.
+	// The fields waited and received measure the time spent waiting for data and the number of bytes that have
+	// arrived. Both are reset whenever upstream.minProgress bytes have arrived.
 	waited   time.Duration
 	received int
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
 
-// part describes a blob for the space accounting.
+// part describes a blob in the form that gc.Cache uses to track the size of the cache.
 func (s cache) part(repository string, d digest.Digest, size int64) gc.Part {
 	return gc.Part{Repository: s.name(repository), Digest: d, Size: size}
 }
@@ -31,8 +31,8 @@ func (s cache) putManifest(ctx context.Context, repository string, put images.Pu
 	return m, err
 }
 
-// withReservation reserves space for a blob and runs fetch, which stores it. A blob of
-// unknown size is fetched even without space, because it cannot be proxied.
+// withReservation reserves space for a blob and then calls the given function, which fetches and stores the blob. A
+// blob of unknown size is fetched even without space, because it cannot be proxied.
 func (s cache) withReservation(ctx context.Context, repository string, d digest.Digest, size int64, fetch func() (*images.Blob, error)) (*images.Blob, error) {
 	part := s.part(repository, d, size)
 	if err := s.space.Reserve(ctx, part); err != nil && size > 0 {

@@ -10,9 +10,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// Tagged returns the manifest of a tag. A cached tag is periodically compared with
-// upstream. It keeps its value if upstream is unavailable, has deleted the tag, or cannot
-// deliver the tag's new image.
+// Tagged returns the manifest of a tag. A cached tag is periodically compared with upstream. The cached tag keeps
+// its value if upstream is unavailable, has deleted the tag, or cannot deliver the tag's new image.
 func (m *Mirror) Tagged(ctx context.Context, repository, tag string) (*images.Manifest, error) {
 	repository = m.up.name(repository)
 	if err := m.blocked(ctx, repository, tag, ""); err != nil {
@@ -64,7 +63,8 @@ func (m *Mirror) tagged(ctx context.Context, repository, tag string) (*images.Ma
 	case err == nil:
 		return m.choose(ctx, have, now.(resolved)), nil
 	case have != nil && errors.As(err, &failed):
-		m.up.backOff(key, m.opt.CheckInterval, failed) // After a timeout, compare continues and may still succeed.
+		// If this was a timeout, the method compare keeps running in the background and may still succeed.
+		m.up.backOff(key, m.opt.CheckInterval, failed)
 		return m.countCached(have, true), nil
 	case errors.Is(err, errNotFound):
 		return nil, fmt.Errorf("%s: %w in the upstream registry", key, images.ErrManifestUnknown)
@@ -72,8 +72,9 @@ func (m *Mirror) tagged(ctx context.Context, repository, tag string) (*images.Ma
 	return nil, err
 }
 
-// choose returns the newly resolved manifest if upstream can deliver its layers. Otherwise it returns
-// the cached manifest in the parameter have, which may be nil.
+// choose selects the manifest to serve for a tag. It returns the newly resolved manifest if upstream can deliver
+// that manifest's layers, or if no manifest is cached. Otherwise, it returns the cached manifest (the parameter
+// have).
 func (m *Mirror) choose(ctx context.Context, have *images.Manifest, now resolved) *images.Manifest {
 	if now.update == nil || have == nil || m.isServable(ctx, now.update) {
 		return now.manifest
@@ -83,13 +84,14 @@ func (m *Mirror) choose(ctx context.Context, have *images.Manifest, now resolved
 
 // comparison is the outcome of the last comparison of a tag with upstream.
 type comparison struct {
-	valid  bool // no new comparison is due
+	valid  bool // the outcome is recent, so no new comparison is due
 	failed bool
 	update *update // the tag's running update; nil if there is none
 }
 
-// lastComparison must be called before the stored tag is read: a comparison or an update
-// that finishes between the two calls would make the old value look current.
+// lastComparison returns the outcome of a tag's last comparison with upstream. It must be called before the stored
+// tag is read. In the opposite order, a comparison or an update could finish between the two calls, and the tag's
+// old value would then look current.
 func (m *Mirror) lastComparison(key string) (c comparison) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -98,8 +100,8 @@ func (m *Mirror) lastComparison(key string) (c comparison) {
 	return c
 }
 
-// reuse resolves a tag from the result of its last comparison. The parameter have is the manifest that
-// the stored tag points to.
+// reuse resolves a tag from the result of its last comparison. The parameter "have" is the manifest that the stored
+// tag points to.
 func (m *Mirror) reuse(last comparison, have *images.Manifest) resolved {
 	if u := last.update; u != nil && !last.failed && u.from == have.Digest {
 		return resolved{u.to, u}
@@ -107,8 +109,8 @@ func (m *Mirror) reuse(last comparison, have *images.Manifest) resolved {
 	return resolved{manifest: m.countCached(have, last.failed)}
 }
 
-// countCached counts a cached manifest as a hit, or as stale if upstream has failed, and
-// returns it.
+// countCached counts a cached manifest in the statistics, and returns the manifest. It counts as a hit, or as stale
+// if upstream has failed.
 func (m *Mirror) countCached(have *images.Manifest, failed bool) *images.Manifest {
 	if failed {
 		m.counters.stale.Add(1)
@@ -143,8 +145,8 @@ func (m *Mirror) compare(ctx context.Context, repository, tag string) (resolved,
 	return resolved{manifest: m.countCached(have, true)}, nil
 }
 
-// latest resolves a tag upstream, updates the stored tag to match, and schedules the next comparison.
-// The parameter have is the manifest that the stored tag points to, or nil if there is none.
+// latest resolves a tag upstream, updates the stored tag to match, and schedules the next comparison. The parameter
+// "have" is the manifest that the stored tag points to, or nil if the tag is not stored.
 func (m *Mirror) latest(ctx context.Context, repository, tag string, have *images.Manifest) (resolved, error) {
 	key := repository + ":" + tag
 	if have == nil {
@@ -180,8 +182,8 @@ func (m *Mirror) latest(ctx context.Context, repository, tag string, have *image
 	return resolved{}, err
 }
 
-// revalidate returns the manifest that a cached tag points to upstream. It stores a new
-// manifest, but does not move the stored tag.
+// revalidate returns the manifest that a cached tag points to upstream. If that manifest is new, revalidate stores
+// it, but does not move the stored tag.
 func (m *Mirror) revalidate(ctx context.Context, repository, tag string, have *images.Manifest) (*images.Manifest, error) {
 	d, err := m.up.resolve(ctx, repository, tag) // A HEAD request does not count towards pull limits.
 	if err != nil {

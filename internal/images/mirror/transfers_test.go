@@ -29,8 +29,7 @@ func TestFaultyTransfers(t *testing.T) {
 	}
 }
 
-// transfer has clients pull a blob during and after upstream faults chosen by
-// the seed.
+// transfer makes clients pull a blob during and after upstream faults. The seed selects the faults.
 func transfer(t *testing.T, seed uint64) {
 	o := newOrigin(t)
 	m := newMirror(t, o.url)

@@ -23,7 +23,7 @@ func newSplitTransport(base *http.Transport) *splitTransport {
 		t.Protocols = new(http.Protocols)
 		t.Protocols.SetHTTP1(true)
 		if t.TLSClientConfig != nil {
-			t.TLSClientConfig.NextProtos = nil // base has added h2
+			t.TLSClientConfig.NextProtos = nil // remove h2, which the base transport has added
 		}
 		return t
 	})}
@@ -41,7 +41,7 @@ func (t *splitTransport) CloseIdleConnections() {
 	t.blobs().CloseIdleConnections()
 }
 
-// isBlobDownload reports whether r is a GET of a blob, or follows a redirect from one.
+// isBlobDownload reports whether r is a GET of a blob, or follows a redirect from such a GET.
 func isBlobDownload(r *http.Request) bool {
 	for r.Response != nil {
 		r = r.Response.Request

@@ -14,15 +14,15 @@ import (
 )
 
 const (
-	// updateTimeout limits one attempt to update a tag. Its downloads outlive it, and the
-	// next attempt joins them.
+	// updateTimeout limits the duration of one attempt to update a tag. The downloads that the attempt started
+	// continue after the timeout, and the next attempt waits for the same downloads.
 	updateTimeout = time.Hour
-	// progressWindow is the period in which upstream must send data to count as working.
+	// progressWindow is a period in which upstream must send some data in order to count as working; see isServable.
 	progressWindow = time.Second
 )
 
-// update downloads the new image of a tag that has moved upstream, for those platforms whose previous
-// image is cached, and only then moves the stored tag.
+// update is a background job for a tag that has moved upstream. It downloads the tag's new image for those platforms
+// whose previous image is cached, and only then moves the stored tag.
 //
 // The stored tag therefore always points to an image that can be pulled without upstream.
 // Since that image stays tagged, restarts, garbage collection and other registries on the
@@ -41,9 +41,9 @@ type resolved struct {
 	update   *update // nil unless the manifest's image was still being downloaded
 }
 
-// moveTag moves a stored tag from its current manifest (have) to a new one (next), and schedules the
-// next comparison. If no platform of the current image is cached, it moves the tag at once. Otherwise
-// it starts an update in the background.
+// moveTag moves a stored tag from its current manifest to a new manifest, and schedules the next comparison. If no
+// platform of the current image is cached, it moves the tag at once. Otherwise it starts an update in the
+// background.
 func (m *Mirror) moveTag(ctx context.Context, repository, tag string, have, next *images.Manifest) resolved {
 	key := repository + ":" + tag
 	if platforms, err := m.cachedPlatforms(ctx, repository, have); err == nil && len(platforms) == 0 {
@@ -118,7 +118,7 @@ func (m *Mirror) runUpdate(ctx context.Context, repository, tag string, have, ne
 	stored, err := m.cache.tagged(ctx, repository, tag)
 	switch {
 	case errors.Is(err, images.ErrManifestUnknown):
-		// The previous image was evicted, perhaps to make room for the new image.
+		// The tag's previous image was evicted, perhaps to make room for the new image.
 		stored = nil
 	case err != nil:
 		return err
@@ -165,10 +165,10 @@ func (m *Mirror) endUpdate(repository, tag string, u *update) {
 	}
 }
 
-// isServable reports whether a client that receives the new manifest of an update can
-// expect to receive its layers too. It waits until the update has finished, or until upstream
-// has sent data in two consecutive windows; data in one window may be just the manifests.
-// The client loses little by waiting, because its layers are being downloaded.
+// isServable reports whether a client that receives the new manifest of an update can expect to receive its layers
+// too. It waits until the update has finished, or until upstream has sent data in two consecutive periods of
+// progressWindow. One period is not enough, because the data in it may be just the manifests. The client loses
+// little by waiting, because the layers that it needs are being downloaded in the meantime.
 func (m *Mirror) isServable(ctx context.Context, u *update) bool {
 	ctx, cancel := context.WithTimeout(ctx, m.knownTagTimeout)
 	defer cancel()
@@ -189,7 +189,7 @@ func (m *Mirror) isServable(ctx context.Context, u *update) bool {
 	return true
 }
 
-// wait waits until the update has finished, and returns its error. u may be nil.
+// wait waits until the update has finished, and returns its error. The receiver may be nil.
 func (u *update) wait(ctx context.Context) error {
 	if u == nil {
 		return nil

@@ -170,8 +170,8 @@ var outages = map[string]fault{
 	"403 for layer reads": on("/blobs/", on("GET", respondsWith(http.StatusForbidden))),
 }
 
-// Once a platform of a tag was pulled, it can be pulled after any sequence of events.
-// While upstream works, clients get its current image.
+// Once a tag has been pulled for a platform, it can be pulled for that platform after any sequence of events. While
+// upstream works, clients get the image that the tag currently points to upstream.
 func TestPulledTagSurvivesOutages(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(30) {
@@ -255,7 +255,7 @@ func TestUpdateFetchesCachedPlatformsOnly(t *testing.T) {
 	})
 }
 
-// Clients fall back to another variant of their architecture, so the update must too.
+// Clients fall back to another variant of their architecture, so the update of a tag must do the same.
 func TestUpdateFollowsChangedVariant(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -280,8 +280,8 @@ func TestUpdateFollowsChangedVariant(t *testing.T) {
 	})
 }
 
-// A client does not get an outdated image just because the new one takes long to download.
-// If the download then fails, or the registry restarts, the previous image is still tagged.
+// A client does not get an outdated image just because the new image takes long to download. If the download then
+// fails, or the registry restarts, the previous image is still tagged.
 func TestSlowUpdate(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
@@ -314,7 +314,7 @@ func TestSlowUpdate(t *testing.T) {
 	})
 }
 
-// If the new image does not fit into the cache, it is proxied and the previous one is kept.
+// If the new image does not fit into the cache, it is proxied and the previous image is kept.
 func TestUpdateWithoutSpace(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -22,8 +22,7 @@ import (
 )
 
 const (
-	// dialTimeout limits connecting to upstream, and headerTimeout the wait for a
-	// response's header.
+	// dialTimeout limits the time to connect to upstream. headerTimeout limits the wait for a response's header.
 	dialTimeout   = 10 * time.Second
 	headerTimeout = 30 * time.Second
 	// stallTimeout is the longest time that a response body may deliver no data.
@@ -56,7 +55,7 @@ type upstream struct {
 	stall        time.Duration
 	minProgress  int                 // the minimum number of bytes of a blob that must arrive within the stall timeout
 	lastResponse atomic.Int64        // Unix time in ns of the last response
-	backoffs     expiringMap[bool]   // whether the last request failed, by key; see backOff
+	backoffs     expiringMap[bool]   // active backoffs by key; true if a failure caused it (see backOff)
 	retryAfter   expiringMap[string] // the last Retry-After by URL; see retryAfterTransport
 	limits       limits
 
@@ -148,7 +147,8 @@ func (u *upstream) send(ctx context.Context, method, name string, target *url.UR
 	return resp, err
 }
 
-// sendNow is like send, but does not check the rate limits. An empty name stands for the catalog.
+// sendNow is like send, but does not check the rate limits. An empty repository name means that the request is for
+// the catalog.
 func (u *upstream) sendNow(ctx context.Context, method, name string, target *url.URL, header http.Header) (*http.Response, error) {
 	scope := auth.ScopeRegistryCatalog
 	if name != "" {
@@ -192,7 +192,7 @@ func (u *upstream) try(client *auth.Client, req *http.Request) (*http.Response, 
 	return resp, nil
 }
 
-// broken returns the error for a request without a response.
+// broken returns the error for a request that received no response.
 func (u *upstream) broken(ctx context.Context, err error, sent int64) error {
 	if err := ctx.Err(); errors.Is(err, context.Canceled) {
 		return err
@@ -235,8 +235,8 @@ func (p *retryAfterTransport) RoundTrip(r *http.Request) (*http.Response, error)
 // maxErrorBody limits how much of an error response is read.
 const maxErrorBody = 16 << 10
 
-// errorMessage returns the code and the message of the first error in a response. The result known is
-// true if the body is in a registry's error format.
+// errorMessage returns the code and the message of the first error in a response. The last result is true if the
+// body is in a registry's error format.
 func errorMessage(resp *http.Response) (code, message string, known bool) {
 	var body struct {
 		Errors []struct{ Code, Message string }

@@ -13,19 +13,19 @@ import (
 )
 
 const (
-	// resumableSize is the size from which a blob is stored through an upload, which
-	// survives an interruption. Smaller blobs are not worth the additional writes.
+	// resumableSize is the minimum size of a blob that is stored through a resumable upload. For smaller blobs,
+	// being able to resume is not worth the additional writes.
 	resumableSize = 8 << 20
-	// maxInterruptions is how often a transfer may break before it fails. An attempt that has stored
-	// at least minProgress bytes does not count towards this limit.
+	// maxInterruptions is how many times the transfer of a blob may be interrupted before the transfer fails. An
+	// attempt that has stored at least minProgress bytes does not count towards this limit.
 	maxInterruptions = 3
 	minProgress      = 1 << 20
 	// uploadIDs is the number of candidate IDs that are tried to find or start a blob's upload; see
-	// the method upload.
+	// Repository.upload.
 	uploadIDs = 8
 )
 
-// blob adds a blob to the repository, unless an earlier call has already succeeded or failed.
+// blob adds a blob to the repository, unless an earlier call for the same blob has already succeeded or failed.
 func (r *Repository) blob(ctx context.Context, ref images.Reference) error {
 	if ref.Digest.Validate() != nil {
 		return badBlob(ref.Digest)
@@ -76,8 +76,8 @@ func sourceError(d digest.Digest, err error) error {
 	return fmt.Errorf("the referenced blob %s %w: %w", d, errUnreadable, err)
 }
 
-// mount reports whether the repository has a blob, after mounting it from another repository
-// if that is possible.
+// mount tries to mount a blob from another repository of the target. It reports whether the repository has the blob
+// afterwards.
 func (r *Repository) mount(ctx context.Context, d digest.Digest) (there bool, err error) {
 	target, opt := r.copier.target, &r.copier.opt
 	_, err = target.Blob(ctx, r.to, d)
@@ -107,7 +107,7 @@ func (r *Repository) verify(ctx context.Context, ref images.Reference) error {
 	return err
 }
 
-// plan counts a blob that a real run would transfer.
+// plan counts, in a dry run, a blob that a real run would transfer.
 func (r *Repository) plan(ctx context.Context, ref images.Reference) error {
 	size, err := r.copier.source.Size(ctx, r.from, ref)
 	if err != nil {
@@ -122,7 +122,7 @@ func (r *Repository) plan(ctx context.Context, ref images.Reference) error {
 	return nil
 }
 
-// download transfers a blob, whose digest the target verifies.
+// download transfers a blob from the source to the target. The target verifies the digest.
 func (r *Repository) download(ctx context.Context, ref images.Reference) (err error) {
 	for interruptions := 0; interruptions < maxInterruptions; {
 		var b *images.Blob
@@ -157,7 +157,7 @@ func (r *Repository) download(ctx context.Context, ref images.Reference) (err er
 	return err
 }
 
-// resume continues the upload of a blob, and returns how many bytes it has added to it.
+// resume continues the upload of a blob, and returns how many bytes it has added to the upload.
 func (r *Repository) resume(ctx context.Context, ref images.Reference) (b *images.Blob, added int64, err error) {
 	target := r.copier.target
 	upload, err := r.upload(ctx, ref.Digest)
@@ -183,9 +183,9 @@ func (r *Repository) resume(ctx context.Context, ref images.Reference) (b *image
 	return b, added, err
 }
 
-// upload returns the upload for a blob. Its ID is derived from the repository and the digest,
-// so that another process finds it. An ID cannot be used again after its upload has ended,
-// so there is a sequence of them.
+// upload returns the upload for a blob. The upload's ID is derived from the repository and the digest, so that
+// another process can find the upload and resume it. An ID cannot be used again after its upload has ended, so the
+// method tries a sequence of such IDs.
 func (r *Repository) upload(ctx context.Context, d digest.Digest) (images.Upload, error) {
 	for i := range uploadIDs {
 		id := digest.FromString(fmt.Sprint("transfer ", r.to, "@", d, " ", i)).Encoded()[:32]
@@ -197,12 +197,12 @@ func (r *Repository) upload(ctx context.Context, d digest.Digest) (images.Upload
 	return images.Upload{ID: images.NewUploadID()}, nil
 }
 
-// interruption is an error of the source after it has begun to send a blob.
+// interruption is an error that the source returned after it had begun to send a blob.
 type interruption struct{ error }
 
 func (e interruption) Unwrap() error { return e.error }
 
-// stream opens a blob of the source at an offset, and passes the reader to the function consume.
+// stream opens a blob of the source at an offset, and passes the reader to the function that the caller provides.
 func (r *Repository) stream(ctx context.Context, ref images.Reference, offset int64, consume func(io.Reader) error) error {
 	content, err := r.copier.source.Blob(ctx, r.from, ref, offset)
 	if err != nil {
@@ -216,8 +216,8 @@ func (r *Repository) stream(ctx context.Context, ref images.Reference, offset in
 	return err
 }
 
-// reader counts and rate-limits the bytes of a blob. It records a read error, to distinguish
-// it from errors of the target.
+// reader counts and rate-limits the bytes of a blob. It records a read error, so that the caller can distinguish it
+// from errors of the target.
 type reader struct {
 	ctx    context.Context //nolint:containedctx // Read has no context.
 	from   io.Reader

@@ -1,6 +1,6 @@
-// Package transfer copies images from files or from another registry into an images.Store,
-// with unchanged digests. It stores an image completely before the caller sets a tag, and
-// it skips stored content, so that a repeated call resumes an interrupted one.
+// Package transfer copies images from files or from another registry into an images.Store, with unchanged digests.
+// It stores an image completely before the caller sets a tag, and it skips content that is already stored, so that
+// repeating an interrupted copy resumes that copy.
 package transfer
 
 import (
@@ -46,18 +46,18 @@ type Options struct {
 	Jobs int
 	// Rate limits reads of blobs, in bytes per second; 0 means no limit.
 	Rate int64
-	// Sparse accepts an index with children that the source lacks.
+	// Sparse accepts an index even if the source lacks some of its children.
 	Sparse bool
 	// DryRun only counts what would be copied.
 	DryRun bool
 	// Verify also reads and verifies the content that the target already has.
 	Verify bool
-	// Reuse selects the repositories of the target whose blobs are mounted instead of copied. If it is
-	// nil, all repositories are selected. A source that only knows a digest can then make any stored
-	// blob readable in the target repositories.
+	// Reuse selects the repositories of the target from which existing blobs are mounted, instead of being copied
+	// from the source. If Reuse is nil, all repositories are selected. In that case, a source that merely knows the
+	// digest of any stored blob can make that blob readable in the repositories that it is copied to.
 	Reuse func(repository string) bool
-	// Origin, if not nil, returns the upstream registry of a mirrored manifest, or "" for
-	// a pushed one. A mirrored manifest may lack blobs.
+	// Origin, if not nil, returns the upstream registry of a mirrored manifest, or "" for a manifest that was
+	// pushed. A mirrored manifest may lack blobs.
 	Origin func(repository string, d digest.Digest) string
 }
 
@@ -90,7 +90,7 @@ func (c *Copier) Bytes() int64 { return c.bytes.Load() }
 // Manifests returns how many manifests have been examined.
 func (c *Copier) Manifests() int64 { return c.manifests.Load() }
 
-// Counts describes what was added to a repository or, in a dry run, would be.
+// Counts describes what was added to a repository or, in a dry run, what would be added.
 type Counts struct {
 	Manifests int
 	Blobs     int   // blobs that were transferred, as opposed to mounted
@@ -98,12 +98,11 @@ type Counts struct {
 	Sparse    int   // children of the added indexes that the source lacks
 }
 
-// Repository copies images from one repository to another. It remembers which blobs it has
-// copied or failed to copy, so each pass over a repository needs a new one. It is safe for
-// concurrent use.
+// Repository copies images from one repository to another. It remembers which blobs it has copied or failed to copy,
+// so each pass over a repository needs a new Repository value. It is safe for concurrent use.
 type Repository struct {
-	// Salvage, if not nil, is called for a child of an index that cannot be copied, and
-	// the index is stored without that child. Set it before the first call of Copy.
+	// Salvage, if not nil, is called for each child of an index that cannot be copied. The index is then stored
+	// without that child. Set this field before the first call of Copy.
 	Salvage func(child digest.Digest, err error)
 
 	copier   *Copier
@@ -116,7 +115,7 @@ type Repository struct {
 	counts Counts
 }
 
-// Repository prepares to copy from a repository of the source to one of the target.
+// Repository prepares to copy from a repository of the source to a repository of the target.
 func (c *Copier) Repository(from, to string) *Repository {
 	return &Repository{copier: c, from: from, to: to}
 }
@@ -143,8 +142,8 @@ func (r *Repository) Has(ctx context.Context, d digest.Digest) (bool, error) {
 	return m != nil, err
 }
 
-// SetTag points a tag to a stored manifest. It fails with images.ErrPrecondition unless the tag
-// currently points to the digest old. If that digest is empty, the tag must not exist.
+// SetTag points a tag to a stored manifest. It fails with images.ErrPrecondition unless the tag currently points to
+// the digest in the parameter "old". If that digest is empty, the tag must not exist.
 func (r *Repository) SetTag(ctx context.Context, tag string, d, old digest.Digest) error {
 	m, err := r.stored(ctx, d)
 	if err != nil {
@@ -162,7 +161,7 @@ func (r *Repository) SetTag(ctx context.Context, tag string, d, old digest.Diges
 	return r.put(ctx, p)
 }
 
-// stored returns a manifest of the target, or nil if there is none.
+// stored returns a manifest of the target, or nil if the target does not have the manifest.
 func (r *Repository) stored(ctx context.Context, d digest.Digest) (m *images.Manifest, err error) {
 	err = RetryStorage(ctx, func() (err error) {
 		m, err = r.copier.target.Manifest(ctx, r.to, d)
@@ -211,7 +210,7 @@ func IsRefusal(err error) bool {
 	return errors.As(err, &missing) || slices.ContainsFunc(refusals, func(e error) bool { return errors.Is(err, e) })
 }
 
-// RetryStorage is like Retry, and retries every error for which IsRefusal is false.
+// RetryStorage is like Retry. It retries every error for which IsRefusal is false.
 func RetryStorage(ctx context.Context, try func() error) error {
 	return Retry(ctx, FirstPause, IsRefusal, try)
 }
@@ -233,7 +232,7 @@ func (r *results) get(d digest.Digest) (known bool, err error) {
 	return known, err
 }
 
-// add records an outcome, and reports whether it is the first one for d.
+// add records an outcome, and reports whether it is the first outcome for that digest.
 func (r *results) add(d digest.Digest, err error) (first bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

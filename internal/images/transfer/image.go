@@ -19,9 +19,9 @@ const (
 	maxManifests = 10_000 // maximum number of manifests, including children and referrers
 )
 
-// Copy stores a manifest with its blobs, its children, and the referrers of all stored
-// manifests. It sets no tag. mediaType is a hint, or "". If the target has the manifest,
-// Copy only adds missing children and new referrers. See IsRefusal for its errors.
+// Copy stores a manifest with its blobs and its children, and the referrers of all these manifests. It sets no tag.
+// The parameter mediaType is a hint, and may be "". If the target already has the manifest, Copy only adds missing
+// children and new referrers. Use IsRefusal to classify the errors that it returns.
 func (r *Repository) Copy(ctx context.Context, d digest.Digest, mediaType string) error {
 	im := &image{Repository: r, visited: make(map[digest.Digest]error)}
 	if err := im.manifest(ctx, d, mediaType, 0); err != nil {
@@ -53,7 +53,7 @@ func isMissing(err error) bool {
 type image struct {
 	*Repository
 	visited  map[digest.Digest]error
-	subjects []digest.Digest // manifests that the target has now
+	subjects []digest.Digest // manifests that the target now has, whose referrers are copied
 }
 
 // manifest copies a manifest and its references, unless it was visited before.
@@ -134,7 +134,7 @@ func (r *Repository) read(ctx context.Context, d digest.Digest, mediaType string
 	return &images.Manifest{Content: content, MediaType: cmp.Or(mediaType, stated)}, nil
 }
 
-// copyChildren copies the manifests in an index, and returns how many the source lacks.
+// copyChildren copies the manifests in an index, and returns how many of them the source lacks.
 func (im *image) copyChildren(ctx context.Context, references []images.Reference, depth int) (absent int, err error) {
 	for _, ref := range references {
 		if !ref.Manifest {
@@ -153,8 +153,8 @@ func (im *image) copyChildren(ctx context.Context, references []images.Reference
 	return absent, nil
 }
 
-// copyBlobs copies the blobs of the manifest d. After a failure, it starts no more transfers
-// but lets the running ones finish, because other manifests may need their blobs too.
+// copyBlobs copies the blobs of the manifest d. After a failure, it starts no more transfers but lets the running
+// transfers finish, because other manifests may need their blobs too.
 func (r *Repository) copyBlobs(ctx context.Context, d digest.Digest, references []images.Reference) error {
 	g, failed := errgroup.WithContext(context.WithoutCancel(ctx))
 	g.SetLimit(r.copier.opt.Jobs)

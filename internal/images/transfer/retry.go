@@ -10,9 +10,9 @@ import (
 // FirstPause is the default initial backoff for Retry.
 const FirstPause = 50 * time.Millisecond
 
-// Retry calls the function try up to ten times, until it succeeds or the function permanent returns
-// true for its error. The backoff starts at the given duration and grows exponentially up to 10 s,
-// which gives a node time to restart.
+// Retry calls the given function up to ten times, until the call succeeds or fails with a permanent error. The
+// parameter permanent decides which errors are permanent. The backoff starts at the given duration and grows
+// exponentially up to 10 s, which gives a node time to restart.
 func Retry(ctx context.Context, first time.Duration, permanent func(error) bool, try func() error) error {
 	pause := backoff.NewExponentialBackOff()
 	pause.InitialInterval, pause.Multiplier, pause.MaxInterval = first, 2, 10*time.Second
