@@ -35,7 +35,7 @@ SIGHUP; then remove the first line everywhere, and reload again.`,
 			// If the output is redirected to a file, the shell has probably created that file world-readable.
 			if f, ok := cmd.OutOrStdout().(*os.File); ok {
 				if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
-					_ = f.Chmod(info.Mode().Perm() &^ 0o007) // If this fails, serve warns about the file's mode.
+					_ = f.Chmod(info.Mode().Perm() &^ 0o007) // If this fails, "serve" warns about the file's mode.
 				}
 			}
 			_, err := fmt.Fprintln(cmd.OutOrStdout(), peers.NewSecret())

@@ -163,7 +163,7 @@ func TestFollowManual(t *testing.T) {
 	text, err := os.ReadFile("../../docs/follow.md")
 	require.NoError(t, err)
 	before, list, _ := strings.Cut(string(text), "## Failback")
-	page := before + strings.ReplaceAll(list, "\n   ", "\n") // its blocks are indented
+	page := before + strings.ReplaceAll(list, "\n   ", "\n") // unindent the code blocks of the failback steps
 	password := filepath.Join(t.TempDir(), "token")
 	require.NoError(t, os.WriteFile(password, []byte("secret"), 0o600))
 	sections := regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(page, -1)

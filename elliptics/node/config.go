@@ -46,8 +46,8 @@ type Config struct {
 	// replica that must be exact.
 	NoGaps bool
 
-	// Sync selects when a write is acknowledged; default SyncAlways. SyncInterval is the
-	// time between syncs in the mode of that name.
+	// Sync selects when a write is acknowledged; default SyncAlways. If Sync is the mode
+	// SyncInterval, the field SyncInterval sets the time between syncs.
 	Sync         SyncMode
 	SyncInterval time.Duration
 
@@ -64,9 +64,9 @@ type Config struct {
 	// MaxRequest bounds the payload of one request, in bytes. A connection that
 	// announces more gets status -22 and is closed. Default 64 MiB.
 	MaxRequest int64
-	// MaxMemory limits the total payload memory of in-process requests (see Dial), in
-	// bytes. Their replies have a separate budget of the same size. Requests that exceed
-	// it wait. Default 64 MiB, and at least MaxRequest.
+	// MaxMemory limits the total payload memory, in bytes, of requests from clients in the
+	// node's own process (see Dial). A request that would exceed this limit waits. The replies
+	// have a separate budget of the same size. Default 64 MiB, and at least MaxRequest.
 	MaxMemory int64
 	// MaxPeerMemory is the corresponding limit for all external clients together, so that
 	// they and in-process clients never wait for each other. Memory is allocated as bytes

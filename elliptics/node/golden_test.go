@@ -145,7 +145,7 @@ var before = map[string]func(*testing.T, *cluster){
 
 // cluster is a set of independent nodes.
 type cluster struct {
-	t          *testing.T // the test of the whole scene
+	t          *testing.T // the parent test, which runs one entry of the variable scenes
 	nodes      map[string]*Node
 	conns      map[string]*client
 	subscriber *client // has completed a handshake with node 1025, so it receives that node's notifications

@@ -130,7 +130,7 @@ func (p *put) run(ctx context.Context) (*db.Manifest, error) {
 	p.client = ctx
 	ctx, cancel := s.db.Detach(ctx)
 	defer cancel()
-	for _, tag := range p.Tags { // lock the tags, so that their histories miss no state
+	for _, tag := range p.Tags { // lock the tags, so that their histories record every change
 		unlock, err := s.db.Lock(ctx, db.TagKey(repository, tag))
 		if err != nil {
 			return nil, err

@@ -104,8 +104,8 @@ func (s *Store) RemoveRepository(ctx context.Context, request RemoveRepository) 
 		if last == nil || last.Ended != nil || s.opt.Now().Sub(last.Started) > s.opt.Grace {
 			r.removal = &db.Removal{Started: r.startedAt.Time(), By: r.By}
 		}
-		// Schedule the review before writing the removal's record, because only this review deletes the record
-		// later.
+		// Schedule a garbage collection task (a db.Review) before writing the removal's record. Only that task ever
+		// deletes the record, so in the opposite order, a crash between the two steps would leave the record forever.
 		nctx, cancel := s.db.Detach(ctx)
 		defer cancel()
 		if err := s.db.ScheduleReviews(nctx, r.startedAt, db.Review{Kind: db.ReviewRemoval, Repository: r.Repository, Name: r.removal.ID()}); err != nil {

@@ -8,9 +8,9 @@ type Provenance struct {
 	Commit  string `json:"commit,omitempty"`
 	Builder string `json:"builder,omitempty"` // the URL of the build or of the build platform
 
-	// These fields are fallbacks for Source and Commit. The fields source and commit come from BuildKit's metadata
-	// for a build from a local directory. The field dependency is the first resolved dependency; on GitHub Actions,
-	// that is the source repository.
+	// These unexported fields are fallbacks for Source and Commit. "source" and "commit" come from BuildKit's
+	// metadata for a build from a local directory. "dependency" is the build's first resolved dependency, which on
+	// GitHub Actions is the source repository.
 	source, commit, dependency string
 }
 

@@ -11,17 +11,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
-// change is a difference between a local tag and the source's.
+// change is a difference between a local tag and the same tag at the source.
 type change struct {
-	local *db.Tag         // read before to
-	to    images.TagState // its Digest is "" if the source does not have the tag
-	// suspicion is the reason for holding the change even if it is the only one, or "".
+	local *db.Tag         // the local tag, which was read before the source's tag
+	to    images.TagState // the source's tag; its Digest is "" if the source lacks the tag
+	// suspicion is the reason why this change needs an operator's confirmation even if no other tags have changed.
+	// It is "" if there is no such reason.
 	suspicion string
-	held      bool // it waits for confirmation
+	held      bool // the change is held back until an operator confirms it
 	confirmed bool
 }
 
-// The reasons for which a single change is held.
+// These are the reasons for which an individual change is held back until an operator confirms it.
 const (
 	olderImage   = "the source has gone back to an older image"
 	lostTag      = "the source has lost it"
@@ -44,12 +45,13 @@ func (c *change) describe(deletions bool) string {
 	return c.suspicion + "; confirming keeps it here"
 }
 
-// suspect returns the reason for holding a change of an existing tag, or "".
+// suspect returns the reason why a change of an existing tag needs an operator's confirmation, or "" if there is no
+// such reason.
 func (c *comparison) suspect(ctx context.Context, local *db.Tag, remote images.TagState) (string, error) {
 	moved, extended := remote.Digest != "", c.source.extended
 	switch {
 	case local.Undeleted && slices.ContainsFunc(local.History, func(h db.TagChange) bool { return h.By == c.actor }):
-		return "", nil // the tag was paused, and an operator has resumed it
+		return "", nil // the tag was undeleted here, and an operator has since run "follow resume"
 	case extended && remote.Changed.Before(c.pushed[local.Name]):
 		if moved {
 			return olderImage, nil
@@ -60,8 +62,10 @@ func (c *comparison) suspect(ctx context.Context, local *db.Tag, remote images.T
 	case c.replaced:
 		return newID, nil
 	case !extended && moved && slices.ContainsFunc(local.History, func(h db.TagChange) bool { return h.Digest == remote.Digest }):
-		return olderImage, nil // without an ID, a restore looks like a deliberate rollback
-	case local.By != c.actor && (moved || remote.Changed.Before(c.owner.Since)): // the tag predates a failback
+		// The source has no registry ID, so a restore of the source cannot be told apart from a deliberate rollback.
+		return olderImage, nil
+	// The follower did not set this tag, so the tag was pushed here before a failback.
+	case local.By != c.actor && (moved || remote.Changed.Before(c.owner.Since)):
 		if missing, err := c.source.isDeleted(ctx, c.r.offered.Name, string(local.Digest)); err != nil || missing {
 			return unreplicated, err
 		}
@@ -69,8 +73,9 @@ func (c *comparison) suspect(ctx context.Context, local *db.Tag, remote images.T
 	return "", nil
 }
 
-// apply applies the changes of a repository that are not held. Attached tags come last, so
-// that they are deleted with their image, and an undelete restores both.
+// apply applies the planned changes of a repository, except those that await confirmation. It handles attached tags,
+// such as cosign signatures, last. That way they are deleted together with their image, and an undelete restores
+// both.
 func (f *Follower) apply(ctx context.Context, r *repository) (err error) {
 	isAttached := func(c *change) int { return min(1, len(images.AttachedTo(c.local.Name))) }
 	slices.SortStableFunc(r.changes, func(a, b *change) int { return isAttached(a) - isAttached(b) })
@@ -78,7 +83,9 @@ func (f *Follower) apply(ctx context.Context, r *repository) (err error) {
 		var failed error
 		switch {
 		case c.held || c.to.Digest == "" && !f.opt.Deletions:
-			return false // a lost tag stays planned, or the guard would forget its confirmation
+			// Keep the change in the plan. This includes a confirmed change for a tag that the source has lost,
+			// because Follower.admit would otherwise forget the confirmation.
+			return false
 		case c.to.Digest != "":
 			failed = f.setTag(ctx, r, c)
 		default:
@@ -92,7 +99,7 @@ func (f *Follower) apply(ctx context.Context, r *repository) (err error) {
 	return err
 }
 
-// setTag points a tag to an image that has been copied, unless the tag has changed meanwhile.
+// setTag points a tag to an image that has been copied, unless the local tag has changed since it was read.
 func (f *Follower) setTag(ctx context.Context, r *repository, c *change) error {
 	m, err := f.store.Manifest(ctx, r.name, c.to.Digest)
 	if err != nil {
@@ -111,8 +118,8 @@ func (f *Follower) setTag(ctx context.Context, r *repository, c *change) error {
 	return err
 }
 
-// deleteTag deletes a tag if the source responds with MANIFEST_UNKNOWN for it. It also deletes
-// the image if the source has done so, and nothing here refers to it.
+// deleteTag deletes a local tag, provided that the source responds with MANIFEST_UNKNOWN for that tag. It also
+// deletes the tag's image if the source has deleted the image and nothing in this registry refers to it.
 func (f *Follower) deleteTag(ctx context.Context, r *repository, c *change) error {
 	if deleted, err := f.source.isDeleted(ctx, r.offered.Name, c.local.Name); err != nil || !deleted {
 		return cmp.Or(err, errors.New("the source does not list it, but still serves it"))

@@ -21,8 +21,8 @@ import (
 
 const (
 	maxConcurrentTags = 4
-	// searchInterval is how often a source without the extension is asked for new referrers
-	// of every image. Images that arrived within that time are checked in every pass.
+	// searchInterval is how often the follower asks for new referrers of every image, if the source lacks the
+	// extension endpoints (see type source). Images that arrived within this interval are checked in every pass.
 	searchInterval = time.Hour
 	// maxRetryDelay limits the backoff for an image that the source cannot deliver.
 	maxRetryDelay = 15 * time.Minute
@@ -30,25 +30,25 @@ const (
 
 // result is the outcome of the last comparison of a repository.
 type result struct {
-	replaced bool                        // the source has a new registry ID, and the local tags do not match it yet
-	tags     int                         // the selected tags that exist locally
-	arrived  []time.Time                 // when those tags first appeared that are newer than guardWindow
+	replaced bool                        // the source has a new registry ID, and local tags do not match it yet
+	tags     int                         // the number of selected tags that exist locally
+	arrived  []time.Time                 // arrival times of the local tags that are newer than guardWindow
 	copying  map[digest.Digest]*download // images that are being copied
-	paused   []string                    // tags that were changed locally
+	paused   []string                    // tags that were changed locally, and so are not overwritten
 	kept     map[string]bool             // local tags that the source has deleted, or that are not selected
 	changes  []*change                   // moves and deletions that were not applied yet
 	failed   map[digest.Digest]failure   // images that could not be copied
 	err      error                       // the first error
 }
 
-// failure is an image that the source could not deliver. The delay until the next attempt
-// doubles, so that a large, damaged layer is not downloaded in every pass.
+// failure records that the source could not deliver an image. The delay until the next attempt doubles after each
+// failure, so that a large, damaged layer is not downloaded in every pass.
 type failure struct {
 	first, last time.Time
 	err         error
 }
 
-// comparison is the comparison of one repository in progress.
+// comparison holds the state of a running comparison of one repository with the source.
 type comparison struct {
 	*Follower
 	r      *repository
@@ -57,7 +57,7 @@ type comparison struct {
 	search bool                       // look for new referrers of all images
 	listed map[string]images.TagState // the source's tags
 	pushed map[string]time.Time       // when the local tags were pushed to the source
-	synced map[string]func() error    // syncs a tag on the first call
+	synced map[string]func() error    // for each attached tag, a function that syncs it at most once
 
 	mu sync.Mutex
 	result
@@ -81,7 +81,7 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 	}
 	inventory, err := f.source.inventory(ctx, r.offered.Name)
 	if err != nil {
-		r.changes = nil // a repository that cannot be listed loses no tags
+		r.changes = nil // do not delete any tags if the repository cannot be listed
 		if !errors.Is(err, images.ErrNameUnknown) {
 			return err
 		} else if r.followed.Load() {
@@ -92,9 +92,10 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 		return nil
 	}
 	if !r.followed.Load() && !slices.ContainsFunc(inventory.Tags, func(t images.TagState) bool { return matches(f.opt.Tags, t.Name) }) {
-		return nil // a claim is permanent, so it needs something to copy
+		return nil // do not claim a repository with nothing to copy, because a claim is permanent
 	}
-	// The owner keeps a replaced source's ID in the last place, so that a restart still holds its changes.
+	// If the source has a new registry ID, keep the old ID as the last entry of the stored Owner.Via. A restarted
+	// follower then still notices the replacement, and still holds the changes back for confirmation.
 	via := r.offered.Via
 	replaced := r.followed.Load() && len(via) > 0 && len(owner.Via) > 0 && via[len(via)-1] != owner.Via[len(owner.Via)-1]
 	if replaced {
@@ -108,7 +109,8 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 		result: result{replaced: replaced, kept: make(map[string]bool), failed: make(map[digest.Digest]failure), copying: make(map[digest.Digest]*download)},
 	}
 	err = c.run(ctx, inventory, start)
-	// A tag that the source has lost stays planned after its confirmation, if deletions are not followed.
+	// The local tags match the replaced source if the only remaining changes are confirmed ones for tags that the
+	// source has lost. Such changes stay in the plan if deletions are not followed.
 	matched := replaced && err == nil && slices.EqualFunc(c.changes, r.changes, func(now, before *change) bool {
 		return before.confirmed && now.local.Name == before.local.Name && now.to.Digest == "" && !f.opt.Deletions
 	})
@@ -124,7 +126,8 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 	return f.claim(ctx, r, &owner, r.offered.Via, start)
 }
 
-// checkFollowable returns an error if a repository has another writer.
+// checkFollowable returns an error if a repository cannot follow this source, for example because it has local
+// images, belongs to the mirror, or follows another source.
 func (f *Follower) checkFollowable(ctx context.Context, r *repository, owner *images.Owner) error {
 	switch err := images.CheckRepository(r.name); {
 	case err != nil:
@@ -145,8 +148,9 @@ func (f *Follower) checkFollowable(ctx context.Context, r *repository, owner *im
 	return err
 }
 
-// claim makes the follower the owner of a repository, or updates the source's details. start
-// precedes the check for local images, so that a push that the check has missed pauses its tag.
+// claim records that a repository follows this source (see images.Owner), or updates the source's details in that
+// record. The parameter start must be a time before the check for local images. A push that the check has missed
+// then counts as a local change, so the follower does not overwrite its tag.
 func (f *Follower) claim(ctx context.Context, r *repository, owner *images.Owner, via []string, start time.Time) (err error) {
 	if r.followed.Load() && owner.URL == f.opt.Client.URL && (via == nil || slices.Equal(owner.Via, via)) {
 		return nil
@@ -169,8 +173,8 @@ func (f *Follower) assign(owner *images.Owner, offered images.RepositorySummary)
 	owner.Source, owner.URL, owner.Repository, owner.Via, owner.Promoted = f.opt.Name, f.opt.Client.URL, offered.Name, offered.Via, false
 }
 
-// run syncs the ordinary tags, and then the attachments of the images that are here. It
-// continues after an error, and returns the first.
+// run syncs the ordinary tags, and then the attached tags and referrers of the images that exist locally. It
+// continues after an error, and returns the first error.
 func (c *comparison) run(ctx context.Context, inventory images.Inventory, start time.Time) error {
 	local, err := c.readLocal(ctx, inventory, start)
 	if err != nil {
@@ -209,8 +213,8 @@ func (c *comparison) run(ctx context.Context, inventory images.Inventory, start 
 	return err
 }
 
-// runAll runs steps concurrently, and returns the error of the first in the list that fails.
-// It skips the remaining steps once the source is unavailable.
+// runAll runs steps concurrently. If steps fail, it returns the error of the failed step that comes first in the
+// list. It skips the remaining steps once the source is unavailable.
 func runAll(steps []func() error) error {
 	errs := make([]error, len(steps))
 	g, unavailable := errgroup.WithContext(context.Background())
@@ -229,13 +233,14 @@ func runAll(steps []func() error) error {
 	return cmp.Or(g.Wait(), cmp.Or(errs...))
 }
 
-// readLocal returns the local state of all selected tags that either side has.
+// readLocal returns the local state of all selected tags that exist locally or at the source.
 func (c *comparison) readLocal(ctx context.Context, inventory images.Inventory, start time.Time) ([]*db.Tag, error) {
 	c.listed, c.pushed = make(map[string]images.TagState), make(map[string]time.Time)
 	var names []string
 	for i, t := range inventory.Tags {
 		if _, seen := c.listed[t.Name]; !seen && images.CheckTag(t.Name) == nil {
-			// If the source does not reveal when tags were pushed, their order in the list decides.
+			// If the source does not reveal when tags were pushed, assume that they were pushed in the order of the
+			// list.
 			t.Changed = cmp.Or(t.Changed, start.Add(time.Duration(i)))
 			names, c.listed[t.Name] = append(names, t.Name), t
 		}
@@ -260,18 +265,19 @@ func (c *comparison) readLocal(ctx context.Context, inventory images.Inventory, 
 	return c.store.ReadTags(ctx, c.r.name, names)
 }
 
-// record changes the result.
+// record calls the given function, which modifies the result, with c.mu held.
 func (c *comparison) record(change func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	change()
 }
 
-// syncTag creates a tag, or plans its change. local was read before the source is asked.
+// syncTag creates a tag that is new at the source, or plans the move or deletion of an existing tag. The caller must
+// have read the local tag before syncTag queries the source.
 func (c *comparison) syncTag(ctx context.Context, local *db.Tag) error {
 	name := local.Name
 	listed, isListed := c.listed[name]
-	needed := false // the tag is attached to an image that is here
+	needed := false // whether the tag is attached to an image that exists locally
 	if subject := images.AttachedTo(name); subject != "" {
 		manifests, err := manifestsOf(ctx, c.store, c.r.name)
 		if err != nil {
@@ -348,13 +354,14 @@ func (c *comparison) count(arrived time.Time) {
 	}
 }
 
-// changedLocally reports whether the last change of a tag was not the follower's.
+// changedLocally reports whether someone other than the follower has changed a tag since following began or was last
+// resumed.
 func (c *comparison) changedLocally(t *db.Tag) bool {
 	return t.By != c.actor && t.Set.After(c.owner.Since)
 }
 
-// wasRemoved reports whether local retention or a purge has deleted this version of the
-// source's tag, which must then not be fetched again.
+// wasRemoved reports whether this version of the source's tag was deleted locally, by a retention rule or a purge.
+// Such a version must not be fetched again.
 func (c *comparison) wasRemoved(local *db.Tag, remote images.TagState) bool {
 	if local.Digest != "" || len(local.History) == 0 || remote.Digest == "" || local.History[0].Digest != remote.Digest {
 		return false
@@ -380,7 +387,7 @@ func (c *comparison) copyWithAttachedTags(ctx context.Context, tag string, d dig
 	return err
 }
 
-// syncReferrer copies a referrer if its subject is here.
+// syncReferrer copies a referrer if its subject exists locally.
 func (c *comparison) syncReferrer(ctx context.Context, referrer, subject digest.Digest) error {
 	if err := errors.Join(images.CheckDigest(referrer), images.CheckDigest(subject)); err != nil {
 		return err
@@ -389,7 +396,8 @@ func (c *comparison) syncReferrer(ctx context.Context, referrer, subject digest.
 	if err != nil || !manifests.Has(db.PackDigest(subject)) {
 		return err
 	}
-	// Read the record, because a crash can leave a list entry without one.
+	// Read the referrer's record instead of checking the list of manifests, because a crash can leave a list entry
+	// that has no record.
 	if _, err := c.store.Manifest(ctx, c.r.name, referrer); !errors.Is(err, images.ErrManifestUnknown) {
 		return err
 	}

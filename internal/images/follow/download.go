@@ -9,7 +9,8 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// Limits on the images that are copied at once, including those from earlier passes.
+// These constants limit the number of images that are copied concurrently, including the downloads that earlier
+// passes started.
 const (
 	maxRepositoryDownloads = 2 * maxConcurrentTags
 	maxDownloads           = 2 * maxConcurrentRepositories * maxRepositoryDownloads
@@ -17,9 +18,9 @@ const (
 
 var errCopying = errors.New("the image is still being copied")
 
-// download is the copy of an image, which can outlast a pass.
+// download is a background job that copies an image. It can outlast the pass that started it.
 type download struct {
-	deadline time.Time // no pass waits for it beyond this time
+	deadline time.Time // no pass waits for the download beyond this time
 	cancel   context.CancelFunc
 	done     chan struct{}
 	err      error // valid once done is closed
@@ -49,7 +50,8 @@ func (c *comparison) download(ctx context.Context, image digest.Digest) error {
 	}
 }
 
-// startDownload returns the download of an image, or nil if too many others are running.
+// startDownload returns the download of an image, and starts it if necessary. It returns nil if too many other
+// downloads are running.
 func (c *comparison) startDownload(ctx context.Context, image digest.Digest) *download {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -72,7 +74,7 @@ func (c *comparison) startDownload(ctx context.Context, image digest.Digest) *do
 	return d
 }
 
-// setResult replaces the result of a repository, and stops the downloads that it no longer needs.
+// setResult replaces the result of a repository, and stops the downloads that are not part of the new result.
 func (r *repository) setResult(compared time.Time, next result) {
 	for image, d := range r.copying {
 		if next.copying[image] != d {

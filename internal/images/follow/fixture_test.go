@@ -51,7 +51,7 @@ type site struct {
 	clock    *clock
 	disk     *imagestest.MemStore
 	url      string
-	plain    bool // it lacks the extension endpoints, like other registries
+	plain    bool // the registry lacks the extension endpoints, as other products do
 	handler  atomic.Pointer[api.Handler]
 	before   atomic.Pointer[middleware]
 	requests atomic.Int64
@@ -75,7 +75,7 @@ func newSite(t *testing.T, c *clock, plain bool) *site {
 
 func (s *site) intercept(m middleware) { s.before.Store(&m) }
 
-// mount restarts the registry on a disk.
+// mount restarts the registry with the given disk as its storage.
 func (s *site) mount(disk *imagestest.MemStore) {
 	s.disk = disk
 	s.restart(disk, api.Options{})
@@ -137,7 +137,7 @@ func (s *site) has(repository string, d digest.Digest) bool {
 	return err == nil
 }
 
-// follow returns a follower of the source "hq", which follows deletions.
+// follow returns a follower of the source, which it names "hq". The follower also replicates deletions.
 func (s *site) follow(source *site, change ...func(*follow.Options)) *follow.Follower {
 	return newFollower(s.t, s.Store, source.url, change...)
 }
@@ -154,7 +154,8 @@ func newFollower(t testing.TB, s *images.Store, url string, change ...func(*foll
 	return f
 }
 
-// eachSource runs a test with a source of ours, and with one that only has the standard API.
+// eachSource runs a test twice: with a source that has the extension endpoints, and with a source that has only the
+// standard API.
 func eachSource(t *testing.T, test func(t *testing.T, source, local *site)) {
 	t.Parallel()
 	for name, plain := range map[string]bool{"ours": false, "plain": true} {
@@ -172,7 +173,7 @@ func twoSites(t *testing.T) (source, local *site) {
 	return newSite(t, c, false), newSite(t, c, false)
 }
 
-// pass runs a pass that must have no errors and hold no changes.
+// pass runs a pass, and requires that it has no errors and holds back no changes.
 func pass(t testing.TB, f *follow.Follower) follow.Status {
 	t.Helper()
 	s := f.Pass(t.Context())
@@ -195,5 +196,5 @@ func (d interceptedDisk) Write(ctx context.Context, group uint32, key string, w 
 	return d.write(key, func() error { return d.MemStore.Write(context.WithoutCancel(ctx), group, key, w) })
 }
 
-// tagOf returns the REPOSITORY:TAG that a key stores, if any.
+// tagOf returns the REPOSITORY:TAG that a storage key belongs to. It returns false for other keys.
 func tagOf(key string) (string, bool) { return strings.CutPrefix(key, "tag:") }

@@ -83,7 +83,7 @@ func TestFollowedRepositoryHasOneWriter(t *testing.T) {
 	require.Contains(t, told(second.Pass(ctx)), `it already follows app of the source "hq"`)
 }
 
-// A source that knows the digest of a private layer must not make it readable elsewhere.
+// A source that knows the digest of a private layer must not make that layer readable elsewhere.
 func TestPrivateLayersAreNotMounted(t *testing.T) {
 	source, local := twoSites(t)
 	secret := imagestest.PutBlob(t, local.Store, "private", []byte("secret"))
@@ -155,11 +155,12 @@ func TestUnusualChangesNeedConfirmation(t *testing.T) {
 		}
 		source.pushMany("app", 4)
 		pass(t, local.follow(source))
-		local.clock.advance(25 * time.Hour) // these moves no longer count
+		local.clock.advance(25 * time.Hour) // these moves no longer count towards the limit
 		deleteTags(24, 32)
 		pass(t, local.follow(source))
 
-		// The count survives a restart, and new tags neither wait nor dilute the share.
+		// The count of recent changes survives a restart. New tags need no confirmation, and do not raise the limit
+		// on changes.
 		local.clock.advance(23 * time.Hour)
 		f := local.follow(source)
 		before := local.tags()
@@ -240,7 +241,8 @@ func TestSourceThatLosesDataDamagesNothing(t *testing.T) {
 	}
 }
 
-// Our registries reveal when tags changed, so even a single step back is noticed.
+// A source that runs this program reveals when its tags changed, so the follower notices even a single tag that goes
+// back to an older image.
 func TestRegressionNeedsConfirmation(t *testing.T) {
 	source, local := twoSites(t)
 	ctx := t.Context()
@@ -350,8 +352,8 @@ func TestFailoverAndFailback(t *testing.T) {
 	require.Equal(t, moved.Digest, first.tags()["app:v0"])
 }
 
-// The source lists a tag before it writes it, so the tag can appear without a change of the
-// fingerprint.
+// The source adds a tag to its tag list before it writes the tag's record. The tag can therefore appear later
+// without a change of the repository's fingerprint.
 func TestLateWriteArrivesAndIdlePassIsCheap(t *testing.T) {
 	source, local := twoSites(t)
 	for i := range 30 {
@@ -375,7 +377,9 @@ func TestLateWriteArrivesAndIdlePassIsCheap(t *testing.T) {
 		local.clock.advance(time.Minute)
 	}
 	require.Equal(t, source.tags(), local.tags())
-	for idle, want := range []int64{1, 1 + 4} { // the summary, and later the safety net
+	// An idle pass requests only the summary, which lists the repositories and their fingerprints. A day later, a
+	// pass also compares the overdue repositories (see maxOverdue).
+	for idle, want := range []int64{1, 1 + 4} {
 		local.clock.advance(time.Duration(idle) * 25 * time.Hour)
 		source.requests.Store(0)
 		pass(t, f)
@@ -383,7 +387,8 @@ func TestLateWriteArrivesAndIdlePassIsCheap(t *testing.T) {
 	}
 }
 
-// If a token server decides who may pull, the summary must not reveal when repositories change.
+// If a token server decides who may pull, the list of repositories for followers (the summary) must not reveal when
+// repositories change.
 func TestSummaryWithoutFingerprints(t *testing.T) {
 	source, local := twoSites(t)
 	source.restart(source.disk, api.Options{PullsUnknown: true})
@@ -414,7 +419,7 @@ func TestPausedFollowerDoesNotMoveTagBackward(t *testing.T) {
 				f.Pass(t.Context())
 				_, _ = source.PutManifest(t.Context(), "app", images.PutManifest{Content: a.Content, Tags: []string{"latest"}})
 				f.Pass(t.Context())
-				local.confirm() // a plain source's rollback is held
+				local.confirm() // a rollback at a source without the extension needs confirmation
 				f.Pass(t.Context())
 			}
 			registry.ServeHTTP(w, r)

@@ -24,28 +24,29 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Options describe a source and how to follow it. The functions may be nil.
+// Options describe a source and how to follow it. The fields that are functions may be nil.
 type Options struct {
 	Name   string // identifies the source in stored data
 	Client mirror.ClientOptions
-	// Repositories and Tags select names at the source. Default: all.
+	// Repositories and Tags select what is followed, by the names at the source. By default, everything is selected.
 	Repositories, Tags policy.Patterns
 	Into               string        // the prefix of the local names
-	Interval           time.Duration // between the starts of two passes
+	Interval           time.Duration // the time between the starts of two passes
 	Rate               int64         // bytes per second; 0 means no limit
 	Deletions          bool          // delete tags that the source has deleted
-	// MaxChanged is the percentage of the tags that may be moved or deleted within a day
-	// without confirmation.
+	// MaxChanged is the percentage of tags that the follower may move or delete within a day before an operator must
+	// confirm the changes.
 	MaxChanged int
-	// Exclusive means that no other process serves the storage, so a lease that was left
-	// behind by a crash need not expire first.
+	// Exclusive means that no other process serves the storage, so the follower can take over a lease that a crash
+	// left behind, without waiting for the lease to expire.
 	Exclusive bool
 
 	// Mirrored reports whether a local name belongs to the pull-through cache.
 	Mirrored func(repository string) bool
-	// Public reports whether a repository needs a login at the source, but none here.
+	// Public reports whether a repository needs a login at the source, but can be pulled from this registry without
+	// a login.
 	Public func(repository string) bool
-	// Changed is called after a tag was set, or deleted if d is "".
+	// Changed is called after the follower has set or deleted a tag. For a deletion, d is "".
 	Changed func(repository, tag string, d digest.Digest)
 	Logger  *slog.Logger
 }
@@ -56,12 +57,12 @@ type Follower struct {
 	store  *images.Store
 	source *source
 	copier *transfer.Copier
-	actor  string // the user in tag histories
+	actor  string // the user name under which the follower appears in tag histories
 
-	// repositories is keyed by local name. It changes only at the start of a pass, and under mu,
-	// because downloads read it.
+	// repositories is keyed by local name. The map changes only at the start of a pass. Changes require mu, because
+	// background downloads read the map.
 	repositories map[string]*repository
-	downloads    atomic.Int64 // the number that are running
+	downloads    atomic.Int64 // the number of running downloads
 
 	mu     sync.Mutex
 	status Status
@@ -80,8 +81,8 @@ func New(store *images.Store, opt Options) (*Follower, error) {
 	return f, nil
 }
 
-// owns reports whether a repository follows this source. Blobs are mounted only from these, so
-// that a source cannot expose a private layer by naming its digest.
+// owns reports whether a repository follows this source. Blobs are mounted only from such repositories, so that a
+// source cannot expose a private layer by naming its digest.
 func (f *Follower) owns(repository string) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -94,7 +95,8 @@ func (f *Follower) Close() { f.source.Close() }
 
 func (f *Follower) now() time.Time { return f.store.DB().Options().Now() }
 
-// Status returns the last known status without I/O, also if another process follows.
+// Status returns the last known status, without any I/O. It also works if another process has the lease and follows
+// the source.
 func (f *Follower) Status() Status {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -109,10 +111,10 @@ const (
 // errLeaseHeld means that another process follows the source.
 var errLeaseHeld = errors.New("another process has the lease")
 
-// lease is the state of one process in the election of the follower.
+// lease is one process's view of the lease that determines which process follows the source.
 type lease struct {
 	holder string           // identifies this process
-	seen   format.Timestamp // the version of the record that was last read
+	seen   format.Timestamp // the version of the lease's record that was last read
 	since  time.Time        // when that version was first read, by the monotonic clock
 }
 
@@ -120,7 +122,7 @@ type lease struct {
 func (f *Follower) Run(ctx context.Context) {
 	l := &lease{holder: rand.Text()}
 	passed := make(chan struct{}, 1)
-	var stop func() // nil unless this process follows
+	var stop func() // nil unless this process is following the source
 	for ctx.Err() == nil {
 		switch err := f.renew(ctx, l, l.holder); {
 		case err == nil && stop == nil:
@@ -143,14 +145,14 @@ func (f *Follower) Run(ctx context.Context) {
 		stop()
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 		defer cancel()
-		_ = f.renew(ctx, l, "") // otherwise the lease expires
+		_ = f.renew(ctx, l, "") // release the lease; if this fails, the lease expires
 	}
 }
 
-// startPasses runs passes in the background, and signals the end of each.
+// startPasses runs passes in the background, and signals the end of each pass.
 func (f *Follower) startPasses(ctx context.Context, passed chan<- struct{}) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	clear(f.repositories) // another process may have followed meanwhile
+	clear(f.repositories) // another process may have followed the source in the meantime
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for ctx.Err() == nil {
@@ -169,10 +171,11 @@ func (f *Follower) startPasses(ctx context.Context, passed chan<- struct{}) (sto
 	return func() { cancel(); wg.Wait() }
 }
 
-// renew takes or renews the lease for holder, or releases it if holder is "". The lease's
-// record also publishes the status.
+// renew takes or renews the lease for the given holder. If the holder is "", it releases the lease. The lease's
+// record also contains the status, so that other processes can read it.
 func (f *Follower) renew(ctx context.Context, l *lease, holder string) error {
-	ctx, cancel := context.WithTimeout(kv.UseReserve(ctx), renewInterval) // a full disk must be reported
+	// Use the disk's reserve, so that the status can be stored even if it has to report a full disk.
+	ctx, cancel := context.WithTimeout(kv.UseReserve(ctx), renewInterval)
 	defer cancel()
 	stored, rec, err := readStatus(ctx, f.store, f.opt.Name)
 	if err != nil {
@@ -187,13 +190,14 @@ func (f *Follower) renew(ctx context.Context, l *lease, holder string) error {
 	}
 	status := f.status
 	f.mu.Unlock()
-	// The second clock expires a lease whose holder had a clock that was far ahead.
+	// The second condition uses this process's monotonic clock. It lets the lease expire even if the holder's clock
+	// was far ahead when the holder last renewed the lease.
 	expired := f.now().Sub(stored.Renewed) > leaseDuration || time.Since(l.since) > leaseDuration
 	if stored.Holder != l.holder && stored.Holder != "" && !expired && !f.opt.Exclusive {
 		return errLeaseHeld
 	}
 	settings := digest.FromString(fmt.Sprint(f.opt.Client.URL, f.opt.Repositories, f.opt.Tags, f.opt.Into, f.opt.Deletions))
-	if rec != nil && stored.Settings != settings { // the earlier passes checked something else
+	if rec != nil && stored.Settings != settings { // the stored status is for other settings, so discard it
 		status = Status{Name: f.opt.Name, Started: f.now()}
 		f.mu.Lock()
 		f.status = status

@@ -12,24 +12,24 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// The guard keeps a list with an entry for each moved or deleted tag, so that it survives a
-// restart. An entry's name is REPOSITORY:TAG, its value is the new digest, and its size is one
-// of these states.
+// The guard holds back unusual moves and deletions of tags until an operator confirms them. It stores its decisions
+// in a list, with an entry for each moved or deleted tag, so that they survive a restart. An entry's name is
+// REPOSITORY:TAG, and its value is the new digest. Its Size field holds one of the following states.
 const (
-	admitted         = iota // counts towards the limit for guardWindow
-	heldByLimit             // holds all other changes too
-	heldAsSuspicious        // holds only this change
+	admitted         = iota // the change was allowed; it counts towards the limit for guardWindow
+	heldByLimit             // the change exceeded the limit, so all other changes are held back too
+	heldAsSuspicious        // only this change is held back; see change.suspicion
 	confirmed
 )
 
 const (
 	guardWindow = 24 * time.Hour
-	// minLimit is the number of changes that is never unusual, however few tags there are.
+	// minLimit is the number of changes that the guard's limit always allows, however few tags there are.
 	minLimit = 5
 )
 
-// admit decides which of the planned changes are held, and records the decisions before any
-// change is applied.
+// admit decides which of the planned changes may be applied, and which are held back until an operator confirms
+// them. It stores these decisions before any change is applied.
 func (f *Follower) admit(ctx context.Context, all []*repository) error {
 	records := f.store.DB().Records()
 	list, err := records.List(ctx, db.FollowChangesList(f.opt.Name))
@@ -53,11 +53,11 @@ func (f *Follower) admit(ctx context.Context, all []*repository) error {
 		switch c := planned[e.Name]; {
 		case e.Size == admitted && f.now().Sub(e.Timestamp.Time()) < guardWindow:
 			if counted[e.Name] = true; len(e.Value) == 0 && c == nil {
-				tags++ // the share refers to the tags before their deletion
+				tags++ // the limit is a percentage of the tags before any were deleted
 			}
 		case c == nil:
 			updates = append(updates, format.Drop(e.Name, ts))
-		case string(e.Value) != string(c.to.Digest): // the decision was about another change
+		case string(e.Value) != string(c.to.Digest): // the stored decision was about another change of this tag
 		case e.Size == heldByLimit:
 			stopped = true
 		case e.Size == confirmed:
@@ -87,8 +87,9 @@ func (f *Follower) admit(ctx context.Context, all []*repository) error {
 	return appendChanges(ctx, records, f.opt.Name, updates)
 }
 
-// newTags counts the tags that have arrived within guardWindow, except in the first copy. They do
-// not raise the limit, or a source could add tags in order to delete all others.
+// newTags counts the tags that have arrived within guardWindow, except for those of the initial copy of the source.
+// Such new tags do not raise the limit on changes. Otherwise, a source could add many tags in order to be allowed to
+// delete all other tags.
 func (f *Follower) newTags(all []*repository) (n int) {
 	copied, now := f.Status().FirstCopied, f.now()
 	for _, r := range all {
@@ -101,9 +102,9 @@ func (f *Follower) newTags(all []*repository) (n int) {
 	return n
 }
 
-// Confirm allows the follower to apply the changes that it holds, and restarts the count of
-// changes. It returns the affected tags as REPOSITORY:TAG. If the source changes one of them
-// again before it is applied, that needs a new confirmation.
+// Confirm allows the follower to apply the changes that it is holding back, and resets the count of recent changes.
+// It returns the affected tags as REPOSITORY:TAG. If the source changes one of these tags again before the follower
+// has applied the confirmed change, a new confirmation is needed.
 func Confirm(ctx context.Context, s *images.Store, source string, dryRun bool) (tags []string, err error) {
 	records := s.DB().Records()
 	list, err := records.List(ctx, db.FollowChangesList(source))

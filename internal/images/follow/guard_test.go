@@ -19,7 +19,7 @@ func (s *site) confirm() []string {
 	return tags
 }
 
-// A restore from an export pushes old images again, so their times do not reveal it.
+// Restoring a source from an export pushes old images again, so the push times do not reveal the restore.
 func TestRestoreFromExportIsHeld(t *testing.T) {
 	eachSource(t, func(t *testing.T, source, local *site) {
 		f, seed := local.follow(source), lastSeed.Add(1)
@@ -44,7 +44,7 @@ func TestRestoreFromExportIsHeld(t *testing.T) {
 	})
 }
 
-// The follower sees a new source while an import is still filling it.
+// The follower sees a new source while an import is still filling that source.
 func TestUnfinishedRestoreIsHeld(t *testing.T) {
 	source, local := twoSites(t)
 	f := local.follow(source, func(o *follow.Options) { o.Deletions = false })
@@ -100,7 +100,7 @@ func TestNewTagsDoNotRaiseLimit(t *testing.T) {
 		pass(t, f)
 		source.pushMany("b", 8)
 		source.pushMany("a", 7)
-		pass(t, f) // the tags of the first copy count at once
+		pass(t, f) // the tags of the initial copy raise the limit immediately
 		source.push("a", "v7")
 		require.Equal(t, 1, f.Pass(t.Context()).Held)
 	})

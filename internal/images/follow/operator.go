@@ -18,20 +18,20 @@ type Selection struct {
 	DryRun       bool
 }
 
-// Promote is the failover: it turns repositories that follow a source into ordinary ones. It
-// does not contact the source.
+// Promote performs a failover: it turns repositories that follow a source into ordinary repositories, which accept
+// pushes. It does not contact the source.
 func Promote(ctx context.Context, s *images.Store, source string, selected Selection) ([]string, error) {
 	return selected.updateFollowed(ctx, s, source, func(o *images.Owner) { o.Promoted = true })
 }
 
-// Resume lets the follower overwrite the tags that were changed locally until now.
+// Resume lets the follower overwrite all tags that have been changed locally up to this moment.
 func Resume(ctx context.Context, s *images.Store, source string, selected Selection) ([]string, error) {
 	return selected.updateFollowed(ctx, s, source, func(o *images.Owner) { o.Since = s.DB().Records().Now().Time() })
 }
 
-// Failback makes repositories follow the source although they have local images or were
-// promoted. It changes only those that the source offers, which excludes the ones that the
-// source still follows from this registry.
+// Failback makes repositories follow the source even if they have local images or were promoted. It changes only the
+// repositories that the source offers. The source does not offer the repositories that it is itself still following
+// from this registry.
 func (f *Follower) Failback(ctx context.Context, selected Selection) ([]string, error) {
 	offered, err := f.offered(ctx)
 	if err != nil {
@@ -62,7 +62,8 @@ func (selected Selection) updateFollowed(ctx context.Context, s *images.Store, s
 	})
 }
 
-// update stores the owners of those selected repositories for which change returns true.
+// update calls the given function with the owner record of each selected repository. If the function returns true,
+// update stores the modified record.
 func (selected Selection) update(ctx context.Context, s *images.Store, names []string, change func(string, *images.Owner) bool) (changed []string, err error) {
 	for _, name := range names {
 		if !matches(selected.Repositories, name) {
@@ -85,8 +86,9 @@ func (selected Selection) update(ctx context.Context, s *images.Store, names []s
 	return changed, nil
 }
 
-// setOwner lists the repository first, so that Promote finds it even after a crash, and again
-// afterwards, so that the follower reads the new owner.
+// setOwner stores the owner record of a repository. Before that, it adds the repository to db.FollowedList, so that
+// Promote finds the repository even after a crash. Afterwards, it updates that list entry, so that the follower
+// reads the new owner record.
 func setOwner(ctx context.Context, s *images.Store, repository string, owner images.Owner) error {
 	if _, err := s.Recheck(ctx, repository); err != nil {
 		return err

@@ -22,27 +22,28 @@ import (
 )
 
 const (
-	// recheckWindow is how long a repository is rechecked after its fingerprint has changed.
-	// The source lists a tag before it writes it, and that write can arrive an hour late.
+	// recheckWindow is how long a repository keeps being compared after its fingerprint has changed. The source adds
+	// a tag to its list, which changes the fingerprint, before it writes the tag's record. That write can arrive up
+	// to an hour later.
 	recheckWindow = 70 * time.Minute
-	// As a safety net, each pass compares up to maxOverdue repositories that were not
-	// compared for overdueAfter, although their fingerprints are unchanged.
+	// As a safety net, each pass also compares up to maxOverdue repositories whose fingerprints are unchanged, but
+	// whose last comparison is older than overdueAfter.
 	overdueAfter = 24 * time.Hour
 	maxOverdue   = 4
 
 	maxConcurrentRepositories = 8
 )
 
-// repository is the follower's memory of a repository. It only saves work: after a restart,
-// every repository is compared once.
+// repository holds what the follower knows about a repository. This state is kept only in memory, because it merely
+// saves work: after a restart, every repository is compared once.
 type repository struct {
 	name     string                   // the local name
-	offered  images.RepositorySummary // the source's last summary
-	followed atomic.Bool              // the follower is its owner
-	promoted bool                     // it followed this source until a failover
-	recheck  format.Timestamp         // its last seen entry in db.FollowedList
+	offered  images.RepositorySummary // the source's latest description of the repository
+	followed atomic.Bool              // the repository follows this source; see images.Owner
+	promoted bool                     // the repository followed this source until a failover
+	recheck  format.Timestamp         // the version of its db.FollowedList entry that was last seen
 	changed  time.Time                // when the fingerprint last changed
-	compared time.Time                // when the last comparison began; zero to force the next
+	compared time.Time                // when the last comparison began; zero forces a comparison
 	searched time.Time                // when all images were last checked for new referrers
 	result
 }
@@ -52,8 +53,8 @@ func (r *repository) noteOwner(owner *images.Owner, source string) {
 	r.promoted = owner.Promoted && owner.Source == source
 }
 
-// isDue reports whether a repository must be compared. Rechecks follow a change at doubling
-// intervals, and the last one is at the end of recheckWindow.
+// isDue reports whether a repository must be compared. After the fingerprint has changed, the repository is compared
+// again at doubling intervals. The last of these comparisons is at the end of recheckWindow.
 func (r *repository) isDue(now time.Time) bool {
 	if r.compared.IsZero() || r.offered.Fingerprint == "" || r.err != nil || r.replaced {
 		return true
@@ -64,8 +65,8 @@ func (r *repository) isDue(now time.Time) bool {
 
 var errVanished = errors.New(`the source no longer offers it, or it is no longer selected; nothing was deleted; "follow promote" makes it an ordinary repository`)
 
-// Pass compares the repositories that may have changed, applies the differences, and returns
-// the new status. Run calls it; calls must not overlap.
+// Pass compares the repositories that may have changed, applies the differences, and returns the new status. The
+// method Run calls Pass periodically. Calls of Pass must not overlap.
 func (f *Follower) Pass(ctx context.Context) Status {
 	start := f.now()
 	report, err := f.pass(ctx, start)
@@ -137,8 +138,8 @@ func (f *Follower) pass(ctx context.Context, start time.Time) (report Report, er
 	return report, nil
 }
 
-// each calls work for several repositories at a time, and records the errors. It stops early
-// only if the source is unavailable.
+// each calls the given function for several repositories at a time, and records each error in its repository. It
+// stops early only if the source is unavailable.
 func (f *Follower) each(ctx context.Context, list []*repository, work func(context.Context, *repository) error) error {
 	g, running := errgroup.WithContext(ctx)
 	g.SetLimit(maxConcurrentRepositories)
@@ -176,8 +177,8 @@ func (f *Follower) offered(ctx context.Context) (map[string]images.RepositorySum
 	return offered, err
 }
 
-// plan updates the follower's memory, and returns the repositories to compare, the most
-// recently changed first.
+// plan updates f.repositories from the source's list, and returns the repositories to compare, the most recently
+// changed first.
 func (f *Follower) plan(ctx context.Context, offered map[string]images.RepositorySummary, now time.Time) (due []*repository, err error) {
 	if err := f.readOwners(ctx); err != nil {
 		return nil, err
@@ -224,8 +225,8 @@ func (f *Follower) repository(name string) *repository {
 	return f.repositories[name]
 }
 
-// readOwners reads the owners of the repositories that an operator has changed since the
-// last pass, or of all followed repositories in the first pass.
+// readOwners reads the owner records (images.Owner) of the repositories that an operator has changed since the last
+// pass. In the first pass, it reads the records of all followed repositories.
 func (f *Follower) readOwners(ctx context.Context) error {
 	list, err := f.store.DB().Records().List(ctx, db.FollowedList)
 	if err != nil {
@@ -270,12 +271,12 @@ func (f *Follower) describe(r *repository, report *Report) {
 		if c.held {
 			report.add(&report.Held, r.name+":"+c.local.Name, c.describe(f.opt.Deletions))
 		} else {
-			report.Kept++ // the source has lost the tag, and an operator has confirmed that
+			report.Kept++ // the source has lost the tag, and an operator has confirmed the loss
 		}
 	}
 }
 
-// matches reports whether a name is selected by patterns, which select everything if empty.
+// matches reports whether the patterns select a name. An empty list of patterns selects every name.
 func matches(patterns policy.Patterns, name string) bool {
 	return len(patterns) == 0 || patterns.Match(name)
 }

@@ -31,9 +31,9 @@ var (
 	simulationSeed = flag.Uint64("simulation.seed", 1, "first seed for TestSimulation")
 )
 
-// simulation changes a source at random while it is followed. It cuts connections, kills the
-// processes of both sides between any two writes, delivers a killed source's last write late,
-// and pauses a follower while another takes over. It checks every write of a local tag.
+// simulation changes a source at random while a follower replicates it. The simulation cuts connections, kills the
+// processes of both sides between any two writes, delivers a killed source's last write late, and pauses a follower
+// while another follower takes over. It checks every write of a local tag.
 //
 // The seed determines the steps, but not the interleaving of the follower's goroutines.
 type simulation struct {
@@ -42,9 +42,9 @@ type simulation struct {
 	source, local *site
 	observer      *images.Store // reads the source's disk
 	images        map[string][]*images.Manifest
-	late          []func() error // writes of killed source processes
-	sourceWrites  atomic.Int64   // writes until the source is killed
-	link          middleware     // between the follower and the source; may have a planted bug
+	late          []func() error // pending writes of killed source processes
+	sourceWrites  atomic.Int64   // the number of writes left until the source is killed
+	link          middleware     // between the follower and the source; may inject a bug on purpose
 
 	mu         sync.Mutex
 	history    map[string][]digest.Digest // the states of each source tag; "" while it is absent
@@ -64,7 +64,7 @@ func newSimulation(t *testing.T, seed uint64, plain bool) *simulation {
 	s.observer = c.open(t, s.source.disk)
 	s.startSource()
 	for _, name := range simulatedRepositories {
-		s.source.push(name, "anchor") // an emptied repository would count as vanished
+		s.source.push(name, "anchor") // an emptied repository would look as if it had vanished
 	}
 	return s
 }
@@ -144,7 +144,7 @@ func (s *simulation) deliverLateWrites() {
 type process struct {
 	*follow.Follower
 	ctx    context.Context //nolint:containedctx // It ends when the process is killed.
-	writes atomic.Int64    // until it is killed
+	writes atomic.Int64    // the number of writes left until the process is killed
 }
 
 func (s *simulation) startFollower() *process {
@@ -206,8 +206,8 @@ func (s *simulation) checkComplete(repository string, d digest.Digest) error {
 	return errors.Join(err, listed)
 }
 
-// passUntil runs a pass, and calls event when the source has prepared its nth response. The
-// other requests wait meanwhile.
+// passUntil runs a pass, and calls the given function when the source has prepared its nth response. The other
+// requests wait meanwhile.
 func (s *simulation) passUntil(p *process, n int64, event func()) {
 	var requests atomic.Int64
 	reached, resume, done := make(chan struct{}), make(chan struct{}), make(chan struct{})
@@ -235,7 +235,7 @@ func (s *simulation) passUntil(p *process, n int64, event func()) {
 	<-done
 }
 
-// passWithCutLink runs a pass in which the nth response breaks halfway, and later ones fail too.
+// passWithCutLink runs a pass in which the nth response breaks halfway, and later responses fail too.
 func (s *simulation) passWithCutLink(p *process, n, length int64) {
 	var requests atomic.Int64
 	s.source.intercept(func(w http.ResponseWriter, r *http.Request, registry http.Handler) {
@@ -256,7 +256,7 @@ func (s *simulation) passWithCutLink(p *process, n, length int64) {
 	p.Pass(p.ctx)
 }
 
-// run returns the violations of the invariants.
+// run runs the simulation, and returns the violations of the invariants.
 func (s *simulation) run() []string {
 	p := s.startFollower()
 	for range 30 {
@@ -294,11 +294,12 @@ func (s *simulation) run() []string {
 	return s.violations
 }
 
-// confirmRollbacks confirms the changes of a plain source, and reports whether there were any.
+// confirmRollbacks confirms the pending changes if the source lacks the extension endpoints. It reports whether it
+// confirmed any changes.
 func (s *simulation) confirmRollbacks() bool { return s.source.plain && len(s.local.confirm()) > 0 }
 
-// converge checks that every tag arrives within the recheck window, and that the safety net
-// finds the deletions that a killed source has left in its lists.
+// converge checks that every tag arrives within recheckWindow. It also checks that the daily comparison (see
+// overdueAfter) finds the tags that a killed source has deleted but left in its lists.
 func (s *simulation) converge(p *process) {
 	s.source.intercept(s.link)
 	p.Pass(p.ctx)
@@ -335,7 +336,7 @@ func TestSimulation(t *testing.T) {
 	}
 }
 
-// rewrite returns a link that replaces text in the responses for some paths.
+// rewrite returns a middleware that replaces text in the responses for some paths.
 func rewrite(path, pattern, replacement string) middleware {
 	return func(w http.ResponseWriter, r *http.Request, registry http.Handler) {
 		if !strings.Contains(r.URL.Path, path) {
@@ -350,7 +351,8 @@ func rewrite(path, pattern, replacement string) middleware {
 	}
 }
 
-// withStaleTags returns a link that answers every third lookup of a tag with the first response.
+// withStaleTags returns a middleware that answers every third lookup of a tag with the first response that was ever
+// given for that tag.
 func withStaleTags() middleware {
 	var first sync.Map
 	var lookups atomic.Int64

@@ -16,12 +16,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 )
 
-// Limits on the responses of a source.
+// These constants limit the responses of a source.
 const (
 	maxRepositories = 200_000
 	maxResponse     = 32 << 20 // bytes, enough for 200,000 tags in one repository
 	maxValues       = 1 << 20  // JSON values in a response, which bounds its decoded size
-	maxVia          = 16       // registries in a chain of followers
+	maxVia          = 16       // the number of registries in a chain of followers
 	maxID           = 64       // bytes of a registry's ID or of a fingerprint
 )
 
@@ -29,7 +29,7 @@ const (
 // has them, and otherwise only the OCI distribution specification.
 type source struct {
 	*mirror.Client
-	extended bool // the last call of list found the extension endpoints
+	extended bool // whether the last listing of the source found the extension endpoints
 }
 
 func newSource(opt mirror.ClientOptions) (*source, error) {
@@ -38,9 +38,9 @@ func newSource(opt mirror.ClientOptions) (*source, error) {
 	return &source{Client: client}, err
 }
 
-// list returns the repositories that the source offers to the registry with the ID follower.
-// Their Via includes the source. A source without the extension needs no catalog if the
-// patterns are plain names.
+// list returns the repositories that the source offers to the follower with the given registry ID. The Via field of
+// each repository includes the source. If the source lacks the extension endpoints, list reads its catalog, unless
+// the patterns are all plain names.
 func (s *source) list(ctx context.Context, follower string, patterns []string) ([]images.RepositorySummary, error) {
 	list, err := s.summary(ctx, follower)
 	if status := statusOf(err); status/100 != 4 && !errors.Is(err, errMalformed) || status == http.StatusTooManyRequests {
@@ -65,7 +65,7 @@ func (s *source) list(ctx context.Context, follower string, patterns []string) (
 	return list, nil
 }
 
-// errMalformed means that an extension endpoint has responded with something else. Some
+// errMalformed means that an extension endpoint has responded with something other than the expected document. Some
 // registries send their web page for every unknown path.
 var errMalformed = errors.New("the source's response is malformed")
 
@@ -94,8 +94,8 @@ func (s *source) summary(ctx context.Context, follower string) (list []images.Re
 	}
 }
 
-// inventory lists the tags of a repository, or fails with images.ErrNameUnknown. Without the
-// extension, it returns only their names, in natural order.
+// inventory lists the tags of a repository, or fails with images.ErrNameUnknown. If the source lacks the extension
+// endpoints, it returns only the names of the tags, in natural order.
 func (s *source) inventory(ctx context.Context, repository string) (inventory images.Inventory, err error) {
 	if s.extended {
 		err := s.get(ctx, repository, "inventory", nil, &inventory)
@@ -107,7 +107,7 @@ func (s *source) inventory(ctx context.Context, repository string) (inventory im
 		return inventory, err
 	}
 	names, err := s.Tags(ctx, repository)
-	if err == nil && len(names) == 0 { // some registries never respond with 404
+	if err == nil && len(names) == 0 { // some registries list no tags instead of responding with 404
 		err = images.ErrNameUnknown
 	}
 	tags := make([]mirror.Tag, len(names))
@@ -148,7 +148,8 @@ func (s *source) isDeleted(ctx context.Context, repository, reference string) (b
 	return false, err
 }
 
-// get decodes the response of an extension endpoint. repository is "" for the summary.
+// get decodes the response of an extension endpoint. The parameter repository is "" for the summary endpoint, which
+// lists all repositories.
 func (s *source) get(ctx context.Context, repository, endpoint string, query url.Values, response any) error {
 	body, _, err := s.Get(ctx, repository, path.Join("v2", repository, "_elliptics/follow", endpoint), query, nil, maxResponse)
 	if err != nil {

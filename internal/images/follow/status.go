@@ -18,7 +18,7 @@ import (
 // State summarizes a Status.
 type State string
 
-// The states, in order of precedence.
+// These are the values of State, in order of precedence.
 const (
 	StateStopped   State = "not running"
 	StateFailing   State = "failing"
@@ -29,26 +29,26 @@ const (
 	StateInSync    State = "in sync"
 )
 
-// Status describes how far the registry has followed a source.
+// Status describes how well this registry is keeping up with a source.
 type Status struct {
 	Name  string `json:"name"`
 	URL   string `json:"url"`
 	State State  `json:"state"`
-	// Lag is the time since Synced, or since Started before the first complete pass.
+	// Lag is the number of seconds since Synced. Before the first complete pass, it counts from Started instead.
 	Lag      float64   `json:"lag_seconds"`
 	Interval float64   `json:"interval_seconds"`
 	Started  time.Time `json:"started,omitzero"` // when the source was first followed
-	Renewed  time.Time `json:"renewed,omitzero"` // when the following process last renewed its lease
-	// Synced is the start of the last pass in which everything was copied and nothing was held.
+	Renewed  time.Time `json:"renewed,omitzero"` // when the lease was last renewed
+	// Synced is the start of the last pass in which everything was copied and no change was held back.
 	Synced time.Time `json:"synced,omitzero"`
 	// FirstCopied is the end of the first pass that copied tags and left no download running.
 	FirstCopied time.Time `json:"first_copied,omitzero"`
-	Bytes       int64     `json:"received_bytes"`  // since the following process started
+	Bytes       int64     `json:"received_bytes"`  // received since the process with the lease started
 	Error       string    `json:"error,omitempty"` // why the last pass failed as a whole
 	Report
 }
 
-// Report is the result of the last pass that could list the source.
+// Report is the result of the last pass that was able to list the source's repositories.
 type Report struct {
 	Repositories int `json:"repositories"`
 	Tags         int `json:"tags"`
@@ -58,8 +58,9 @@ type Report struct {
 	Problems     int `json:"problems"` // repositories that are not followed completely
 	Public       int `json:"public"`   // repositories that need a login only at the source
 	Copying      int `json:"copying"`  // repositories with downloads that have outlasted a pass
-	Promoted     int `json:"promoted"` // selected repositories that are not followed since a failover
-	// Details has up to maxDetails examples each of problems, downloads, held changes, and paused tags.
+	Promoted     int `json:"promoted"` // selected repositories that a failover has detached from the source
+	// Details lists examples of problems, running downloads, changes that await confirmation, and locally changed
+	// tags. It has up to maxDetails examples of each kind.
 	Details []Detail `json:"details,omitempty"`
 }
 
@@ -69,13 +70,14 @@ type Detail struct {
 	Message string `json:"message"`
 }
 
-// These limits keep a status within the size of a record.
+// These limits keep a status small enough to fit into one record.
 const (
 	maxDetails = 10
 	maxMessage = 400 // bytes
 )
 
-// add increments a counter of the report, and keeps the first examples.
+// add increments a counter of the report. The first few occurrences for each counter are also kept as examples in
+// Details.
 func (r *Report) add(counter *int, name, message string) {
 	if *counter++; *counter <= maxDetails {
 		r.Details = append(r.Details, Detail{name, clip(message)})
@@ -90,7 +92,7 @@ func clip(message string) string {
 	return strings.Join(strings.Fields(strings.ToValidUTF8(message, "?")), " ")
 }
 
-// at returns the status with its state and lag at a time.
+// at returns the status with its state and lag computed for the given time.
 func (s Status) at(now time.Time) Status {
 	if since := cmp.Or(s.Synced, s.Started); !since.IsZero() {
 		s.Lag = max(0, now.Sub(since).Round(time.Millisecond).Seconds())
@@ -158,7 +160,7 @@ func readStatus(ctx context.Context, store *images.Store, source string) (stored
 	return s, rec, err
 }
 
-// ReadStatus returns the status that the following process has last stored.
+// ReadStatus returns the status that the process with the lease stored most recently.
 func ReadStatus(ctx context.Context, store *images.Store, source string) (Status, error) {
 	s, _, err := readStatus(ctx, store, source)
 	return s.at(store.DB().Options().Now()), err

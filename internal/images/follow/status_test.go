@@ -16,7 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
-// run runs a follower until stop is called, or the test ends.
+// run runs a follower until the returned function is called, or the test ends.
 func run(t *testing.T, f *follow.Follower) (stop func()) {
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup

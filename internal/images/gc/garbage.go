@@ -19,8 +19,9 @@ import (
 // Garbage is the size of unreferenced data that has not been removed yet. Data is counted once, however many
 // replicas it has.
 type Garbage struct {
-	// Blobs and Bytes count the parts of deleted images, and blobs that have waited for
-	// a manifest for more than an hour. They are removed after the grace period.
+	// Blobs and Bytes count the blobs of deleted images, and the blobs that were uploaded more than
+	// an hour ago but that no manifest references. Bytes also includes the manifests that belong to
+	// deleted images. All of this is removed after the grace period.
 	Blobs int   `json:"blobs"`
 	Bytes int64 `json:"bytes"`
 	// Trash is content that was removed but is kept for readers.

@@ -149,7 +149,8 @@ func (r *collection) sparedTag(t *db.Tag, d digest.Digest) bool {
 	return r.sparesExpired && expired && t.Set.Add(r.opt.Grace).After(r.now)
 }
 
-// mayArrive reports whether a reference whose back-reference was added at ts may still be written.
+// mayArrive reports whether a write might still be in progress. A writer first adds a back-reference, and then writes
+// the reference itself. The parameter ts is the time at which the back-reference was added.
 func (r *collection) mayArrive(ts format.Timestamp) bool {
 	if r.immediate {
 		return ts.Time().Add(min(db.PendingUseTimeout, r.opt.Grace)).After(r.now)

@@ -198,8 +198,8 @@ func TestUntaggedManifestsInUseStay(t *testing.T) {
 	require.Equal(t, []string{string(repushed.Digest)}, a.Retain())
 }
 
-// The tag sha256-HEX is deleted and restored with its image, whether it points to the image
-// or to a list of its referrers.
+// When the image with the digest sha256:HEX is deleted or restored, the tag sha256-HEX is deleted or restored too.
+// This holds whether the tag points to the image itself or to a list of the image's referrers.
 func TestDigestTagGoesWithItsImage(t *testing.T) {
 	for _, remove := range []func(*imagestest.Registry){
 		func(a *imagestest.Registry) { require.Equal(t, []string{"v1"}, a.Retain()) },

@@ -333,8 +333,8 @@ func (c *Client) call(ctx context.Context, timeout time.Duration, request func(c
 	}
 }
 
-// isDown reports whether a request for the root of the registry's API fails. It is called after another request has
-// failed.
+// isDown reports whether a request for the root of the registry's API fails. That distinguishes an outage from the
+// failure of a single request.
 func (c *Client) isDown(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, headerTimeout)
 	defer cancel()

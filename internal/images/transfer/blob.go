@@ -76,8 +76,8 @@ func sourceError(d digest.Digest, err error) error {
 	return fmt.Errorf("the referenced blob %s %w: %w", d, errUnreadable, err)
 }
 
-// mount tries to mount a blob from another repository of the target. It reports whether the repository has the blob
-// afterwards.
+// mount reports whether the target repository has a blob. If the repository lacks the blob, mount first tries to
+// mount it from another repository of the target.
 func (r *Repository) mount(ctx context.Context, d digest.Digest) (there bool, err error) {
 	target, opt := r.copier.target, &r.copier.opt
 	_, err = target.Blob(ctx, r.to, d)
