@@ -9,6 +9,7 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -48,11 +49,16 @@ func TestLife(t *testing.T) {
 	plan := rand.New(rand.NewPCG(seed, 0))
 	clients := make([]*lifeClient, 4)
 	var shared []blobSource
+	var undeleted atomic.Bool
 	for i := range clients {
 		client := newChaosClient(i, seed, c.listen[:], rate/float64(len(clients)), &c.fault)
 		client.marks = true
 		clients[i] = &lifeClient{chaosClient: client, undelete: func(reference string) (string, error) {
-			return command(t, env, hasty, "undelete", "--config", c.file, "--json", reference)
+			out, err := command(t, env, hasty, "undelete", "--config", c.file, "--json", reference)
+			if err == nil {
+				undeleted.Store(true)
+			}
+			return out, err
 		}}
 		shared = append(shared, client.newBlob(100<<10), client.newBlob(1000))
 	}
@@ -65,6 +71,10 @@ func TestLife(t *testing.T) {
 		go func() { done <- client.run(c.stop) }()
 	}
 	c.breakFor(duration, plan, done, "node killed", "registry killed", "node and registry killed", "two nodes killed")
+	// On a busy machine, the faults can prevent every undelete. The clients then continue without faults.
+	for end := time.Now().Add(time.Minute); !undeleted.Load() && time.Now().Before(end); {
+		time.Sleep(100 * time.Millisecond)
+	}
 	close(c.stop)
 	total := make(tally)
 	for range clients {

@@ -38,6 +38,9 @@ func (ms *machines) storeEverywhere(seed byte, isChunk bool) stored {
 	for _, id := range ms.ids() {
 		require.NoError(ms.t, v.read(ms.t.Context(), ms.store(id)))
 	}
+	// The write returns before the last member has received a chunk. That late copy would replace one that a test
+	// has damaged. With a simulated clock, sleeping waits for all work in progress.
+	time.Sleep(time.Millisecond)
 	return v
 }
 
