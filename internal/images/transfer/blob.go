@@ -231,7 +231,7 @@ func (r *reader) Read(b []byte) (int, error) {
 	if err := r.copier.limit.Wait(r.ctx, n); err != nil {
 		return n, err
 	}
-	if err != nil && err != io.EOF { //nolint:errorlint // A wrapped EOF is a broken connection.
+	if err != nil && err != io.EOF { // A wrapped EOF is a broken connection.
 		r.err = err
 	}
 	return n, err
