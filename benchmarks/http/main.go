@@ -114,6 +114,9 @@ func run(ctx context.Context) error {
 		return err
 	}
 	if o.reuse {
+		if o.links {
+			return errors.New("-reuse cannot be combined with -links, which starts each registry with TLS")
+		}
 		var stop func() error
 		kinds, stop = reuse(kinds, dir)
 		defer func() {

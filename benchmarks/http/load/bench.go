@@ -29,7 +29,7 @@ type Scale struct {
 	Walks        int // how many times a list is read from start to end
 }
 
-// FullScale is the scale of the results in docs/performance.md.
+// FullScale is the default scale, which the flags -size and -counts reduce.
 var FullScale = Scale{
 	Size: 512 << 20, Chunk: 8 << 20, Range: 1 << 20, Layer: 32 << 10, Resumed: 8 << 20,
 	Images: 400, Tags: 2000, Listed: 1000, Repositories: 500, Page: 100, Heads: 8000, Deletes: 800, Resumes: 40, Mounts: 2000, Walks: 300,
