@@ -807,11 +807,11 @@ components:
     Following:
       description: How far this registry has followed a source.
       type: object
-      required: [name, url, state, lag_seconds, interval_seconds, received_bytes, repositories, tags, kept, paused, held, problems, public]
+      required: [name, url, state, lag_seconds, interval_seconds, received_bytes, repositories, tags, kept, paused, held, problems, public, copying, promoted]
       properties:
         name: {type: string}
         url: {type: string}
-        state: {type: string, description: "One of in sync, catching up, needs attention, waiting for confirmation, failing, and not running."}
+        state: {type: string, description: "One of in sync, catching up, promoted, needs attention, waiting for confirmation, failing, and not running."}
         lag_seconds: {type: number, description: "The time since synced, or since started before the first complete pass."}
         interval_seconds: {type: number}
         started: {type: string, format: date-time, description: When the source was first followed.}
@@ -826,6 +826,9 @@ components:
         held: {type: integer, description: Changes that wait for confirmation.}
         problems: {type: integer, description: Repositories that are not followed completely.}
         public: {type: integer, description: Repositories that need a login only at the source.}
+        copying: {type: integer, description: Repositories with downloads that have outlasted a pass.}
+        promoted: {type: integer, description: Selected repositories that a failover has detached from the source.}
+        first_copied: {type: string, format: date-time, description: The end of the first pass that copied tags and left no download running.}
         details: {type: array, items: {$ref: "#/components/schemas/FollowingDetail"}}
     FollowingDetail:
       description: Why a repository or tag is not in step with its source.
