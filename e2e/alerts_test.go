@@ -154,7 +154,7 @@ func TestAlerts(t *testing.T) {
 	}
 	w.learn(t)
 
-	t.Run("a group is away", func(t *testing.T) {
+	t.Run("a group is unreachable", func(t *testing.T) {
 		f := w.film(t, time.Minute)
 		w.nodes[1].kill()
 		w.becomes(`{"group":2,"state":"away"}`)
@@ -167,7 +167,7 @@ func TestAlerts(t *testing.T) {
 		f.fires("RegistryGroupAway", "RegistryGroupMissesWrites", "RegistryNodeAway")
 		f.play()
 	})
-	t.Run("the majority is away", func(t *testing.T) {
+	t.Run("the majority is unreachable", func(t *testing.T) {
 		w.nodes[0].kill()
 		w.becomes(`"status":"unavailable"`)
 		f := newFilm(t, w.metrics, time.Minute)
@@ -252,7 +252,7 @@ func TestAlerts(t *testing.T) {
 		must(t, nil, "elliptics-registry", "fsck", "--repair", "--config", w.config)
 		w.learn(t)
 	})
-	t.Run("the registry is away", func(t *testing.T) {
+	t.Run("the registry is unreachable", func(t *testing.T) {
 		f := w.film(t, time.Minute)
 		w.kill()
 		f.take(1)

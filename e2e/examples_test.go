@@ -330,10 +330,10 @@ func TestExamplePullThrough(t *testing.T) {
 	}
 	pull("first")
 	hub.kill()
-	pull("while it is away")
+	pull("while it is unreachable")
 	p.kill()
 	p = e.serve(t, "pull-through/config.yml")
-	pull("started while it is away")
+	pull("started while it is unreachable")
 }
 
 // Kubernetes nodes pull through the cache with the configuration file from the guide, even while the upstream is

@@ -28,7 +28,7 @@ func TestHealth(t *testing.T) {
 			status = http.StatusNotFound
 		}
 		w.WriteHeader(status)
-		_, _ = w.Write([]byte(`{"errors": "group 2 is away"}`))
+		_, _ = w.Write([]byte(`{"errors": "group 2 is unreachable"}`))
 	})
 	for name, start := range map[string]func(http.Handler) *httptest.Server{"http": httptest.NewServer, "https": httptest.NewTLSServer} {
 		t.Run(name, func(t *testing.T) {
@@ -50,7 +50,7 @@ func TestHealth(t *testing.T) {
 			status = http.StatusServiceUnavailable
 			_, err = askHealth(ctx, s)
 			require.ErrorContains(t, err, "503")
-			require.ErrorContains(t, err, "group 2 is away")
+			require.ErrorContains(t, err, "group 2 is unreachable")
 			server.Close()
 			_, err = askHealth(ctx, s)
 			require.ErrorContains(t, err, "no response from 127.0.0.1:"+port)

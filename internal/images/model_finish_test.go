@@ -39,7 +39,7 @@ func (m *model) finish() {
 		if a >= 0 {
 			s.Groups[a].Down = true
 		}
-		s.Logf("group %d is away", a+1)
+		s.Logf("group %d is unreachable", a+1)
 		m.open(0)
 		for _, q := range m.everything() {
 			q.must = true

@@ -198,7 +198,7 @@ func (l *leadership) candidatesOf(ms *membership, status *consensus.Status, stat
 // proveChunks checks that no chunk is lost by a change of the voters. It announces the future voters in the log, and
 // asks each usable member that is not leaving to compare its chunks with the other members. It returns true once all
 // of these members have finished a comparison since the announcement, and they include a majority of the future
-// voters. The caller must collect the members' states anew before each call.
+// voters. The caller must collect the members' states again before each call.
 func (l *leadership) proveChunks(ctx context.Context, voters []ID, members []candidate, states map[ID]*State) (proven bool, err error) {
 	leaving := idsOf(slices.DeleteFunc(slices.Clone(members), func(m candidate) bool { return !m.leaving }))
 	if p := l.proof; p == nil || !slices.Equal(p.voters, voters) || slices.ContainsFunc(leaving, func(id ID) bool { return !slices.Contains(p.leaving, id) }) {

@@ -319,7 +319,7 @@ func TestConditionsWhileMisplaced(t *testing.T) {
 		key := fmt.Sprint("blob:", i)
 		late := record(key, "late", 50)
 		late.IfNotNewer = true
-		require.True(t, kv.IsConflict(f.write(key, late)), "it is older than what is there")
+		require.True(t, kv.IsConflict(f.write(key, late)), "the write is older than the stored version")
 		fresh := record(key, "first", 200)
 		fresh.IfSum = new([64]byte)
 		require.True(t, kv.IsConflict(f.write(key, fresh)), "something is there")

@@ -37,7 +37,7 @@ func (m *model) finish() {
 		if a >= 0 {
 			s.Groups[a].Down = true
 		}
-		s.Logf("group %d is away", a+1)
+		s.Logf("group %d is unreachable", a+1)
 		m.open(0)
 		m.audit()
 		if a >= 0 {

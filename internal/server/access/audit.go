@@ -103,7 +103,7 @@ func (a *Audit) Write(r Record) {
 	}
 }
 
-// append writes one line to the log. It opens the file anew for each record, so that the file can be rotated, and
+// append writes one line to the log. It reopens the file for each record, so that the file can be rotated, and
 // so that several processes can write to it.
 func (a *Audit) append(line []byte) error {
 	if a.out != nil {

@@ -12,7 +12,7 @@ import (
 const maxCached = 4096
 
 // secretCache maps secrets to values. It does not store the secrets themselves, only their HMACs, whose key is
-// generated anew in each process.
+// generated when the process starts.
 type secretCache[V any] struct {
 	secret [32]byte
 

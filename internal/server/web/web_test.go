@@ -256,7 +256,7 @@ func TestOnlyThoseWhoMay(t *testing.T) {
 	require.NoError(t, err)
 }
 
-// Cross-site requests cannot change anything, whoever is signed in.
+// Cross-site requests cannot change anything, regardless of the signed-in user.
 func TestOtherSites(t *testing.T) {
 	s := newSite(t)
 	s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("1")}, "1")
@@ -424,7 +424,7 @@ type failing struct{ Images }
 
 func (f failing) RemoveImage(ctx context.Context, r images.RemoveImage) (images.RemovedImage, error) {
 	if r.Tag == "2" {
-		return images.RemovedImage{}, errors.New("the disk is away")
+		return images.RemovedImage{}, errors.New("the disk has failed")
 	}
 	return f.Images.RemoveImage(ctx, r)
 }
@@ -439,7 +439,7 @@ func TestHalfADeletion(t *testing.T) {
 	require.Contains(t, body, "Deleted 1.")
 	require.Contains(t, body, "could not be deleted")
 	require.Contains(t, body, "Undo")
-	require.Contains(t, s.log.String(), "the disk is away")
+	require.Contains(t, s.log.String(), "the disk has failed")
 	status, _, _ = s.post("/ui/delete", url.Values{"repository": {"app"}, "tag": {"2"}})
 	require.Equal(t, http.StatusServiceUnavailable, status, "nothing was deleted")
 }

@@ -326,7 +326,7 @@ func TestOwnerIsGone(t *testing.T) {
 		require.ErrorIs(t, err, access.ErrRefused)
 		require.Equal(t, []string{"alice"}, ended())
 	}
-	gone = errors.New("the issuer is away")
+	gone = errors.New("the issuer is unreachable")
 	require.Empty(t, ended(), "the issuer cannot be asked")
 	_, err = list[0].Login(t.Context(), "", ci)
 	require.NoError(t, err)
