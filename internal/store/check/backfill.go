@@ -48,7 +48,7 @@ func (c *Checker) Backfill(ctx context.Context) (backfilled []uint32, err error)
 	if err != nil {
 		return nil, err
 	}
-	if !initialized { // the cached sync state may be stale
+	if _, agreed := groupCount(all); !initialized || !agreed { // the cached sync state may be stale
 		if all, initialized, err = c.groups.RefreshSyncStates(ctx); err != nil {
 			return nil, err
 		}
@@ -58,7 +58,10 @@ func (c *Checker) Backfill(ctx context.Context) (backfilled []uint32, err error)
 	}
 	targets := outOfSync(all)
 	if len(targets) == 0 {
-		return nil, nil
+		// An earlier marking may have been interrupted. Complete it, because a reader that reaches only groups with
+		// a lower count would require too few groups to be in sync. Groups that have the count are not written.
+		count, _ := groupCount(all)
+		return nil, c.groups.MarkInSync(ctx, all, count)
 	}
 	if !c.groups.EnoughInSync(slices.Collect(maps.Values(all))) {
 		return nil, fmt.Errorf("groups %v %w", targets, ErrMajorityLost)
@@ -127,6 +130,19 @@ func outOfSync(all map[uint32]kv.SyncState) (groups []uint32) {
 	}
 	slices.Sort(groups)
 	return groups
+}
+
+// groupCount returns the highest SyncState.GroupCount, and whether all groups that are in sync have recorded it.
+func groupCount(all map[uint32]kv.SyncState) (highest int, agreed bool) {
+	for _, state := range all {
+		highest = max(highest, state.GroupCount)
+	}
+	for _, state := range all {
+		if state.InSync && state.GroupCount != highest {
+			return highest, false
+		}
+	}
+	return highest, true
 }
 
 func (c *Checker) backfillSlice(ctx context.Context, slice, of int, targets []uint32) error {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -100,15 +101,16 @@ func openRegistry(t *testing.T, servers []*server, ids ...uint32) *store.Records
 	return s
 }
 
-// areInSync reports whether the registries know that all their groups are in sync.
+// areInSync reports whether the registries know that all their groups are in sync, and that each group has
+// recorded the number of groups.
 func areInSync(registries ...*store.Records) bool {
 	for _, s := range registries {
-		all, initialized, err := s.Groups().SyncStates(context.Background())
-		if err != nil || !initialized {
+		all, _, err := s.Groups().SyncStates(context.Background())
+		if err != nil {
 			return false
 		}
 		for _, m := range all {
-			if !m.InSync {
+			if !m.InSync || m.GroupCount != len(all) {
 				return false
 			}
 		}
@@ -239,6 +241,34 @@ func TestWipedServerIsBackfilled(t *testing.T) {
 	servers[1].stop()
 	servers[4].stop()
 	require.Eventually(t, func() bool { return failedReads() == 0 }, patience, often)
+}
+
+// Readers learn from the sync state of any group how many groups must be in sync. If the first marking of a store
+// is interrupted, the next backfill must therefore complete it. Otherwise a reader would trust a wiped group while
+// the only marked group is down.
+func TestInterruptedMarkingIsCompleted(t *testing.T) {
+	const marks = 2 * 3 // two phases for three groups
+	for failing := range int32(marks) {
+		groups := kvtest.NewMem(1, 2, 3)
+		var attempts atomic.Int32
+		groups.SetFaults(func(_ uint32, op, _ string) (before, after error) {
+			if op == "remember" && attempts.Add(1) == failing+1 {
+				return kvtest.ErrDown, nil
+			}
+			return nil, nil
+		}, nil)
+		c, err := check.NewChecker(newStore(t, groups), check.Options{Repair: true, Incomplete: true})
+		require.NoError(t, err)
+		_, err = c.Backfill(t.Context())
+		require.ErrorIs(t, err, kvtest.ErrDown)
+		_, err = c.Backfill(t.Context())
+		require.NoError(t, err)
+		for _, g := range groups.Groups() {
+			state, err := groups.SyncState(t.Context(), g)
+			require.NoError(t, err)
+			require.Equal(t, kv.SyncState{InSync: true, GroupCount: 3}, state, "group %d after mark %d failed", g, failing)
+		}
+	}
 }
 
 // A backfill must not succeed if the group from which it copies is wiped during the backfill.

@@ -127,8 +127,8 @@ func (gs *Groups) syncStates(ctx context.Context, syncState func(ctx context.Con
 	return all, initialized || !gs.tracksSync(), nil
 }
 
-// MarkInSync marks groups as in sync. It fails with ErrStale if a group has lost records since its
-// state was read.
+// MarkInSync marks groups as in sync, and skips the groups that already have the given count. It fails with
+// ErrStale if a group has lost records since its state was read.
 func (gs *Groups) MarkInSync(ctx context.Context, groups map[uint32]kv.SyncState, groupCount int) error {
 	for g, state := range groups {
 		if state.InSync && state.GroupCount == groupCount {
