@@ -80,7 +80,7 @@ func describeRecovery(dir string, r cluster.Recovery, dryRun bool) string {
 	}
 	b.WriteString(`Layers were not checked. Start the registry, and run fsck to find incomplete images.
 Keep the data directories of the other survivors until then: export can read images from them.
-Run cluster rejoin on each other machine before you start it, or they could resume the old cluster.
+Run cluster rejoin --export DIRECTORY on each other machine before you start it, or it could resume the old cluster.
 `)
 	return b.String()
 }

@@ -50,7 +50,7 @@ func TestRecover(t *testing.T) {
 	}
 	s.stop(s.names[0])
 	s.dirs[s.names[0]] = old
-	require.ErrorContains(t, s.start(t.Context(), s.names[0], s.names...), "was recovered from this machine's cluster; run \"cluster rejoin\"")
+	require.ErrorContains(t, s.start(t.Context(), s.names[0], s.names...), "was recovered from this machine's cluster; run \"cluster rejoin --export")
 
 	// Without a quorum, no machine can be removed.
 	s.stop(s.names[1])
