@@ -19,7 +19,7 @@ type changes struct {
 }
 
 const (
-	// minRounds is the minimum number of rounds for every row. A row that seems slower after these rounds is
+	// minRounds is the minimum number of rounds for every row; -rounds can raise it. A row that then seems slower is
 	// repeated until a round shows that it is not slower, or until the time is up.
 	minRounds = 3
 	// slack is the factor by which the new program may be slower in a row without being reported.
@@ -53,7 +53,7 @@ func (c *changes) run(ctx context.Context) (all []measurement, slow []load.Row, 
 			}
 			all[i].Samples = append(all[i].Samples, m.Samples...)
 		}
-		if round+1 >= minRounds {
+		if round+1 >= max(minRounds, c.rounds) {
 			slow = slices.DeleteFunc(slices.Clone(slow), func(r load.Row) bool { return !c.slower(r, all) })
 		}
 	}
