@@ -498,28 +498,3 @@ func (s *Store) CancelUpload(ctx context.Context, repository, id string) error {
 		Attrs: map[string][]byte{db.AttrRepository: []byte(repository)},
 	})
 }
-
-// SharedSecret returns 32 bytes that all registries on the same storage share. The secret is created on first use.
-// Package api uses it to sign upload URLs, unless the configuration provides a secret.
-func (s *Store) SharedSecret(ctx context.Context) (secret []byte, err error) {
-	ctx, cancel := s.db.Detach(ctx)
-	defer cancel()
-	err = s.db.Retry(ctx, "create the shared secret", func(ts format.Timestamp) error {
-		rec, err := s.records.Read(ctx, db.SharedSecretKey)
-		if err != nil {
-			return err
-		}
-		if db.Visible(rec) {
-			secret = rec.Inline
-			return nil
-		}
-		var b [32]byte
-		_, _ = rand.Read(b[:])
-		if err := s.records.Replace(ctx, &format.Record{State: format.StateFile, Mtime: ts, Name: db.SharedSecretKey, Inline: b[:]}, rec); err != nil {
-			return err
-		}
-		secret = b[:]
-		return nil
-	})
-	return secret, err
-}
