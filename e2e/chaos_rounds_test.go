@@ -76,7 +76,7 @@ func testChaosRounds(t *testing.T, start func(t *testing.T, program string, seed
 		t.Error(s)
 	}
 	require.False(t, t.Failed(), "to repeat this plan: -seed %d -for %v", seed, *testbedTime)
-	w.requireMended(owners, arenas)
+	w.requireRepaired(owners, arenas)
 }
 
 // summarize logs the faults and operations of the run, and requires every kind
@@ -204,8 +204,8 @@ func (w *testbed) verify(owners []*lifeClient, arenas ...*arena) (seen []string)
 	return seen
 }
 
-// requireMended runs "scrub" and "fsck", as an operator would, and then pulls everything from each group alone.
-func (w *testbed) requireMended(owners []*lifeClient, arenas []*arena) {
+// requireRepaired runs "scrub" and "fsck", as an operator would, and then pulls everything from each group alone.
+func (w *testbed) requireRepaired(owners []*lifeClient, arenas []*arena) {
 	w.mustTool("scrub")
 	w.mustTool("fsck", "--repair") // removes the leftovers of operations interrupted a day ago
 	require.Contains(w.t, w.mustTool("fsck", "--digests"), "nothing found")

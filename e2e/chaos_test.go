@@ -85,7 +85,7 @@ func TestChaos(t *testing.T) {
 	for _, client := range clients {
 		require.NoError(t, client.verify(), "seed %d", seed)
 	}
-	c.mend()
+	c.checkAndScrub()
 	// Each group alone must have all the data.
 	for g := range c.nodes {
 		alone := serve(t, "--config", c.config([]int{g}))
@@ -301,9 +301,9 @@ func (c *chaos) requireRecovered() {
 	}
 }
 
-// mend does what an operator does after an incident. While the registries run, "fsck" must find no problems, and
+// checkAndScrub does what an operator does after an incident. While the registries run, "fsck" must find no problems, and
 // "scrub" makes the groups equal. With the registries stopped, "fsck" finds the leftovers of interrupted operations.
-func (c *chaos) mend() {
+func (c *chaos) checkAndScrub() {
 	c.t.Helper()
 	file := c.config([]int{0, 1, 2}) // omits the nodes that have left
 	tool := func(args ...string) string {

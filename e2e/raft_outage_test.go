@@ -16,9 +16,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// awayTime is how long clients work while a machine is down. In the build in which an hour lasts one second, this
+// outageDuration is how long clients work while a machine is down. In the build in which an hour lasts one second, this
 // exceeds all grace periods.
-const awayTime = 12 * time.Second
+const outageDuration = 12 * time.Second
 
 // One of three machines is down for a long time. The other two handle pushes,
 // deletions, a new immutable tag, undelete, retention, garbage collection, and
@@ -66,9 +66,9 @@ func TestMachineDownForLong(t *testing.T) {
 		}
 	}
 	work(time.Second)
-	away := w.registries[2]
-	away.kill()
-	work(awayTime)
+	victim := w.registries[2]
+	victim.kill()
+	work(outageDuration)
 
 	a := newArena(w.addresses(), w.tool, "ci/app", 1)
 	require.NoError(t, a.prepare())
@@ -101,7 +101,7 @@ func TestMachineDownForLong(t *testing.T) {
 	}
 	requireFreed(w.registries[:2]...)
 
-	w.start(away)
+	w.start(victim)
 	w.awaitComplete()
 	requireFreed(w.registries[:]...)
 	for i, m := range w.registries {

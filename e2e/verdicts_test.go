@@ -126,7 +126,7 @@ func TestVerdictsAgreeWithCosignAndNotation(t *testing.T) {
 }
 
 // The web page reads the signatures and SBOMs that cosign itself writes, in both formats.
-func TestPageReadsWhatCosignWrites(t *testing.T) {
+func TestPageReadsCosignOutput(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	key, sbom, settings := filepath.Join(dir, "release"), filepath.Join(dir, "sbom.json"), filepath.Join(dir, "config.yml")

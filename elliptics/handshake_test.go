@@ -33,7 +33,7 @@ func TestHandshake226(t *testing.T) {
 
 // A 3.0 server closes the connection if the client offers protocol version 2.26. The client then remembers to offer
 // version 3.0 first.
-func TestHandshakeFallsBackAndRemembers(t *testing.T) {
+func TestHandshakeFallbackIsCached(t *testing.T) {
 	t.Parallel()
 	f := startFake(t, func(f *fake) { f.version = wire.Version300 })
 	n := connect(t, []string{f.remote()}, oneConnection)

@@ -145,12 +145,12 @@ func interopIndexes(t *testing.T, p *peer) {
 	// Index tables are ordinary records.
 	for _, tag := range tags(p.Session, "red", "green", "blue", "never") {
 		for s := range shards {
-			p.remember(tag.IndexShard(uint32(s), uint32(shards)))
+			p.trackKey(tag.IndexShard(uint32(s), uint32(shards)))
 		}
 	}
 	object := func(name string) elliptics.Key {
 		k := p.Key(name)
-		p.remember(k.ObjectTable())
+		p.trackKey(k.ObjectTable())
 		return k
 	}
 	find := func(f func(context.Context, []elliptics.Key) ([]elliptics.FoundObject, error), names ...string) map[elliptics.Key][]elliptics.Index {

@@ -121,11 +121,11 @@ func (p *peer) sub(t *testing.T, name string) *peer {
 // key returns a key whose record is removed at the end.
 func (p *peer) key(name string) elliptics.Key {
 	k := p.Key(name)
-	p.remember(k)
+	p.trackKey(k)
 	return k
 }
 
-func (p *peer) remember(k elliptics.Key) {
+func (p *peer) trackKey(k elliptics.Key) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.keys[k] = true

@@ -21,8 +21,8 @@ type client interface {
 	// prepare makes the image available for a push.
 	prepare(ctx context.Context, addr string) error
 	push(ctx context.Context, addr string) error
-	// forget removes the client's copies of the image, so that a pull downloads the entire image.
-	forget(ctx context.Context, addr string) error
+	// removeLocal removes the client's copies of the image, so that a pull downloads the entire image.
+	removeLocal(ctx context.Context, addr string) error
 	// pull downloads the image and verifies it.
 	pull(ctx context.Context, addr string) error
 	stop() error
@@ -46,9 +46,9 @@ func builtIn(protocol load.Protocol) func(context.Context, *fixture) (client, er
 	}
 }
 
-func (*loadClient) prepare(context.Context, string) error { return nil }
-func (*loadClient) forget(context.Context, string) error  { return nil }
-func (*loadClient) stop() error                           { return nil }
+func (*loadClient) prepare(context.Context, string) error     { return nil }
+func (*loadClient) removeLocal(context.Context, string) error { return nil }
+func (*loadClient) stop() error                               { return nil }
 
 func (l *loadClient) connect(addr string) *load.Client {
 	return load.NewTLSClient("https://"+addr, l.cert.clientConfig(), l.protocol)
@@ -148,7 +148,7 @@ func (p *program) push(ctx context.Context, addr string) error {
 	return p.run(ctx, p.pushArgs(reference(addr)))
 }
 
-func (p *program) forget(ctx context.Context, addr string) error {
+func (p *program) removeLocal(ctx context.Context, addr string) error {
 	return errors.Join(os.RemoveAll(p.output()), p.runAll(ctx, p.forgetArgs, addr))
 }
 

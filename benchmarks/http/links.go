@@ -142,11 +142,11 @@ func transfer(ctx context.Context, f *fixture, r route, c client, k kind) (push,
 				return err
 			}
 			push = timed(c.push, cmp.Or(source, addr))
-			if err := c.forget(ctx, addr); err != nil {
+			if err := c.removeLocal(ctx, addr); err != nil {
 				return err
 			}
 			pull = timed(c.pull, addr)
-			return c.forget(ctx, addr)
+			return c.removeLocal(ctx, addr)
 		})
 	}
 	switch r.hop {

@@ -31,7 +31,7 @@ func onStore(t *testing.T, dir string, do func(ctx context.Context, s *elliptics
 	opened, err := backend.Open(t.Context(), settings.Storage, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	defer func() { require.NoError(t, opened.Close()) }()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	require.NoError(t, opened.Client.Wait(ctx, settings.Storage.Groups...))
 	do(ctx, opened.Client.NewSession(settings.Storage.Groups...).WithNamespace(settings.Storage.Namespace))

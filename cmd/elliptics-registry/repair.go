@@ -69,7 +69,7 @@ func (f *repairFlags) examine(cmd *cobra.Command, s *backend.Storage, tool repai
 	if report == nil {
 		return err
 	}
-	if rerr := fsck.Remember(context.WithoutCancel(cmd.Context()), s, report); rerr != nil && err == nil && !s.Stale {
+	if rerr := fsck.SaveLastRun(context.WithoutCancel(cmd.Context()), s, report); rerr != nil && err == nil && !s.Stale {
 		slog.Warn("cannot record this run for metrics", "error", rerr)
 	}
 	err = errors.Join(err, f.report.Write(cmd.OutOrStdout(), report))

@@ -146,4 +146,4 @@ func requireLines(t *testing.T, want, got []string) {
 	}
 }
 
-const patience = 30 * time.Second
+const waitTimeout = 30 * time.Second

@@ -172,7 +172,7 @@ func stopped(t *testing.T, before func(p *pusher)) (dir string, settings *config
 	log := slog.New(slog.DiscardHandler)
 	opened, err := backend.Open(t.Context(), settings.Storage, log)
 	require.NoError(t, err)
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	require.NoError(t, opened.Client.Wait(ctx, settings.Storage.Groups...))
 	records := opened.Store()

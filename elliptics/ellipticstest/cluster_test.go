@@ -17,7 +17,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-const patience = 20 * time.Second
+const waitTimeout = 20 * time.Second
 
 // client returns a client that is connected to all nodes.
 func client(t *testing.T, c *ellipticstest.Cluster) *elliptics.Client {
@@ -35,7 +35,7 @@ func client(t *testing.T, c *ellipticstest.Cluster) *elliptics.Client {
 			}
 		}
 		return true
-	}, patience, time.Millisecond)
+	}, waitTimeout, time.Millisecond)
 	return n
 }
 
@@ -76,7 +76,7 @@ func TestFaults(t *testing.T) {
 			require.Eventually(t, func() bool {
 				_, err = s.Read(t.Context(), s.Key("k"), 0, 0)
 				return err == nil || elliptics.Missing(err)
-			}, patience, time.Millisecond)
+			}, waitTimeout, time.Millisecond)
 			require.Equal(t, c.done, err == nil)
 			_, err = s.WriteData(t.Context(), s.Key("k"), []byte("data"))
 			require.NoError(t, err, "the fault must apply to one request only")
@@ -155,14 +155,14 @@ func TestStopAndRestart(t *testing.T) {
 		_, err := s.Read(t.Context(), key, 0, 0)
 		_, three := s.WithGroups(1, 2).Read(t.Context(), key, 0, 0)
 		return err == nil && three != nil
-	}, patience, time.Millisecond)
+	}, waitTimeout, time.Millisecond)
 	c.Restart(0)
 	c.Restart(1)
 	require.Equal(t, remotes, c.Remotes())
 	require.Eventually(t, func() bool {
 		results, _ := s.LookupAll(t.Context(), key)
 		return results[2].Err == nil && elliptics.Retry(results[0].Err) == wire.RetryIdempotent
-	}, patience, time.Millisecond, "data and faults must survive a restart")
+	}, waitTimeout, time.Millisecond, "data and faults must survive a restart")
 	require.Positive(t, failure.Hits())
 	require.Equal(t, requests, c.Requests(0, wire.CmdWrite))
 	for g := range uint32(2) {

@@ -74,7 +74,7 @@ func (c *client) pushed() wire.BackendIDs {
 func TestDisableAndEnable(t *testing.T) {
 	both(t, func(t *testing.T, transport func(*Config)) {
 		n := startNode(t, twoBackends(t), transport)
-		c, watcher, stranger := dial(t, n), dial(t, n), dial(t, n)
+		c, watcher, bystander := dial(t, n), dial(t, n), dial(t, n)
 		require.Equal(t, wire.OK, c.write("k", wire.IOAttr{}, "kept").Status)
 		watcher.greet()
 
@@ -105,7 +105,7 @@ func TestDisableAndEnable(t *testing.T) {
 		status, _ = c.control(wire.BackendControl{Backend: 1, Command: wire.BackendEnable})
 		require.Equal(t, wire.ErrAlready, status)
 		// A client that never requested the IDs gets no updates.
-		stranger.lookup("k", 0)
+		bystander.lookup("k", 0)
 	})
 }
 

@@ -22,9 +22,9 @@ var commands = []string{"fsck", "scrub"}
 // lastRunKey returns the key of the record that holds a command's last run.
 func lastRunKey(command string) string { return "lastrun:" + command }
 
-// Remember saves the last run of a command in the storage, so that every
+// SaveLastRun saves the last run of a command in the storage, so that every
 // registry on that storage can report it.
-func (s *Storage) Remember(ctx context.Context, run LastRun) error {
+func (s *Storage) SaveLastRun(ctx context.Context, run LastRun) error {
 	inline, err := json.Marshal(run)
 	if err != nil {
 		return err

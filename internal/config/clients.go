@@ -40,10 +40,10 @@ var everybody = regexp.MustCompile(`(?i)^(anonymous|users|everyone|everybody|any
 
 var robotName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._/-]{0,99}$`)
 
-// nobody explains why an entry of an access rule matches no client. It returns "" if the entry is fine. The result
+// whyUnmatched explains why an entry of an access rule matches no client. It returns "" if the entry is fine. The result
 // mayChange reports whether the entry could match later without a configuration change, for example when a user is
 // added.
-func (k *clients) nobody(entry string) (why string, mayChange bool) {
+func (k *clients) whyUnmatched(entry string) (why string, mayChange bool) {
 	name, isGroup := strings.CutPrefix(entry, "group:")
 	by, rest, vouched := strings.Cut(name, ":")
 	hasGroups, isIssuer := k.issuers[by]
@@ -95,7 +95,7 @@ func (k *rulesChecker) checkClients(key string, list []string) {
 	first, missing := "", 0
 	for i, entry := range list {
 		k.item = k.lineOf(key, i, len(list))
-		why, mayChange := k.clients.nobody(entry)
+		why, mayChange := k.clients.whyUnmatched(entry)
 		switch {
 		case policy.Excludes(entry):
 			// Refuse an exclusion, because ignoring it would permit what the rule was meant to deny.

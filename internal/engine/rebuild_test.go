@@ -197,13 +197,13 @@ func TestRebuildAfterSegmentsChange(t *testing.T) {
 	}
 	// A segment is missing when the rebuild begins. The rebuild is interrupted, and the segment reappears before the
 	// next start.
-	away := filepath.Join("store", names[2])
-	require.NoError(t, mem.Rename(away, "away"))
+	missingFile := filepath.Join("store", names[2])
+	require.NoError(t, mem.Rename(missingFile, "moved"))
 	opt := lossOptions(fs)
 	opt.Starting, opt.AcceptLoss = ctx, true
 	_, err := Open("store", opt)
 	require.ErrorIs(t, err, context.Canceled)
-	require.NoError(t, mem.Rename("away", away))
+	require.NoError(t, mem.Rename("moved", missingFile))
 	var log bytes.Buffer
 	opt = lossOptions(mem)
 	opt.Logger = slog.New(slog.NewTextHandler(&log, nil))

@@ -29,4 +29,4 @@ func (s *Store) KeepPulls() int {
 	return s.pulls.n
 }
 
-func (s *Store) ForgetPulls() { s.pulls = pulls{} }
+func (s *Store) ResetPulls() { s.pulls = pulls{} }

@@ -5,25 +5,25 @@ import (
 	"sync/atomic"
 )
 
-// memory is a direct-mapped cache: storing a key evicts any other key that hashes to the same slot. The zero value
+// directCache is a direct-mapped cache: storing a key evicts any other key that hashes to the same slot. The zero value
 // is an empty cache.
-type memory[V any] [4096]atomic.Pointer[remembered[V]]
+type directCache[V any] [4096]atomic.Pointer[cacheEntry[V]]
 
-type remembered[V any] struct {
+type cacheEntry[V any] struct {
 	key   string
 	value V
 }
 
-func (m *memory[V]) place(key string) *atomic.Pointer[remembered[V]] {
+func (m *directCache[V]) slot(key string) *atomic.Pointer[cacheEntry[V]] {
 	return &m[crc32.ChecksumIEEE([]byte(key))%uint32(len(m))]
 }
 
 // get returns the cached value of a key, or the zero value.
-func (m *memory[V]) get(key string) (value V) {
-	if p := m.place(key).Load(); p != nil && p.key == key {
+func (m *directCache[V]) get(key string) (value V) {
+	if p := m.slot(key).Load(); p != nil && p.key == key {
 		return p.value
 	}
 	return value
 }
 
-func (m *memory[V]) set(key string, value V) { m.place(key).Store(&remembered[V]{key, value}) }
+func (m *directCache[V]) set(key string, value V) { m.slot(key).Store(&cacheEntry[V]{key, value}) }

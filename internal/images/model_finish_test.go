@@ -26,13 +26,13 @@ func (m *model) finish() {
 	if m.audits && bad < 0 && m.wrong == "" {
 		m.auditTwice()
 	}
-	away := []int{-1}
+	downGroups := []int{-1}
 	if bad >= 0 {
-		away = append(away, bad)
+		downGroups = append(downGroups, bad)
 	} else if len(s.Groups) == 3 {
-		away = append(away, s.Rand.IntN(3))
+		downGroups = append(downGroups, s.Rand.IntN(3))
 	}
-	for _, a := range away {
+	for _, a := range downGroups {
 		if m.wrong != "" {
 			return
 		}

@@ -13,13 +13,13 @@ import (
 
 // These mutants plant bugs in deletion and garbage collection.
 type (
-	oldUses        struct{ *mutant }
-	memberFirst    struct{ *mutant }
-	freshCondemned struct{ *mutant }
-	notesLate      struct{ *mutant }
-	noNewNotes     struct{ *mutant }
-	awayIsNothing  struct{ *mutant }
-	noMembers      struct{ *mutant }
+	oldUses            struct{ *mutant }
+	memberFirst        struct{ *mutant }
+	freshCondemned     struct{ *mutant }
+	notesLate          struct{ *mutant }
+	noNewNotes         struct{ *mutant }
+	unreachableIsEmpty struct{ *mutant }
+	noMembers          struct{ *mutant }
 )
 
 // Read makes back-references from manifests look several days old.
@@ -81,7 +81,7 @@ func (m noNewNotes) Write(ctx context.Context, g uint32, key string, w kv.Write)
 	return m.Store.Write(ctx, g, key, w)
 }
 
-func (m awayIsNothing) Read(ctx context.Context, g uint32, key string, offset, size uint64) (kv.Value, error) {
+func (m unreachableIsEmpty) Read(ctx context.Context, g uint32, key string, offset, size uint64) (kv.Value, error) {
 	v, err := m.Store.Read(ctx, g, key, offset, size)
 	if err != nil && reviewing(ctx) && !kv.IsPastEnd(err) {
 		err = wire.ErrNotFound

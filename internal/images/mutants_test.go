@@ -335,7 +335,7 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 		{"condemning has a timestamp of now", 1524, func(m *mutant) kv.Store { return freshCondemned{m} }},
 		{"reviews are scheduled after the change", 835, func(m *mutant) kv.Store { return notesLate{m} }},
 		{"a review schedules no further reviews", 9, func(m *mutant) kv.Store { return noNewNotes{m} }},
-		{"a review takes an unreachable group for an empty one", 3347, func(m *mutant) kv.Store { return awayIsNothing{m} }},
+		{"a review takes an unreachable group for an empty one", 3347, func(m *mutant) kv.Store { return unreachableIsEmpty{m} }},
 		{"a review does not ask who has a blob", 62, func(m *mutant) kv.Store { return noMembers{m} }},
 		{"content is discarded because another writer has added a back-reference", 71, func(m *mutant) kv.Store { return announcedIsIn{m} }},
 		{"content is sent before the trash knows of it", 1018, func(m *mutant) kv.Store { return notSentYet{m} }},

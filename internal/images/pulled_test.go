@@ -34,7 +34,7 @@ func TestPullsAreStoredByTheDay(t *testing.T) {
 		a.Pulled("r", digest.FromString(fmt.Sprint(i)))
 	}
 	require.Equal(t, images.MaxPulled, a.KeepPulls())
-	a.ForgetPulls()
+	a.ResetPulls()
 
 	a.DB().SetRules(&policy.Rules{Retention: []policy.Retention{{Name: "pulled", Repositories: policy.Patterns{"r"}, Tags: policy.Patterns{"*"}, Pulled: 10 * imagestest.Day}}})
 	a.Advance(9 * imagestest.Day)

@@ -158,12 +158,12 @@ func TestPushWhileAnOldImageIsDeleted(t *testing.T) {
 		if next == nil { // the deletion did not write the tag
 			next = imagestest.PutImage(t, pushing, "r", 3, "latest")
 		}
-		for _, away := range []uint32{1, 2, 3} {
-			groups.Stop(away)
+		for _, downGroup := range []uint32{1, 2, 3} {
+			groups.Stop(downGroup)
 			tag, err := pushing.Tag(t.Context(), "r", "latest")
 			require.NoError(t, err)
-			require.Equal(t, next.Digest, tag.Digest, "without group %d", away)
-			groups.Start(away)
+			require.Equal(t, next.Digest, tag.Digest, "without group %d", downGroup)
+			groups.Start(downGroup)
 		}
 	}
 }

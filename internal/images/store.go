@@ -42,9 +42,9 @@ type Store struct {
 	originKnown atomic.Bool
 	legacy      atomic.Pointer[LegacyUpstream]
 	pulls       pulls
-	targets     memory[digest.Digest]    // the last known manifest of each tag, by tag key
-	links       memory[bool]             // links that were seen to exist, by link key
-	catalogued  memory[format.Timestamp] // manifest versions that keep their repository in the catalog, by manifest key
+	targets     directCache[digest.Digest]    // the last known manifest of each tag, by tag key
+	links       directCache[bool]             // links that were seen to exist, by link key
+	catalogued  directCache[format.Timestamp] // manifest versions that keep their repository in the catalog, by manifest key
 }
 
 // New returns a Store on top of records, which must stay open while the Store

@@ -20,7 +20,7 @@ import (
 
 // A tag records the user who changed it. A tag that was deleted together with a manifest also records that
 // manifest.
-func TestTagRemembersWhoAndWhy(t *testing.T) {
+func TestTagRecordsUserAndReason(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1, 2, 3), db.Options{})
 	put := func(seed uint64, by string) digest.Digest {
 		config := imagestest.PutBlob(t, s, "r", imagestest.Random(100, seed))

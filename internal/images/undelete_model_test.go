@@ -265,12 +265,12 @@ func TestModelUndeletes(t *testing.T) {
 }
 
 type (
-	forgotten    struct{ *mutant }
+	noContent    struct{ *mutant }
 	noTombstones struct{ *mutant }
 )
 
 // Write discards the content of a deleted manifest.
-func (m forgotten) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
+func (m noContent) Write(ctx context.Context, g uint32, key string, w kv.Write) error {
 	if rec := written("manifest:", key, w); rec != nil && rec.State == format.StateDeleted {
 		rec.State, rec.Inline = format.StateTombstone, nil
 		w = instead(rec, w)
@@ -295,7 +295,7 @@ func TestModelFindsBugsOfUndelete(t *testing.T) {
 		first uint64
 		plant func(*mutant) kv.Store
 	}{
-		{"the bytes of a deleted manifest are not kept", 4, func(m *mutant) kv.Store { return forgotten{m} }},
+		{"the bytes of a deleted manifest are not kept", 4, func(m *mutant) kv.Store { return noContent{m} }},
 		{"tags stay when their manifest goes", 15, func(m *mutant) kv.Store { return noTombstones{m} }},
 	}
 	for _, bug := range bugs {

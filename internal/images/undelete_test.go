@@ -240,7 +240,7 @@ func TestUndeleteLeavesEarlierDeletions(t *testing.T) {
 	require.Equal(t, []string{"dev"}, imagestest.TagsOf(t, a.Store, "r"))
 }
 
-func TestUndeleteOfWhatWasRefused(t *testing.T) {
+func TestUndeleteAfterRefusedPush(t *testing.T) {
 	s := imagestest.NewStore(t, imagestest.NewMemStore(1), db.Options{})
 	content := imagestest.Image(t, imagestest.PutBlob(t, s, "r", []byte("{}")), func(m *v1.Manifest) { m.Layers[0].Digest = digest.FromString("elsewhere") }, imagestest.PutBlob(t, s, "r", []byte("layer")))
 	_, err := s.PutManifest(t.Context(), "r", images.PutManifest{Content: content, Tags: []string{"v1"}})

@@ -14,10 +14,10 @@ import (
 // run a separate check.
 func TestRequestsShareCompatibilityCheck(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tests, away := 0, true
+		tests, unreachable := 0, true
 		m := newCompatibilityCheck(func(ctx context.Context) error {
 			tests++
-			if away {
+			if unreachable {
 				<-ctx.Done()
 				return ctx.Err()
 			}
@@ -33,8 +33,8 @@ func TestRequestsShareCompatibilityCheck(t *testing.T) {
 					if i%2 == 0 { // some clients disconnect
 						time.AfterFunc(time.Second, cancel)
 					}
-					if err := m.check(ctx); (err != nil) != away {
-						t.Errorf("error %v while the storage is away: %t", err, away)
+					if err := m.check(ctx); (err != nil) != unreachable {
+						t.Errorf("error %v while the storage is away: %t", err, unreachable)
 					}
 				})
 			}
@@ -46,7 +46,7 @@ func TestRequestsShareCompatibilityCheck(t *testing.T) {
 		time.Sleep(time.Second)
 		ask(1)
 		require.Equal(t, 2, tests)
-		away = false
+		unreachable = false
 		ask(100)
 		ask(100)
 		require.Equal(t, 3, tests)

@@ -272,7 +272,7 @@ func TestLogOfToleratedMistakes(t *testing.T) {
 
 // A reload warns about changes that need a restart, so that an operator who
 // added passwords does not assume that they are in effect.
-func TestReloadNamesWhatNeedsARestart(t *testing.T) {
+func TestReloadNamesKeysThatNeedRestart(t *testing.T) {
 	log, _ := capture(t)
 	passwords := filepath.Join(t.TempDir(), "htpasswd")
 	require.NoError(t, os.WriteFile(passwords, nil, 0o600))

@@ -92,7 +92,7 @@ func TestMirrorSpace(t *testing.T) {
 }
 
 // Only images that can be fetched again are evicted.
-func TestMirrorSpaceIsForWhatIsMirrored(t *testing.T) {
+func TestMirrorSpaceAppliesOnlyToMirroredContent(t *testing.T) {
 	c := &config.Config{}
 	c.Mirror.Registries = []config.MirroredRegistry{{Name: "docker.io"}, {Name: "ghcr.io", Repositories: []string{"team/**"}}}
 	for repository, want := range map[string]bool{

@@ -169,14 +169,14 @@ func (r *readiness) condition(ctx context.Context) Condition {
 		c.Groups = append(c.Groups, g)
 	}
 	canRead := quorum.CanRead(probes)
-	nodesAway := 0
+	unreachableNodes := 0
 	for _, n := range r.nodes() {
 		if n.Connections == 0 {
-			nodesAway++
+			unreachableNodes++
 		}
 	}
-	if nodesAway > 0 {
-		c.Reasons = append(c.Reasons, fmt.Sprintf("unreachable nodes: %d", nodesAway))
+	if unreachableNodes > 0 {
+		c.Reasons = append(c.Reasons, fmt.Sprintf("unreachable nodes: %d", unreachableNodes))
 	}
 	if canRead && written < c.Needed {
 		lack := "have space"

@@ -175,7 +175,7 @@ func TestReadyAndMetrics(t *testing.T) {
 	requireReady(t, r, debug, http.StatusOK,
 		`{"status":"degraded","groups_needed":2,"groups":[{"group":1,"state":"up"},{"group":2,"state":"up"},{"group":3,"state":"away"}],`+
 			`"reasons":["group 3 does not answer","unreachable nodes: 1"]}`)
-	requireGolden(t, "group-away", scraped)
+	requireGolden(t, "group-unreachable", scraped)
 
 	c.Stop(1)
 	requireReady(t, r, debug, http.StatusServiceUnavailable,
@@ -185,7 +185,7 @@ func TestReadyAndMetrics(t *testing.T) {
 	require.Equal(t, http.StatusOK, resp.StatusCode, "the process lives: to restart it helps nobody")
 	resp, _ = request(t, "GET", blob, nil)
 	require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
-	requireGolden(t, "majority-away", scraped)
+	requireGolden(t, "majority-unreachable", scraped)
 
 	c.Restart(1)
 	c.Restart(2)

@@ -27,8 +27,8 @@ type State[S any] interface {
 	// Lacks returns the encoded entries that are in the given state but are missing from the receiver.
 	Lacks(other S) []byte
 	// Compacted returns the log without superseded entries. It also omits a name's tombstone if the callback
-	// "forget" returns true for that name.
-	Compacted(log []byte, forget func(name string, gone format.Timestamp) bool) []byte
+	// canDrop returns true for that name.
+	Compacted(log []byte, canDrop func(name string, gone format.Timestamp) bool) []byte
 }
 
 // Journals caches the most recently used logs of one kind, up to Options.ListMemory.

@@ -86,7 +86,7 @@ func (j *Journal[S]) Compact(ctx context.Context, worth func(before, after int) 
 	}
 	old := gs.ForgetBefore()
 	// A tombstone may be dropped only if it is old, every group has answered, and no replica still lists the name.
-	forget := func(name string, gone format.Timestamp) bool {
+	canDrop := func(name string, gone format.Timestamp) bool {
 		return gone <= old && len(logs) == len(gs.IDs) && !slices.ContainsFunc(states, func(s S) bool { return s.Has(name) })
 	}
 	for i, log := range logs {
@@ -102,7 +102,7 @@ func (j *Journal[S]) Compact(ctx context.Context, worth func(before, after int) 
 			length += uint64(len(log.Value) + len(lacks))
 			continue // leave this replica for the next run to compact
 		}
-		kept := states[i].Compacted(log.Value, forget)
+		kept := states[i].Compacted(log.Value, canDrop)
 		if len(kept) == len(log.Value) || !worth(len(log.Value), len(kept)) {
 			length += uint64(len(log.Value))
 			continue

@@ -87,8 +87,8 @@ func (l *List) Lacks(other *List) (b []byte) {
 }
 
 // Compacted implements State.
-func (l *List) Compacted(log []byte, forget func(name string, gone format.Timestamp) bool) []byte {
-	return format.CompactedList(log, forget)
+func (l *List) Compacted(log []byte, canDrop func(name string, gone format.Timestamp) bool) []byte {
+	return format.CompactedList(log, canDrop)
 }
 
 // Get returns the newest entry for a name, which may be a tombstone.

@@ -75,10 +75,10 @@ func TestLocalContentIsVerified(t *testing.T) {
 		s := newTestStore(t, store, Options{ChunkSize: []int{64 << 10, 100_000, 256 << 10, 1 << 20}[rnd.IntN(4)], ReadMemory: int64(1+rnd.IntN(40)) * format.BlockSize})
 		data := randomBytes(1+rnd.IntN(1<<20), uint64(seed))
 		rec := write(t, s, fmt.Sprint("blob ", seed), data)
-		often := rnd.IntN(3)
+		faultRate := rnd.IntN(3)
 		store.spoil = func(p []byte) error {
 			switch {
-			case rnd.IntN(20) >= often:
+			case rnd.IntN(20) >= faultRate:
 			case rnd.IntN(2) == 0:
 				return errors.New("the disk failed")
 			default:

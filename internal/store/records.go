@@ -201,9 +201,9 @@ func (s *Records) Destroy(ctx context.Context, c format.Content, owners ...strin
 	return reaped.Kept > 0, nil
 }
 
-// Forget schedules the removal of a record's tombstone after the grace period. The caller must ensure that the
+// ExpireTombstone schedules the removal of a record's tombstone after the grace period. The caller must ensure that the
 // record's name is never used again.
-func (s *Records) Forget(ctx context.Context, name string) error {
+func (s *Records) ExpireTombstone(ctx context.Context, name string) error {
 	return s.AddTrash(ctx, format.TrashEntry{Tombstone: name})
 }
 

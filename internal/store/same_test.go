@@ -29,7 +29,7 @@ func TestReadSame(t *testing.T) {
 		mem.Damage(last, "damaged")
 		records := []string{"blob:same", "blob:damaged", "blob:missing", "blob:same"}
 		if len(groups) > 1 {
-			mem.Forget(last, format.RecordKey("blob:other"))
+			mem.RemovePrefix(last, format.RecordKey("blob:other"))
 			records = append(records, "blob:other")
 		}
 		found, err := s.ReadSame(t.Context(), records, []string{"same", "damaged", "long", "missing"})

@@ -137,7 +137,7 @@ func TestWriterWithStalls(t *testing.T) {
 					rnd := rand.New(rand.NewPCG(seed, 2))
 					data := randomBytes(rnd.IntN(2<<20), seed)
 					name := fmt.Sprint("upload:", i)
-					often := rnd.IntN(3)
+					pauseRate := rnd.IntN(3)
 					var rec *format.Record
 					sum := sha256.New()
 					for at := 0; at < len(data); { // write in several parts, each with a resumed writer
@@ -152,7 +152,7 @@ func TestWriterWithStalls(t *testing.T) {
 							extents = len(rec.Content.Extents)
 						}
 						_, err := w.ReadFrom(&pausing{data: data[at:end], part: func() int { return rnd.IntN(90_000) }, pause: func(int) {
-							if often > 0 && rnd.IntN(10) < often {
+							if pauseRate > 0 && rnd.IntN(10) < pauseRate {
 								time.Sleep(time.Duration(rnd.IntN(9)) * time.Second)
 							}
 						}})

@@ -227,15 +227,15 @@ func checkPod(t *testing.T, m manifest, configs map[string]bool, pod corev1.PodT
 				t.Errorf("container %s has no variable %s", c.Name, name[1])
 			}
 		}
-		remembers := !slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == "data" })
+		detectsEmptyDisk := !slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == "data" })
 		for _, mount := range c.VolumeMounts {
 			if !volumes[mount.Name] {
 				t.Errorf("container %s mounts %s, which is no volume", c.Name, mount.Name)
 			}
 			i := slices.Index(c.Args, "--remember")
-			remembers = remembers || i > 0 && stays[mount.Name] && filepath.Dir(c.Args[i+1]) == mount.MountPath
+			detectsEmptyDisk = detectsEmptyDisk || i > 0 && stays[mount.Name] && filepath.Dir(c.Args[i+1]) == mount.MountPath
 		}
-		if !remembers && (c.Args[0] == "serve" || c.Args[0] == "node") {
+		if !detectsEmptyDisk && (c.Args[0] == "serve" || c.Args[0] == "node") {
 			t.Errorf("container %s would begin an empty store if its disk was not mounted", c.Name)
 		}
 		for path, probe := range map[string]*corev1.Probe{"/startupz": c.StartupProbe, "/livez": c.LivenessProbe, "/readyz": c.ReadinessProbe} {

@@ -108,8 +108,8 @@ func (d *disk) before(ino uint64, path string, off, n int64) {
 	}
 }
 
-// forget is called when a file is synced.
-func (d *disk) forget(ino uint64) { delete(d.old, ino) }
+// markSynced is called when a file is synced.
+func (d *disk) markSynced(ino uint64) { delete(d.old, ino) }
 
 // drop is called when a sync fails. Like Linux, it marks the unwritten blocks
 // as clean: they stay readable until the file system is unmounted, but no later

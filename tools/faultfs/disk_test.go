@@ -29,11 +29,11 @@ func TestFailedSync(t *testing.T) {
 		}
 	}
 	write('a', 0, 2*block)
-	d.forget(ino)
+	d.markSynced(ino)
 	write('b', block, 3*block)
 	d.drop(ino, 4*block)
 	write('b', 3*block, block) // rewrite this block, and sync it successfully
-	d.forget(ino)
+	d.markSynced(ino)
 	if err := d.evict(); err != nil {
 		t.Fatal(err)
 	}

@@ -37,7 +37,7 @@ func (n *node) Create(ctx context.Context, name string, flags, mode uint32, out 
 	}
 	if fresh {
 		n.disk.note(change{dir: n.path(), made: name})
-		n.disk.forget(out.Ino)
+		n.disk.markSynced(out.Ino)
 	}
 	return inode, n.file(h, out.Ino, n.at(name)), fuseFlags, 0
 }
@@ -229,7 +229,7 @@ func (f *file) Fsync(ctx context.Context, _ uint32) syscall.Errno {
 		}
 		return errno
 	}
-	f.disk.forget(f.ino)
+	f.disk.markSynced(f.ino)
 	return 0
 }
 

@@ -167,7 +167,7 @@ func TestFaultsAreFound(t *testing.T) {
 		}
 	})
 	keeps := ignored(http.StatusAccepted, func(r *http.Request) bool { return r.Method == http.MethodDelete })
-	forgets := ignored(http.StatusCreated, func(r *http.Request) bool {
+	dropsWrites := ignored(http.StatusCreated, func(r *http.Request) bool {
 		return r.Method == http.MethodPut && strings.HasSuffix(r.URL.Path, "-000003")
 	})
 	noMount := ignored(http.StatusCreated, func(r *http.Request) bool { return r.URL.Query().Get("mount") != "" })
@@ -183,7 +183,7 @@ func TestFaultsAreFound(t *testing.T) {
 		{"a manifest is another", otherManifest, []string{"tags", "pull-small", "push-small", "repositories"}},
 		{"a name is missing", missingName, []string{"list", "list-pages", "catalog"}},
 		{"what was deleted is there", keeps, []string{"delete"}},
-		{"what was put is not there", forgets, []string{"tags", "push-small"}},
+		{"what was put is not there", dropsWrites, []string{"tags", "push-small"}},
 		{"what was mounted is not there", noMount, []string{"mount"}},
 	} {
 		for _, key := range c.rows {
@@ -244,7 +244,7 @@ func TestContent(t *testing.T) {
 }
 
 // Bytes that arrive at the client's socket count as received, even if the client never reads them.
-func TestReceivedCountsWhatWasNotRead(t *testing.T) {
+func TestReceivedCountsUnreadBytes(t *testing.T) {
 	b := bench(t, honest)
 	ctx := testContext(t)
 	repo, blob, err := b.large(ctx)

@@ -187,7 +187,7 @@ func TestExportsDoNotOverlap(t *testing.T) {
 }
 
 // An export to a tar archive removes the work directories of killed exports, but not those of running exports.
-func TestExportRemovesWhatAKilledOneLeft(t *testing.T) {
+func TestExportCleansUpAfterKilledExport(t *testing.T) {
 	s := registry(t)
 	fill(t, s)
 	parent := t.TempDir()

@@ -25,9 +25,9 @@ type Report struct {
 	Findings    []check.Finding `json:"findings"` // the first maxFindings findings
 }
 
-// Remember stores the summary of a run in the storage.
-func Remember(ctx context.Context, s *backend.Storage, r *Report) error {
-	return s.Remember(ctx, backend.LastRun{
+// SaveLastRun stores the summary of a run in the storage.
+func SaveLastRun(ctx context.Context, s *backend.Storage, r *Report) error {
+	return s.SaveLastRun(ctx, backend.LastRun{
 		Command: r.Command, Ended: r.Ended, Took: r.Ended.Sub(r.Begun), Complete: r.Complete && len(r.Unreachable) == 0, Repaired: r.Repaired, Left: r.Left,
 	})
 }

@@ -221,7 +221,7 @@ func (im *Importer) publish(ctx context.Context, t *Tag, repo, tag string, chain
 	d := digest.FromBytes(content)
 	// Store the import's state before setting the tag. In the opposite order, a crash between the two steps would
 	// make the tag look as if a client had pushed it.
-	if err := im.remember(ctx, repo, tag, t.Image, d); err != nil {
+	if err := im.saveTagState(ctx, repo, tag, t.Image, d); err != nil {
 		return err
 	}
 	if _, err := im.target.store.PutManifest(ctx, repo, images.PutManifest{Content: content, MediaType: f.manifestType(), Tags: []string{tag}, By: by}); err != nil {
@@ -231,8 +231,8 @@ func (im *Importer) publish(ctx context.Context, t *Tag, repo, tag string, chain
 	return nil
 }
 
-// remember records, in the import's stored state, which manifest it is about to assign to a tag.
-func (im *Importer) remember(ctx context.Context, repo, tag, image string, d digest.Digest) error {
+// saveTagState records, in the import's stored state, which manifest it is about to assign to a tag.
+func (im *Importer) saveTagState(ctx context.Context, repo, tag, image string, d digest.Digest) error {
 	var state tagState
 	if _, err := im.target.load(ctx, tagStateName(repo, tag), &state); err != nil {
 		return err

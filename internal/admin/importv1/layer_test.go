@@ -78,7 +78,7 @@ func TestConvertBzip2(t *testing.T) {
 
 // Data after the end of the archive is part of the digest, because clients hash
 // the whole stream.
-func TestConvertKeepsWhatFollowsTheArchive(t *testing.T) {
+func TestConvertKeepsTrailingData(t *testing.T) {
 	plain := append((&v1test.Image{Files: someFiles}).Tar(t), make([]byte, 300_000)...)
 	var blob bytes.Buffer
 	c, err := convert(bytes.NewReader(plain), &blob)

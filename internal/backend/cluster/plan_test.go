@@ -110,7 +110,7 @@ func TestPlansAreSafeAndConverge(t *testing.T) {
 }
 
 // Leadership transfers do not repeat endlessly: after one transfer, no other voter would be a better leader.
-func TestLeadershipSettles(t *testing.T) {
+func TestLeadershipConverges(t *testing.T) {
 	rtts := []time.Duration{0, time.Millisecond, 8 * time.Millisecond, 100 * time.Millisecond}
 	eachCluster(4, func(members []candidate) {
 		for pick := range 1 << (2 * len(members)) {

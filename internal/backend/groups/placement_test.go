@@ -345,19 +345,19 @@ func TestUnreachableKeyIsNotReportedAsMissing(t *testing.T) {
 	f.populate()
 	f.cluster.Stop(1)
 	f.await(1)
-	away := 0
+	unreachable := 0
 	for i := range keys {
 		_, err := f.read(fmt.Sprint("blob:", i))
 		if err != nil {
 			require.False(t, kv.IsNotFound(err))
 			require.ErrorIs(t, err, elliptics.ErrNoRoute)
-			away++
+			unreachable++
 		}
 		// Records that are written during the outage go to nodes that will no longer own them when the stopped node
 		// returns.
 		f.add(fmt.Sprint("users:", i), "meanwhile", 200)
 	}
-	require.Positive(t, away)
+	require.Positive(t, unreachable)
 	err := f.store.CheckBalanced(t.Context(), 1)
 	require.ErrorIs(t, err, kv.ErrDegraded)
 	require.ErrorContains(t, err, f.cluster.Remote(1))

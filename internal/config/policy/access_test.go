@@ -20,20 +20,20 @@ var team = &Access{
 }
 
 func TestAccess(t *testing.T) {
-	nobody, alice, bob, root := User{}, User{Name: "alice"}, User{Name: "bob"}, User{Name: "root"}
+	anonymous, alice, bob, root := User{}, User{Name: "alice"}, User{Name: "bob"}, User{Name: "root"}
 	for _, c := range []struct {
 		user       User
 		repository string
 		action     Action
 		rule       string // the rule that allows it, or "" if denied
 	}{
-		{nobody, "public/app", Pull, "public images"},
-		{nobody, "public", Pull, "public images"},
-		{nobody, "publicity/app", Pull, ""},
-		{nobody, "public/app", Push, ""},
-		{nobody, "shop/app", Pull, ""},
-		{nobody, "home//app", Pull, ""},
-		{nobody, "local", Pull, ""},
+		{anonymous, "public/app", Pull, "public images"},
+		{anonymous, "public", Pull, "public images"},
+		{anonymous, "publicity/app", Pull, ""},
+		{anonymous, "public/app", Push, ""},
+		{anonymous, "shop/app", Pull, ""},
+		{anonymous, "home//app", Pull, ""},
+		{anonymous, "local", Pull, ""},
 		{alice, "public/app", Push, ""},
 		{alice, "shop/app", Push, "shop"},
 		{alice, "shop/app", Delete, ""},
@@ -58,7 +58,7 @@ func TestAccess(t *testing.T) {
 		{root, "", Admin, "operators"},
 		{root, "shop/app", Pull, ""},
 		{alice, "", Admin, ""},
-		{nobody, "", Admin, ""},
+		{anonymous, "", Admin, ""},
 	} {
 		rule, ok := team.Allows(c.user, c.repository, c.action)
 		require.Equal(t, c.rule, rule, "%+v", c)

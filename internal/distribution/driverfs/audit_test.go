@@ -24,13 +24,13 @@ func (m *model) finish() {
 		time.Sleep(3 * time.Hour)
 		m.only(operation{name: "empty trash", do: doEmptyTrash, enter: enterNothing})
 	}
-	away := []int{-1}
+	downGroups := []int{-1}
 	if bad >= 0 {
-		away = append(away, bad)
+		downGroups = append(downGroups, bad)
 	} else if len(s.Groups) == 3 {
-		away = append(away, 0, 1, 2)
+		downGroups = append(downGroups, 0, 1, 2)
 	}
-	for _, a := range away {
+	for _, a := range downGroups {
 		if m.wrong != "" {
 			return
 		}

@@ -235,11 +235,11 @@ func TestFsckFindsDamage(t *testing.T) {
 		break_ func()
 		want   string
 	}{
-		{func() { s.Forget(1, "dir:/a/b") }, "unlisted file"},
-		{func() { s.Forget(1, "dir:") }, "unlisted file"},
-		{func() { s.Forget(1, "dir:/a") }, "unlisted file"},
+		{func() { s.RemovePrefix(1, "dir:/a/b") }, "unlisted file"},
+		{func() { s.RemovePrefix(1, "dir:") }, "unlisted file"},
+		{func() { s.RemovePrefix(1, "dir:/a") }, "unlisted file"},
 		{func() { s.Damage(1, "dir:/a/b") }, "damaged directory log"},
-		{func() { s.Forget(1, "owner:") }, "content without owner"},
+		{func() { s.RemovePrefix(1, "owner:") }, "content without owner"},
 	}
 	for _, step := range steps {
 		step.break_()

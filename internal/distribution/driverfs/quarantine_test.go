@@ -26,7 +26,7 @@ func TestReadersHealChunks(t *testing.T) {
 				case "damaged":
 					s.Damage(g, "chunk:")
 				case "missing":
-					s.Forget(g, "chunk:")
+					s.RemovePrefix(g, "chunk:")
 				case "cut off":
 					s.Lock()
 					for k, v := range s.Values[g] {
@@ -112,7 +112,7 @@ func TestQuarantine(t *testing.T) {
 				t.Fatal("damaged content was not removed")
 			}
 			for _, g := range s.Groups() {
-				s.Forget(g, "")
+				s.RemovePrefix(g, "")
 			}
 		}
 	})
@@ -127,7 +127,7 @@ func TestQuarantineOfMissingContent(t *testing.T) {
 		must(t, fs.Put(ctx, "/blob", data))
 		keys := s.Keys(1, "chunk:")
 		for _, g := range s.Groups() {
-			s.Forget(g, keys[len(keys)-1])
+			s.RemovePrefix(g, keys[len(keys)-1])
 		}
 		if _, err := fs.Get(ctx, "/blob"); err == nil {
 			t.Fatal("content without its end was read")

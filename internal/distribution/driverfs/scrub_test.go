@@ -60,11 +60,11 @@ func TestScrub(t *testing.T) {
 			want := s.Snapshot(2, "")
 			switch lost {
 			case "everything":
-				s.Forget(1, "")
+				s.RemovePrefix(1, "")
 			case "chunks":
-				s.Forget(1, "chunk:")
+				s.RemovePrefix(1, "chunk:")
 			case "records":
-				s.Forget(1, "file:")
+				s.RemovePrefix(1, "file:")
 			case "damaged":
 				s.Damage(1, "chunk:")
 				s.Damage(1, "file:")
@@ -155,7 +155,7 @@ func TestScrubQuarantines(t *testing.T) {
 			if lose == "damaged" {
 				s.Damage(g, key)
 			} else {
-				s.Forget(g, key)
+				s.RemovePrefix(g, key)
 			}
 		}
 		if f := problems(scrub(t, fs, true)); f["lost content"] == 0 {

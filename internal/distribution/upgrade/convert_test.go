@@ -497,7 +497,7 @@ func (f *former) collectAsFormerly() (removed int) {
 			for _, x := range e.Content.Extents {
 				for n := range x.Chunks() {
 					if key := format.ChunkKey(x.ID, n); !needed[x.ID] && len(f.Keys(1, key)) > 0 {
-						f.Forget(1, key)
+						f.RemovePrefix(1, key)
 						removed++
 					}
 				}

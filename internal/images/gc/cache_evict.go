@@ -146,7 +146,7 @@ func (e *eviction) consider(ctx context.Context, entry *format.ListEntry, t *db.
 		return err
 	}
 	if top == "" {
-		return e.forget(ctx, t.Repository, part{digest: t.Digest})
+		return e.unlist(ctx, t.Repository, part{digest: t.Digest})
 	}
 	parts, err := e.parts(ctx, t.Repository, top)
 	if err != nil {
@@ -160,7 +160,7 @@ func (e *eviction) consider(ctx context.Context, entry *format.ListEntry, t *db.
 		}
 		switch {
 		case p.pushed && p.digest == t.Digest: // the manifest was pushed after it was mirrored
-			return e.forget(ctx, t.Repository, p)
+			return e.unlist(ctx, t.Repository, p)
 		case p.pushed:
 			last = e.records.Now()
 		}
@@ -310,12 +310,12 @@ func (e *eviction) remove(ctx context.Context, repository string, parts []part) 
 		}
 	}
 	e.images++
-	return true, e.forget(ctx, repository, parts...)
+	return true, e.unlist(ctx, repository, parts...)
 }
 
-// forget removes the given manifests and their blobs from the mirror list. It keeps the entries for which
+// unlist removes the given manifests and their blobs from the mirror list. It keeps the entries for which
 // isMirrored is still true.
-func (e *eviction) forget(ctx context.Context, repository string, parts ...part) error {
+func (e *eviction) unlist(ctx context.Context, repository string, parts ...part) error {
 	var drops []format.ListEntry
 	look := func(t db.QuotaItem) error {
 		entry, ok := e.list.Get(t.Entry())

@@ -410,7 +410,7 @@ func TestCacheDropsDeletedImages(t *testing.T) {
 
 // A layer that is being fetched still counts towards the limit when another
 // image that uses it is evicted.
-func TestCacheCountsWhatIsFetched(t *testing.T) {
+func TestCacheCountsFetchedContent(t *testing.T) {
 	w := &cacheModel{Registry: imagestest.NewRegistry(t, imagestest.NewMemStore(1)), space: 100_000, pulled: make(map[string]time.Time)}
 	w.restart(0)
 	node := w.nodes[0]
@@ -428,7 +428,7 @@ func TestCacheCountsWhatIsFetched(t *testing.T) {
 
 // Images from an upstream registry that is no longer configured are kept, because they could not be fetched again.
 // They do not count towards the limit.
-func TestCacheKeepsWhatIsNoLongerMirrored(t *testing.T) {
+func TestCacheKeepsContentNoLongerMirrored(t *testing.T) {
 	w := &cacheModel{Registry: imagestest.NewRegistry(t, imagestest.NewMemStore(1)), space: 500_000, pulled: make(map[string]time.Time)}
 	w.restart(0)
 	image := func(seed uint64) *mirroredImage {

@@ -100,7 +100,7 @@ func (r *collection) reviewLink(ctx context.Context, review db.Review) error {
 	if rec == nil || rec.State == format.StateTombstone {
 		review := db.Review{Kind: db.ReviewBlob, Digest: review.Digest}
 		if key := review.Encode(); !r.seen[key] {
-			r.remember(key)
+			r.markSeen(key)
 			err = r.reviewBlob(ctx, review)
 		}
 		return err
@@ -369,7 +369,7 @@ func (r *collection) reviewUpload(ctx context.Context, review db.Review) error {
 		if r.dryRun {
 			return nil
 		}
-		return r.records.Forget(ctx, rec.Name) // an upload needs no tombstone, because its ID is never reused
+		return r.records.ExpireTombstone(ctx, rec.Name) // an upload needs no tombstone, because its ID is never reused
 	case rec.Mtime.Time().Add(r.opt.UploadExpiry).After(r.now) && (!r.immediate || !r.isIdle(rec)):
 		return r.postpone(ctx, review)
 	}

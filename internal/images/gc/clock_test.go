@@ -342,13 +342,13 @@ func TestRewrittenCopiesKeepTheirOrder(t *testing.T) {
 	groups.SetDown(3, false)
 	w.add(-year)
 	rewrite(t, w, groups)
-	for _, away := range []uint32{1, 2, 3} {
-		groups.SetDown(away, true)
+	for _, downGroup := range []uint32{1, 2, 3} {
+		groups.SetDown(downGroup, true)
 		s, _ = w.begin(t, groups)
 		m, err := s.Tagged(t.Context(), "r", "v")
 		require.NoError(t, err)
 		require.Equal(t, second.Digest, m.Digest)
-		groups.SetDown(away, false)
+		groups.SetDown(downGroup, false)
 	}
 	_, err = s.PutManifest(t.Context(), "r", images.PutManifest{Content: first.Content, Tags: []string{"v"}})
 	require.NoError(t, err)

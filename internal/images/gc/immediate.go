@@ -80,7 +80,7 @@ func (r *collection) eachReview(ctx context.Context, kind db.ReviewKind, f func(
 		if review.Kind != kind || r.seen[key] || r.only != nil && !r.only[review.Repository] {
 			return nil
 		}
-		r.remember(key)
+		r.markSeen(key)
 		return f(review)
 	})
 }

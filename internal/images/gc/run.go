@@ -229,7 +229,7 @@ func (r *collection) runHour(ctx context.Context, hour int64, final bool) error 
 			if !ok || r.seen[e.Name] {
 				continue
 			}
-			r.remember(e.Name)
+			r.markSeen(e.Name)
 			if due = append(due, review); len(due) == reviewBatch {
 				if err := r.reviewAll(ctx, due); err != nil {
 					return err
@@ -264,7 +264,7 @@ func (r *collection) wait(ctx context.Context) error {
 // review does no harm.
 const maxSeen = 100_000
 
-func (r *collection) remember(key string) {
+func (r *collection) markSeen(key string) {
 	if len(r.seen) >= maxSeen {
 		clear(r.seen)
 	}
@@ -353,7 +353,7 @@ func (c *Collector) Pending(ctx context.Context, found func(Decision)) (reviews 
 				if !ok || r.seen[e.Name] {
 					continue
 				}
-				r.remember(e.Name)
+				r.markSeen(e.Name)
 				reviews++
 				if last = format.StartOfHour(hour); first.IsZero() {
 					first = last

@@ -16,7 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
-func TestReviewRemovesWhatNothingNeeds(t *testing.T) {
+func TestReviewRemovesUnreferencedObjects(t *testing.T) {
 	for _, groups := range [][]uint32{{1}, {1, 2, 3}} {
 		a := imagestest.NewRegistry(t, imagestest.NewMemStore(groups...))
 		shared, own := imagestest.Random(300_000, 1), imagestest.Random(300_000, 2)
@@ -58,7 +58,7 @@ func TestReviewRemovesWhatNothingNeeds(t *testing.T) {
 }
 
 // Pushing an image that uses a condemned blob keeps that blob alive.
-func TestPushRevivesWhatIsCondemned(t *testing.T) {
+func TestPushRevivesCondemnedObjects(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
 	layer := imagestest.PutBlob(t, a.Store, "r", imagestest.Random(300_000, 1))
 	condemned := 0
@@ -170,7 +170,7 @@ func TestDryReviewChangesNothing(t *testing.T) {
 
 // The cost of garbage collection depends on recent pushes and deletions, not on
 // the registry's size.
-func TestReviewCostsWhatChanged(t *testing.T) {
+func TestReviewCostDependsOnChanges(t *testing.T) {
 	cost := func(images int) (reads int) {
 		a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 		for i := range images {

@@ -25,10 +25,10 @@ type set struct {
 	bytes int64
 }
 
-// The first two sets are reserved. The constant named nobody is the empty set. The constant tooMany stands for
+// The first two sets are reserved. The constant emptySet has no members. The constant tooMany stands for
 // every set that was not stored because the limit on sets was reached.
 const (
-	nobody = iota
+	emptySet = iota
 	tooMany
 )
 
@@ -44,7 +44,7 @@ type setTree struct {
 }
 
 func newSetTree(most int) *setTree {
-	return &setTree{sets: []set{nobody: {}, tooMany: {}}, most: most}
+	return &setTree{sets: []set{emptySet: {}, tooMany: {}}, most: most}
 }
 
 // with adds a repository to a set, and returns the index of the resulting set. The parameter before is the index of
@@ -56,7 +56,7 @@ func (t *setTree) with(before, repository int32) int32 {
 	after, known := t.next[before]
 	if !known {
 		after = tooMany
-		if before == nobody || len(t.sets) < t.most {
+		if before == emptySet || len(t.sets) < t.most {
 			after = int32(len(t.sets))
 			t.sets = append(t.sets, set{before: before, repository: repository})
 		}
@@ -95,7 +95,7 @@ func (s *Shares) By(groupOf []int, n int) []Size {
 	sizes := make([]Size, n)
 	type groups struct{ first, last int32 } // the first and last group in a set
 	of := make([]groups, len(s.sets))
-	of[nobody] = groups{-1, -1}
+	of[emptySet] = groups{-1, -1}
 	for i := tooMany + 1; i < len(s.sets); i++ {
 		now := &s.sets[i]
 		has := of[now.before]

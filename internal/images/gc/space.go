@@ -120,7 +120,7 @@ func (m *spaceMeter) run(ctx context.Context) (fits bool, err error) {
 		for id, h := range m.blobs {
 			m.tree.sets[h.set].bytes += h.size
 			if h.orphaned && !h.counted {
-				m.blobs[id] = holder{set: nobody, counted: true, size: h.size}
+				m.blobs[id] = holder{set: emptySet, counted: true, size: h.size}
 				m.total.Bytes += h.size
 				m.total.Unused += h.size
 			}
@@ -130,7 +130,7 @@ func (m *spaceMeter) run(ctx context.Context) (fits bool, err error) {
 		}
 	}
 	for _, s := range m.tree.sets[tooMany+1:] {
-		if m.unique && s.before == nobody && s.repository >= 0 {
+		if m.unique && s.before == emptySet && s.repository >= 0 {
 			m.list[s.repository].Unique += s.bytes
 		}
 	}
@@ -190,7 +190,7 @@ func (m *spaceMeter) addUnused(ctx context.Context, part int) (fits bool, err er
 		if err != nil || !db.Visible(rec) && !db.Revivable(rec) {
 			return err
 		}
-		m.blobs[id] = holder{set: nobody, counted: true, size: rec.Size()}
+		m.blobs[id] = holder{set: emptySet, counted: true, size: rec.Size()}
 		m.total.Bytes += rec.Size()
 		m.total.Unused += rec.Size()
 		if fits = len(m.blobs) <= m.maxBlobs; !fits {

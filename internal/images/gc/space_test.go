@@ -57,7 +57,7 @@ func TestSpace(t *testing.T) {
 
 // The total equals the usage that a quota counts. It includes unreferenced
 // blobs, blobs of repositories without images, and foreign layers.
-func TestSpaceIsWhatAQuotaCounts(t *testing.T) {
+func TestSpaceMatchesQuotaUsage(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
 	a.DB().Options().Validation = db.Validation{Disabled: true}
 	rules := imagestest.Quota(policy.Quota{Name: "team", Prefix: "team", Bytes: 1 << 40})

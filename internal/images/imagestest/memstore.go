@@ -157,8 +157,8 @@ func (s *MemStore) LoseAll(prefix string) {
 	}
 }
 
-// Forget removes the entries for a name from a list in all groups.
-func (s *MemStore) Forget(list, name string) {
+// RemoveListEntries removes the entries for a name from a list in all groups.
+func (s *MemStore) RemoveListEntries(list, name string) {
 	s.Mu.Lock()
 	defer s.Mu.Unlock()
 	for _, group := range s.Records {

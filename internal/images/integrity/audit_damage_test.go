@@ -67,7 +67,7 @@ func TestAuditFindsDamage(t *testing.T) {
 		{name: "users of a layer", damage: func(t *testing.T, s *stock) { s.Groups.Lose(t, db.BackrefList("r", s.layer.Digest)) },
 			want: func(s *stock) []string { return []string{"unrecorded use " + at(s.image.Digest)} }},
 		{name: "a user of an image", damage: func(_ *testing.T, s *stock) {
-			s.Groups.Forget(db.BackrefList("r", s.image.Digest), db.TagBackref("v1"))
+			s.Groups.RemoveListEntries(db.BackrefList("r", s.image.Digest), db.TagBackref("v1"))
 		},
 			want: func(*stock) []string { return []string{"unrecorded use r:v1"} }},
 		{name: "a user of a child", damage: func(t *testing.T, s *stock) { s.Groups.Lose(t, db.BackrefList("r", s.child.Digest)) },
@@ -93,7 +93,7 @@ func TestAuditFindsDamage(t *testing.T) {
 		{name: "a tag", damage: func(t *testing.T, s *stock) { s.Groups.Lose(t, db.TagKey("r", "v1")) },
 			want: func(*stock) []string { return []string{"name without tag r:v1", "leftover of a quota r:v1"} }},
 		{name: "the ledger", damage: func(_ *testing.T, s *stock) {
-			s.Groups.Forget("ledger:r", (&db.QuotaItem{Kind: db.ItemBlob, Repository: "r", Digest: s.layer.Digest}).Entry())
+			s.Groups.RemoveListEntries("ledger:r", (&db.QuotaItem{Kind: db.ItemBlob, Repository: "r", Digest: s.layer.Digest}).Entry())
 		}, want: func(s *stock) []string { return []string{"missing in a quota " + at(s.layer.Digest)} }},
 		{name: "an unused blob without a note", damage: func(t *testing.T, s *stock) {
 			imagestest.PutBlob(t, s.Store, "r", imagestest.Random(10, 9))

@@ -112,7 +112,7 @@ func TestFaults(t *testing.T) {
 		{name: "503", fault: simple(respondsWith(503)), known: same, tag: 503, blob: 503},
 		{name: "503 with a time", fault: simple(respondsWith(503, "Retry-After", "17")), known: same, tag: 503, blob: 503, retryAfter: "17"},
 		{name: "504", fault: simple(respondsWith(504)), respondsWith: "returned status 504", known: same, tag: 502, blob: 502},
-		{name: "away", fault: simple(dropsConnection), respondsWith: "closed the connection before its response was complete", known: same, tag: 502, blob: 502},
+		{name: "unreachable", fault: simple(dropsConnection), respondsWith: "closed the connection before its response was complete", known: same, tag: 502, blob: 502},
 		{name: "silent", fault: simple(func(_ http.ResponseWriter, r *http.Request) bool { <-r.Context().Done(); return true }), respondsWith: "does not respond", known: same, tag: 504, blob: 504},
 		{name: "slow", fault: simple(func(http.ResponseWriter, *http.Request) bool { time.Sleep(20 * time.Millisecond); return false }), known: moved, tag: 200, blob: 200},
 		{name: "cut", fault: simple(on("GET", func(w http.ResponseWriter, _ *http.Request) bool {

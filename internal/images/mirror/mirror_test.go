@@ -372,7 +372,7 @@ func TestWithoutStorage(t *testing.T) {
 		change func(*mirror.Options)
 		fault  func(uint32, string, string) (error, error)
 	}{
-		"away": {func(*mirror.Options) {}, func(uint32, string, string) (error, error) { return io.ErrClosedPipe, nil }},
+		"unreachable": {func(*mirror.Options) {}, func(uint32, string, string) (error, error) { return io.ErrClosedPipe, nil }},
 		"full": {func(*mirror.Options) {}, func(_ uint32, op, _ string) (error, error) {
 			return map[string]error{"write": io.ErrShortWrite}[op], nil
 		}},

@@ -42,11 +42,11 @@ func TestReferrersOnAWebSite(t *testing.T) {
 			left(0, 3600e9)(w, r)
 			return respondsWith(http.StatusForbidden)(w, r)
 		},
-		"401":    respondsWith(http.StatusUnauthorized),
-		"404":    respondsWith(http.StatusNotFound),
-		"503":    respondsWith(http.StatusServiceUnavailable, "Retry-After", "3600"),
-		"away":   dropsConnection,
-		"a page": func(w http.ResponseWriter, _ *http.Request) bool { _, _ = io.WriteString(w, "<html>"); return true },
+		"401":         respondsWith(http.StatusUnauthorized),
+		"404":         respondsWith(http.StatusNotFound),
+		"503":         respondsWith(http.StatusServiceUnavailable, "Retry-After", "3600"),
+		"unreachable": dropsConnection,
+		"a page":      func(w http.ResponseWriter, _ *http.Request) bool { _, _ = io.WriteString(w, "<html>"); return true },
 		"some JSON": func(w http.ResponseWriter, _ *http.Request) bool {
 			_, _ = io.WriteString(w, `{"manifests":[]}`)
 			return true

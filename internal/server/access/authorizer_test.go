@@ -215,10 +215,10 @@ func testTokensAreInvalidated(t *testing.T) {
 		status, _ := registry.status(token, of("shop/app", "pull"))
 		require.Equal(t, http.StatusOK, status, "all registries of a cluster accept it")
 	}
-	stranger := newFixture(t, func(o *Options) {
+	otherRegistry := newFixture(t, func(o *Options) {
 		o.Sources, o.Secret = f.opt.Sources, func(context.Context) ([]byte, error) { return []byte("another secret"), nil }
 	})
-	status, _ := stranger.status(token, of("shop/app", "pull"))
+	status, _ := otherRegistry.status(token, of("shop/app", "pull"))
 	require.Equal(t, http.StatusUnauthorized, status)
 
 	require.NoError(t, f.SetRules(&policy.Access{}))

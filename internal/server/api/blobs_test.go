@@ -182,7 +182,7 @@ func TestContentThatCannotBeRead(t *testing.T) {
 	content := strings.Repeat("x", 300000)
 	path := "/v2/a/blobs/" + g.blob("a", content).String()
 
-	g.store.readErr = errAway // a failure before the first byte gives an error response
+	g.store.readErr = errUnreachable // a failure before the first byte gives an error response
 	a := g.do("GET", path, nil, "Range", "bytes=5-")
 	g.refuses(a, http.StatusServiceUnavailable, "UNAVAILABLE")
 	for _, key := range []string{"Content-Range", "ETag", "Cache-Control", "Accept-Ranges", "Docker-Content-Digest", "Content-Disposition"} {

@@ -67,7 +67,7 @@ func TestRefusals(t *testing.T) {
 		{fmt.Errorf("wrapped: %w", &Refusal{Status: 403, Message: "not you"}), 403, "DENIED"},
 		{&Refusal{Status: 429, Header: http.Header{"Retry-After": {"9"}}, Message: "too fast"}, 429, "TOOMANYREQUESTS"},
 		{errors.New("the file of passwords is gone"), 500, "UNKNOWN"},
-		{errAway, 503, "UNAVAILABLE"},
+		{errUnreachable, 503, "UNAVAILABLE"},
 	} {
 		refuse = func([]Access) error { return test.refusal }
 		for _, path := range []string{"/v2/", "/v2/_catalog", "/v2/secret/blobs/" + d, "/v2/secret/tags/list"} {
@@ -192,7 +192,7 @@ func TestErrorsHaveTheirCodes(t *testing.T) {
 		{images.ErrDigestMismatch, 400, "DIGEST_INVALID"},
 		{images.ErrPrecondition, 412, "DENIED"},
 		{images.ErrDenied, 403, "DENIED"},
-		{errAway, 503, "UNAVAILABLE"},
+		{errUnreachable, 503, "UNAVAILABLE"},
 		{errors.New("a bug"), 500, "UNKNOWN"},
 		{context.DeadlineExceeded, 500, "UNKNOWN"},
 	} {

@@ -66,7 +66,7 @@ func (l *lockedBuffer) String() string {
 	return l.b.String()
 }
 
-var errAway = errors.New("group 1 at 10.0.0.1:1025: connection refused")
+var errUnreachable = errors.New("group 1 at 10.0.0.1:1025: connection refused")
 
 func newRegistry(t *testing.T, change ...func(*Options)) *registry {
 	g := unserved(t, change...)
@@ -82,7 +82,7 @@ func unserved(t *testing.T, change ...func(*Options)) *registry {
 		Secret:        []byte("a secret of the test that is long"),
 		Logger:        slog.New(slog.NewTextHandler(g.log, nil)),
 		Unavailable: func(err error) string {
-			if errors.Is(err, errAway) {
+			if errors.Is(err, errUnreachable) {
 				return "the storage cannot be reached (0 of 1 groups answered, 1 needed)"
 			}
 			return ""

@@ -241,7 +241,7 @@ func TestConditionsOnDeletion(t *testing.T) {
 	g.refuses(g.do("DELETE", path, nil, "If-Match", "*"), http.StatusNotFound, "BLOB_UNKNOWN")
 }
 
-func TestAManifestComesWhole(t *testing.T) {
+func TestManifestMustBeComplete(t *testing.T) {
 	g := newRegistry(t)
 	a := g.do("PUT", "/v2/a/manifests/v", bytes.NewReader(g.image("a")), "Content-Range", "bytes 0-99/200")
 	g.refuses(a, http.StatusBadRequest, "MANIFEST_INVALID")

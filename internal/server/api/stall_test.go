@@ -210,7 +210,7 @@ func TestStatusOfAnUploadWithoutAConnection(t *testing.T) {
 	}
 }
 
-func TestWhatArrivedOfAnUploadIsStored(t *testing.T) {
+func TestPartialUploadIsStored(t *testing.T) {
 	g := newRegistry(t)
 	location := g.start("a", "")
 	for i, head := range []string{"Content-Length: 1000\r\n\r\n", "Transfer-Encoding: chunked\r\n\r\n5\r\n"} {

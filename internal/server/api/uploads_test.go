@@ -220,7 +220,7 @@ func TestTheStoresSecretSignsWithoutAConfiguredOne(t *testing.T) {
 	three := newRegistry(t)
 	three.refuses(three.do("GET", strings.Replace(location, one.url, three.url, 1), nil), http.StatusNotFound, "BLOB_UPLOAD_UNKNOWN")
 	four := newRegistry(t, func(o *Options) { o.Secret = nil })
-	four.store.fail = errAway
+	four.store.fail = errUnreachable
 	a := four.do("POST", "/v2/a/blobs/uploads/", nil)
 	four.refuses(a, http.StatusServiceUnavailable, "UNAVAILABLE")
 	require.Equal(t, "5", a.Header.Get("Retry-After"))

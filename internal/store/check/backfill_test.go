@@ -118,7 +118,7 @@ func areInSync(registries ...*store.Records) bool {
 	return true
 }
 
-const patience, often = 2 * time.Minute, 20 * time.Millisecond
+const waitTimeout, pollInterval = 2 * time.Minute, 20 * time.Millisecond
 
 // A node gets a new disk. Reads return the acknowledged version or fail, even while another node is
 // down, and the registries backfill the disk automatically.
@@ -127,7 +127,7 @@ func TestNewDiskIsBackfilled(t *testing.T) {
 	registries := []*store.Records{openRegistry(t, servers, 1, 2, 3), openRegistry(t, servers, 1, 2, 3)}
 	ctx := t.Context()
 	inSync := func() bool { return areInSync(registries...) }
-	require.Eventually(t, inSync, patience, often)
+	require.Eventually(t, inSync, waitTimeout, pollInterval)
 
 	const records = 20
 	name := func(i int) string { return fmt.Sprintf("tag:r:%d", i) }
@@ -136,7 +136,7 @@ func TestNewDiskIsBackfilled(t *testing.T) {
 			gs := registries[i%2].Groups()
 			require.EventuallyWithT(t, func(t *assert.CollectT) {
 				assert.NoError(t, gs.WriteRecord(ctx, &format.Record{Name: name(i), State: format.StateFile, Timestamp: gs.Clock.Next(), Inline: []byte(version)}))
-			}, patience, often)
+			}, waitTimeout, pollInterval)
 		}
 	}
 	// read reads all records through both registries, and returns the number of reads that failed. It fails the
@@ -173,16 +173,16 @@ func TestNewDiskIsBackfilled(t *testing.T) {
 			}
 		}
 		return failed == 2*records
-	}, patience, often)
+	}, waitTimeout, pollInterval)
 	require.Equal(t, 2*records, read(), "two groups, of which one has nothing and one missed a write")
 	_, err = registries[1].Groups().Decide(ctx, "ballot:x", []byte("second"))
 	require.Error(t, err)
 
 	servers[0].start()
-	require.Eventually(t, func() bool { return read() == 0 }, patience, often)
-	require.Eventually(t, inSync, patience, often)
+	require.Eventually(t, func() bool { return read() == 0 }, waitTimeout, pollInterval)
+	require.Eventually(t, inSync, waitTimeout, pollInterval)
 	servers[0].stop()
-	require.Eventually(t, func() bool { return read() == 0 }, patience, often)
+	require.Eventually(t, func() bool { return read() == 0 }, waitTimeout, pollInterval)
 	again, err := registries[1].Groups().Decide(ctx, "ballot:x", []byte("third"))
 	require.NoError(t, err)
 	require.Equal(t, string(decided), string(again))
@@ -202,7 +202,7 @@ func TestWipedServerIsBackfilled(t *testing.T) {
 	s := openRegistry(t, servers, 1, 2, 3)
 	gs := s.Groups()
 	inSync := func() bool { return areInSync(s) }
-	require.Eventually(t, inSync, patience, often)
+	require.Eventually(t, inSync, waitTimeout, pollInterval)
 	const records = 20
 	name := func(i int) string { return fmt.Sprintf("tag:r:%d", i) }
 	failedReads := func() (failed int) {
@@ -233,14 +233,14 @@ func TestWipedServerIsBackfilled(t *testing.T) {
 	require.EventuallyWithT(t, func(t *assert.CollectT) {
 		_, err := c.Backfill(context.Background())
 		assert.ErrorContains(t, err, servers[1].address+":2 is unreachable and may have data")
-	}, patience, often)
+	}, waitTimeout, pollInterval)
 	require.Positive(t, failedReads())
 
 	servers[1].start()
-	require.Eventually(t, inSync, patience, often)
+	require.Eventually(t, inSync, waitTimeout, pollInterval)
 	servers[1].stop()
 	servers[4].stop()
-	require.Eventually(t, func() bool { return failedReads() == 0 }, patience, often)
+	require.Eventually(t, func() bool { return failedReads() == 0 }, waitTimeout, pollInterval)
 }
 
 // Readers learn from the sync state of any group how many groups must be in sync. If the first marking of a store
@@ -252,7 +252,7 @@ func TestInterruptedMarkingIsCompleted(t *testing.T) {
 		groups := kvtest.NewMem(1, 2, 3)
 		var attempts atomic.Int32
 		groups.SetFaults(func(_ uint32, op, _ string) (before, after error) {
-			if op == "remember" && attempts.Add(1) == failing+1 {
+			if op == "mark in sync" && attempts.Add(1) == failing+1 {
 				return kvtest.ErrDown, nil
 			}
 			return nil, nil
@@ -344,7 +344,7 @@ func TestRemovedGroupReturns(t *testing.T) {
 	}
 	require.True(t, t.Run("three groups", func(t *testing.T) {
 		s := openRegistry(t, servers, 1, 2, 3)
-		require.Eventually(t, func() bool { return areInSync(s) }, patience, often)
+		require.Eventually(t, func() bool { return areInSync(s) }, waitTimeout, pollInterval)
 		write(s.Groups(), "old")
 	}))
 	require.True(t, t.Run("two groups", func(t *testing.T) {
@@ -356,7 +356,7 @@ func TestRemovedGroupReturns(t *testing.T) {
 	require.NoError(t, os.RemoveAll(servers[2].dir))
 	servers[2].start()
 	s := openRegistry(t, servers, 1, 2, 3)
-	require.Eventually(t, func() bool { return areInSync(s) }, patience, often)
+	require.Eventually(t, func() bool { return areInSync(s) }, waitTimeout, pollInterval)
 	for _, stopped := range servers[:2] {
 		stopped.stop()
 		require.EventuallyWithT(t, func(t *assert.CollectT) {
@@ -365,8 +365,8 @@ func TestRemovedGroupReturns(t *testing.T) {
 				assert.Equal(t, "new", string(recs[0].Inline))
 				assert.Nil(t, recs[1])
 			}
-		}, patience, often)
+		}, waitTimeout, pollInterval)
 		stopped.start()
-		require.Eventually(t, func() bool { return areInSync(s) }, patience, often)
+		require.Eventually(t, func() bool { return areInSync(s) }, waitTimeout, pollInterval)
 	}
 }

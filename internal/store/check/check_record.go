@@ -143,7 +143,7 @@ func (c *Checker) writeTombstone(ctx context.Context, rec *format.Record, ts for
 	}
 	err := c.groups.WriteRecord(ctx, &format.Record{State: format.StateTombstone, Timestamp: ts, Mtime: ts, Name: rec.Name})
 	if err == nil && len(rec.Attrs) > 0 { // the record is an upload, whose name is never reused
-		err = c.store.Forget(ctx, rec.Name)
+		err = c.store.ExpireTombstone(ctx, rec.Name)
 	}
 	return err
 }

@@ -62,7 +62,7 @@ func TestScrubOfUnlistedRecords(t *testing.T) {
 	for i := range 5 {
 		require.NoError(t, r.Append(t.Context(), "users:x", format.Add(fmt.Sprint(i), r.Now())))
 	}
-	groups.Forget(3, "")
+	groups.RemovePrefix(3, "")
 	groups.Damage(2, "users:x")
 	require.NotEmpty(t, syncAll(t, groups))
 	require.Len(t, groups.Keys(3, ""), len(groups.Keys(1, "")))

@@ -121,8 +121,8 @@ func ListOwner(b []byte) (name string) {
 }
 
 // CompactedList returns a list's log without superseded and duplicate entries. It also omits a name's tombstone if
-// the callback "forget" returns true for that name.
-func CompactedList(log []byte, forget func(name string, gone Timestamp) bool) (kept []byte) {
+// the callback canDrop returns true for that name.
+func CompactedList(log []byte, canDrop func(name string, gone Timestamp) bool) (kept []byte) {
 	newest := make(map[string]ListEntry)
 	EachListEntry(log, func(e ListEntry, _ []byte) {
 		key := listKey(&e)
@@ -137,7 +137,7 @@ func CompactedList(log []byte, forget func(name string, gone Timestamp) bool) (k
 			return
 		}
 		delete(newest, key)
-		if e.Type != ListDrop || !forget(e.Name, e.Timestamp) {
+		if e.Type != ListDrop || !canDrop(e.Name, e.Timestamp) {
 			kept = append(kept, frame...)
 		}
 	})

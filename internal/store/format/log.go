@@ -299,8 +299,8 @@ func (s *LogState) Lacks(m *LogState) (b []byte) {
 }
 
 // Compacted returns the log without superseded and duplicate entries. It also omits a name's EntryUnlink if the
-// callback "forget" returns true for that name.
-func (s *LogState) Compacted(log []byte, forget func(name string, gone Timestamp) bool) (kept []byte) {
+// callback canDrop returns true for that name.
+func (s *LogState) Compacted(log []byte, canDrop func(name string, gone Timestamp) bool) (kept []byte) {
 	seen := make(map[string]bool)
 	EachEntry(log, func(e LogEntry, frame []byte) {
 		counts := false
@@ -313,7 +313,7 @@ func (s *LogState) Compacted(log []byte, forget func(name string, gone Timestamp
 			counts = e.Timestamp == s.Up
 		case EntryLink, EntryUnlink:
 			now := s.Names[e.Name]
-			counts = e == now.Entry(e.Name) && (s.Visible(now) || now.Unlinked && !forget(e.Name, e.Timestamp))
+			counts = e == now.Entry(e.Name) && (s.Visible(now) || now.Unlinked && !canDrop(e.Name, e.Timestamp))
 		}
 		if counts && !seen[string(frame)] {
 			seen[string(frame)] = true

@@ -73,7 +73,7 @@ func TestOneValueIsDecided(t *testing.T) {
 		}
 		// Each group in turn loses its disk, or is unreachable.
 		for g := range uint32(3) {
-			store.Forget(g+1, "ballot:")
+			store.RemovePrefix(g+1, "ballot:")
 			v, err := all[1].Decide(t.Context(), "ballot:x", []byte("later"))
 			require.NoError(t, err)
 			require.Equal(t, first, string(v), "seed %d: group %d has lost its disk", seed, g+1)
@@ -105,12 +105,12 @@ func TestWipedGroupDoesNotVote(t *testing.T) {
 	store.SetDown(1, false)
 	require.NoError(t, gs.Revote(t.Context(), "ballot:x"))
 	require.NoError(t, store.MarkInSync(t.Context(), 2, 1, 3))
-	for away := range uint32(3) {
-		store.SetDown(away+1, true)
+	for downGroup := range uint32(3) {
+		store.SetDown(downGroup+1, true)
 		v, err = gs.Decide(t.Context(), "ballot:x", []byte("b"))
 		require.NoError(t, err)
 		require.Equal(t, "a", string(v))
-		store.SetDown(away+1, false)
+		store.SetDown(downGroup+1, false)
 	}
 }
 

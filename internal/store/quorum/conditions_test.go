@@ -27,12 +27,12 @@ func version(gs *quorum.Groups, text string) *format.Record {
 
 // readEachMajority reads a record several times, each time with a different group unreachable.
 func readEachMajority(t *testing.T, mem *kvtest.Mem, gs *quorum.Groups, name string) (found []string) {
-	for away := range uint32(3) {
-		mem.SetDown(away+1, true)
+	for downGroup := range uint32(3) {
+		mem.SetDown(downGroup+1, true)
 		rec, err := gs.ReadRecord(t.Context(), name)
 		require.NoError(t, err)
 		found = append(found, string(rec.Inline))
-		mem.SetDown(away+1, false)
+		mem.SetDown(downGroup+1, false)
 	}
 	return found
 }
@@ -97,15 +97,15 @@ func TestReplaceWithoutAMinority(t *testing.T) {
 	base := version(gs, "base")
 	require.NoError(t, gs.WriteRecord(t.Context(), base))
 	for round := range 9 {
-		away := uint32(round%3) + 1
-		mem.SetDown(away, true)
+		downGroup := uint32(round%3) + 1
+		mem.SetDown(downGroup, true)
 		require.NoError(t, gs.Replace(t.Context(), version(gs, fmt.Sprint(round)), base))
 		require.ErrorIs(t, other.Replace(t.Context(), version(other, "late"), base), kv.ErrStale)
 		var err error
 		base, err = other.ReadRecord(t.Context(), base.Name)
 		require.NoError(t, err)
 		require.Equal(t, fmt.Sprint(round), string(base.Inline))
-		mem.SetDown(away, false)
+		mem.SetDown(downGroup, false)
 	}
 }
 

@@ -115,7 +115,7 @@ func TestAddedGroups(t *testing.T) {
 		rec, err := newGroups(t, mem).ReadRecord(t.Context(), base.Name)
 		require.NoError(t, err)
 		require.Equal(t, "base", string(rec.Inline))
-		mem.Forget(2, "")
-		mem.Forget(3, "")
+		mem.RemovePrefix(2, "")
+		mem.RemovePrefix(3, "")
 	}
 }

@@ -164,7 +164,7 @@ func (m *Member) Receive(msg *pb.Message) {
 func (m *Member) step(msg *pb.Message) error {
 	switch msg.GetType() {
 	case pb.MsgProp:
-		if msg.Index != nil && !m.requests.remembers(msg.GetTerm(), msg.GetIndex()) {
+		if msg.Index != nil && !m.requests.detectsDuplicate(msg.GetTerm(), msg.GetIndex()) {
 			// The leader may have forgotten that it has already accepted this proposal, so drop it. The proposer
 			// catches up with the log, and repeats the proposal only if it is not in the log.
 			return nil

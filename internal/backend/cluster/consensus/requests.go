@@ -35,8 +35,8 @@ type read struct {
 const (
 	// retryTicks is the interval at which a member repeats unanswered requests.
 	retryTicks = 10
-	// rememberTicks is the minimum time for which a leader remembers the ID of an accepted proposal.
-	rememberTicks = 600
+	// dedupTicks is the minimum time for which a leader remembers the ID of an accepted proposal.
+	dedupTicks = 600
 )
 
 // requests contains a member's pending proposals and reads. On the leader, it also contains the IDs of accepted
@@ -54,7 +54,7 @@ type requests struct {
 	accepted, old map[uint64]struct{}
 	rotated       int    // the latest tick at which r.accepted became r.old
 	oldEnd        uint64 // upper bound for the log indexes of the proposals in r.old
-	forgotten     uint64 // upper bound for the log indexes of the proposals whose IDs have expired
+	expiredEnd    uint64 // upper bound for the log indexes of the proposals whose IDs have expired
 	uncommitted   int64  // bytes of the accepted proposals that are not applied yet
 }
 
@@ -94,7 +94,7 @@ func (m *Member) forward(p *proposal) error {
 	switch {
 	case p.term != s.GetTerm() || s.Lead == raft.None:
 		return nil // Member.retry sends the proposal later.
-	case s.Lead == m.id && !m.requests.remembers(p.term, m.log.applied.index):
+	case s.Lead == m.id && !m.requests.detectsDuplicate(p.term, m.log.applied.index):
 		return nil // Member.retry sends the proposal later.
 	case s.Lead == m.id:
 		return m.accept(p.term, p.data)
@@ -122,7 +122,7 @@ func (m *Member) accept(term uint64, data []byte) error {
 	}
 	if r.term != term {
 		r.term, r.accepted, r.old = term, map[uint64]struct{}{}, nil
-		r.oldEnd, r.forgotten, r.uncommitted = 0, 0, 0
+		r.oldEnd, r.expiredEnd, r.uncommitted = 0, 0, 0
 	}
 	// Limit the uncommitted bytes here instead of using Raft's own limit. Raft would admit a large entry only when
 	// all earlier entries are committed, and under steady writes that may never happen.
@@ -147,19 +147,19 @@ func (m *Member) accept(term uint64, data []byte) error {
 // expire drops the IDs of old accepted proposals, to bound the leader's memory use. The second argument is the index
 // of the last entry in the log.
 func (r *requests) expire(tick int, last uint64) {
-	if tick-r.rotated < rememberTicks {
+	if tick-r.rotated < dedupTicks {
 		return
 	}
 	r.rotated = tick
 	r.accepted, r.old = map[uint64]struct{}{}, r.accepted
-	r.oldEnd, r.forgotten = last, r.oldEnd
+	r.oldEnd, r.expiredEnd = last, r.oldEnd
 }
 
-// remembers reports whether the leader of the given term would recognize a repeated proposal as a duplicate. The last
+// detectsDuplicate reports whether the leader of the given term would recognize a repeated proposal as a duplicate. The last
 // argument is the proposer's applied index. A member never repeats a proposal that it has applied, so the leader only
 // has to remember the proposals after that index.
-func (r *requests) remembers(term, applied uint64) bool {
-	return r.term != term || applied >= r.forgotten
+func (r *requests) detectsDuplicate(term, applied uint64) bool {
+	return r.term != term || applied >= r.expiredEnd
 }
 
 // retryPeriodically calls retry once every retryTicks.

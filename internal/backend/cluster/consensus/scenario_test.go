@@ -242,14 +242,14 @@ func TestReadIndexResponseFromBeforeRestart(t *testing.T) {
 }
 
 // A member sends a proposal and is then suspended. By the time it resumes and repeats the proposal, the leader has
-// forgotten the proposal's ID. The proposal must still be applied only once.
+// expiredEnd the proposal's ID. The proposal must still be applied only once.
 func TestProposalOfSuspendedMemberIsAppliedOnce(t *testing.T) {
 	g := newGroup(t, 1, 2, 3)
 	g.elect(1)
 	g.pass = func(m *pb.Message) bool { return m.GetTo() != 2 }
 	require.NoError(t, g.members[2].Propose(77, Change{Key: keys[0], Append: true, Data: []byte("x")}))
 	g.run()
-	g.tick(2*rememberTicks, 1, 3)
+	g.tick(2*dedupTicks, 1, 3)
 	g.members[2].do(g.members[2].retry) // The member resumes.
 	g.run()
 	require.Equal(t, "x", string(g.disks[1].now[keys[0]].Data))

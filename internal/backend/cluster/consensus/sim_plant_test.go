@@ -75,7 +75,7 @@ func (w *world) plantInMember(s *server) {
 	case "leader accepts duplicates":
 		m.requests.accepted = map[uint64]struct{}{}
 	case "leader forgets proposals":
-		m.requests.forgotten = 0
+		m.requests.expiredEnd = 0
 	case "proposals ignore the term":
 		for _, p := range m.requests.proposals {
 			p.term = 0

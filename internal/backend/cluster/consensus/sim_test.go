@@ -441,7 +441,7 @@ func (w *world) step() {
 	case n < 9935:
 		// Simulate a pause of minutes, during which the member forgets the IDs of old proposals.
 		if s.member != nil {
-			s.member.requests.expire(s.member.requests.rotated+rememberTicks, s.member.log.last())
+			s.member.requests.expire(s.member.requests.rotated+dedupTicks, s.member.log.last())
 		}
 	case n < 9952:
 		if s.member != nil {

@@ -146,7 +146,7 @@ func TestConsensus(t *testing.T) {
 }
 
 // Members that hang, are unreachable, or have a different secret do not delay messages to a healthy member.
-func TestFailedMembersDelayNobody(t *testing.T) {
+func TestFailedMembersCauseNoDelay(t *testing.T) {
 	t.Parallel()
 	secret := NewSecret()
 	received := make(chan uint64, 10000)

@@ -63,7 +63,7 @@ func TestGitHub(t *testing.T) {
 	_, err := s.Login(t.Context(), "github", "acme/shop:"+server.Token(job))
 	require.NoError(t, err, "Basic authentication splits the name at its colon")
 
-	stranger, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	untrustedKey, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	require.NoError(t, err)
 	none := func(part string) string { return base64.RawURLEncoding.EncodeToString([]byte(part)) }
 	for what, c := range map[string]struct{ token, want string }{
@@ -78,7 +78,7 @@ func TestGitHub(t *testing.T) {
 		"it has expired":        {server.Token(job.With(oidctest.Claims{"exp": now.now().Add(-leeway - time.Second).Unix()})), "expired"},
 		"it never expires":      {server.Token(job.With(oidctest.Claims{"exp": nil})), "expired"},
 		"it is from tomorrow":   {server.Token(job.With(oidctest.Claims{"nbf": now.now().Add(24 * time.Hour).Unix()})), "before"},
-		"another key":           {oidctest.Sign(t, stranger, server.KeyID(), "ES256", job), "signature"},
+		"another key":           {oidctest.Sign(t, untrustedKey, server.KeyID(), "ES256", job), "signature"},
 		"another issuer":        {server.Token(job.With(oidctest.Claims{"iss": "https://evil.example.com"})), "not in auth.oidc"},
 		"no signature":          {none(`{"alg":"none"}`) + "." + none(`{"iss":"`+github+`","aud":"registry.example.com"}`) + ".", "malformed"},
 		"the public key as a secret": {
@@ -323,11 +323,11 @@ func TestKeysFromElsewhere(t *testing.T) {
 func TestForgedKeysDoNotFloodIssuer(t *testing.T) {
 	server, now := oidctest.Start(t, github), new(clock)
 	s := source(t, server, now, acme)
-	stranger, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	untrustedKey, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	require.NoError(t, err)
 	var clients sync.WaitGroup
 	for n := range 100 {
-		forged := oidctest.Sign(t, stranger, fmt.Sprint(n), "ES256", oidctest.GitHub("registry.example.com", "acme/shop", acmeID, now.now()))
+		forged := oidctest.Sign(t, untrustedKey, fmt.Sprint(n), "ES256", oidctest.GitHub("registry.example.com", "acme/shop", acmeID, now.now()))
 		clients.Go(func() {
 			_, err := s.Login(t.Context(), "", forged)
 			require.ErrorIs(t, err, access.ErrRefused)

@@ -61,6 +61,6 @@ func (s *Store) Restore(ctx context.Context, stored []byte) (restored bool, err 
 	// Use the oldest possible timestamp, so that a concurrent revocation wins.
 	rec.Timestamp, rec.Mtime = format.Timestamp(0).Next(), s.records.Now()
 	err = s.records.Write(ctx, rec)
-	s.cache.forget(id)
+	s.cache.invalidate(id)
 	return err == nil, err
 }

@@ -218,7 +218,7 @@ func (c *cache) put(id string, r *cachedToken) {
 	c.byID[id] = r
 }
 
-func (c *cache) forget(id string) {
+func (c *cache) invalidate(id string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	delete(c.byID, id)

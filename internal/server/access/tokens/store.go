@@ -181,7 +181,7 @@ func (s *Store) Create(ctx context.Context, t Token) (Token, string, error) {
 	if err != nil {
 		return t, "", err
 	}
-	s.cache.forget(id) // The cache may say that the token does not exist.
+	s.cache.invalidate(id) // The cache may say that the token does not exist.
 	s.scheduleCleanup()
 	if t.SignIn {
 		err = s.limitPersonal(ctx, t.For.Name)
@@ -285,12 +285,12 @@ func (s *Store) remove(ctx context.Context, id string) (removed *Token, err erro
 		}
 		return s.records.Write(ctx, &format.Record{State: format.StateTombstone, Timestamp: ts, Mtime: ts, Name: name})
 	})
-	s.cache.forget(id)
+	s.cache.invalidate(id)
 	if err != nil || removed == nil {
 		return nil, err
 	}
 	// The token is now revoked. The remaining steps are only cleanup. If they fail, removeExpired repeats them.
-	if err := errors.Join(s.records.Append(ctx, tokensList, format.Drop(id, s.records.Now())), s.records.Forget(ctx, name)); err != nil {
+	if err := errors.Join(s.records.Append(ctx, tokensList, format.Drop(id, s.records.Now())), s.records.ExpireTombstone(ctx, name)); err != nil {
 		s.opt.Logger.Warn("cannot remove a revoked token from the list yet", "token", id, "error", err)
 	}
 	return removed, nil

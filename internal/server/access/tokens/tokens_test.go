@@ -105,7 +105,7 @@ func TestStoredForm(t *testing.T) {
 	later := strings.Replace(body, `"version":1`, `"version":2`, 1)
 	ts = records.Now()
 	require.NoError(t, records.Write(t.Context(), &format.Record{State: format.StateFile, Timestamp: ts, Mtime: ts, Name: "token:" + id, Inline: []byte(later)}))
-	list[0].cache.forget(id)
+	list[0].cache.invalidate(id)
 	_, err = list[0].Login(t.Context(), "", secret)
 	require.ErrorContains(t, err, "later version")
 	require.NoError(t, records.Append(t.Context(), tokensList, format.Add(id, records.Now())))

@@ -72,7 +72,7 @@ func (s *Mem) RefreshSyncState(ctx context.Context, group uint32) (kv.SyncState,
 
 // MarkInSync implements kv.SyncTracker.
 func (s *Mem) MarkInSync(ctx context.Context, group uint32, lost format.Timestamp, groupCount int) error {
-	return s.do(ctx, group, "remember", "", func(Values) error {
+	return s.do(ctx, group, "mark in sync", "", func(Values) error {
 		if s.syncStates[group].LostAt != lost {
 			return kv.ErrStale
 		}
@@ -83,7 +83,7 @@ func (s *Mem) MarkInSync(ctx context.Context, group uint32, lost format.Timestam
 
 // SetFaults installs two hooks, either of which may be nil. The hook "fault" is called for each request, and
 // returns the errors to inject before and after the request is executed. Its argument op is "read", "write",
-// "remove", "scan", "forget" (for ForgetID), or "remember" (for MarkInSync). The hook "delay" returns how long a
+// "remove", "scan", "forget" (for ForgetID), or "mark in sync". The hook "delay" returns how long a
 // request takes.
 func (s *Mem) SetFaults(fault func(group uint32, op, key string) (before, after error), delay func() time.Duration) {
 	s.Lock()
@@ -232,8 +232,8 @@ func (s *Mem) Snapshot(group uint32, prefix string) map[string]string {
 	return m
 }
 
-// Forget removes from a group all keys that begin with the given prefix.
-func (s *Mem) Forget(group uint32, prefix string) {
+// RemovePrefix removes from a group all keys that begin with the given prefix.
+func (s *Mem) RemovePrefix(group uint32, prefix string) {
 	s.Lock()
 	defer s.Unlock()
 	for k := range s.Values[group] {
