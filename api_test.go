@@ -89,7 +89,7 @@ func TestPublicAPIHasNoInternalTypes(t *testing.T) {
 					ast.Inspect(n, func(n ast.Node) bool {
 						if s, ok := n.(*ast.SelectorExpr); ok {
 							if x, ok := s.X.(*ast.Ident); ok && internal[x.Name] != "" {
-								t.Errorf("%s: %s.%s is internal, and what is exported here needs it", set.Position(n.Pos()), x.Name, s.Sel.Name)
+								t.Errorf("%s: %s.%s is internal, but an exported declaration uses it", set.Position(n.Pos()), x.Name, s.Sel.Name)
 							}
 						}
 						return true

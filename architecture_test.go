@@ -122,7 +122,7 @@ var without = map[string]struct {
 	why      string
 }{
 	"internal/server/access/tokens":  {[]string{"net"}, "it knows a store.Records, no network"},
-	"internal/images":                {[]string{"net"}, "it keeps what a registry keeps; protocols are above, servers below"},
+	"internal/images":                {[]string{"net"}, "it holds the registry's data model; network code belongs in other layers"},
 	"internal/config/policy":         {[]string{"net", "os", "context"}, "it decides from its arguments alone"},
 	"internal/distribution/driverfs": {[]string{"net"}, "it knows a store.Records, no network"},
 	"internal/store":                 {[]string{"net"}, "it knows a kv.Store, no network"},

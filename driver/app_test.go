@@ -198,7 +198,7 @@ func TestResumeAfterHangUp(t *testing.T) {
 		resp = second.do("GET", status, nil)
 		require.Equal(t, http.StatusNoContent, resp.StatusCode)
 		return resp.Header.Get("Range") == fmt.Sprintf("0-%d", sent-1)
-	}, 20*time.Second, 5*time.Millisecond, "what the client sent is lost")
+	}, 20*time.Second, 5*time.Millisecond, "the data that the client sent is lost")
 	// Wait until the first PATCH has ended. Distribution lets both requests write to the same upload, and the
 	// request that closes the upload last would overwrite the other.
 	require.Eventually(t, func() bool { return first.serving.Load() == 0 }, 20*time.Second, time.Millisecond)

@@ -156,7 +156,7 @@ func TestClientHangsUp(t *testing.T) {
 		require.NoError(t, err)
 		defer w.Close()
 		return w.Size() == 200_000
-	}, 10*time.Second, time.Millisecond, "what the client sent is lost")
+	}, 10*time.Second, time.Millisecond, "the data that the client sent is lost")
 	require.Equal(t, "state", string(get(t, other, upload(1, state(200_000)))))
 	_, err = w.Write(content[200_000:])
 	require.Error(t, err, "the writer must be closed")

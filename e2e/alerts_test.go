@@ -161,7 +161,7 @@ func TestAlerts(t *testing.T) {
 		f.take(4)
 		f.fires()
 		for range 13 {
-			require.True(t, w.use(), "a group of three may be away")
+			require.True(t, w.use(), "the registry tolerates the loss of one group of three")
 			f.take(10)
 		}
 		f.fires("RegistryGroupAway", "RegistryGroupMissesWrites", "RegistryNodeAway")
@@ -206,7 +206,7 @@ func TestAlerts(t *testing.T) {
 		f.play()
 		w.restart(1)
 	})
-	t.Run("nobody scrubs", func(t *testing.T) {
+	t.Run("scrub is overdue", func(t *testing.T) {
 		f := w.film(t, time.Hour)
 		f.take(44 * 24)
 		require.NoError(t, w.collect())

@@ -191,7 +191,7 @@ func (r *races) judge() (tags, operations, undecided int, err error) {
 				in := op.Input.(raceInput)
 				fmt.Fprintf(&b, "\n%v to %v: write %v, value %.120q, output %.120q", time.Duration(op.Call), time.Duration(op.Return), in.write, in.value, op.Output)
 			}
-			return tags, operations, undecided, fmt.Errorf("tag %s is no register:%s", tag, b.String())
+			return tags, operations, undecided, fmt.Errorf("tag %s is not a linearizable register:%s", tag, b.String())
 		case porcupine.Unknown:
 			undecided++
 		}

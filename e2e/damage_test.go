@@ -147,7 +147,7 @@ func (r *damageRound) run(t *testing.T) (refused bool, lost int) {
 	if refused = err != nil; refused {
 		require.NotContains(t, err.Error(), "goroutine ", "a panic")
 		require.Contains(t, err.Error(), "elliptics-registry: ", "a reason")
-		require.Contains(t, err.Error(), r.data.dir, "what is wrong")
+		require.Contains(t, err.Error(), r.data.dir, "the error names the data directory")
 		if !strings.Contains(err.Error(), "--accept-loss") {
 			return refused, 0 // the file is unusable, and the operator must fix it
 		}

@@ -274,7 +274,7 @@ func TestFullDiskEmptiesItself(t *testing.T) {
 	f.delete()
 	// Garbage collection removes the manifest, then the repository's link to the blob, and then the blob. Each step
 	// takes at least a simulated day.
-	require.Eventually(t, func() bool { return f.push() == nil }, 5*time.Minute, 5*time.Second, "what was deleted stays")
+	require.Eventually(t, func() bool { return f.push() == nil }, 5*time.Minute, 5*time.Second, "the space of deleted images is not freed")
 	f.refill(first * 2 / 3)
 	f.program = hasty // the commands and the registry must use the same time scale
 	f.tool("repository", "rm", fillerRepo)

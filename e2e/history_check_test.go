@@ -47,8 +47,8 @@ func TestHistoryChecker(t *testing.T) {
 		{"a deletion that tried twice", "a:t", fine, []request{{do: push, image: "1"}, {do: deleteImage, image: "1", result: refused, status: 404}, {image: ""}}},
 		{"an image in use stays", "a:t", illegal, []request{{do: push, image: "1"}, {do: deleteImage, image: "1", result: refused, status: 405}, {image: ""}}},
 
-		{"nobody knows: not yet, then executed", "a:t", fine, []request{{do: push, image: "1"}, {do: push, image: "2", result: open}, {image: "1"}, {image: "2"}}},
-		{"nobody knows: never", "a:t", fine, []request{{do: push, image: "1"}, {do: push, image: "2", result: open}, {do: push, image: "3"}, {image: "3"}}},
+		{"unknown outcome: executed late", "a:t", fine, []request{{do: push, image: "1"}, {do: push, image: "2", result: open}, {image: "1"}, {image: "2"}}},
+		{"unknown outcome: never executed", "a:t", fine, []request{{do: push, image: "1"}, {do: push, image: "2", result: open}, {do: push, image: "3"}, {image: "3"}}},
 		{"executed, and undone", "a:t", illegal, []request{{do: push, image: "1"}, {do: push, image: "2", result: open}, {image: "2"}, {image: "1"}}},
 		{"a registry wakes up", "a:t", undone, []request{{do: push, image: "1"}, {do: push, image: "2", result: open}, {do: push, image: "3"}, {image: "3"}, {image: "2"}}},
 		{"a registry wakes up with a deletion", "a:t", undone, []request{{do: push, image: "1"}, {do: untag, result: open}, {do: push, image: "3"}, {image: "3"}, {image: ""}}},

@@ -118,7 +118,7 @@ func TestLife(t *testing.T) {
 			}
 			time.Sleep(time.Second)
 		}
-		require.Empty(t, left, "what nothing needs is still on the disk of group %d, seed %d", g+1, seed)
+		require.Empty(t, left, "unreferenced data is still on the disk of group %d, seed %d", g+1, seed)
 	}
 	t.Logf("blobs that are needed: %d; there were %d when the clients had ended, and after %v no others", len(needed), seen, time.Since(began).Round(time.Second))
 	for _, p := range c.front {

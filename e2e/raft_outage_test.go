@@ -95,7 +95,7 @@ func TestMachineDownForLong(t *testing.T) {
 				if err == nil && len(left) == 0 {
 					break
 				}
-				require.Less(t, time.Since(began), goneTime, "%s still has what nothing needs: %v, %v", m.name, left, err)
+				require.Less(t, time.Since(began), goneTime, "%s still has unreferenced data: %v, %v", m.name, left, err)
 			}
 		}
 	}

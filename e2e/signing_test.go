@@ -37,7 +37,7 @@ func TestSignatures(t *testing.T) {
 	require.Contains(t, must(t, nil, "notation", "verify", bob, name+"@"+digest), "verified "+digest)
 
 	_, err = command(t, nil, "notation", "verify", t.TempDir(), name+"@"+digest)
-	require.Error(t, err, "a stranger's key is not trusted")
+	require.Error(t, err, "an unknown key is not trusted")
 
 	must(t, nil, "oras", "cp", "-r", "--from-plain-http", "--to-plain-http", name+"@"+digest, p.addr+"/signed/copy:1")
 	require.Contains(t, must(t, nil, "notation", "verify", alice, p.addr+"/signed/copy@"+digest), "verified "+digest)

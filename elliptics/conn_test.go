@@ -247,7 +247,7 @@ func TestContext(t *testing.T) {
 	f := startFake(t, nil)
 	n := connect(t, []string{f.remote()})
 	s := n.NewSession(1)
-	why := errors.New("the user went away")
+	why := errors.New("the caller disconnected")
 	ctx, cancel := context.WithCancelCause(t.Context())
 	time.AfterFunc(10*time.Millisecond, func() { cancel(why) })
 	_, err := s.Read(ctx, id(1), 0, 0)

@@ -227,7 +227,7 @@ func TestSlowIteration(t *testing.T) {
 		}, waitTimeout, 50*time.Millisecond)
 	}
 	require.Error(t, <-gone)
-	require.Less(t, sent.Load(), int64(64<<20/(32<<10)), "what sockets hold, not what there is")
+	require.Less(t, sent.Load(), int64(64<<20/(32<<10)), "the node sends only as much as the socket buffers hold")
 	require.Equal(t, 1, connected(n), "other connections live on")
 }
 

@@ -28,7 +28,7 @@ func TestCheckConfigConnects(t *testing.T) {
 	require.Contains(t, out, "every node is connected, and each group is on one: [1 2 3]")
 	wrong := write(nodes + ", groups: [1, 2, 4]")
 	_, err = output("check-config", wrong)
-	require.NoError(t, err, "nobody is asked")
+	require.NoError(t, err, "no server is contacted")
 	out, err = output("check-config", "--connect", wrong)
 	require.ErrorContains(t, err, "no node has group 4 of storage.elliptics.groups")
 	require.NotContains(t, out, "ok")

@@ -77,7 +77,7 @@ func TestExport(t *testing.T) {
 	require.Contains(t, r.out, "all: imported 2 manifests and 2 tags")
 	require.Contains(t, r.out, "restored 1 token")
 	r = runCommand(t, append([]string{"import", snapshot}, with(restored)...)...)
-	require.Equal(t, "all: imported 0 manifests and 0 tags, 0 B of blobs; 2 tags unchanged\n", r.out, "only what is new is listed")
+	require.Equal(t, "all: imported 0 manifests and 0 tags, 0 B of blobs; 2 tags unchanged\n", r.out, "only new images are listed")
 	require.Contains(t, runCommand(t, append([]string{"token", "ls"}, with(restored)...)...).out, "robot:ci")
 	require.Contains(t, runCommand(t, append([]string{"history", "shop/app:1.0"}, with(restored)...)...).out, "anna")
 

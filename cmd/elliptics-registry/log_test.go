@@ -38,7 +38,7 @@ func TestToolsLogAsServe(t *testing.T) {
 		require.NoError(t, os.WriteFile(file, []byte(text), 0o600))
 		r := runCommand(t, append([]string{"garbage-collect", "--config", file}, test.args...)...)
 		require.Zero(t, r.status, r.errOut)
-		require.NotContains(t, r.out, "level", "the log is no output")
+		require.NotContains(t, r.out, "level", "log lines are not part of the output")
 		lines := strings.Split(strings.TrimSpace(r.errOut), "\n")
 		lines = slices.DeleteFunc(lines, func(line string) bool { return strings.HasPrefix(line, "garbage-collect: ") }) // progress lines, printed only on a slow run
 		require.NotEmpty(t, lines)

@@ -92,7 +92,7 @@ func copyDir(t *testing.T, from string) string {
 func TestLongCommands(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
-		t.Skip("what the program prints is the same with the race detector, and takes minutes")
+		t.Skip("the race detector does not change the output, and makes this test take minutes")
 	}
 	dir := oldRegistry(t)
 

@@ -127,9 +127,9 @@ func TestToolsOfAnotherUser(t *testing.T) {
 		t.Skip("root may read everything")
 	}
 	for name, locked := range map[string]func(dir string) string{
-		"what holds the directory": filepath.Dir,
-		"the directory":            func(dir string) string { return dir },
-		"its files":                func(dir string) string { return filepath.Join(dir, "LOCK") },
+		"the parent directory": filepath.Dir,
+		"the directory":        func(dir string) string { return dir },
+		"its files":            func(dir string) string { return filepath.Join(dir, "LOCK") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := makeStore(t)

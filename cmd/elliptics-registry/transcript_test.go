@@ -102,13 +102,13 @@ policy:
     - {name: nightly, repositories: ["ci/**"], tags: ["nightly-*"], newest: 2}
 `
 
-var updateTranscripts = flag.Bool("transcripts.update", false, "write what TestTranscripts sees into the documentation")
+var updateTranscripts = flag.Bool("transcripts.update", false, "write the output of TestTranscripts into the documentation")
 
 // The transcripts in the documentation match the program's output.
 func TestTranscripts(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
-		t.Skip("what the program prints is the same with the race detector, and takes minutes")
+		t.Skip("the race detector does not change the output, and makes this test take minutes")
 	}
 	shown := 0
 	for _, page := range []string{"operations.md", "policies.md"} {

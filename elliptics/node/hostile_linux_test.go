@@ -129,7 +129,7 @@ func hostiles() []hostile {
 			}
 			return silence(nc)
 		}},
-		{"asks for checksums of what is endless", func(nc net.Conn) error {
+		{"requests checksums of a huge sparse record", func(nc net.Conn) error {
 			for range 20 {
 				h, attr := readOf("sparse", wire.IOChecksum)
 				if err := sendTo(nc, h, len(attr), attr); err != nil {
@@ -142,7 +142,7 @@ func hostiles() []hostile {
 			}
 			return silence(nc)
 		}},
-		{"compares with what is endless", func(nc net.Conn) error {
+		{"sends compare-and-swap writes for a huge sparse record", func(nc net.Conn) error {
 			for range 20 {
 				io := wire.IOAttr{ID: key("sparse"), Size: 1, Flags: wire.IOCompareAndSwap}
 				p := append(io.Append(nil), 'x')

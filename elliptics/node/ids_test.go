@@ -32,7 +32,7 @@ func TestIDsAreKept(t *testing.T) {
 			require.Equal(t, ids, got, "%s %s", name, what)
 			now, err := os.ReadFile(path)
 			require.NoError(t, err)
-			require.Equal(t, good, now, "%s %s is mended", name, what)
+			require.Equal(t, good, now, "%s %s is repaired", name, what)
 		}
 	}
 

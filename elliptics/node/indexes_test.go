@@ -200,7 +200,7 @@ func TestUpdateAndRemoveIndexes(t *testing.T) {
 	_, status = c.internal("a", "never", wire.IndexEntry{Flags: wire.EntryRemove})
 	require.Equal(t, wire.OK, status)
 	_, status = c.table(key("never").IndexShard(key("a").ObjectTable().ShardOf(shards), shards))
-	require.Equal(t, wire.ErrNotFound, status, "removing what is not there writes nothing")
+	require.Equal(t, wire.ErrNotFound, status, "removing a missing entry writes nothing")
 	for _, want := range []wire.Status{wire.OK, wire.ErrNotFound} {
 		_, status = c.internal("a", "red", wire.IndexEntry{Flags: wire.EntryDropAll})
 		require.Equal(t, want, status)
@@ -401,7 +401,7 @@ func TestTableTooLarge(t *testing.T) {
 	require.Equal(t, wire.ErrNoMemory, status)
 	table, status := c.table(key("a").ObjectTable())
 	require.Equal(t, wire.OK, status)
-	require.Len(t, table.Entries, 5, "what fits into a quarter")
+	require.Len(t, table.Entries, 5, "the table keeps the entries that fit into a quarter of the limit")
 	_, status = c.updateIndexes("a", 0, tagged("small", "x"))
 	require.Equal(t, wire.OK, status, "it can become smaller again")
 	requireBuffersReleased(t, n)

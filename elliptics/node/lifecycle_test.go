@@ -175,7 +175,7 @@ func TestReopen(t *testing.T) {
 		require.Equal(t, wire.OK, c.call(h, payload).Status)
 		io := wire.IOAttr{ID: key("k")}
 		h.Command = wire.CmdRead
-		require.Len(t, c.call(h, io.Append(nil)).payload, wire.IOAttrSize+i+1, "what was written before is there")
+		require.Len(t, c.call(h, io.Append(nil)).payload, wire.IOAttrSize+i+1, "earlier writes are preserved")
 		require.NoError(t, n.Close())
 	}
 }

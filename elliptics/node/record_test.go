@@ -39,7 +39,7 @@ func TestRecordHoldsNothing(t *testing.T) {
 		r, err = n.OpenRecord(t.Context(), 1, key("kept"))
 		require.NoError(t, err)
 		if err = read(); errors.Is(err, engine.ErrNotCached) {
-			t.Skip("this file system does not say what is in memory")
+			t.Skip("this file system does not report which pages are cached")
 		}
 		require.NoError(t, err)
 	}

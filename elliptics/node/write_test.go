@@ -286,10 +286,10 @@ func TestInvalidWrites(t *testing.T) {
 	require.Equal(t, wire.ErrInvalid, c.call(h, io.Append(nil), []byte("abc")).Status)
 	io.Size = 3
 	io.ID = key("other")
-	require.Equal(t, wire.ErrInvalid, c.call(h, io.Append(nil), []byte("abc")).Status, "one id in the header, another behind it")
+	require.Equal(t, wire.ErrInvalid, c.call(h, io.Append(nil), []byte("abc")).Status, "the header and the I/O attributes have different IDs")
 	io.ID = id
 	io.Size = 2
-	require.Equal(t, wire.OK, c.call(h, io.Append(nil), []byte("abc")).Status, "what is too much is ignored")
+	require.Equal(t, wire.OK, c.call(h, io.Append(nil), []byte("abc")).Status, "excess bytes are ignored")
 	_, _, data := c.read("k", 0, 0, 0)
 	require.Equal(t, "ab", data)
 

@@ -29,7 +29,7 @@ func value(t *testing.T, s *config.Settings, key string) string {
 			continue
 		}
 		v = v.FieldByNameFunc(func(field string) bool { return strings.EqualFold(field, name) })
-		require.True(t, v.IsValid(), "%s is no key", name)
+		require.True(t, v.IsValid(), "%s is not a key", name)
 	}
 	if v.Kind() == reflect.Pointer && !v.IsNil() {
 		v = v.Elem()

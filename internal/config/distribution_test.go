@@ -55,7 +55,7 @@ func TestDifferencesFromDistribution(t *testing.T) {
 			}
 		}
 		if key != "storage" && key != "auth" && key != "policy" { // these are documented by subsection
-			t.Errorf("docs/configuration.md does not say what %s does here", key)
+			t.Errorf("docs/configuration.md does not describe the effect of %s", key)
 		}
 	}
 	var schema map[string]any
@@ -85,7 +85,7 @@ func TestDifferencesFromDistribution(t *testing.T) {
 	}
 	for key, here := range rows {
 		require.Contains(t, []string{"same", "differs", "ignored", "refused"}, here, key)
-		require.True(t, used[key], "%s is no key of Distribution, or other rows say all of it", key)
+		require.True(t, used[key], "%s is not a Distribution key, or other rows already cover it", key)
 		require.Equal(t, here == "refused", refused[key] != "", key)
 	}
 	for key, text := range refused {

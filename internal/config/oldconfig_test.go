@@ -146,7 +146,7 @@ func TestOldConfigurations(t *testing.T) {
 			require.Equal(t, old.Storage, again.Storage)
 			require.Empty(t, again.Ignored)
 			for _, key := range keys {
-				require.Contains(t, string(converted.Text), "\n#   "+key+": ", "what was dropped is commented")
+				require.Contains(t, string(converted.Text), "\n#   "+key+": ", "dropped keys appear as comments")
 			}
 		})
 	}

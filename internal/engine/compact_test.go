@@ -56,7 +56,7 @@ func TestCompactionOfDeletionsEnds(t *testing.T) {
 			}
 			copied := compactUntilDone(t, s)
 			require.Less(t, copied, int64(2*records*headerSize))
-			require.Equal(t, copied, compactUntilDone(t, s), "it is done for good")
+			require.Equal(t, copied, compactUntilDone(t, s), "further compactions copy nothing")
 			st := s.Stats()
 			if name == "all deleted" || name == "the newest stays" {
 				require.LessOrEqual(t, st.Segments, 2)

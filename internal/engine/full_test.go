@@ -28,7 +28,7 @@ func fullStore(t *testing.T) (*DB, *faultFS, Options) {
 		err = set(s, key(1000+i), pattern(i, 3000))
 	}
 	require.ErrorIs(t, err, ErrNoSpace)
-	require.Zero(t, s.diskReserve.missing(), "what is set aside is not for writes")
+	require.Zero(t, s.diskReserve.missing(), "ordinary writes do not use the reserve")
 	return s, fs, opt
 }
 
@@ -225,10 +225,10 @@ func TestReserveServesWritesThatFreeSpace(t *testing.T) {
 	var err error
 	for ; err == nil && written < 1000; written++ {
 		err = setFreeing(s, key(2000+written), pattern(written, 3000))
-		require.ErrorIs(t, set(s, key(2), pattern(2, 3000)), ErrNoSpace, "what they leave is not for others")
+		require.ErrorIs(t, set(s, key(2), pattern(2, 3000)), ErrNoSpace, "ordinary writes cannot use the rest of the reserve")
 	}
 	require.ErrorIs(t, err, ErrNoSpace, "the reserve is not theirs alone")
-	require.NoError(t, s.Stats().ReadOnly, "a full disk is no damaged disk")
+	require.NoError(t, s.Stats().ReadOnly, "a full disk is not treated as damaged")
 	require.Greater(t, written, 20)
 	requireRecord(t, s, key(2000+written-2), pattern(written-2, 3000))
 

@@ -85,7 +85,7 @@ func get(s *DB, k Key) ([]byte, error) {
 	from := len(b) / 3
 	raw := make([]byte, len(b)-from)
 	if left := snap.Read(raw, int64(from), true); left != nil || err == nil && !bytes.Equal(raw, b[from:]) {
-		return b, fmt.Errorf("what is read without checksums is not the same: %w", left)
+		return b, fmt.Errorf("a read without checksums returns different data: %w", left)
 	}
 	return b, err
 }

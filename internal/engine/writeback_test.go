@@ -165,7 +165,7 @@ func TestRestartAfterFailedSync(t *testing.T) {
 				require.NoError(t, err)
 				seen := read(s)
 				fs.cache.evict(t, fs.FS)
-				require.Equal(t, seen, read(s), "what was served in round %d", round)
+				require.Equal(t, seen, read(s), "the data that was served in round %d", round)
 				for range 3 + rng.IntN(8) {
 					change(s)
 				}

@@ -41,9 +41,9 @@ func TestQuotaOfARepository(t *testing.T) {
 		require.ErrorAs(t, err, &rule, "a mount counts as a push")
 		_, err = s.Blob(t.Context(), "team/a", digest.FromBytes(imagestest.Random(6000, 2)))
 		require.ErrorIs(t, err, images.ErrBlobUnknown)
-		require.NoError(t, push(t, s, "team/a", imagestest.Random(4000, 4)), "what was refused takes no room")
+		require.NoError(t, push(t, s, "team/a", imagestest.Random(4000, 4)), "a refused push uses no quota")
 		require.NoError(t, s.DeleteBlob(t.Context(), "team/a", digest.FromBytes(imagestest.Random(6000, 1))))
-		require.NoError(t, push(t, s, "team/a", imagestest.Random(6000, 2)), "what was deleted makes room")
+		require.NoError(t, push(t, s, "team/a", imagestest.Random(6000, 2)), "a deletion frees quota")
 	})
 }
 
@@ -200,7 +200,7 @@ func TestQuotaWithConcurrentClaimsOfOneTag(t *testing.T) {
 	_, err := s.PutManifest(t.Context(), "r", images.PutManifest{Content: m.Content, Tags: []string{"new"}})
 	require.ErrorIs(t, err, db.ErrDenied)
 	_, err = s.PutManifest(t.Context(), "r", images.PutManifest{Content: m.Content, Tags: []string{"old"}})
-	require.NoError(t, err, "what is there is not more")
+	require.NoError(t, err, "an existing tag does not count again")
 }
 
 // Content pushed while a quota is disabled is counted once the quota is enabled again. This is a regression test: a

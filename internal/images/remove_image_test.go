@@ -24,7 +24,7 @@ func TestRemoveImage(t *testing.T) {
 			done, err := s.RemoveImage(t.Context(), request)
 			require.Equal(t, failed, err)
 			done.Until = would.Until
-			require.Equal(t, would, done, "a dry run says what will happen")
+			require.Equal(t, would, done, "a dry run predicts the result")
 			return done, err
 		}
 		gone := func(m *db.Manifest) {

@@ -62,7 +62,7 @@ func TestRemoveRepository(t *testing.T) {
 		done, err := a.Undelete(t.Context(), images.Undelete{Repository: "r"})
 		require.NoError(t, err)
 		require.Len(t, done.Manifests, 27)
-		require.Equal(t, before, imagestest.TagsOf(t, a.Store, "r"), "what was deleted before stays so")
+		require.Equal(t, before, imagestest.TagsOf(t, a.Store, "r"), "tags that were deleted earlier stay deleted")
 		_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r"})
 		require.ErrorIs(t, err, images.ErrNotDeleted)
 		a.Pass(imagestest.Long)

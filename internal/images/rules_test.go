@@ -58,7 +58,7 @@ func TestImmutableTagStays(t *testing.T) {
 		require.ErrorAs(t, err, &rule)
 		tags, _, err := s.Tags(t.Context(), "r", "", 10)
 		require.NoError(t, err)
-		require.Equal(t, []string{"latest"}, tags, "what was refused leaves no name")
+		require.Equal(t, []string{"latest"}, tags, "a refused push leaves no tag")
 		_, err = s.PutManifest(t.Context(), "r", images.PutManifest{Content: first.Content, Tags: []string{"v1"}})
 		require.NoError(t, err)
 	})

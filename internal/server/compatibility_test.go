@@ -34,7 +34,7 @@ func TestRequestsShareCompatibilityCheck(t *testing.T) {
 						time.AfterFunc(time.Second, cancel)
 					}
 					if err := m.check(ctx); (err != nil) != unreachable {
-						t.Errorf("error %v while the storage is away: %t", err, unreachable)
+						t.Errorf("error %v; storage unreachable: %t", err, unreachable)
 					}
 				})
 			}

@@ -278,7 +278,7 @@ func grow(t *testing.T, c nodes, groups []uint32, known []string) {
 	for _, i := range l.pushed {
 		copies += uint64(len(groups) * len(i.layer))
 	}
-	require.Less(t, all, copies*5/4, "what was moved is still on the old nodes")
+	require.Less(t, all, copies*5/4, "moved records are still on the old nodes")
 	t.Logf("the old nodes have %d of %d bytes", old, all)
 
 	stop = l.run()

@@ -133,8 +133,8 @@ func (s *siege) hostiles() []hostile {
 			}
 			return silence(nc)
 		}},
-		{"checksums of what is endless", false, many(40, ask(wire.CmdLookup, sparse, wire.FlagChecksum, nil))},
-		{"reads with checksums of what is endless", false, many(40, ask(wire.CmdRead, sparse, 0, &wire.IOAttr{Flags: wire.IOChecksum}))},
+		{"checksums of a huge sparse record", false, many(40, ask(wire.CmdLookup, sparse, wire.FlagChecksum, nil))},
+		{"reads of a huge sparse record with checksums", false, many(40, ask(wire.CmdRead, sparse, 0, &wire.IOAttr{Flags: wire.IOChecksum}))},
 		{"uploads that stop", true, func(nc net.Conn) error {
 			_, err := fmt.Fprintf(nc, "POST /v2/hello/blobs/uploads/?digest=%s HTTP/1.1\r\nHost: localhost\r\nContent-Length: 67108864\r\n\r\n", digest.FromString("x"))
 			if err == nil {

@@ -143,7 +143,7 @@ func TestAccessLog(t *testing.T) {
 		"protocol": "HTTP/1.1", "status": 404.0, "in": 0.0, "agent": "a \"client\" of mine", "ns": "docker.io",
 	}, lines[0])
 	require.NotContains(t, lines[1], "ns")
-	require.Equal(t, 5.0, lines[2]["in"], "what an upload has sent")
+	require.Equal(t, 5.0, lines[2]["in"], "the bytes received in an upload")
 	require.Equal(t, "127.0.0.1", lines[2]["client"])
 	require.NotEqual(t, lines[1]["id"], lines[2]["id"])
 }

@@ -144,7 +144,7 @@ func TestReadyAndMetrics(t *testing.T) {
 		series = scrape(t, debug, c)
 		return series[`elliptics_registry_repository_tags{repository="hello"}`] == "1" &&
 			series[`elliptics_registry_http_requests_total{code="200",method="GET",route="blob"}`] == "1"
-	}, "what repositories have is not read")
+	}, "the repository metrics do not appear")
 	require.Equal(t, "1", series[`elliptics_registry_repository_pulls_total{repository="hello"}`])
 	require.Equal(t, "1", series[`elliptics_registry_repository_pushes_total{repository="hello"}`])
 	require.Equal(t, fmt.Sprint(5+len(manifest)), series[`elliptics_registry_repository_size_bytes{repository="hello"}`])
@@ -182,7 +182,7 @@ func TestReadyAndMetrics(t *testing.T) {
 		`{"status":"unavailable","groups_needed":2,"groups":[{"group":1,"state":"up"},{"group":2,"state":"away"},{"group":3,"state":"away"}],`+
 			`"reasons":["group 2 does not answer","group 3 does not answer","unreachable nodes: 2","1 of 3 groups answer, but 2 are needed"]}`)
 	resp, _ = request(t, "GET", r.url+"/livez", nil)
-	require.Equal(t, http.StatusOK, resp.StatusCode, "the process lives: to restart it helps nobody")
+	require.Equal(t, http.StatusOK, resp.StatusCode, "the process is live, because a restart would not help")
 	resp, _ = request(t, "GET", blob, nil)
 	require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
 	requireGolden(t, "majority-unreachable", scraped)

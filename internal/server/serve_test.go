@@ -317,7 +317,7 @@ func TestShutdownStoresReceivedBytes(t *testing.T) {
 	var last int
 	_, err = fmt.Sscanf(resp.Header.Get("Range"), "0-%d", &last)
 	require.NoError(t, err)
-	require.Greater(t, last, 6<<20, "what had come is lost")
+	require.Greater(t, last, 6<<20, "the received part of the upload is lost")
 	resp, _ = request(t, "PATCH", again.url+path, content[last+1:], "Content-Range", fmt.Sprintf("%d-%d", last+1, len(content)-1))
 	require.Equal(t, http.StatusAccepted, resp.StatusCode)
 	d := digest.FromBytes(content)

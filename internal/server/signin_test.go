@@ -72,7 +72,7 @@ func TestTokenOnACluster(t *testing.T) {
 	_, err = robots.Revoke(t.Context(), made.ID)
 	require.NoError(t, err)
 	requireSoon(t, func() bool { return get(b, "shop/app") == http.StatusUnauthorized }, "the other registry refuses it")
-	requireSoon(t, func() bool { return withBearer() == http.StatusUnauthorized }, "and what it was exchanged for")
+	requireSoon(t, func() bool { return withBearer() == http.StatusUnauthorized }, "the bearer token derived from it is refused too")
 }
 
 // A CI job pushes with its own OIDC token, and exchanges that token for a longer-lived token. Users with passwords

@@ -72,10 +72,10 @@ func TestShowPushes(t *testing.T) {
 	r.stop()
 	requireSoon(t, func() bool {
 		return strings.Contains(shown.String(), "waiting for 1 requests (1 uploads, 0 downloads)")
-	}, "what a stop waits for is not shown")
+	}, "the requests that delay the shutdown are not shown")
 	require.NoError(t, feed.Close())
 	<-answered
 	end()
-	require.Equal(t, 1, strings.Count(shown.String(), "pulled"), "a deletion is no pull")
+	require.Equal(t, 1, strings.Count(shown.String(), "pulled"), "a deletion is not shown as a pull")
 	require.Empty(t, stdout.String(), "each request is shown once")
 }

@@ -36,7 +36,7 @@ func newTraces(t *testing.T) *traces {
 		b, err := io.ReadAll(r.Body)
 		var sent spans.TracesData // equals ExportTraceServiceRequest on the wire
 		if err != nil || proto.Unmarshal(b, &sent) != nil {
-			t.Error("the collector does not understand what was sent")
+			t.Error("the collector cannot parse the request")
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()

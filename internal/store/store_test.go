@@ -62,7 +62,7 @@ func TestNoQuarantineWhenNodeReturns(t *testing.T) {
 	rec := write(t, s, "blob", data)
 	part := span{extent: &rec.Content.Extents[0], to: smallWindow}
 	part.size = int(min(part.extent.Size, uint64(part.extent.Chunk)))
-	s.quarantine(rec, part, errors.New("it was away"))
+	s.quarantine(rec, part, errors.New("the group was unreachable"))
 	now, err := s.Read(t.Context(), "blob")
 	require.NoError(t, err)
 	require.Equal(t, format.StateFile, now.State)

@@ -186,7 +186,7 @@ func checkManifest(t *testing.T, m manifest) {
 		}
 		for _, from := range p.Spec.Ingress[0].From {
 			if !anyPod(m, func(pod corev1.PodTemplateSpec) bool { return selects(t, from.PodSelector, pod) }) {
-				t.Errorf("network policy %s lets in %v, which is no pod", p.Name, from.PodSelector.MatchLabels)
+				t.Errorf("network policy %s admits %v, which matches no pod", p.Name, from.PodSelector.MatchLabels)
 			}
 		}
 	}
@@ -230,7 +230,7 @@ func checkPod(t *testing.T, m manifest, configs map[string]bool, pod corev1.PodT
 		detectsEmptyDisk := !slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == "data" })
 		for _, mount := range c.VolumeMounts {
 			if !volumes[mount.Name] {
-				t.Errorf("container %s mounts %s, which is no volume", c.Name, mount.Name)
+				t.Errorf("container %s mounts %s, which is not a volume", c.Name, mount.Name)
 			}
 			i := slices.Index(c.Args, "--remember")
 			detectsEmptyDisk = detectsEmptyDisk || i > 0 && stays[mount.Name] && filepath.Dir(c.Args[i+1]) == mount.MountPath

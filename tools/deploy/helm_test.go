@@ -316,7 +316,7 @@ func TestChartKeepsOwnLogins(t *testing.T) {
 	} {
 		m := render(t, values)
 		if c := m.config(t); len(m.secrets) > 0 || c.Auth.HTPasswd != nil || c.Policy.Access != nil {
-			t.Errorf("%s: users nobody asked for: %+v", values, c)
+			t.Errorf("%s: unexpected users: %+v", values, c)
 		}
 	}
 }

@@ -182,9 +182,9 @@ func TestFaultsAreFound(t *testing.T) {
 		{"a tag is something else", otherDigest, []string{"head", "pull-small", "push-small", "repositories"}},
 		{"a manifest is another", otherManifest, []string{"tags", "pull-small", "push-small", "repositories"}},
 		{"a name is missing", missingName, []string{"list", "list-pages", "catalog"}},
-		{"what was deleted is there", keeps, []string{"delete"}},
-		{"what was put is not there", dropsWrites, []string{"tags", "push-small"}},
-		{"what was mounted is not there", noMount, []string{"mount"}},
+		{"deleted content still exists", keeps, []string{"delete"}},
+		{"pushed content is missing", dropsWrites, []string{"tags", "push-small"}},
+		{"a mounted blob is missing", noMount, []string{"mount"}},
 	} {
 		for _, key := range c.rows {
 			t.Run(c.name+", "+key, func(t *testing.T) {

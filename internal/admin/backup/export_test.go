@@ -109,7 +109,7 @@ func TestSnapshots(t *testing.T) {
 	first := runExport(t, s, dir, ExportOptions{Snapshots: true})
 	pusher{t, s, "new"}.image("new", nil, "1.0")
 	second := runExport(t, s, dir, ExportOptions{Snapshots: true, Verify: true})
-	require.Equal(t, 1, second.Blobs, "only what is new was copied")
+	require.Equal(t, 1, second.Blobs, "only the new blob was copied")
 
 	stat := func(report *ExportReport, repository string) os.FileInfo {
 		info, err := os.Stat(filepath.Join(report.Path, repository, blobPath(digest.FromString("for amd64"))))

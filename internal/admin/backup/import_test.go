@@ -68,7 +68,7 @@ func TestImportLayouts(t *testing.T) {
 
 	report := runImport(t, source, target, ImportOptions{})
 	require.Empty(t, report.Problems)
-	require.Equal(t, dry.Total, report.Total, "a dry run says what will happen")
+	require.Equal(t, dry.Total, report.Total, "a dry run predicts the result")
 	require.Equal(t, 8, report.Total.Manifests)
 	require.Equal(t, 1, report.Total.Sparse)
 	require.Equal(t, 5, report.Total.Blobs, "each is transferred once")
@@ -263,7 +263,7 @@ func TestImportResumes(t *testing.T) {
 	report, err := NewImporter(source, target, ImportOptions{As: "app"}).Run(ctx)
 	require.ErrorIs(t, err, context.Canceled)
 	require.False(t, report.Complete)
-	require.Empty(t, report.Problems, "an interruption is no problem of the source")
+	require.Empty(t, report.Problems, "an interruption is not reported as a problem of the source")
 	require.Less(t, report.Total.Tags, 6)
 	runImport(t, source, target, ImportOptions{As: "app"})
 	require.Len(t, contentsOf(t, target)["app"].Tags, 6)

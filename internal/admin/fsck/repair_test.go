@@ -176,7 +176,7 @@ func TestFsckChecksImages(t *testing.T) {
 	require.Equal(t, 1, r.Repaired)
 	_, err = d.Stat(ctx, blobData(blobs[4]))
 	var notFound storagedriver.PathNotFoundError
-	require.ErrorAs(t, err, &notFound, "a blob that is not what its name says must read as missing")
+	require.ErrorAs(t, err, &notFound, "a blob that does not match its digest must read as missing")
 
 	// Push the damaged images again.
 	for i := range layers {

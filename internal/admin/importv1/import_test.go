@@ -82,7 +82,7 @@ func TestImport(t *testing.T) {
 			for _, key := range notInConfig {
 				require.NotContains(t, config, key)
 			}
-			require.Equal(t, "1.3.0", config["docker_version"], "what the old image says is kept")
+			require.Equal(t, "1.3.0", config["docker_version"], "the old image's metadata is preserved")
 			require.Contains(t, config, "container_config")
 		})
 	}

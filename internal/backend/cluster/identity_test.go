@@ -15,9 +15,9 @@ import (
 // A copy of a stopped member's data directory continues as the same member, even on a machine with another name.
 func TestDirectoriesMove(t *testing.T) {
 	for name, test := range map[string]struct{ moved, restarted int }{
-		"one, while the others keep running": {1, 1},
-		"one, with a restart of all":         {1, 3},
-		"all":                                {3, 3},
+		"one member, while its peers keep running": {1, 1},
+		"one, with a restart of all":               {1, 3},
+		"all":                                      {3, 3},
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, 6, func(t *testing.T, s *site) {

@@ -306,7 +306,7 @@ func TestLeaveUnknownToOthers(t *testing.T) {
 	}
 	written := f.cluster.Requests(0, wire.CmdWrite) - before
 	require.Greater(t, written, keys/5)
-	require.Less(t, written, keys, "only what it owned")
+	require.Less(t, written, keys, "the node receives only the keys that it owned")
 }
 
 // The condition of a write is checked against the newest version of the record on any node.

@@ -149,7 +149,7 @@ func FuzzAccessNames(f *testing.F) {
 		a := &Access{Rules: []AccessRule{{Name: "r", Repositories: Patterns{pattern}, Push: []string{client}}}}
 		_, ok := a.Allows(User{Name: user}, repository, Pull)
 		if ok && client != "anonymous" && user == "" {
-			t.Fatalf("nobody is %q", client)
+			t.Fatalf("unknown client %q", client)
 		}
 		if ok && pattern == "home/{user}" && repository != "home/"+user {
 			t.Fatalf("%q may pull %q", user, repository)

@@ -19,7 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-var update = flag.Bool("stable.update", false, "add what is new to testdata/stable")
+var update = flag.Bool("stable.update", false, "add new names to testdata/stable")
 
 // Check compares the given lines, which describe the current program, with the stored list of the given name. The
 // test always fails if a line of the stored list is missing from the given lines. It also fails for a given line

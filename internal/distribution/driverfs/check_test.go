@@ -98,7 +98,7 @@ func TestFsckRepairsCrashes(t *testing.T) {
 		"delete":           func(ctx context.Context, fs *FS) error { return fs.Delete(ctx, "/dir/large") },
 		"delete directory": func(ctx context.Context, fs *FS) error { return fs.Delete(ctx, "/dir") },
 		"renew":            func(ctx context.Context, fs *FS) error { return fs.Renew(ctx, "/dir/large") },
-		"delete what is older": func(ctx context.Context, fs *FS) error {
+		"delete older files": func(ctx context.Context, fs *FS) error {
 			_, err := fs.DeleteOlder(ctx, "/dir", fs.clock.Next())
 			return err
 		},

@@ -242,13 +242,13 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 		{"one group is written before the acknowledgement", 5, func(m *mutant) kv.Store { return oneGroupWritten{m} }},
 		{"a move deletes the content", 15, func(m *mutant) kv.Store { return moveDeletes{m} }},
 		{"unlink takes a fresh timestamp", 189, func(m *mutant) kv.Store { return freshUnlink{m} }},
-		{"what a minority has is not repaired forward", 176, func(m *mutant) kv.Store { return noRepair{m} }},
+		{"a minority's version is not repaired forward", 176, func(m *mutant) kv.Store { return noRepair{m} }},
 		{"the trash does not ask the owners", 1246, func(m *mutant) kv.Store { return noOwners{m} }},
 		{"a deleted record is removed", 52, func(m *mutant) kv.Store { return noTombstones{m} }},
 		{"the last request wins, not the newest version", 552, func(m *mutant) kv.Store { return lastRequestWins{m} }},
 		{"an upload goes on over its tombstone", 8040, func(m *mutant) kv.Store { return freshUpdate{m, true} }},
-		{"a renewal that a minority took hides what was put", 552, func(m *mutant) kv.Store { return freshUpdate{m, false} }},
-		{"a compaction drops what was appended meanwhile", 6070, func(m *mutant) kv.Store { return blindCompaction{m} }},
+		{"a renewal that reached only a minority hides a write", 552, func(m *mutant) kv.Store { return freshUpdate{m, false} }},
+		{"a compaction drops concurrent appends", 6070, func(m *mutant) kv.Store { return blindCompaction{m} }},
 	}
 	if testing.Short() {
 		bugs = bugs[1:5]

@@ -63,7 +63,7 @@ func TestDeleteOlderKeepsNewerFiles(t *testing.T) {
 			t.Errorf("renewed: %+v, before: %+v", after, before)
 		}
 		if err := fs.Renew(ctx, "/old/1"); !errors.Is(err, ErrNotExist) {
-			t.Errorf("renewing what is gone: %v", err)
+			t.Errorf("renewing a deleted file: %v", err)
 		}
 	})
 }

@@ -34,7 +34,7 @@ func TestTrashKeepsContentForTheGracePeriod(t *testing.T) {
 			_, err := fs.store.EmptyTrash(ctx)
 			must(t, err)
 			got, err := io.ReadAll(f.Reader(ctx, 0, -1))
-			require.NoError(t, err, "thrown away at minute %d, %s ago", minute, now.Sub(thrown))
+			require.NoError(t, err, "moved to the trash at minute %d, %s ago", minute, now.Sub(thrown))
 			require.Equal(t, old, got)
 			now = now.Add(time.Minute)
 		}
@@ -44,6 +44,6 @@ func TestTrashKeepsContentForTheGracePeriod(t *testing.T) {
 			must(t, err)
 			now = now.Add(4 * time.Hour)
 		}
-		require.Empty(t, s.Keys(1, "chunk:"), "thrown away at minute %d", minute)
+		require.Empty(t, s.Keys(1, "chunk:"), "moved to the trash at minute %d", minute)
 	}
 }

@@ -186,7 +186,7 @@ func TestConversion(t *testing.T) {
 		require.NoError(t, err)
 		_, err = w.Write(bytes.Repeat([]byte("x"), 200_000))
 		require.NoError(t, errors.Join(err, w.Close()))
-		require.NoError(t, old.Close(), "what a majority has, the last group may still get")
+		require.NoError(t, old.Close(), "the last group may still be receiving acknowledged writes")
 		chunks := f.Snapshot(1, "chunk:")
 
 		s := f.open()
@@ -528,7 +528,7 @@ func TestCollectionByOldVersion(t *testing.T) {
 	require.ErrorIs(t, err, errKilled)
 	f.SetFaults(nil, nil)
 	require.NoError(t, old.Delete(t.Context(), distpath.Blobs))
-	require.Equal(t, 6, f.collectAsFormerly(), "chunks of garbage, and of the first copy of what was pushed twice")
+	require.Equal(t, 6, f.collectAsFormerly(), "chunks of garbage, and of the first copy of the content that was pushed twice")
 	f.requireConverted(newImages(t, f.open()))
 
 	_, err = run(t, f.open())

@@ -49,7 +49,7 @@ func TestPurge(t *testing.T) {
 		purge.DryRun = false
 		done, err := gc.New(a.Store, gc.Options{}).Purge(t.Context(), purge)
 		require.NoError(t, err)
-		require.Equal(t, dry, done, "a dry run says what would be done")
+		require.Equal(t, dry, done, "a dry run predicts the result")
 		require.Equal(t, []string{"leak"}, done.Tags)
 		require.Equal(t, []digest.Digest{digest.FromBytes(secret)}, done.Blobs)
 		require.Empty(t, done.Gone)

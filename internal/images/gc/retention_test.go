@@ -61,7 +61,7 @@ func TestRetentionOfTags(t *testing.T) {
 		require.NoError(t, err)
 		require.Empty(t, a.Retain())
 		a.Advance(imagestest.Day)
-		require.Equal(t, []string{"n1"}, a.Retain(), "whoever restores it, and however often")
+		require.Equal(t, []string{"n1"}, a.Retain(), "retention applies again after every restore, by any user")
 	}
 	a.Advance(15 * imagestest.Day)
 	require.Equal(t, []string{"n3"}, a.Retain(), "its pull is long ago")

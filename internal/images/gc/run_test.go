@@ -115,7 +115,7 @@ func TestReviewOfIndexesAndReferrers(t *testing.T) {
 	require.Equal(t, []bool{true, true, true, true, true, true, true}, all())
 	require.NoError(t, a.DeleteManifest(t.Context(), "r", list.Digest, ""))
 	a.Pass(3 * imagestest.Long)
-	require.Equal(t, []bool{false, true, true, false, false, false, true}, all(), "the child, and what referred to what is gone, went along")
+	require.Equal(t, []bool{false, true, true, false, false, false, true}, all(), "the child and the referrers of deleted manifests are removed too")
 	refs, _, err := a.Referrers(t.Context(), "r", list.Digest, "", "", 10)
 	require.NoError(t, err)
 	require.Empty(t, refs)

@@ -117,7 +117,7 @@ func TestGarbage(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, want, inParts)
 	a.Pass(8)
-	require.Equal(t, 6100, int(garbage().Bytes), "the manifests are forgotten, the blobs condemned")
+	require.Equal(t, 6100, int(garbage().Bytes), "the manifests are erased, and the blobs are condemned")
 	a.Pass(imagestest.Long)
 	require.Zero(t, garbage())
 
@@ -128,7 +128,7 @@ func TestGarbage(t *testing.T) {
 		a.Pass(1)
 		trash = max(trash, garbage().Trash)
 	}
-	require.EqualValues(t, 256<<10, trash, "all but what its record holds")
+	require.EqualValues(t, 256<<10, trash, "the trash holds all content except the part that is inline in the record")
 	require.Zero(t, garbage())
 }
 

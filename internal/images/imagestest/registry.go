@@ -153,7 +153,7 @@ func (a *Registry) Retain() (names []string) {
 	}
 	dry := run(true)
 	names = run(false)
-	require.Equal(a.T, dry, names, "a dry run lists what would go")
+	require.Equal(a.T, dry, names, "a dry run lists the same names")
 	require.Empty(a.T, run(true), "nothing is left to do")
 	return names
 }

@@ -37,7 +37,7 @@ func TestBlockedImages(t *testing.T) {
 		require.Contains(t, string(a.body), respondsWith)
 		path = strings.TrimPrefix(path, "library/")
 		for _, request := range hub.takeRequests() {
-			require.False(t, strings.HasPrefix(request, "GET") && strings.HasSuffix(request, path), "%s: only a HEAD may find out what a tag is now", request)
+			require.False(t, strings.HasPrefix(request, "GET") && strings.HasSuffix(request, path), "%s: only a HEAD request may resolve the tag", request)
 		}
 	}
 	served := func(path string) {

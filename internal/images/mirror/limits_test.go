@@ -135,7 +135,7 @@ func TestUpstreamsAreIndependent(t *testing.T) {
 		s.gets("docker.io/"+strings.TrimSuffix(name, ":1")+"/blobs/"+string(layer.Digest), big(i))
 		(&origin{Store: s.store}).image(t, name, big(100+i))
 	}
-	require.Empty(t, stuck, "the others wait for their turn")
+	require.Empty(t, stuck, "the remaining requests are queued")
 	registries.Close()
 	clients.Wait()
 }

@@ -54,7 +54,7 @@ func TestImagesOfOtherRegistries(t *testing.T) {
 			m.refused("library/app/referrers/"+d.String()+ns, http.StatusNotFound, "NAME_UNKNOWN")
 			m.refused(blob+ns, http.StatusNotFound, "BLOB_UNKNOWN")
 			a := m.do("GET", manifest+ns)
-			require.Equal(t, d, digest.FromBytes(a.body), "what has a digest is the same everywhere")
+			require.Equal(t, d, digest.FromBytes(a.body), "a digest identifies the same content at every upstream")
 			require.NotContains(t, a.Header, "Oci-Namespace")
 		}
 		require.Empty(t, o.takeRequests(), "the mirrored registry has nothing to do with it")

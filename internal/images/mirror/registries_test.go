@@ -272,7 +272,7 @@ func TestPrivateAddresses(t *testing.T) {
 	}
 	redirect = "storage.example"
 	s.gets("hub.example/team/app/blobs/"+string(layer.Digest), []byte("app"))
-	require.Contains(t, dialed, "198.51.100.2:80", "what was checked is what is dialed")
+	require.Contains(t, dialed, "198.51.100.2:80", "the checked address is the one that is dialed")
 }
 
 // A cross-repository mount accepts every repository name that works for a pull.

@@ -82,12 +82,12 @@ func (m *model) judge(h *history) string {
 	}
 	for n := int8(1); n <= tags; n++ {
 		if !m.ordered(h, m.first.store[0][tag(n)].val, n, op.onTag) {
-			return fmt.Sprintf("no order explains what was seen of t%d", n)
+			return fmt.Sprintf("no order explains the observations of t%d", n)
 		}
 	}
 	for n := int8(1); n <= manifests; n++ {
 		if !m.ordered(h, yes(m.first.store[0][manifest(n)].state != none), n, op.onManifest) {
-			return fmt.Sprintf("no order explains what was seen of m%d", n)
+			return fmt.Sprintf("no order explains the observations of m%d", n)
 		}
 	}
 	return ""

@@ -18,7 +18,7 @@ import (
 // its owner.
 func TestAuditLogMadeByRoot(t *testing.T) {
 	if os.Geteuid() != 0 {
-		t.Skip("only root gives files away")
+		t.Skip("only root can change a file's owner")
 	}
 	const service = 54321
 	dir := t.TempDir()

@@ -233,7 +233,7 @@ func testTokensAreInvalidated(t *testing.T) {
 	status, _ = f.status(token, of("shop/app", "pull"))
 	require.Equal(t, http.StatusUnauthorized, status)
 	status, _ = f.status("bob:bob", of("shop/app", "pull"))
-	require.Equal(t, http.StatusUnauthorized, status, "a remembered login")
+	require.Equal(t, http.StatusUnauthorized, status, "a cached login")
 }
 
 // expiring is a Source whose logins expire soon.

@@ -98,7 +98,7 @@ func testChangedPassword(t *testing.T) {
 	file.write(t, "anna:"+hashed(t, "x")+"\n")
 	require.ErrorIs(t, p.Check(t.Context(), id), ErrRefused)
 	_, err = p.Login(t.Context(), "anna", "a")
-	require.ErrorIs(t, err, ErrRefused, "a remembered password")
+	require.ErrorIs(t, err, ErrRefused, "a cached password")
 	file.write(t, "bert:"+hashed(t, "c")+"\n")
 	require.ErrorIs(t, p.Check(t.Context(), id), ErrRefused)
 	id.Credential = "robot:1"

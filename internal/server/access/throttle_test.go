@@ -80,7 +80,7 @@ func TestGuesses(t *testing.T) {
 		require.Equal(t, http.StatusOK, f.try(t, "bob:bob", "192.0.2.1"))
 		f.passwords.write(t, "alice:"+hashed(t, "x")+"\nbob:"+hashed(t, "new")+"\n")
 		f.verify(t, "bob", "192.0.2.1")
-		require.Equal(t, http.StatusOK, f.try(t, "bob:new", "192.0.2.2"), "nobody is locked out elsewhere")
+		require.Equal(t, http.StatusOK, f.try(t, "bob:new", "192.0.2.2"), "the user is not locked out at other addresses")
 		require.Equal(t, http.StatusOK, f.try(t, "bob:new", "192.0.2.1"))
 		require.Equal(t, http.StatusUnauthorized, f.try(t, "alice:ecila", "192.0.2.2"), "it is no longer right")
 	})

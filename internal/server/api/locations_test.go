@@ -59,7 +59,7 @@ func TestLocations(t *testing.T) {
 		{"a prefix that leads elsewhere", nil, []string{"X-Forwarded-Prefix", "//evil.example"}, ""},
 		{"a prefix with other characters", nil, []string{"X-Forwarded-Prefix", "/a\\b"}, ""},
 		{"Forwarded", nil, []string{"Forwarded", `for=192.0.2.1;proto=https;host="a.example:8443", for=10.0.0.1;proto=http;host=b`}, "https://a.example:8443"},
-		{"Forwarded before the others", nil, []string{"Forwarded", "Proto=https;Host=a", "X-Forwarded-Proto", "http", "X-Forwarded-Host", "b"}, "https://a"},
+		{"Forwarded takes precedence over X-Forwarded", nil, []string{"Forwarded", "Proto=https;Host=a", "X-Forwarded-Proto", "http", "X-Forwarded-Host", "b"}, "https://a"},
 		{"Forwarded without proto", nil, []string{"Forwarded", "for=192.0.2.1", "X-Forwarded-Proto", "https"}, "https://HOST"},
 		{"Forwarded and another proxy that sees http", nil, []string{"Forwarded", "proto=http", "X-Forwarded-Proto", "https"}, ""},
 		{"the port of a proxy behind the one that ends TLS", nil, []string{"X-Forwarded-Proto", "https", "X-Forwarded-Host", "a.example", "X-Forwarded-Port", "80"}, ""},

@@ -94,7 +94,7 @@ func TestABodyThatStallsEnds(t *testing.T) {
 		require.Equal(t, http.StatusRequestTimeout, resp.StatusCode)
 		_, err = io.Copy(io.Discard, c)
 		require.NoError(t, err, "the connection is closed")
-		require.Equal(t, "0-9", g.do("GET", location, nil).Header.Get("Range"), "what arrived is stored")
+		require.Equal(t, "0-9", g.do("GET", location, nil).Header.Get("Range"), "the received bytes are stored")
 
 		c = g.dial()
 		fmt.Fprintf(c, "PUT /v2/a/manifests/v HTTP/1.1\r\nHost: x\r\nContent-Length: 100\r\n\r\n{")

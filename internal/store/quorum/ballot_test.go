@@ -129,7 +129,7 @@ func TestDecisionNeedsAMajority(t *testing.T) {
 	store.SetDown(1, true)
 	v, err := gs.Decide(t.Context(), "ballot:x", []byte("b"))
 	require.NoError(t, err)
-	require.Equal(t, "a", string(v), "what was decided is known without one group")
+	require.Equal(t, "a", string(v), "the decided value is readable while one group is down")
 	store.SetDown(2, true)
 	_, err = gs.Decide(t.Context(), "ballot:x", []byte("b"))
 	require.Error(t, err)

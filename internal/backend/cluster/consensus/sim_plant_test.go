@@ -20,7 +20,7 @@ var plantedBugs = []string{
 	"leader accepts duplicates", "proposals ignore the term",
 	"snapshot removes nothing", "snapshot without indexes", "snapshot drops records", "changed keys are not tracked",
 	"parts are not counted", "late parts are accepted", "commit index is not stored", "read responses from before a restart",
-	"replaced membership change stays pending", "leader forgets proposals",
+	"replaced membership change stays pending", "leader ignores the expiry of proposal IDs",
 }
 
 // plantedRollbackBugs names the deliberate bugs that the simulation can find only by rolling back disks.
@@ -74,7 +74,7 @@ func (w *world) plantInMember(s *server) {
 	switch w.plant {
 	case "leader accepts duplicates":
 		m.requests.accepted = map[uint64]struct{}{}
-	case "leader forgets proposals":
+	case "leader ignores the expiry of proposal IDs":
 		m.requests.expiredEnd = 0
 	case "proposals ignore the term":
 		for _, p := range m.requests.proposals {

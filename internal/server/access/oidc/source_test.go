@@ -186,7 +186,7 @@ func TestRotationAndOutage(t *testing.T) {
 	server.SetDown(true)
 	_, err := s.Login(t.Context(), "", job())
 	require.Error(t, err)
-	require.NotErrorIs(t, err, access.ErrRefused, "nobody can tell yet")
+	require.NotErrorIs(t, err, access.ErrRefused, "the token cannot be verified yet")
 	require.NotErrorIs(t, err, access.ErrUnknown)
 	server.SetDown(false)
 	now.advance(minRequestInterval)
@@ -306,7 +306,7 @@ func TestKeysFromElsewhere(t *testing.T) {
 		}
 		require.NoError(t, login())
 		if jwks == keys {
-			require.Equal(t, before, server.Requests(), "nobody asks the issuer")
+			require.Equal(t, before, server.Requests(), "the issuer is not queried")
 		}
 		server.Rotate()
 		if jwks == keys {

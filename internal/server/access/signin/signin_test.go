@@ -105,7 +105,7 @@ func TestSignIn(t *testing.T) {
 	status, body, resp := s.get(t, s.url+"/login")
 	require.Equal(t, http.StatusOK, status)
 	require.Contains(t, body, `href="`+s.url+`/login/with/company"`)
-	require.NotContains(t, body, "with ci", "nobody signs in with the issuer of jobs")
+	require.NotContains(t, body, "with ci", "the issuer for CI jobs is not offered for sign-in")
 	require.Contains(t, resp.Header.Get("Content-Security-Policy"), "default-src 'none'")
 
 	status, body, resp = s.get(t, s.url+"/login/with/company")
@@ -191,7 +191,7 @@ func TestForeignSignIns(t *testing.T) {
 	jar := s.browser.Jar
 	back := begin()
 	s.browser.Jar, _ = cookiejar.New(nil)
-	refused(back.String(), "the link was sent to somebody else")
+	refused(back.String(), "the link was sent to another user")
 	begin()
 	refused(back.String(), "who has begun a sign-in as well")
 	s.browser.Jar = jar

@@ -54,7 +54,7 @@ func TestSecret(t *testing.T) {
 		require.True(t, isSecret(s), s)
 		require.False(t, seen[s])
 		seen[s] = true
-		require.Regexp(t, regexp.MustCompile(`^ellreg_[A-Z2-7]{33}$`), s, "what docs/access.md tells scanners")
+		require.Regexp(t, regexp.MustCompile(`^ellreg_[A-Z2-7]{33}$`), s, "the pattern that docs/access.md gives for secret scanners")
 		i := len(secretPrefix) + rand.IntN(secretLength-len(secretPrefix))
 		wrong := []byte(s)
 		wrong[i] = "ABCDEFGH"[rand.IntN(8)]
@@ -189,7 +189,7 @@ func TestRevokedEverywhere(t *testing.T) {
 	now.advance(10 * time.Second)
 	_, err = b.Login(t.Context(), "", secret)
 	require.ErrorIs(t, err, access.ErrRefused)
-	require.ErrorIs(t, b.Check(t.Context(), id), access.ErrRefused, "so is what was derived from it")
+	require.ErrorIs(t, b.Check(t.Context(), id), access.ErrRefused, "credentials derived from the token are refused too")
 	for _, s := range []string{gone.ID, secret, "0123456789abcdef", "../x", ""} {
 		_, err = b.Revoke(t.Context(), s)
 		require.ErrorIs(t, err, ErrTokenUnknown)
@@ -477,7 +477,7 @@ func TestSignOut(t *testing.T) {
 	require.NoError(t, err)
 	o, err = parseSignOuts("alice", rec)
 	require.NoError(t, err)
-	require.Len(t, o.Sessions, 1, "the others have expired")
+	require.Len(t, o.Sessions, 1, "all other sessions have expired")
 }
 
 // Expired tokens are eventually removed from the storage.
@@ -513,7 +513,7 @@ func TestStorageUnavailable(t *testing.T) {
 	require.NoError(t, err)
 	groups.SetDown(1, true)
 	_, err = list[0].Login(t.Context(), "", secret)
-	require.NoError(t, err, "a minority may be away")
+	require.NoError(t, err, "an unreachable minority is tolerated")
 	groups.SetDown(2, true)
 	now.advance(cacheLifetime)
 	_, err = list[0].Login(t.Context(), "", secret)
