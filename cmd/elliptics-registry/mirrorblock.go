@@ -55,7 +55,7 @@ that ask for it get status 403 with the reason. The command takes some seconds: 
 ends, all registries of a cluster refuse the image.
 
 REPOSITORY blocks all of a repository, and REPOSITORY@DIGEST an image or a layer under
-whatever name. REPOSITORY:TAG blocks the tag for good, and the image that it points to
+whatever name. REPOSITORY:TAG permanently blocks the tag, and the image that it points to
 here. Blocking a cached index also blocks its images. "mirror unblock" ends it.
 
 Clients that then ask the upstream registry itself, as Docker and containerd may do, are

@@ -46,7 +46,7 @@ cannot be removed, the rest still are. --dry-run evaluates each argument indepen
 says. After that, layers that no other image uses are removed. Tags that a policy makes
 immutable cannot be removed.
 
-To remove a whole repository, use "repository rm". To remove a secret for good, use
+To remove a whole repository, use "repository rm". To remove a secret permanently, use
 "purge". A mirrored image returns with its next pull: to keep it out, use "mirror block".
 Registries can run meanwhile.` + cli.ExitHelp,
 		Args: cobra.MinimumNArgs(1),

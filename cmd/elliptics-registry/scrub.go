@@ -31,7 +31,7 @@ not reported again.
 
 Registries can keep running; --rate limits the load. Every group must be reachable. In a
 cluster, scrub checks the disk of the machine where it runs, and compares that machine's
-records with those of the others. A machine that differs from the majority stops, except
+records with those of its peers. A machine that differs from the majority stops, except
 with --dry-run. Each machine also does both in the background.` + cli.ExitHelp,
 		Args: cobra.NoArgs,
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
@@ -41,7 +41,7 @@ with --dry-run. Each machine also does both in the background.` + cli.ExitHelp,
 	flags.add(cmd.Flags())
 	tool.add(cmd)
 	cmd.Flags().BoolVarP(&tool.options.DryRun, "dry-run", "d", false, "only report")
-	cmd.Flags().BoolVar(&tool.options.AcceptLoss, "accept-loss", false, "discard what no group can read")
+	cmd.Flags().BoolVar(&tool.options.AcceptLoss, "accept-loss", false, "discard data that no group can read")
 	return cmd
 }
 

@@ -130,7 +130,7 @@ func unlessStopped(ctx context.Context, err error) error {
 	return err
 }
 
-const acceptLossUsage = "start even if files of the embedded node are missing or truncated, and use what is left"
+const acceptLossUsage = "start even if files of the embedded node are missing or truncated, and use the remaining data"
 
 // setListen applies --listen, which overrides the configuration.
 func setListen(s *config.Settings, listen string) (err error) {

@@ -202,7 +202,7 @@ func (s *Storage) Wait(ctx context.Context) {
 		return
 	}
 	if err := s.CheckGroups(ctx); err != nil {
-		s.logger.Error("a group is missing; compare storage."+config.Name+".groups with what the nodes have", "error", err)
+		s.logger.Error("a group is missing; compare storage."+config.Name+".groups with the groups that the nodes serve", "error", err)
 	}
 }
 

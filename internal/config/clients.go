@@ -63,7 +63,7 @@ func (k *clients) whyUnmatched(entry string) (why string, mayChange bool) {
 	case vouched && (by == "user" || by == "local"):
 		return "users of auth.htpasswd have no prefix; write " + rest, false
 	case vouched:
-		return fmt.Sprintf("%s is no issuer of auth.oidc%s", by, suggest.DidYouMean(by, append(sortedKeys(k.issuers), "robot"))), false
+		return fmt.Sprintf("%s is not an issuer in auth.oidc%s", by, suggest.DidYouMean(by, append(sortedKeys(k.issuers), "robot"))), false
 	}
 	onlyIssuers := k.file == "" && len(k.issuers) > 0
 	switch {
@@ -99,7 +99,7 @@ func (k *rulesChecker) checkClients(key string, list []string) {
 		switch {
 		case policy.Excludes(entry):
 			// Refuse an exclusion, because ignoring it would permit what the rule was meant to deny.
-			k.refuse(key, fmt.Sprintf("bad value %q: there are no exclusions here; name those who may, in a group if they are many", entry))
+			k.refuse(key, fmt.Sprintf("bad value %q: exclusions are not supported; list the permitted users, in a group if there are many", entry))
 		case why == "":
 		case mayChange:
 			if missing++; missing == 1 {

@@ -84,12 +84,12 @@ func (d *decoder) rules(c *Config) *policy.Rules {
 		case r.OfTags():
 			k.needs("tags", t.Tags)
 		case r.Untagged == 0:
-			d.missing(k.at+"newest", "; say what is kept with newest, pushed or pulled, or how long untagged manifests stay with untagged")
+			d.missing(k.at+"newest", "; select the tags to keep with newest, pushed or pulled, or set untagged to limit how long untagged manifests are kept")
 		case len(t.Tags)+len(t.Except) > 0:
-			d.missing(k.at+"newest", "; the rule names tags; say what is kept of them with newest, pushed or pulled")
+			d.missing(k.at+"newest", "; the rule names tags, so select the ones to keep with newest, pushed or pulled")
 		}
 		if slices.ContainsFunc(d.tolerated, func(m mistake) bool { return m.key == k.at+"except" }) {
-			d.tolerate(k.at+"except", "the rule deletes nothing until this is right: it might delete what is to be kept")
+			d.tolerate(k.at+"except", "the rule deletes nothing until this is corrected, because it might delete tags that should be kept")
 			continue
 		}
 		k.exceptions(t.Tags, t.Except)

@@ -115,7 +115,7 @@ func TestBadPolicies(t *testing.T) {
 		"{quotas: [{name: a, prefix: x, bytes: 1XB}]}":                                        `policy.quotas[0].bytes: bad value "1XB"; expected bytes, such as 500GiB`,
 		"{quotas: [{name: a, prefix: 'x/*', tags: 1}]}":                                       `policy.quotas[0].prefix: bad value "x/*"; expected the first part of repository names`,
 		"{quotas: [{name: a, prefix: x, tags: many}]}":                                        `policy.quotas[0].tags: bad value "many"; expected a number`,
-		"{retention: [{name: a, repositories: [a]}]}":                                         "policy.retention[0].newest: missing; say what is kept",
+		"{retention: [{name: a, repositories: [a]}]}":                                         "policy.retention[0].newest: missing; select the tags to keep",
 		"{retention: [{name: a, repositories: [a], newest: 1}]}":                              "policy.retention[0].tags: missing; give patterns",
 		"{retention: [{name: a, repositories: [a], tags: [x], untagged: 1d}]}":                "policy.retention[0].newest: missing; the rule names tags",
 		"{retention: [{name: a, repositories: [a], tags: [b], pulled: 1h}]}":                  `policy.retention[0].pulled: bad value "1h"; expected a time of at least 2 days, such as 30d or 720h`,

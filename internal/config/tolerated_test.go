@@ -63,9 +63,9 @@ func TestTolerated(t *testing.T) {
 		issuers + pull("['company:']"):                "a name is missing after the colon",
 		issuers + pull("['group:company:']"):          "a name is missing after the colon",
 		issuers + pull("['robot:shop ci']"):           "names of robots have only letters",
-		issuers + pull("['Company:ann']"):             "Company is no issuer of auth.oidc; did you mean company?",
+		issuers + pull("['Company:ann']"):             "Company is not an issuer in auth.oidc; did you mean company?",
 		issuers + pull("['robots:ci']"):               "did you mean robot?",
-		issuers + pull("['group:keycloak:staff']"):    "keycloak is no issuer of auth.oidc; known are company, github, robot",
+		issuers + pull("['group:keycloak:staff']"):    "keycloak is not an issuer in auth.oidc; known are company, github, robot",
 		issuers + pull("['group:github:staff']"):      "the issuer github has no key groups in auth.oidc",
 		issuers + pull("['group:robot:ci']"):          "robots have no groups",
 		issuers + pull("[ann]"):                       "there are no users without an issuer; write company:ann for one of company",
@@ -77,7 +77,7 @@ func TestTolerated(t *testing.T) {
 		local + pull("[Users]"):                       "users for all with a login",
 		local + pull("[leads]"):                       "write group:leads for the group",
 		local + pull("['user:alice']"):                "write alice",
-		local + pull("['!alice']"):                    "there are no exclusions here",
+		local + pull("['!alice']"):                    "exclusions are not supported",
 		strings.Replace(local+pull("[alice]"), "leads: [alice]", "leads: [Everybody]", 1): "policy.groups.leads: bad value \"Everybody\"",
 	} {
 		if !strings.Contains(text, "http:") {
@@ -157,7 +157,7 @@ func TestExclusionsAreRefused(t *testing.T) {
 		"access: [], groups: {all: [users, '!bob']}",
 	} {
 		_, err := config.Load(file(t, embedded+"policy: {"+text+"}\n"))
-		require.ErrorContains(t, err, "there are no exclusions here; name those who may", text)
+		require.ErrorContains(t, err, "exclusions are not supported; list the permitted users", text)
 	}
 }
 
@@ -168,7 +168,7 @@ func TestRetentionWithDoubtfulExceptions(t *testing.T) {
 		s, err := config.Load(file(t, embedded+"policy: {retention: [{name: a, repositories: ['**'], tags: ['*'], newest: 1, except: ['"+except+"']}]}\n"))
 		require.NoError(t, err)
 		require.Len(t, s.Policy.Retention, rules, except)
-		require.Equal(t, rules == 0, strings.Contains(strings.Join(s.Tolerated, "\n"), "the rule deletes nothing until this is right"), except)
+		require.Equal(t, rules == 0, strings.Contains(strings.Join(s.Tolerated, "\n"), "the rule deletes nothing until this is corrected"), except)
 	}
 }
 

@@ -25,7 +25,7 @@ func foreignImages(data, volume string) string {
 	}
 	const advice = "which this registry does not serve; copy them with: elliptics-registry import "
 	if HasDistributionImages(data) {
-		return fmt.Sprintf("%s contains images of registry:2 or registry:3, %s%[1]s (and then move %[3]s away)", data, advice, filepath.Join(data, "docker"))
+		return fmt.Sprintf("%s contains images of registry:2 or registry:3, %s%[1]s (and then move %[3]s elsewhere)", data, advice, filepath.Join(data, "docker"))
 	}
 	// The checks below provide only weak evidence, so run them only when a new store is being created.
 	if groups, _ := node.Groups(data); len(groups) > 0 {

@@ -262,7 +262,7 @@ func TestLogOfToleratedMistakes(t *testing.T) {
 	settings, err := config.Load(file)
 	require.NoError(t, err)
 	r := run(t, settings)
-	require.Contains(t, log.String(), "robots is no issuer of auth.oidc; did you mean robot?")
+	require.Contains(t, log.String(), "robots is not an issuer in auth.oidc; did you mean robot?")
 	text, err := os.ReadFile(file)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(file, bytes.Replace(text, []byte("robots:first"), []byte("robots:second"), 1), 0o600))

@@ -90,7 +90,7 @@ func (im *Importer) noteRollbacks(ctx context.Context) {
 			old, moved := im.moved[t.Repository+":"+t.Name]
 			complete := len(t.States) < db.MaxHistory
 			if moved && moment.Before(old.Set) && !has(t.States, old.TagChange) && (complete || has(old.History, t.States[0])) {
-				im.note(fmt.Sprintf("%s:%s moves back to its state of %s, away from %s; unless this is a restore, import the newest export again",
+				im.note(fmt.Sprintf("%s:%s moves back to its state of %s, and no longer points to %s; unless this is a restore, import the newest export again",
 					t.Repository, t.Name, moment.Format(time.RFC3339), old.Digest))
 			}
 		}

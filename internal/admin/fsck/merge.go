@@ -111,7 +111,7 @@ func (m *merger) mergeAll(ctx context.Context) error {
 func (m *merger) releaseNode(ctx context.Context, p kv.Placer, remote string) error {
 	var holdings []kv.Holding
 	for pass := 1; ; pass++ {
-		m.phase("checking what is left on "+remote, "", 0, 0)
+		m.phase("checking for remaining records on "+remote, "", 0, 0)
 		var err error
 		if holdings, err = p.Holdings(ctx, remote); err != nil {
 			return err

@@ -229,7 +229,7 @@ func CheckClients(entry string) error {
 	case !vouched && strings.Contains(name, ",") && !strings.Contains(name, "{"):
 		return errors.New("this entry is read as a single name; write several names as a list, such as [alice, bob]")
 	case Excludes(entry):
-		return Doubt("there are no exclusions here; name those who may, in a group if they are many")
+		return Doubt("exclusions are not supported; list the permitted users, in a group if there are many")
 	case strings.ContainsFunc(entry, unicode.IsControl):
 		return Doubt(`no name has this character; between "double quotes", write \\ for a backslash`)
 	case strings.Contains(entry, `\*`) || strings.Contains(entry, `\?`):

@@ -133,7 +133,7 @@ func whyUnmatched(pattern, part, kind string) string {
 	case part == "," || part == " ":
 		return "it is one pattern; write several as a list, such as [a, b]"
 	case part == "!":
-		return "there are no exclusions here; write patterns of what is meant, and exceptions of tags in except"
+		return "exclusions are not supported; write patterns for the names to match, and list exempt tags in except"
 	case strings.Contains("^$+()|", part):
 		return notRegular + ", as in v1.*"
 	case kind == "repository" && lower != part && strings.Contains(letters, lower):

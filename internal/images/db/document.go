@@ -252,7 +252,7 @@ func unmarshal(content []byte, v any) error {
 		return errors.New("not a JSON object")
 	case errors.As(err, &typ):
 		kinds := map[jsontext.Kind]string{'{': "an object", '[': "an array", '"': "a string", '0': "a number", 't': "a boolean", 'f': "a boolean"}
-		return fmt.Errorf("%s cannot be %s", typ.JSONPointer, cmp.Or(kinds[typ.JSONKind], "what it is"))
+		return fmt.Errorf("%s cannot be %s", typ.JSONPointer, cmp.Or(kinds[typ.JSONKind], "a value of this type"))
 	case errors.Is(err, jsontext.ErrDuplicateName) && errors.As(err, &syntax):
 		return fmt.Errorf("%s occurs twice", syntax.JSONPointer)
 	case errors.As(err, &syntax):

@@ -171,7 +171,7 @@ func (c *Checker) lostChunk(ctx context.Context, n store.Name) (findings []Findi
 }
 
 func (c *Checker) lostContent(ctx context.Context, rec *format.Record, key string) (Finding, error) {
-	f := Finding{Problem: "lost content", Path: rec.Name, Key: key, Detail: "no group has it", Remedy: "push the file again, or delete what refers to it"}
+	f := Finding{Problem: "lost content", Path: rec.Name, Key: key, Detail: "no group has it", Remedy: "push the file again, or delete the images that refer to it"}
 	if rec.State != format.StateFile || !c.opt.Repair || c.opt.Incomplete {
 		return f, nil
 	}

@@ -29,7 +29,7 @@ func keepTLS(next *http.Request, via []*http.Request) error {
 		return errors.New("the issuer redirects from https to http")
 	}
 	if len(via) >= 5 {
-		return errors.New("the issuer redirects too often")
+		return errors.New("the issuer sent too many redirects")
 	}
 	return nil
 }
