@@ -160,6 +160,6 @@ func await(t *testing.T, c chan struct{}) {
 	select {
 	case <-c:
 	case <-time.After(startTimeout):
-		t.Fatal("the registry has not sent the expected request")
+		t.Fatal("timed out waiting for the next step of the race")
 	}
 }

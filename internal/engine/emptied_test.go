@@ -137,7 +137,7 @@ func (c *crowd) reclaim(n int) error {
 	}
 	b := pattern(n, 100)
 	if err := c.write(c.key(n, 0), b, false, true); err != nil {
-		return fmt.Errorf("drop the tombstone: %w", err)
+		return fmt.Errorf("write the tombstone: %w", err)
 	}
 	c.state[n] = b
 	return nil

@@ -48,7 +48,7 @@ type requests struct {
 	inFlight  bool   // whether the latest round is still unanswered
 	changing  bool   // whether a membership change has been proposed and is not yet in the log
 
-	// The leader keeps the IDs of accepted proposals in two sets. New IDs go into r.accepted. Every rememberTicks,
+	// The leader keeps the IDs of accepted proposals in two sets. New IDs go into r.accepted. Every dedupTicks,
 	// that set replaces r.old, whose IDs expire.
 	term          uint64 // the term in which the proposals in the two sets were accepted
 	accepted, old map[uint64]struct{}

@@ -242,7 +242,7 @@ func TestReadIndexResponseFromBeforeRestart(t *testing.T) {
 }
 
 // A member sends a proposal and is then suspended. By the time it resumes and repeats the proposal, the leader has
-// expiredEnd the proposal's ID. The proposal must still be applied only once.
+// forgotten the proposal's ID. The proposal must still be applied only once.
 func TestProposalOfSuspendedMemberIsAppliedOnce(t *testing.T) {
 	g := newGroup(t, 1, 2, 3)
 	g.elect(1)
