@@ -99,7 +99,7 @@ func TestWalkOfRepositoriesAfterHint(t *testing.T) {
 	}
 	all, err := walk(d, root, "", nil)
 	require.NoError(t, err)
-	require.Less(t, slices.Index(all, root+"/a/_manifests"), slices.Index(all, root+"/a/0"), "a repository comes before those below it")
+	require.Less(t, slices.Index(all, root+"/a/_manifests"), slices.Index(all, root+"/a/0"), "a repository precedes its nested repositories")
 	require.Less(t, slices.Index(all, root+"/a/_manifests/tags/1"), slices.Index(all, root+"/a/_manifests/tags/_"), "tags are in bytewise order")
 	for i, hint := range all {
 		want := all[i+1:]

@@ -57,7 +57,7 @@ func TestCutInTheMiddleOfAPatch(t *testing.T) {
 			require.Eventually(t, func() bool {
 				before, _ = stored(t, p, u.path())
 				return before > 0
-			}, startTimeout, 50*time.Millisecond, "nothing is stored while the PATCH goes on")
+			}, startTimeout, 50*time.Millisecond, "nothing is stored while the PATCH is in progress")
 			require.NoError(t, p.cmd.Process.Signal(how))
 			require.Error(t, <-ended)
 			err = <-p.done

@@ -181,5 +181,5 @@ func TestCheckerFindsLostPush(t *testing.T) {
 			}
 		}
 	}
-	require.Len(t, verdicts, 2, "those that were acknowledged, and those that were given up")
+	require.Len(t, verdicts, 2, "both acknowledged and abandoned requests occur")
 }

@@ -116,7 +116,7 @@ func TestImportV1(t *testing.T) {
 
 	p := serve(t, "--config", o.config)
 	planned, err := importV1(t, "--config", o.config, "--dry-run")
-	require.ErrorContains(t, err, "2 of 10 tags cannot be imported", "those whose layers need not be read")
+	require.ErrorContains(t, err, "2 of 10 tags cannot be imported", "a dry run finds the errors that do not require reading layers")
 	require.Equal(t, 8, planned.Count(importv1.Planned))
 
 	r, err := importV1(t, "--config", o.config)

@@ -239,7 +239,7 @@ func TestTimeout(t *testing.T) {
 		found, err := s.BulkRead(t.Context(), []elliptics.Key{id(2)})
 		require.NoError(t, err)
 		require.Len(t, found, 1)
-		require.Equal(t, 1, connected(n), "a node that answers pings is not given up")
+		require.Equal(t, 1, connected(n), "a node that answers pings stays connected")
 	})
 }
 

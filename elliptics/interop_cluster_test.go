@@ -161,7 +161,7 @@ func interopIndexes(t *testing.T, p *peer) {
 		for _, o := range found {
 			m[o.Key] = o.Indexes
 		}
-		require.Len(t, m, len(found), "no object comes twice")
+		require.Len(t, m, len(found), "no object is returned twice")
 		return m
 	}
 	a, b := object("a"), object("b")

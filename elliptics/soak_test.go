@@ -24,7 +24,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-var soakFor = flag.Duration("soak", time.Second, "how long TestSoak goes on")
+var soakFor = flag.Duration("soak", time.Second, "duration of TestSoak")
 
 // These are the limits of a soak test: the live memory of the client and three nodes together, and the number of
 // goroutines.

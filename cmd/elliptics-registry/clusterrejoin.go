@@ -28,7 +28,7 @@ func clusterRejoinCommand() *cobra.Command {
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if (destination != "") == acceptLoss {
-				return cli.Usagef("give either --export DIRECTORY to save this machine's images first, or --accept-loss to give up those that the cluster lacks")
+				return cli.Usagef("give either --export DIRECTORY to save this machine's images first, or --accept-loss to discard the images that the cluster lacks")
 			}
 			control, err := controlOf(&export.settings)
 			if err != nil {

@@ -159,7 +159,7 @@ func requireBuffersReleased(t testing.TB, n *Node) {
 		n.external.requests, n.external.replies, n.external.small, n.external.newRequests, n.external.huge, n.external.newReplies} {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
-		require.NoError(t, m.inUse.Acquire(ctx, m.limit), "memory is still lent")
+		require.NoError(t, m.inUse.Acquire(ctx, m.limit), "buffers are still borrowed")
 		m.inUse.Release(m.limit)
 	}
 }

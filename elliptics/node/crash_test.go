@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-var crashRounds = flag.Int("crash-rounds", 12, "how many crashes TestCrash goes through")
+var crashRounds = flag.Int("crash-rounds", 12, "number of crashes in TestCrash")
 
 // TestCrash changes records in every way over the wire, and simulates a power loss at a
 // random moment. After a restart, each record has its last acknowledged state or a later

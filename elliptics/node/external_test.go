@@ -126,7 +126,7 @@ func TestEndlessRecord(t *testing.T) {
 			io := wire.IOAttr{ID: key("k"), Flags: wire.IOChecksum}
 			c.send(wire.Header{ID: io.ID, Group: 1, Command: wire.CmdRead}, io.Append(nil))
 			c.send(wire.Header{ID: io.ID, Group: 1, Command: wire.CmdLookup, Flags: wire.FlagChecksum})
-			require.Equal(t, wire.OK, c.write("small", wire.IOAttr{}, "x").Status, "the connection goes on")
+			require.Equal(t, wire.OK, c.write("small", wire.IOAttr{}, "x").Status, "the connection stays usable")
 			status, _ := c.lookup("small", wire.FlagChecksum)
 			require.Equal(t, wire.OK, status)
 			if c.nc != nil {

@@ -255,7 +255,7 @@ func TestCappedCollection(t *testing.T) {
 	}
 	require.Len(t, insert("a"), 1)
 	require.Len(t, insert("b"), 1)
-	require.Equal(t, wire.IndexResult{ID: key("a"), Status: wire.IndexPushedOut}, insert("c")[1], "the oldest goes")
+	require.Equal(t, wire.IndexResult{ID: key("a"), Status: wire.IndexPushedOut}, insert("c")[1], "the oldest entry is evicted")
 	require.Equal(t, wire.IndexResult{ID: key("b"), Status: wire.IndexPushedOut}, insert("d")[1])
 	table, _ := c.table(key("tag").IndexShard(0, 1))
 	require.Len(t, table.Entries, 2)

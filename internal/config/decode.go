@@ -258,7 +258,7 @@ func (d *decoder) scalar(n *yaml.Node, to reflect.Value, f field, key string) {
 func (d *decoder) kind(s string, f field, key string) string {
 	k := kindOf(f.is)
 	if strings.IndexAny(s, "“”„«»") == 0 {
-		d.tolerate(key, "the quotes are those of a word processor, and a part of the value; write plain ones")
+		d.tolerate(key, "typographic quotes are part of the value; use straight quotes")
 	}
 	if strings.ContainsAny(s, invisible) {
 		d.warn(key, "the value has a no-break space or another invisible character; replace it unless it belongs there")

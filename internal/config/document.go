@@ -154,7 +154,7 @@ func (r *resolver) mapping(to *yaml.Node, content []*yaml.Node) error {
 			return atLine(key.Line, "a key must be a name, not a list or a section; text that begins with a bracket needs 'quotes'")
 		}
 		if first, size := utf8.DecodeRuneInString(key.Value); size > 1 && unicode.Is(unicode.Pd, first) {
-			return atLine(key.Line, "%c is the dash of a word processor; the items of a list begin with -", first)
+			return atLine(key.Line, "%c is a typographic dash; the items of a list begin with -", first)
 		}
 		if strings.ContainsAny(key.Value, invisible) {
 			return atLine(key.Line, "the key %q has a no-break space or another invisible character; replace it with a space", key.Value)

@@ -250,7 +250,7 @@ func TestMistakesInYAML(t *testing.T) {
 		"http: {headers: {X Name: [a]}}\n":                     "3: http.headers.X Name: not a valid header name",
 		"http: {headers: {X-Name: [\"a\\nb\"]}}\n":             "3: http.headers.X-Name: not a valid header value",
 		"http: {adress: ':5000'}\n":                            "3: http.adress: unknown key; did you mean addr?", //nolint:misspell // as people write it
-		"policy:\n  quotas:\n    – name: a\n":                  "5: – is the dash of a word processor; the items of a list begin with -",
+		"policy:\n  quotas:\n    – name: a\n":                  "5: – is a typographic dash; the items of a list begin with -",
 		"http: {port: 5000}\n":                                 "3: http.port: unknown key; did you mean addr?",
 	} {
 		path := file(t, embedded+text)

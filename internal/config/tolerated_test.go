@@ -49,7 +49,7 @@ func TestTolerated(t *testing.T) {
 		"policy: {quotas: [{name: a, prefix: registry.example.com/a, tags: 1}]}": "policy.quotas[0].prefix: bad value \"registry.example.com/a\": no repository here has this name; write a",
 		"policy: {quotas: [{name: a, prefix: a, bytes: 500}]}":                   "500 is 500 bytes; write the unit, as in 500GiB or 500B",
 		"mirror: {space: 500, registries: [{name: quay.io}]}":                    "mirror.space: 500 is 500 bytes",
-		"http: {secret: “abc”}":                                                  "http.secret: the quotes are those of a word processor, and a part of the value",
+		"http: {secret: “abc”}":                                                  "http.secret: typographic quotes are part of the value",
 		"http: {maxchunk: 100}":                                                  "http.maxchunk: 100 is 100 bytes",
 
 		in("['shop/-app']"): "a component of a repository name cannot start with",

@@ -20,7 +20,7 @@ import (
 )
 
 var (
-	faultRounds = flag.Int("fault-rounds", 48, "how many faults TestFaults goes through")
+	faultRounds = flag.Int("fault-rounds", 48, "number of faults in TestFaults")
 	faultSeed   = flag.Uint64("fault-seed", 1, "the first seed of TestFaults")
 )
 

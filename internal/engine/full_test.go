@@ -216,7 +216,7 @@ func TestReserveServesWritesThatFreeSpace(t *testing.T) {
 	}
 	s, _, opt := fullStore(t)
 	require.ErrorIs(t, set(s, key(1), pattern(1, 3000)), ErrNoSpace)
-	require.ErrorIs(t, setFreeing(s, key(1), pattern(1, maxReserveWrite+1)), ErrNoSpace, "that would be content")
+	require.ErrorIs(t, setFreeing(s, key(1), pattern(1, maxReserveWrite+1)), ErrNoSpace, "a write of this size cannot use the reserve")
 	require.Zero(t, s.diskReserve.missing())
 	for i := range 1000 { // overwrites need no additional space after compaction
 		require.NoError(t, setFreeing(s, key(2000), pattern(i, 3000)))
@@ -227,7 +227,7 @@ func TestReserveServesWritesThatFreeSpace(t *testing.T) {
 		err = setFreeing(s, key(2000+written), pattern(written, 3000))
 		require.ErrorIs(t, set(s, key(2), pattern(2, 3000)), ErrNoSpace, "ordinary writes cannot use the rest of the reserve")
 	}
-	require.ErrorIs(t, err, ErrNoSpace, "the reserve is not theirs alone")
+	require.ErrorIs(t, err, ErrNoSpace, "writes that free space cannot use the entire reserve")
 	require.NoError(t, s.Stats().ReadOnly, "a full disk is not treated as damaged")
 	require.Greater(t, written, 20)
 	requireRecord(t, s, key(2000+written-2), pattern(written-2, 3000))

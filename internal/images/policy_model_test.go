@@ -219,5 +219,5 @@ func TestModelOfAnImmutableTag(t *testing.T) {
 			return
 		}
 	}
-	t.Error("that a majority decides by itself was not found")
+	t.Error("the model did not detect that a majority decides by itself")
 }

@@ -81,7 +81,7 @@ func TestRemoveRepository(t *testing.T) {
 			blobs++
 			imagestest.ReadBlob(t, a.Store, "s", digest.Digest(d))
 		}
-		require.Equal(t, 2, blobs, "those of the other repository")
+		require.Equal(t, 2, blobs, "only the other repository's blobs remain")
 	}
 }
 

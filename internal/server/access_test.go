@@ -94,7 +94,7 @@ func TestAccessHidesImages(t *testing.T) {
 	}
 	names, link := catalog("", "?n=1")
 	require.Equal(t, []string{"public/app"}, names)
-	require.Empty(t, link, "a link would tell that there is more")
+	require.Empty(t, link, "a Link header would reveal hidden repositories")
 	names, link = catalog("bob", "?n=2")
 	require.Equal(t, []string{"home/bob/app", "public/app"}, names)
 	require.Contains(t, link, "last=public%2Fapp")

@@ -191,7 +191,7 @@ func settled(t *testing.T, count func() int) (n int) {
 		}
 		same++
 		return same > 5
-	}, "it goes on")
+	}, "the value keeps changing")
 	return n
 }
 

@@ -142,7 +142,7 @@ func TestOpenStorageBeside(t *testing.T) {
 	blob := pushBlob(t, r.url, content)
 	find(true)
 	_, b := request(t, "GET", blob, nil)
-	require.Equal(t, "hello", string(b), "the registry goes on")
+	require.Equal(t, "hello", string(b), "the registry keeps serving")
 	r.end(t)()
 	find(false)
 }

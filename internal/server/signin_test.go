@@ -112,7 +112,7 @@ policy:
 	password := strings.TrimSpace(string(secret))
 	require.Equal(t, http.StatusAccepted, push(password))
 	resp, _ = request(t, "DELETE", url+"/v2/shop/manifests/none", nil, loginWith(password)...)
-	require.Equal(t, http.StatusNotFound, resp.StatusCode, "the groups come along")
+	require.Equal(t, http.StatusNotFound, resp.StatusCode, "the password carries the user's groups")
 	resp, _ = request(t, "POST", url+"/login/exchange", []byte("alice"))
 	require.Equal(t, http.StatusUnauthorized, resp.StatusCode)
 

@@ -180,7 +180,7 @@ func TestTwoWritersOfAnUpload(t *testing.T) {
 	late := <-slow
 	require.NotNil(t, late)
 	require.Equal(t, http.StatusRequestedRangeNotSatisfiable, late.StatusCode)
-	require.Equal(t, "0-6", late.Header.Get("Range"), "where it goes on")
+	require.Equal(t, "0-6", late.Header.Get("Range"), "the offset at which the upload resumes")
 	resp, _ = request(t, "GET", location, nil)
 	require.Equal(t, "0-6", resp.Header.Get("Range"))
 }

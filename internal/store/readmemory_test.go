@@ -90,7 +90,7 @@ func TestReadersShareMemory(t *testing.T) {
 
 		time.Sleep(2 * readStall)
 		synctest.Wait()
-		require.LessOrEqual(t, store.out.Load(), most/2, "memory that was lent in vain")
+		require.LessOrEqual(t, store.out.Load(), most/2, "a stalled reader returns its unused buffers")
 
 		r := s.Reader(t.Context(), rec, 0, -1)
 		var all bytes.Buffer

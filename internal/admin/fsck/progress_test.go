@@ -18,7 +18,7 @@ func TestTimeLeft(t *testing.T) {
 		return w.left(&Progress{Done: done, Total: total}, now.Add(after))
 	}
 	require.Zero(t, at(25, 100, time.Second), "300 of 1000 when it begins")
-	require.Zero(t, at(26, 100, time.Second), "too little to tell")
+	require.Zero(t, at(26, 100, time.Second), "too little progress for an estimate")
 	require.Equal(t, 60*time.Second, at(50, 100, 10*time.Second), "100 in 10 s, and 600 are left")
 	w.begin(600, 400)
 	require.Equal(t, 20*time.Second, at(1, 2, 50*time.Second))

@@ -57,7 +57,7 @@ func rejoinRequested(dir string) bool {
 // from now on, so a later rejoin could lose them.
 func (c *Cluster) dropRejoinRequest(s *Status) {
 	if self := s.find(s.Self); self != nil && self.participates() && os.Remove(filepath.Join(c.cfg.Dir, rejoinFile)) == nil {
-		c.log.Warn("this machine takes part in its cluster again, so it will not rejoin at its next start")
+		c.log.Warn("this machine is active in its cluster again, so it will not rejoin at its next start")
 	}
 }
 

@@ -52,7 +52,7 @@ func TestReviewNow(t *testing.T) {
 		a.Advance(2 * gc.PendingUseTimeout)
 		_, err = gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{Now: true})
 		require.NoError(t, err)
-		require.Equal(t, before/2, a.Keys("chunk:"), "no manifest has come")
+		require.Equal(t, before/2, a.Keys("chunk:"), "no manifest was pushed")
 		imagestest.RequireComplete(t, a.Store, "r", kept)
 		imagestest.RequireComplete(t, a.Store, "r", put(3, "again"))
 		a.Pass(imagestest.Long)

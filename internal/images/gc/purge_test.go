@@ -66,7 +66,7 @@ func TestPurge(t *testing.T) {
 		require.NoError(t, err)
 		require.Equal(t, []digest.Digest{digest.FromBytes(secret)}, done.Gone)
 		require.EqualValues(t, len(secret), done.Bytes)
-		require.Equal(t, 4*len(groups), a.Keys("chunk:"), "at once; those of the base are in the trash once")
+		require.Equal(t, 4*len(groups), a.Keys("chunk:"), "the chunks are removed immediately; the base's chunks are in the trash once")
 		_, err = gc.New(a.Store, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "other", Digest: digest.FromBytes(secret)})
 		require.NoError(t, err, "repeating it does no harm")
 		_, err = gc.New(a.Store, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "other", Digest: digest.FromString("x")})

@@ -53,7 +53,7 @@ func TestRetentionOfTags(t *testing.T) {
 	tag, err := a.Tag(t.Context(), "ci/app", "n1")
 	require.NoError(t, err)
 	require.Equal(t, "(rule nightly)", tag.History[0].By)
-	require.Empty(t, a.Retain(), "n1 stays for a day, and nothing goes for it")
+	require.Empty(t, a.Retain(), "n1 is kept for a day, and no other tag is deleted in its place")
 	a.Advance(imagestest.Day)
 	require.Equal(t, []string{"n1"}, a.Retain(), "it is as old as before")
 	for range 2 {

@@ -371,7 +371,7 @@ func TestBadIssuer(t *testing.T) {
 		require.NotErrorIs(t, err, access.ErrRefused)
 		require.Less(t, len(err.Error()), 500)
 		var failure api.Failure
-		require.ErrorAs(t, err, &failure, "clients are told to come back")
+		require.ErrorAs(t, err, &failure, "clients are told to retry")
 		require.NotContains(t, err.Error(), "\n")
 	}
 }
