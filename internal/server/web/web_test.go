@@ -20,6 +20,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
 
@@ -343,7 +344,8 @@ func TestCluster(t *testing.T) {
 			return Cluster{
 				Status: "degraded", Reasons: []string{"group 2 does not answer"}, Needed: 2, Replicas: []Replica{{1, "up"}, {2, "away"}, {3, "up"}},
 				Nodes: []Node{{Address: "a:1", Groups: []uint32{2}, Error: "refused"}}, Collected: time.Now(), Upstream: []string{"docker.io", "quay.io"},
-				Checks: []Check{{Command: "fsck", Ended: time.Now(), Left: 2}},
+				Checks:    []Check{{Command: "fsck", Ended: time.Now(), Left: 2}},
+				Following: []follow.Status{{Name: "hq", Report: follow.Report{Problems: 1, Public: 1, Details: []follow.Detail{{Name: "app", Message: "it has local images"}}}}},
 			}
 		}
 	})
@@ -352,6 +354,7 @@ func TestCluster(t *testing.T) {
 	for _, want := range []string{"2 of 3 replicas", "group 2 does not answer", "refused", "<code>docker.io</code>, <code>quay.io</code>", "Garbage was collected", "<code>fsck</code>"} {
 		require.Contains(t, body, want)
 	}
+	require.Regexp(t, `(?s)it has local images.*Repositories with problems.*copied with a login`, body)
 	s.people.viewer.Admin = false
 	status, body = s.get("/ui/cluster")
 	require.Equal(t, http.StatusForbidden, status)
