@@ -15,6 +15,14 @@ func init() {
 	nodelink.Replicate = func(n any, group uint32, r nodelink.Replicator) (nodelink.Records, error) {
 		return n.(*Node).replicate(group, r)
 	}
+	nodelink.Revision = func(n any, group uint32, id wire.ID) uint64 {
+		r, err := n.(*Node).begin(wire.Header{Group: group, ID: id})
+		if err != nil {
+			return 0
+		}
+		defer r.recycle()
+		return r.store.Revision(engine.Key(id))
+	}
 }
 
 // records implements nodelink.Records for a replicated group.

@@ -74,6 +74,7 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 	case c.void:
 	case err == nil:
 		s.overlay[f.key] = c
+		*s.revisions.of(&f.key) = 0
 	default:
 		c.record = old
 	}

@@ -200,6 +200,8 @@ type DB struct {
 	lost     map[uint64]struct{} // segments with read errors during compaction
 	copied   atomic.Int64        // bytes written by compaction
 	freed    atomic.Int64        // the number of segments that compaction has freed
+
+	revisions revisions // guarded by mu
 }
 
 // Open opens or creates the store in a directory, and replays the part of the log that is

@@ -45,6 +45,8 @@ type Store struct {
 	targets     directCache[digest.Digest]    // the last known manifest of each tag, by tag key
 	links       directCache[bool]             // links that were seen to exist, by link key
 	catalogued  directCache[format.Timestamp] // manifest versions that keep their repository in the catalog, by manifest key
+
+	fingerprints fingerprintCache
 }
 
 // New returns a Store on top of records, which must stay open while the Store

@@ -3,7 +3,6 @@ package images
 import (
 	"context"
 	"crypto/sha256"
-	"encoding/binary"
 	"encoding/hex"
 	"slices"
 	"time"
@@ -11,7 +10,6 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -81,38 +79,11 @@ func (s *Store) Summarize(ctx context.Context, repositories []string, follower s
 		}
 	}
 	for batch := range slices.Chunk(list, announceBatch/2) {
-		keys := make([]string, 0, 2*len(batch))
-		for _, r := range batch {
-			keys = append(keys, db.ManifestsList(r.Name), db.TagsList(r.Name))
-		}
-		lists, err := s.records.ListAll(ctx, keys...)
-		if err != nil {
+		if err := s.describe(ctx, batch); err != nil {
 			return Summary{}, err
-		}
-		for i := range batch {
-			batch[i].describe(s.opt.Now(), lists[2*i], lists[2*i+1])
 		}
 	}
 	return Summary{Registry: id, Repositories: list}, nil
-}
-
-// describe sets the fingerprint and the age.
-func (r *RepositorySummary) describe(now time.Time, manifests, tags *store.List) {
-	hash := sha256.New()
-	var b []byte
-	var newest format.Timestamp
-	for _, l := range []*store.List{manifests, tags} {
-		for e := range l.All() {
-			b = e.Append(b[:0])
-			hash.Write(b)
-			if newest = max(newest, e.Timestamp); l == tags {
-				newest = max(newest, db.Announced(&e))
-			}
-		}
-		hash.Write(binary.AppendUvarint(b[:0], uint64(l.Len())))
-	}
-	r.Fingerprint = hex.EncodeToString(hash.Sum(nil)[:16])
-	r.Age = int64(max(0, now.Sub(newest.Time())/time.Second))
 }
 
 // Inventory returns the tags and referrers of a repository. It fails with ErrNameUnknown if the repository does not

@@ -35,6 +35,20 @@ func (s *Records) ListAll(ctx context.Context, names ...string) ([]*List, error)
 	return lists, nil
 }
 
+// Revisions returns a revision for each of the named lists, as kv.Watcher defines it. All revisions are 0 if the
+// backend has none.
+func (s *Records) Revisions(ctx context.Context, names ...string) ([]uint64, error) {
+	w, ok := s.groups.Store.(kv.Watcher)
+	if !ok || len(s.groups.IDs) > 1 {
+		return make([]uint64, len(names)), nil
+	}
+	revisions, err := w.Revisions(ctx, s.groups.IDs[0], names)
+	if err != nil {
+		return nil, pathError("list", names[0], err)
+	}
+	return revisions, nil
+}
+
 // readShortLists returns one group's replicas of lists. The result for a missing replica is an empty slice, and the
 // result for a long or damaged replica is nil.
 func (s *Records) readShortLists(ctx context.Context, group uint32, names []string) (logs [][]byte, err error) {

@@ -11,3 +11,9 @@ func TestContract(t *testing.T) {
 	_, inside, _ := open(t, node.SyncNone)
 	kvtest.Contract(t, inside)
 }
+
+func TestRevisions(t *testing.T) {
+	_, inside, outside := open(t, node.SyncNone)
+	kvtest.CheckRevisions(t, inside, inside)
+	kvtest.CheckRevisions(t, inside, outside)
+}

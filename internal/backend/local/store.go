@@ -13,6 +13,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -44,6 +45,7 @@ var (
 	_ kv.Salvager    = (*KV)(nil)
 	_ kv.LocalStore  = (*KV)(nil)
 	_ kv.LocalWriter = (*KV)(nil)
+	_ kv.Watcher     = (*KV)(nil)
 )
 
 // New returns a store for one group of the node. The node must have exactly one backend for that group. The store
@@ -102,6 +104,15 @@ func (s *KV) read(ctx context.Context, key string, id wire.ID, offset, size uint
 		return v, wire.ErrNotFound
 	}
 	return kv.NewValue(data, io.TotalSize, free), nil
+}
+
+// Revisions implements kv.Watcher.
+func (s *KV) Revisions(_ context.Context, _ uint32, keys []string) ([]uint64, error) {
+	revisions := make([]uint64, len(keys))
+	for i, key := range keys {
+		revisions[i] = nodelink.Revision(s.node, s.group, s.ID(key))
+	}
+	return revisions, nil
 }
 
 func (s *KV) flags(raw bool) wire.IOFlags {

@@ -1,4 +1,4 @@
-// Package nodelink connects an embedded node to the Raft layer, without adding methods to the public
+// Package nodelink connects an embedded node to the storage backends, without adding methods to the public
 // package node. Writes that tools send to the node's socket reach Raft through a Replicator, and Raft
 // applies committed changes through Records.
 package nodelink
@@ -14,6 +14,10 @@ import (
 // *node.Node. The result gives access to the node's records of that group. The group must have exactly one backend.
 // This variable is set by package node.
 var Replicate func(node any, group uint32, r Replicator) (Records, error)
+
+// Revision returns engine.DB.Revision for a record of a node, or 0 if the node has no open backend for the record.
+// The first argument must be a *node.Node. This variable is set by package node.
+var Revision func(node any, group uint32, id wire.ID) uint64
 
 // A Replicator replicates a group over several nodes. The node forwards its clients' changes to the
 // Replicator, and calls ReadBarrier before each read. An error that is not a wire.Status is sent to

@@ -11,7 +11,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-var _ kv.OrderedBatcher = (*KV)(nil)
+var (
+	_ kv.OrderedBatcher = (*KV)(nil)
+	_ kv.Watcher        = (*KV)(nil)
+)
 
 // OrdersBatches implements kv.OrderedBatcher. Members apply the changes of an entry in order.
 func (*KV) OrdersBatches() {}
@@ -53,6 +56,17 @@ func (s *KV) Batch(ctx context.Context, group uint32, parts []kv.Part) {
 			}
 		}
 	}
+}
+
+// Revisions implements kv.Watcher. After the read barrier, the local replica has all acknowledged changes.
+func (s *KV) Revisions(ctx context.Context, group uint32, keys []string) ([]uint64, error) {
+	if len(keys) == 0 {
+		return nil, nil
+	}
+	if err := s.readBarrier(ctx, keys[0]); err != nil {
+		return nil, err
+	}
+	return s.own.Revisions(ctx, group, keys)
 }
 
 func (s *KV) changeOf(key string, w *kv.Write) consensus.Change {

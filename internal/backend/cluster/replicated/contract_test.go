@@ -11,3 +11,11 @@ func TestContract(t *testing.T) {
 	t.Run("in the process", func(t *testing.T) { kvtest.Contract(t, newMachines(t, 3).store(2)) })
 	t.Run("through the node", func(t *testing.T) { kvtest.Contract(t, newMachines(t, 3).all[2].outside) })
 }
+
+func TestRevisionsShowChangesOfOtherMembers(t *testing.T) {
+	t.Parallel()
+	ms := newMachines(t, 3)
+	for id := range uint64(3) {
+		kvtest.CheckRevisions(t, ms.store(1+id), ms.store(1+(id+1)%3))
+	}
+}
