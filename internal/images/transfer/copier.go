@@ -11,6 +11,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
@@ -44,6 +45,9 @@ type Options struct {
 	By string
 	// Jobs is how many blobs are transferred at once; default 4.
 	Jobs int
+	// TimeSlice is how long the transfer of a blob may run while other blobs wait for one of the Jobs. The transfer
+	// is then interrupted, and resumes after them. 0 means no limit. It must be 0 if Verify is set.
+	TimeSlice time.Duration
 	// Rate limits reads of blobs, in bytes per second; 0 means no limit.
 	Rate int64
 	// Sparse accepts an index even if the source lacks some of its children.
@@ -68,6 +72,7 @@ type Copier struct {
 	opt    Options
 
 	slots     *semaphore.Weighted // limits concurrent blob transfers
+	waiting   atomic.Int64        // the number of transfers that wait for a slot
 	limit     *throttle.Limiter
 	transfers Locks
 	planned   results // blobs that a dry run has counted
@@ -82,6 +87,13 @@ func NewCopier(source Source, target *images.Store, opt Options) *Copier {
 		source: source, target: target, opt: opt,
 		slots: semaphore.NewWeighted(int64(opt.Jobs)), limit: throttle.New(opt.Rate, min(opt.Rate, 1<<20)),
 	}
+}
+
+// acquireSlot waits for a slot, in first-in, first-out order.
+func (c *Copier) acquireSlot(ctx context.Context) error {
+	c.waiting.Add(1)
+	defer c.waiting.Add(-1)
+	return c.slots.Acquire(ctx, 1)
 }
 
 // Bytes returns how many bytes of blobs have been read from the source.
