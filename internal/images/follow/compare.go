@@ -12,6 +12,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/jsonlimit"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
@@ -34,6 +35,7 @@ type result struct {
 	tags     int                         // the number of selected tags that exist locally
 	arrived  []time.Time                 // arrival times of the local tags that are newer than guardWindow
 	copying  map[digest.Digest]*download // images that are being copied
+	pending  map[string]*change          // by tag, the oldest change whose image is being copied; see catchUp
 	paused   []string                    // tags that were changed locally, and so are not overwritten
 	kept     map[string]bool             // local tags that the source has deleted, or that are not selected
 	changes  []*change                   // moves and deletions that were not applied yet
@@ -79,7 +81,18 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 		r.changes = nil
 		return err
 	}
-	inventory, err := f.source.inventory(ctx, r.offered.Name)
+	var inventory images.Inventory
+	if !r.large {
+		inventory, err = f.source.inventory(ctx, r.offered.Name, smallResponse)
+		r.large = errors.Is(err, mirror.ErrTooLong) || errors.Is(err, jsonlimit.ErrTooManyValues)
+	}
+	if r.large {
+		if err := f.largeComparison.Acquire(ctx, 1); err != nil {
+			return err
+		}
+		defer f.largeComparison.Release(1)
+		inventory, err = f.source.inventory(ctx, r.offered.Name, maxResponse)
+	}
 	if err != nil {
 		r.changes = nil // do not delete any tags if the repository cannot be listed
 		if !errors.Is(err, images.ErrNameUnknown) {
@@ -106,7 +119,10 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 	}
 	c := &comparison{
 		Follower: f, r: r, owner: owner, copies: f.copier.Repository(r.offered.Name, r.name), search: start.Sub(r.searched) >= searchInterval,
-		result: result{replaced: replaced, kept: make(map[string]bool), failed: make(map[digest.Digest]failure), copying: make(map[digest.Digest]*download)},
+		result: result{
+			replaced: replaced, kept: make(map[string]bool), failed: make(map[digest.Digest]failure),
+			copying: make(map[digest.Digest]*download), pending: make(map[string]*change),
+		},
 	}
 	err = c.run(ctx, inventory, start)
 	// The local tags match the replaced source if the only remaining changes are confirmed ones for tags that the
@@ -318,14 +334,27 @@ func (c *comparison) syncTag(ctx context.Context, local *db.Tag) error {
 		return nil
 	}
 	ch := &change{local: local, to: remote}
-	if remote.Digest != "" {
-		if ch.to.Changed.IsZero() || ch.to.Changed.After(c.now().Add(time.Hour)) {
-			ch.to.Changed = slices.MinFunc([]time.Time{cmp.Or(listed.Changed, c.now()), c.now()}, time.Time.Compare)
-		}
-		if err := c.copyWithAttachedTags(ctx, name, remote.Digest); err != nil {
-			return err
-		}
+	if remote.Digest == "" {
+		return c.submit(ctx, ch)
 	}
+	if ch.to.Changed.IsZero() || ch.to.Changed.After(c.now().Add(time.Hour)) {
+		ch.to.Changed = slices.MinFunc([]time.Time{cmp.Or(listed.Changed, c.now()), c.now()}, time.Time.Compare)
+	}
+	switch err := c.copyWithAttachedTags(ctx, name, remote.Digest); {
+	case err == nil:
+		return c.submit(ctx, ch)
+	case !errors.Is(err, errCopying):
+		return err
+	}
+	if ch, err = c.catchUp(ctx, ch); err != nil {
+		return err
+	}
+	return cmp.Or(c.submit(ctx, ch), errCopying) // the tag is still behind the source
+}
+
+// submit creates a new tag, or plans the move or deletion of an existing tag. The image must have been copied.
+func (c *comparison) submit(ctx context.Context, ch *change) (err error) {
+	local, remote := ch.local, ch.to
 	if local.Digest == "" {
 		err = c.setTag(ctx, c.r, ch)
 	} else {
@@ -339,7 +368,7 @@ func (c *comparison) syncTag(ctx context.Context, local *db.Tag) error {
 		case local.Digest == "":
 			c.count(c.now())
 		case remote.Digest == "" && !c.opt.Deletions && ch.suspicion == "":
-			c.kept[name] = true
+			c.kept[local.Name] = true
 		default:
 			c.changes = append(c.changes, ch)
 		}

@@ -16,6 +16,9 @@ const (
 	maxDownloads           = 2 * maxConcurrentRepositories * maxRepositoryDownloads
 )
 
+// timeSlice is how long a layer is downloaded while other layers wait; see transfer.Options.
+const timeSlice = 15 * time.Second
+
 var errCopying = errors.New("the image is still being copied")
 
 // download is a background job that copies an image. It can outlast the pass that started it.
@@ -48,6 +51,28 @@ func (c *comparison) download(ctx context.Context, image digest.Digest) error {
 	default:
 		return errCopying
 	}
+}
+
+// catchUp is called with a change whose image is still being copied. If the source moves a tag faster than its
+// images can be copied, the newest image never arrives. So catchUp also continues the copy for the oldest unapplied
+// change of the tag. It returns that change once its image has arrived, and otherwise errCopying.
+func (c *comparison) catchUp(ctx context.Context, newest *change) (*change, error) {
+	name, oldest, err := newest.local.Name, newest, errCopying
+	// The earlier change is valid only for the local tag that was read before it.
+	if earlier := c.r.pending[name]; earlier != nil && earlier.local.Digest == newest.local.Digest && earlier.local.Set.Equal(newest.local.Set) {
+		if oldest = earlier; earlier.to.Digest != newest.to.Digest {
+			err = c.copyWithAttachedTags(ctx, name, earlier.to.Digest)
+		}
+	}
+	if err != nil && !errors.Is(err, errCopying) { // for example, the source has deleted the older image
+		oldest, err = newest, errCopying
+	}
+	c.record(func() {
+		if c.copying[oldest.to.Digest] != nil || oldest != newest {
+			c.pending[name] = oldest
+		}
+	})
+	return &change{local: oldest.local, to: oldest.to}, err
 }
 
 // startDownload returns the download of an image, and starts it if necessary. It returns nil if too many other

@@ -58,19 +58,27 @@ type site struct {
 }
 
 func newSite(t *testing.T, c *clock, plain bool) *site {
-	s := &site{t: t, clock: c, plain: plain}
-	s.mount(imagestest.NewMemStore(1))
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		s.requests.Add(1)
-		if m := s.before.Load(); m != nil && *m != nil {
-			(*m)(w, r, s.handler.Load())
-		} else {
-			s.handler.Load().ServeHTTP(w, r)
-		}
-	}))
+	s := newOfflineSite(t, c, plain)
+	server := httptest.NewServer(s)
 	t.Cleanup(server.Close)
 	s.url = server.URL
 	return s
+}
+
+// newOfflineSite returns a site that has no address.
+func newOfflineSite(t *testing.T, c *clock, plain bool) *site {
+	s := &site{t: t, clock: c, plain: plain}
+	s.mount(imagestest.NewMemStore(1))
+	return s
+}
+
+func (s *site) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	s.requests.Add(1)
+	if m := s.before.Load(); m != nil && *m != nil {
+		(*m)(w, r, s.handler.Load())
+	} else {
+		s.handler.Load().ServeHTTP(w, r)
+	}
 }
 
 func (s *site) intercept(m middleware) { s.before.Store(&m) }

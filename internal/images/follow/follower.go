@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
@@ -63,6 +64,8 @@ type Follower struct {
 	// background downloads read the map.
 	repositories map[string]*repository
 	downloads    atomic.Int64 // the number of running downloads
+	// largeComparison admits one large repository at a time, because a comparison needs memory for every tag.
+	largeComparison *semaphore.Weighted
 
 	mu     sync.Mutex
 	status Status
@@ -76,7 +79,8 @@ func New(store *images.Store, opt Options) (*Follower, error) {
 		return nil, err
 	}
 	f := &Follower{opt: opt, store: store, source: source, actor: images.FollowActor(opt.Name), repositories: make(map[string]*repository)}
-	f.copier = transfer.NewCopier(source.Client, store, transfer.Options{By: f.actor, Rate: opt.Rate, Reuse: f.owns})
+	f.copier = transfer.NewCopier(source.Client, store, transfer.Options{By: f.actor, Rate: opt.Rate, TimeSlice: timeSlice, Reuse: f.owns})
+	f.largeComparison = semaphore.NewWeighted(1)
 	f.status = Status{Name: opt.Name, Started: f.now()}
 	return f, nil
 }

@@ -41,6 +41,7 @@ type repository struct {
 	offered  images.RepositorySummary // the source's latest description of the repository
 	followed atomic.Bool              // the repository follows this source; see images.Owner
 	promoted bool                     // the repository followed this source until a failover
+	large    bool                     // its inventory has exceeded smallResponse
 	recheck  format.Timestamp         // the version of its db.FollowedList entry that was last seen
 	changed  time.Time                // when the fingerprint last changed
 	compared time.Time                // when the last comparison began; zero forces a comparison

@@ -20,7 +20,8 @@ import (
 const (
 	maxRepositories = 200_000
 	maxResponse     = 32 << 20 // bytes, enough for 200,000 tags in one repository
-	maxValues       = 1 << 20  // JSON values in a response, which bounds its decoded size
+	smallResponse   = 1 << 20  // bytes, the limit for responses that are read concurrently
+	bytesPerValue   = 32       // a limit in bytes allows one JSON value per 32 bytes, which bounds the decoded size
 	maxVia          = 16       // the number of registries in a chain of followers
 	maxID           = 64       // bytes of a registry's ID or of a fingerprint
 )
@@ -72,7 +73,7 @@ var errMalformed = errors.New("the source's response is malformed")
 func (s *source) summary(ctx context.Context, follower string) (list []images.RepositorySummary, err error) {
 	for last, pages := "", 0; ; pages++ {
 		var page images.Summary
-		err := s.get(ctx, "", "summary", url.Values{"follower": {follower}, "last": {last}}, &page)
+		err := s.get(ctx, "", "summary", url.Values{"follower": {follower}, "last": {last}}, maxResponse, &page)
 		if err != nil || page.Repositories == nil {
 			return nil, cmp.Or(err, errMalformed)
 		}
@@ -95,10 +96,11 @@ func (s *source) summary(ctx context.Context, follower string) (list []images.Re
 }
 
 // inventory lists the tags of a repository, or fails with images.ErrNameUnknown. If the source lacks the extension
-// endpoints, it returns only the names of the tags, in natural order.
-func (s *source) inventory(ctx context.Context, repository string) (inventory images.Inventory, err error) {
+// endpoints, it returns only the names of the tags, in natural order. A list that exceeds the limit in bytes fails
+// with mirror.ErrTooLong or jsonlimit.ErrTooManyValues.
+func (s *source) inventory(ctx context.Context, repository string, limit int) (inventory images.Inventory, err error) {
 	if s.extended {
-		err := s.get(ctx, repository, "inventory", nil, &inventory)
+		err := s.get(ctx, repository, "inventory", nil, limit, &inventory)
 		if statusOf(err) == http.StatusNotFound {
 			err = images.ErrNameUnknown
 		} else if err == nil && inventory.Tags == nil {
@@ -109,6 +111,8 @@ func (s *source) inventory(ctx context.Context, repository string) (inventory im
 	names, err := s.Tags(ctx, repository)
 	if err == nil && len(names) == 0 { // some registries list no tags instead of responding with 404
 		err = images.ErrNameUnknown
+	} else if most := limit / bytesPerValue / 4; len(names) > most { // an inventory has four values for each tag
+		return inventory, fmt.Errorf("%w: the source lists more than %d tags", jsonlimit.ErrTooManyValues, most)
 	}
 	tags := make([]mirror.Tag, len(names))
 	for i, name := range names {
@@ -130,7 +134,7 @@ func (s *source) tag(ctx context.Context, repository, tag string) (state images.
 		}
 		return images.TagState{Name: tag, Digest: t.Digest, Changed: t.Pushed}, err
 	}
-	switch err := s.get(ctx, repository, "inventory", url.Values{"tag": {tag}}, &state); {
+	switch err := s.get(ctx, repository, "inventory", url.Values{"tag": {tag}}, smallResponse, &state); {
 	case err != nil:
 		return state, err
 	case state.Name != tag || state.Digest != "" && images.CheckDigest(state.Digest) != nil:
@@ -150,12 +154,12 @@ func (s *source) isDeleted(ctx context.Context, repository, reference string) (b
 
 // get decodes the response of an extension endpoint. The parameter repository is "" for the summary endpoint, which
 // lists all repositories.
-func (s *source) get(ctx context.Context, repository, endpoint string, query url.Values, response any) error {
-	body, _, err := s.Get(ctx, repository, path.Join("v2", repository, "_elliptics/follow", endpoint), query, nil, maxResponse)
+func (s *source) get(ctx context.Context, repository, endpoint string, query url.Values, limit int, response any) error {
+	body, _, err := s.Get(ctx, repository, path.Join("v2", repository, "_elliptics/follow", endpoint), query, nil, int64(limit))
 	if err != nil {
 		return err
 	}
-	if err := jsonlimit.Unmarshal(body, response, maxValues); err != nil {
+	if err := jsonlimit.Unmarshal(body, response, limit/bytesPerValue); err != nil {
 		return fmt.Errorf("%w: %w", errMalformed, err)
 	}
 	return nil

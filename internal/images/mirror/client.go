@@ -47,6 +47,8 @@ var (
 	// ErrUnavailable means that other requests to the registry would fail too. Use errors.Is to test whether an
 	// error from a Client matches ErrUnavailable.
 	ErrUnavailable = errors.New("the registry is unavailable")
+	// ErrTooLong means that a response exceeds the limit that was passed to Client.Get.
+	ErrTooLong = errors.New("the response is too long")
 )
 
 // ClientOptions configure a Client. URL is required.
@@ -296,7 +298,7 @@ func (c *Client) Get(ctx context.Context, repository, path string, query url.Val
 			return c.up.failed(err)
 		}
 		if int64(len(content)) > limit {
-			return &Error{Upstream: c.up.url.Host, sent: "too long a response", Err: fmt.Errorf("%s is longer than %d bytes", path, limit)}
+			return &Error{Upstream: c.up.url.Host, sent: "too long a response", Err: fmt.Errorf("%w: %s has more than %d bytes", ErrTooLong, path, limit)}
 		}
 		return nil
 	})
