@@ -32,8 +32,8 @@ var (
 )
 
 // simulation changes a source at random while a follower replicates it. The simulation cuts connections, kills the
-// processes of both sides between any two writes, delivers a killed source's last write late, and pauses a follower
-// while another follower takes over. It checks every write of a local tag.
+// processes of both sides between any two writes, delivers a killed source's last write late, starts the source on an
+// empty disk, and pauses a follower while another follower takes over. It checks every write of a local tag.
 //
 // The seed determines the steps, but not the interleaving of the follower's goroutines.
 type simulation struct {
@@ -264,7 +264,7 @@ func (s *simulation) run() []string {
 			s.changeSource()
 		}
 		s.source.intercept(s.link)
-		switch n := 1 + s.random.Int64N(12); s.random.IntN(6) {
+		switch n := 1 + s.random.Int64N(12); s.random.IntN(7) {
 		case 0:
 			p.writes.Store(s.random.Int64N(30))
 			p.Pass(p.ctx)
@@ -284,6 +284,10 @@ func (s *simulation) run() []string {
 		case 4:
 			p.Pass(p.ctx)
 			s.deliverLateWrites()
+		case 5:
+			s.source.restart(imagestest.NewMemStore(1), api.Options{})
+			p.Pass(p.ctx)
+			s.startSource()
 		default:
 			p.Pass(p.ctx)
 		}
