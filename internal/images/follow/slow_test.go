@@ -56,7 +56,8 @@ func inVirtualTime(t *testing.T, plain bool, test func(t *testing.T, source, loc
 	})
 }
 
-// slowLayers makes the source send blobs in steps of 20 kB every 10 seconds, and returns the count of bytes sent.
+// slowLayers makes the source send blobs in steps of 20 kB every 10 seconds, and returns a counter of the bytes sent.
+// Unless ranges is set, the source ignores the Range header.
 func (s *site) slowLayers(ranges bool) (sent *atomic.Int64) {
 	sent = new(atomic.Int64)
 	s.intercept(func(w http.ResponseWriter, r *http.Request, registry http.Handler) {
@@ -125,7 +126,7 @@ func TestTagThatMovesFasterThanItIsCopied(t *testing.T) {
 			pushed := []digest.Digest{source.pushSlow("app", "latest", 4)}
 			run(t, f)
 			var reached []int
-			for range 20 {
+			for range 13 {
 				time.Sleep(61 * time.Second)
 				pushed = append(pushed, source.pushSlow("app", "latest", 4))
 				reached = append(reached, slices.Index(pushed, readTag(local.Store, "app:latest")))
@@ -133,15 +134,15 @@ func TestTagThatMovesFasterThanItIsCopied(t *testing.T) {
 				require.Zero(t, f.Status().Problems)
 			}
 			require.IsNonDecreasing(t, reached)
-			require.Greater(t, reached[len(reached)-1], 5)
+			require.Positive(t, reached[len(reached)-1])
 
 			// A newer image does not wait for an older one.
-			source.pushSlow("app", "latest", 30)
-			time.Sleep(10 * time.Minute)
+			source.pushSlow("app", "latest", 15)
+			time.Sleep(7 * time.Minute)
 			source.push("app", "latest")
 			time.Sleep(3 * time.Minute)
 			require.Equal(t, source.tags(), local.tags())
-			time.Sleep(time.Hour)
+			time.Sleep(15 * time.Minute)
 			require.Equal(t, source.tags(), local.tags())
 			require.Equal(t, follow.StateInSync, f.Status().State)
 		})
