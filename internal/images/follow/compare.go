@@ -27,6 +27,9 @@ const (
 	searchInterval = time.Hour
 	// maxRetryDelay limits the backoff for an image that the source cannot deliver.
 	maxRetryDelay = 15 * time.Minute
+	// maxFailures limits the failures that are remembered for a repository, so that a broken source cannot fill the
+	// memory. Further images are retried in every pass.
+	maxFailures = 32
 )
 
 // result is the outcome of the last comparison of a repository.
@@ -444,7 +447,11 @@ func (c *comparison) copy(ctx context.Context, d digest.Digest) error {
 		}
 		last = failure{cmp.Or(last.first, now), now, err}
 	}
-	c.record(func() { c.failed[d] = last })
+	c.record(func() {
+		if len(c.failed) < maxFailures {
+			c.failed[d] = last
+		}
+	})
 	return last.err
 }
 

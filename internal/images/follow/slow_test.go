@@ -190,3 +190,26 @@ func TestLargeRepositoriesAreComparedOneAtATime(t *testing.T) {
 		})
 	}
 }
+
+// The follower delays the retry of a damaged image, but remembers only 32 such images of a repository.
+func TestRememberedFailuresAreLimited(t *testing.T) {
+	source, local := twoSites(t)
+	source.pushMany("app", 40)
+	var attempts atomic.Int64
+	source.intercept(func(w http.ResponseWriter, r *http.Request, registry http.Handler) {
+		if strings.Contains(r.URL.Path, "/manifests/") {
+			attempts.Add(1)
+			fmt.Fprint(w, "{}")
+		} else {
+			registry.ServeHTTP(w, r)
+		}
+	})
+	f := local.follow(source)
+	f.Pass(t.Context())
+	local.clock.advance(time.Minute)
+	f.Pass(t.Context())
+	attempts.Store(0)
+	require.Equal(t, 1, f.Pass(t.Context()).Problems)
+	require.GreaterOrEqual(t, attempts.Load(), int64(40-32))
+	require.Less(t, attempts.Load(), int64(40))
+}
