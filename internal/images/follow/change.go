@@ -34,9 +34,9 @@ const (
 func (c *change) describe(deletions bool) string {
 	switch {
 	case c.suspicion == "" && c.to.Digest != "":
-		return "the source has moved it to " + string(c.to.Digest)
+		return "too many tags have changed, and the source has moved it to " + string(c.to.Digest)
 	case c.suspicion == "":
-		return "the source has deleted it"
+		return "too many tags have changed, and the source has deleted it"
 	case c.to.Digest != "":
 		return c.suspicion + "; confirming moves it to " + string(c.to.Digest)
 	case deletions:
