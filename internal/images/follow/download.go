@@ -16,8 +16,8 @@ const (
 	maxDownloads           = 2 * maxConcurrentRepositories * maxRepositoryDownloads
 )
 
-// timeSlice is how long a layer is downloaded while other layers wait; see transfer.Options.
-const timeSlice = 15 * time.Second
+// slowAfter is how long the download of a layer may delay other layers; see transfer.Options.
+const slowAfter = 15 * time.Second
 
 var errCopying = errors.New("the image is still being copied")
 
@@ -86,7 +86,11 @@ func (c *comparison) startDownload(ctx context.Context, image digest.Digest) *do
 			return nil
 		}
 		ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
-		d = &download{deadline: time.Now().Add(cmp.Or(c.opt.Interval, time.Minute)), cancel: cancel, done: make(chan struct{})}
+		wait := cmp.Or(c.opt.Interval, time.Minute)
+		if c.r.large {
+			wait /= maxConcurrentRepositories // large repositories are compared one at a time, so their waits add up
+		}
+		d = &download{deadline: time.Now().Add(wait), cancel: cancel, done: make(chan struct{})}
 		c.downloads.Add(1)
 		go func() {
 			defer cancel()

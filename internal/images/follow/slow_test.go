@@ -57,16 +57,12 @@ func inVirtualTime(t *testing.T, plain bool, test func(t *testing.T, source, loc
 }
 
 // slowLayers makes the source send blobs in steps of 20 kB every 10 seconds, and returns a counter of the bytes sent.
-// Unless ranges is set, the source ignores the Range header.
-func (s *site) slowLayers(ranges bool) (sent *atomic.Int64) {
+func (s *site) slowLayers() (sent *atomic.Int64) {
 	sent = new(atomic.Int64)
 	s.intercept(func(w http.ResponseWriter, r *http.Request, registry http.Handler) {
 		if !strings.Contains(r.URL.Path, "/blobs/") {
 			registry.ServeHTTP(w, r)
 			return
-		}
-		if !ranges {
-			r.Header.Del("Range")
 		}
 		response := httptest.NewRecorder()
 		registry.ServeHTTP(response, r)
@@ -93,36 +89,33 @@ func (s *site) pushSlow(repository, tag string, minutes int) digest.Digest {
 	return m.Digest
 }
 
-func TestSlowLayersShareDownloadSlots(t *testing.T) {
+func TestSlowLayersDoNotBlockOtherImages(t *testing.T) {
 	t.Parallel()
-	for _, ranges := range []bool{true, false} {
-		inVirtualTime(t, false, func(t *testing.T, source, local *site, f *follow.Follower) {
-			const layers, minutes = 5, 12
-			for i := range layers {
-				source.pushSlow(fmt.Sprint("slow", i), "v1", minutes)
-			}
-			sent := source.slowLayers(ranges)
-			run(t, f)
-			time.Sleep(90 * time.Second)
-			good := source.push("good", "v1")
-			time.Sleep(4 * time.Minute)
-			require.Equal(t, map[string]digest.Digest{"good:v1": good.Digest}, local.tags())
-			require.Contains(t, told(f.Status()), "slow0 tag v1: the image is still being copied")
+	inVirtualTime(t, false, func(t *testing.T, source, local *site, f *follow.Follower) {
+		const layers, minutes = 15, 8 // one of the 16 connections stays free
+		for i := range layers {
+			source.pushSlow(fmt.Sprint("slow", i), "v1", minutes)
+		}
+		sent := source.slowLayers()
+		run(t, f)
+		time.Sleep(90 * time.Second)
+		good := source.push("good", "v1")
+		time.Sleep(4 * time.Minute)
+		require.Equal(t, map[string]digest.Digest{"good:v1": good.Digest}, local.tags())
+		require.Contains(t, told(f.Status()), "slow0 tag v1: the image is still being copied")
 
-			time.Sleep(time.Hour)
-			require.Equal(t, source.tags(), local.tags())
-			require.Equal(t, follow.StateInSync, f.Status().State)
-			limit := map[bool]float64{true: 1.1, false: 3}[ranges]
-			require.Less(t, float64(sent.Load())/(layers*minutes*120_000), limit, "interrupted downloads repeat too much")
-		})
-	}
+		time.Sleep(20 * time.Minute)
+		require.Equal(t, source.tags(), local.tags())
+		require.Equal(t, follow.StateInSync, f.Status().State)
+		require.InEpsilon(t, layers*minutes*120_000, sent.Load(), 0.01, "each layer is downloaded once")
+	})
 }
 
 func TestTagThatMovesFasterThanItIsCopied(t *testing.T) {
 	t.Parallel()
 	for _, plain := range []bool{false, true} {
 		inVirtualTime(t, plain, func(t *testing.T, source, local *site, f *follow.Follower) {
-			source.slowLayers(true)
+			source.slowLayers()
 			pushed := []digest.Digest{source.pushSlow("app", "latest", 4)}
 			run(t, f)
 			var reached []int

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"time"
 
 	"github.com/opencontainers/go-digest"
 
@@ -21,9 +20,6 @@ const (
 	// attempt that has stored at least minProgress bytes does not count towards this limit.
 	maxInterruptions = 3
 	minProgress      = 1 << 20
-	// minSlice is the number of bytes that a transfer receives before its time slice can end. A Source can
-	// therefore still detect a transfer that has stalled.
-	minSlice = 16 << 10
 	// uploadIDs is the number of candidate IDs that are tried to find or start a blob's upload; see
 	// Repository.upload.
 	uploadIDs = 8
@@ -47,6 +43,11 @@ func (r *Repository) blob(ctx context.Context, ref images.Reference) error {
 		if err != nil || there && !r.copier.opt.Verify {
 			return err
 		}
+		release, err := r.copier.acquireSlot(ctx)
+		if err != nil {
+			return err
+		}
+		defer release()
 		switch {
 		case there:
 			if err := r.verify(ctx, ref); !errors.Is(err, ErrOmitted) {
@@ -109,11 +110,7 @@ func (r *Repository) verify(ctx context.Context, ref images.Reference) error {
 
 // plan counts, in a dry run, a blob that a real run would transfer.
 func (r *Repository) plan(ctx context.Context, ref images.Reference) error {
-	if err := r.copier.acquireSlot(ctx); err != nil {
-		return err
-	}
 	size, err := r.copier.source.Size(ctx, r.from, ref)
-	r.copier.slots.Release(1)
 	if err != nil {
 		return sourceError(ref.Digest, err)
 	}
@@ -128,11 +125,10 @@ func (r *Repository) plan(ctx context.Context, ref images.Reference) error {
 
 // download transfers a blob from the source to the target. The target verifies the digest.
 func (r *Repository) download(ctx context.Context, ref images.Reference) (err error) {
-	resumable := ref.Size >= resumableSize
 	for interruptions := 0; interruptions < maxInterruptions; {
 		var b *images.Blob
 		var added int64
-		if !resumable {
+		if ref.Size < resumableSize {
 			err = r.stream(ctx, ref, 0, func(content io.Reader) (err error) {
 				b, err = r.copier.target.PutBlob(ctx, r.to, content, ref.Digest, r.copier.opt.By)
 				return err
@@ -149,12 +145,10 @@ func (r *Repository) download(ctx context.Context, ref images.Reference) (err er
 			return context.Cause(ctx)
 		case errors.Is(err, images.ErrDigestMismatch):
 			err = badBlob(ref.Digest)
-			if !resumable || added >= ref.Size {
+			if ref.Size < resumableSize || added >= ref.Size {
 				return err
 			}
 			interruptions++ // Retry, because the damage may be in the part that an earlier attempt stored.
-		case errors.Is(err, errPreempted) && (!resumable || added > 0):
-			resumable = true
 		case !errors.As(err, &broken):
 			return err
 		case added < minProgress:
@@ -209,28 +203,14 @@ type interruption struct{ error }
 
 func (e interruption) Unwrap() error { return e.error }
 
-// errPreempted ends a transfer that has used up Options.TimeSlice.
-var errPreempted = errors.New("the transfer was interrupted to let other blobs proceed")
-
-// stream waits for a slot, opens a blob of the source at an offset, and passes the reader to the function that the
-// caller provides.
+// stream opens a blob of the source at an offset, and passes the reader to the function that the caller provides.
 func (r *Repository) stream(ctx context.Context, ref images.Reference, offset int64, consume func(io.Reader) error) error {
-	if err := r.copier.acquireSlot(ctx); err != nil {
-		return err
-	}
-	defer r.copier.slots.Release(1)
-	start := time.Now()
 	content, err := r.copier.source.Blob(ctx, r.from, ref, offset)
 	if err != nil {
 		return sourceError(ref.Digest, err)
 	}
 	defer func() { _ = content.Close() }()
-	metered := &reader{ctx: ctx, from: content, copier: r.copier, size: ref.Size - offset}
-	if slice := r.copier.opt.TimeSlice; slice > 0 {
-		// A source that ignores ranges sends the skipped bytes again while the blob is opened. Reading for at least
-		// as long keeps the total number of bytes linear in the size of the blob.
-		metered.sliceEnd = time.Now().Add(max(slice, time.Since(start)))
-	}
+	metered := &reader{ctx: ctx, from: content, copier: r.copier}
 	if err = consume(metered); metered.err != nil {
 		return interruption{sourceError(ref.Digest, metered.err)}
 	}
@@ -244,22 +224,10 @@ type reader struct {
 	from   io.Reader
 	copier *Copier
 	err    error
-
-	sliceEnd       time.Time // zero if the transfer has no time slice
-	received, size int64     // bytes read so far, and bytes expected
-}
-
-func (r *reader) isPreempted() bool {
-	return !r.sliceEnd.IsZero() && minSlice <= r.received && r.received < r.size && r.copier.waiting.Load() > 0 && time.Now().After(r.sliceEnd)
 }
 
 func (r *reader) Read(b []byte) (int, error) {
-	if r.isPreempted() {
-		r.err = errPreempted
-		return 0, r.err
-	}
 	n, err := r.from.Read(b)
-	r.received += int64(n)
 	r.copier.bytes.Add(int64(n))
 	if err := r.copier.limit.Wait(r.ctx, n); err != nil {
 		return n, err

@@ -45,9 +45,9 @@ type Options struct {
 	By string
 	// Jobs is how many blobs are transferred at once; default 4.
 	Jobs int
-	// TimeSlice is how long the transfer of a blob may run while other blobs wait for one of the Jobs. The transfer
-	// is then interrupted, and resumes after them. 0 means no limit. It must be 0 if Verify is set.
-	TimeSlice time.Duration
+	// SlowAfter is the time after which a transfer no longer counts towards Jobs, so that slow blobs do not block
+	// other blobs. At most 12 such transfers run in addition to Jobs. 0 means that all transfers count.
+	SlowAfter time.Duration
 	// Rate limits reads of blobs, in bytes per second; 0 means no limit.
 	Rate int64
 	// Sparse accepts an index even if the source lacks some of its children.
@@ -72,7 +72,7 @@ type Copier struct {
 	opt    Options
 
 	slots     *semaphore.Weighted // limits concurrent blob transfers
-	waiting   atomic.Int64        // the number of transfers that wait for a slot
+	slowSlots *semaphore.Weighted // limits the transfers that have exceeded Options.SlowAfter
 	limit     *throttle.Limiter
 	transfers Locks
 	planned   results // blobs that a dry run has counted
@@ -85,15 +85,9 @@ func NewCopier(source Source, target *images.Store, opt Options) *Copier {
 	opt.Jobs = cmp.Or(opt.Jobs, 4)
 	return &Copier{
 		source: source, target: target, opt: opt,
-		slots: semaphore.NewWeighted(int64(opt.Jobs)), limit: throttle.New(opt.Rate, min(opt.Rate, 1<<20)),
+		slots: semaphore.NewWeighted(int64(opt.Jobs)), slowSlots: semaphore.NewWeighted(maxSlowTransfers),
+		limit: throttle.New(opt.Rate, min(opt.Rate, 1<<20)),
 	}
-}
-
-// acquireSlot waits for a slot, in first-in, first-out order.
-func (c *Copier) acquireSlot(ctx context.Context) error {
-	c.waiting.Add(1)
-	defer c.waiting.Add(-1)
-	return c.slots.Acquire(ctx, 1)
 }
 
 // Bytes returns how many bytes of blobs have been read from the source.

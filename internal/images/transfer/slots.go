@@ -1,0 +1,35 @@
+package transfer
+
+import (
+	"context"
+
+	"golang.org/x/sync/semaphore"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+)
+
+// maxSlowTransfers limits the transfers that have exceeded Options.SlowAfter, because each needs a connection and
+// a buffer.
+const maxSlowTransfers = 12
+
+// acquireSlot waits until a transfer may start. After Options.SlowAfter, the transfer exchanges its slot for one of
+// Copier.slowSlots. The transfer is not interrupted, because some sources cannot resume a download.
+func (c *Copier) acquireSlot(ctx context.Context) (release func(), err error) {
+	if err := c.slots.Acquire(ctx, 1); err != nil {
+		return nil, err
+	}
+	if c.opt.SlowAfter == 0 {
+		return func() { c.slots.Release(1) }, nil
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	held := make(chan *semaphore.Weighted, 1)
+	go func() {
+		if sleep.For(ctx, c.opt.SlowAfter) != nil || c.slowSlots.Acquire(ctx, 1) != nil {
+			held <- c.slots
+			return
+		}
+		c.slots.Release(1)
+		held <- c.slowSlots
+	}()
+	return func() { cancel(); (<-held).Release(1) }, nil
+}
