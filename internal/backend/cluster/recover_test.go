@@ -12,12 +12,12 @@ import (
 
 // recover runs Recover on a stopped machine.
 func (s *site) recover(name string) error {
-	// Clear the addresses of the other machines. Recover does not use the simulated network, so it would look for
-	// them on the real network.
+	// Recover does not use the simulated network, so it would look for the other machines on the real network.
+	// Without the path of the secret, it does not look for them.
 	if s.net != nil {
 		id, err := loadIdentity(s.dirs[name])
 		require.NoError(s.t, err)
-		id.Others = nil
+		id.Secret = ""
 		require.NoError(s.t, id.save(s.dirs[name]))
 	}
 	n, err := s.openNode(s.dirs[name])
