@@ -27,6 +27,9 @@ var plantedBugs = []string{
 var plantedRollbackBugs = []string{"no summaries", "epochs without IDs", "history is not stored"}
 
 func TestSimulationFindsPlantedBugs(t *testing.T) {
+	if testing.Short() {
+		t.Skip("the search uses one goroutine, so it gains nothing from the race detector; it runs without -short")
+	}
 	find := func(name, plant string, simulate func(*testing.T, uint64, string) (*world, string)) {
 		t.Run(name, func(t *testing.T) {
 			for seed := range uint64(1000) {

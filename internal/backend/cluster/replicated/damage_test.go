@@ -139,7 +139,7 @@ func TestVerify(t *testing.T) {
 		ms := newMachines(t, 3)
 		values := []stored{ms.storeEverywhere(1, false), ms.storeEverywhere(2, true), ms.storeEverywhere(3, true)}
 		lost := ms.storeEverywhere(4, true)
-		ms.config.VerifyInterval = time.Microsecond
+		ms.config.VerifyInterval = 100 * time.Microsecond
 		store := ms.start(1, ms.stop(1)).store
 		groups, err := quorum.New(store, quorum.Options{})
 		require.NoError(t, err)
