@@ -59,13 +59,21 @@ func (ms *machines) writeOutsideLog(id uint64) *replicated.KV {
 func TestCompareUnderLoad(t *testing.T) {
 	t.Parallel()
 	ms := newMachines(t, 3)
-	const stable = 5000
+	stable := 5000
+	if testing.Short() {
+		stable = 200 // with the race detector, Pebble's own checks make each lookup take milliseconds
+	}
 	parts := make([]kv.Part, stable)
 	for i := range parts {
 		parts[i] = kv.Part{Key: fmt.Sprint("file:", i), Write: &kv.Write{Data: [][]byte{{1}}, Flags: format.FlagsFile}}
 	}
 	ms.store(1).Batch(t.Context(), 1, parts)
 	require.NoError(t, parts[0].Err)
+	caughtUp, stop := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer stop()
+	for _, id := range ms.ids() {
+		require.NoError(t, ms.store(id).Member().ReadBarrier(caughtUp))
+	}
 	ms.storeEverywhere(1, true)
 
 	ctx, cancel := context.WithCancel(t.Context())
@@ -79,15 +87,27 @@ func TestCompareUnderLoad(t *testing.T) {
 				_ = ms.store(id).Write(ctx, 1, key, kv.Write{Data: [][]byte{{1}}, Append: i%2 == 0, Timestamp: format.Timestamp(i), Flags: format.FlagsDirLog})
 				if i%3 == 0 {
 					_ = ms.store(id).Remove(ctx, 1, key)
+					time.Sleep(time.Millisecond) // leave CPU time for the comparison
 				}
 			}
 		})
 	}
 	for i := range 6 {
 		s := ms.store(uint64(i%3 + 1))
-		pass := compareAll(t, s, true)
-		require.Empty(t, pass.Differing)
-		require.Empty(t, pass.NotCompared)
+		var pass replicated.Comparison
+		for timeouts := 0; pass.Finished.IsZero(); {
+			next := pass
+			err := s.CompareNextRange(t.Context(), &next, true)
+			require.Empty(t, next.Differing)
+			// This test runs in real time, so a digest can time out on a busy machine. Repeat the range then.
+			if errors.Is(err, context.DeadlineExceeded) || len(next.NotCompared) > 0 {
+				timeouts++
+				require.Less(t, timeouts, 10, "the range is never compared: %v", err)
+				continue
+			}
+			require.NoError(t, err)
+			pass = next
+		}
 		require.InDelta(t, stable+4, pass.Records, 4)
 		require.Equal(t, &pass, s.LastComparison())
 	}
