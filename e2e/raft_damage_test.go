@@ -78,7 +78,7 @@ func TestUnknownLossOnAMachine(t *testing.T) {
 	require.NoError(t, os.RemoveAll(filepath.Join(filepath.Dir(files[0]), "index")))
 	w.begin(m)
 	err = m.await()
-	require.ErrorContains(t, err, "run cluster rejoin here")
+	require.ErrorContains(t, err, "run cluster rejoin --export DIRECTORY here")
 	require.NotContains(t, err.Error(), "--accept-loss")
 	must(t, nil, w.program, "cluster", "rejoin", "--export", filepath.Join(t.TempDir(), "rescued"), "--data", m.data)
 	w.start(m)

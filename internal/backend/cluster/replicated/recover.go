@@ -17,7 +17,7 @@ import (
 // DamageAdvice tells the operator what to do when a member is damaged and the cluster has other members. The damaged
 // member may hold the last copy of some data, so the advice depends on whether the other voters have a quorum.
 const DamageAdvice = "keep this data directory; if cluster status shows that the other machines have a quorum, " +
-	"run cluster rejoin here, with --export DIRECTORY or --accept-loss; otherwise, save the images with export, and run cluster recover"
+	"run cluster rejoin --export DIRECTORY here; otherwise, save the images with export, and run cluster recover"
 
 // Recovery describes the state of the data on the member on which "cluster recover" runs.
 type Recovery struct {
