@@ -16,7 +16,7 @@ const removedReason = "has removed this machine from its cluster"
 // These errors are sent to a member whose request is refused. That member prints the error after the name of the
 // refusing member, as in "reg1: has removed this machine from its cluster; ...".
 var (
-	errRemoved = errors.New(removedReason + "; switch it off, or run \"cluster rejoin\" to add it again")
+	errRemoved = errors.New(removedReason + "; switch it off, or run \"cluster rejoin --export DIRECTORY\" to add it again")
 	errClone   = errors.New("reports that this member is already running elsewhere, so this data directory is a clone; stop one of the two")
 )
 

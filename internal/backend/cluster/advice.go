@@ -69,7 +69,7 @@ func (s *Status) nextStep() Step {
 	self := cmp.Or(s.find(s.Self), &State{}).Name
 	switch {
 	case s.Removed:
-		return Step{ActionSwitchOff, self, "This machine was removed from the cluster. Switch it off, or run cluster rejoin to add it again."}
+		return Step{ActionSwitchOff, self, "This machine was removed from the cluster. Switch it off, or run cluster rejoin --export DIRECTORY to add it again."}
 	case s.Clone:
 		return Step{ActionSwitchOff, self, "This machine is a clone of a running member, and the cluster refuses it. Switch it off."}
 	case len(s.Predecessors) > 0:

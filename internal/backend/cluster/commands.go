@@ -62,7 +62,7 @@ func (c *Cluster) changeMember(ctx context.Context, name string, prefer func(*St
 	return c.changeMembership(ctx, func(ms *membership) error {
 		m := ms.find(found.ID)
 		if m == nil {
-			return fmt.Errorf("%s has already left the cluster; run \"cluster rejoin\" on that machine to add it again", quote(found.Name))
+			return fmt.Errorf("%s has already left the cluster; run \"cluster rejoin --export DIRECTORY\" on that machine to add it again", quote(found.Name))
 		}
 		return change(ms, m)
 	})

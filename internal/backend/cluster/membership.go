@@ -143,7 +143,7 @@ func (c *Cluster) setMembership(ms membership) {
 	}
 	if ms.find(own) == nil {
 		if old.find(own) != nil {
-			c.log.Error("this machine was removed from the cluster; switch it off, or run cluster rejoin to add it again")
+			c.log.Error("this machine was removed from the cluster; switch it off, or run cluster rejoin --export DIRECTORY to add it again")
 		}
 		return
 	}

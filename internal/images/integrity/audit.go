@@ -188,7 +188,7 @@ func (a *audit) rewriteDamaged(ctx context.Context) {
 	for _, list := range slices.Sorted(maps.Keys(a.damaged)) {
 		f := check.Finding{Problem: "damaged list", Path: list}
 		if gaps {
-			f.Detail, f.Remedy = "not rewritten, since it may have listed records that cannot be read", "push the content that scrub reports as unreadable again, then run fsck --repair"
+			f.Detail, f.Remedy = "not rewritten, since it may have listed records that cannot be read", "run scrub, push the unreadable content again, and then run fsck --repair"
 			a.report(f, nil)
 			continue
 		}
