@@ -55,10 +55,12 @@ type slowWriter struct {
 
 func (w *slowWriter) Write(p []byte) (written int, err error) {
 	for len(p) > 0 && err == nil {
-		n := 0
-		n, err = w.ResponseWriter.Write(p[:min(len(p), 256<<10)])
+		// The bytes are counted first, because a client can finish its pull before Write returns.
+		part, n := p[:min(len(p), 256<<10)], 0
+		w.slow.sent.Add(int64(len(part)))
+		n, err = w.ResponseWriter.Write(part)
+		w.slow.sent.Add(int64(n - len(part)))
 		p, written, w.sent = p[n:], written+n, w.sent+int64(n)
-		w.slow.sent.Add(int64(n))
 		time.Sleep(time.Until(w.began.Add(time.Duration(w.sent) * time.Second / slowRate)))
 	}
 	return written, err
