@@ -246,6 +246,7 @@ func (c *Cluster) start(ctx context.Context) error {
 	if err := c.awaitFormed(ctx); err != nil {
 		return err
 	}
+	c.store.AwaitRepair(ctx)
 	c.tasks.Go(c.watch)
 	return nil
 }

@@ -192,14 +192,16 @@ func TestDamagedMembershipIsRepaired(t *testing.T) {
 
 // A member that replays its log stops at a damaged record. At that point in the log, its Raft configuration does not
 // include the current members yet. The member must nevertheless fetch an intact copy of the record from those
-// members.
+// members, and it must do so before it serves its first request.
 func TestRecordIsRepairedDuringReplay(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.form(s.names...)
+		s.write(s.names[0], 0)
 		for _, name := range s.names {
 			s.stop(name)
 			require.True(t, s.flip(name, `"formed":true`))
 			s.restart(name, s.names...)
+			s.requireWritten(name, 1)
 			s.requireComplete(s.names...)
 		}
 	})

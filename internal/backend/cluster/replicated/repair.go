@@ -233,6 +233,35 @@ func (s *KV) repairSources() ([]uint64, error) {
 	return slices.DeleteFunc(members, func(m uint64) bool { return m == s.id() }), nil
 }
 
+// awaitRepairSources waits until the other members are known, but at most for restartDelay. A member that stops while
+// it replays its log at startup does not know them yet.
+func (s *KV) awaitRepairSources() {
+	pollUntil(s.ctx, restartDelay, func() bool {
+		_, err := s.repairSources()
+		return err == nil
+	})
+}
+
+// AwaitRepair waits while the Raft member is stopped by a damaged record, but at most for five seconds. Call it before
+// serving clients, whose requests would fail until the record has been replaced with another member's copy.
+func (s *KV) AwaitRepair(ctx context.Context) {
+	pollUntil(ctx, restartDelay, func() bool {
+		damaged, ok := errors.AsType[*consensus.RecordError](s.Member().Err())
+		return !ok || !unreadable(damaged.Err)
+	})
+}
+
+// pollUntil returns when done reports true, when the timeout has passed, or when ctx ends.
+func pollUntil(ctx context.Context, timeout time.Duration, done func() bool) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	for !done() {
+		if sleep.For(ctx, 20*time.Millisecond) != nil {
+			return
+		}
+	}
+}
+
 // repairLater starts a background repair of a record that has made a snapshot fail. Raft retries the snapshot by
 // itself.
 func (s *KV) repairLater(id wire.ID) {

@@ -171,8 +171,11 @@ func (s *KV) supervise() {
 				continue
 			}
 			var damaged *consensus.RecordError
-			if errors.As(err, &damaged) && s.recordRead(wire.ID(damaged.Key), err) && s.repairOrKeep(s.ctx, wire.ID(damaged.Key)) == nil {
-				continue
+			if errors.As(err, &damaged) && s.recordRead(wire.ID(damaged.Key), err) {
+				s.awaitRepairSources()
+				if s.repairOrKeep(s.ctx, wire.ID(damaged.Key)) == nil {
+					continue
+				}
 			}
 			s.log.Error("storage failed; this machine stays out of the cluster until it works again", "error", err)
 			s.Member().Close()
