@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -35,16 +34,7 @@ func startTestCluster(t *testing.T, n int) (members []*testMember, image digest.
 	dir := t.TempDir()
 	secret := filepath.Join(dir, "secret")
 	require.NoError(t, os.WriteFile(secret, []byte(runProgram(t, nil, "cluster", "secret").out), 0o600))
-	var listeners []net.Listener
-	var addresses []string
-	for range 2 * n {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		require.NoError(t, err)
-		listeners, addresses = append(listeners, l), append(addresses, l.Addr().String())
-	}
-	for _, l := range listeners {
-		require.NoError(t, l.Close())
-	}
+	addresses := unusedAddresses(t, 2*n)
 	for i := range n {
 		m := &testMember{t: t, data: filepath.Join(dir, fmt.Sprint("reg", i+1)), base: "http://" + addresses[n+i]}
 		m.config = m.data + ".yml"

@@ -11,7 +11,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -25,6 +24,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 )
 
@@ -195,13 +195,11 @@ func TestRecoverMemberOfEarlierVersion(t *testing.T) {
 	dir = filepath.Join(dir, "reg2")
 
 	// The ports in the archive may be in use on this machine.
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	require.NoError(t, l.Close())
+	address := porttest.Address(t)
 	file := filepath.Join(dir, "registry.yml")
 	text, err := os.ReadFile(file)
 	require.NoError(t, err)
-	text = regexp.MustCompile(`cluster: \[.*\], clusterlisten: "[^"]*"`).ReplaceAll(text, fmt.Appendf(nil, "cluster: [%q], clusterlisten: %[1]q", l.Addr()))
+	text = regexp.MustCompile(`cluster: \[.*\], clusterlisten: "[^"]*"`).ReplaceAll(text, fmt.Appendf(nil, "cluster: [%q], clusterlisten: %[1]q", address))
 	require.NoError(t, os.WriteFile(file, text, 0o600))
 
 	inStore(t, dir, "cluster", "recover")
@@ -213,13 +211,7 @@ func TestRecoverMemberOfEarlierVersion(t *testing.T) {
 func TestClusterOfEarlierVersion(t *testing.T) {
 	t.Parallel()
 	dir, want := storeOf(t, "fa26b40-cluster")
-	var addresses []string
-	for range 3 {
-		l, err := net.Listen("tcp", "127.0.0.1:0")
-		require.NoError(t, err)
-		require.NoError(t, l.Close())
-		addresses = append(addresses, l.Addr().String())
-	}
+	addresses := unusedAddresses(t, 3)
 	for i, address := range addresses {
 		file := filepath.Join(dir, fmt.Sprint("reg", i+1), "registry.yml")
 		text, err := os.ReadFile(file)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 )
 
 // startTwo starts a cluster of two registries, the first with a debug server.
@@ -21,7 +22,7 @@ func startTwo(t *testing.T, debug string) (machines []*running, names, dirs []st
 	t.Helper()
 	secret := filepath.Join(t.TempDir(), "secret")
 	require.NoError(t, os.WriteFile(secret, []byte(peers.NewSecret()), 0o600))
-	names, dirs = []string{freeAddress(t), freeAddress(t)}, []string{t.TempDir(), t.TempDir()}
+	names, dirs = []string{porttest.Address(t), porttest.Address(t)}, []string{t.TempDir(), t.TempDir()}
 	machines = make([]*running, len(names))
 	var all sync.WaitGroup
 	for i, name := range names {
@@ -40,7 +41,7 @@ func startTwo(t *testing.T, debug string) (machines []*running, names, dirs []st
 // metrics, and the web page report its problems.
 func TestHealthOfACluster(t *testing.T) {
 	t.Parallel()
-	debug := freeAddress(t)
+	debug := porttest.Address(t)
 	machines, names, _ := startTwo(t, debug)
 	requireReady(t, machines[0], debug, http.StatusOK, `{"status":"ok","groups_needed":1,"groups":[{"group":1,"state":"up"}]}`)
 	page := func() string {

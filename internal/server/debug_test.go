@@ -8,12 +8,13 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 )
 
 func TestDebugEndpoints(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
-	debug := freeAddress(t)
+	debug := porttest.Address(t)
 	r := run(t, configFile{
 		http:      "debug: {addr: " + debug + "}",
 		elliptics: onCluster(c),
@@ -57,7 +58,7 @@ func TestDebugEndpoints(t *testing.T) {
 func TestHealthReportsStorageState(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
-	debug := freeAddress(t)
+	debug := porttest.Address(t)
 	settings := configFile{
 		http:      "debug: {addr: " + debug + ", prometheus: {enabled: true}}",
 		elliptics: onCluster(c, 1, 2, 4),

@@ -18,6 +18,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 )
 
 // hostile describes how one connection misbehaves towards a registry or its
@@ -64,7 +65,7 @@ type siege struct {
 const sparseSize = 1 << 40
 
 func newSiege(t testing.TB) *siege {
-	node := freeAddress(t)
+	node := porttest.Address(t)
 	r := run(t, configFile{elliptics: "embedded: " + t.TempDir() + "\nlisten: " + node}.load(t))
 	s := &siege{running: r, node: node, target: make(map[string]wire.ID)}
 	c, err := elliptics.New(elliptics.Config{Remotes: []string{node + ":2"}, KnownOnly: true})

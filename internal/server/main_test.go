@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -193,15 +192,6 @@ func settled(t *testing.T, count func() int) (n int) {
 		return same > 5
 	}, "the value keeps changing")
 	return n
-}
-
-// freeAddress returns an address whose port was free a moment ago.
-func freeAddress(t testing.TB) string {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	defer l.Close()
-	return l.Addr().String()
 }
 
 // do sends a request and reads the entire response.

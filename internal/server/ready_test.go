@@ -20,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 )
 
 var update = flag.Bool("update", false, "write the golden lists of metrics")
@@ -116,7 +117,7 @@ func requireReady(t *testing.T, r *running, debug string, status int, body strin
 func TestReadyAndMetrics(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
-	debug := freeAddress(t)
+	debug := porttest.Address(t)
 	r := run(t, configFile{
 		http:      "debug: {addr: " + debug + ", prometheus: {enabled: true}}",
 		elliptics: onCluster(c, 1, 2, 3),
@@ -203,7 +204,7 @@ func TestReadyWhileBackfilling(t *testing.T) {
 	require.NoError(t, err)
 	defer client.Close()
 	require.NoError(t, client.Wait(t.Context(), 1, 2, 3))
-	debug := freeAddress(t)
+	debug := porttest.Address(t)
 	settings := configFile{
 		http:      "debug: {addr: " + debug + ", prometheus: {enabled: true}}",
 		elliptics: onCluster(c, 1, 2, 3),
@@ -259,7 +260,7 @@ func TestNotReadyWithoutANode(t *testing.T) {
 func TestReadyAgain(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
-	debug := freeAddress(t)
+	debug := porttest.Address(t)
 	r := run(t, configFile{
 		http:      "debug: {addr: " + debug + ", prometheus: {enabled: true}}",
 		elliptics: onCluster(c, 1, 2, 3),
@@ -310,7 +311,7 @@ func TestHealthWithoutPassword(t *testing.T) {
 // The embedded node's disk metrics are reported for every group that it stores.
 func TestMetricsOfEmbeddedNode(t *testing.T) {
 	t.Parallel()
-	debug := freeAddress(t)
+	debug := porttest.Address(t)
 	run(t, configFile{
 		http:      "debug: {addr: " + debug + ", prometheus: {enabled: true, path: /numbers}}",
 		elliptics: "embedded: " + t.TempDir(),

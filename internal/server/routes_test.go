@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
@@ -192,7 +193,7 @@ func TestRoutesFromTheConfiguration(t *testing.T) {
 		require.Contains(t, string(b), "ok")
 	}
 	for _, path := range []string{"/numbers/", "/", "/{a}"} {
-		debug := freeAddress(t)
+		debug := porttest.Address(t)
 		run(t, configFile{http: "debug: {addr: " + debug + ", prometheus: {enabled: true, path: '" + path + "'}}", elliptics: onCluster(c)}.load(t))
 		resp, b := request(t, "GET", "http://"+debug+path, nil)
 		require.Equal(t, http.StatusOK, resp.StatusCode, path)
@@ -211,7 +212,7 @@ func TestRoutesForLogins(t *testing.T) {
 	issuer := oidctest.Start(t, "")
 	ca := filepath.Join(t.TempDir(), "ca.pem")
 	require.NoError(t, os.WriteFile(ca, issuer.PEM, 0o600))
-	address := freeAddress(t)
+	address := porttest.Address(t)
 	r := run(t, configFile{
 		http: "addr: " + address + "\nhost: http://" + address + "\nheaders: {X-Team: [one]}", elliptics: onCluster(ellipticstest.Start(t)),
 		more: fmt.Sprintf(`
@@ -231,7 +232,7 @@ policy: {access: [{name: all, repositories: [app], pull: [anonymous], push: [ali
 func TestRequestsEndDuringAStop(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
-	debug := freeAddress(t)
+	debug := porttest.Address(t)
 	r := run(t, configFile{http: "draintimeout: 1m\ndebug: {addr: " + debug + "}", elliptics: onCluster(c)}.load(t))
 	resp, _ := request(t, "POST", r.url+"/v2/app/blobs/uploads/", nil)
 	before := settled(t, func() int { return c.Requests(0, wire.CmdRead) })

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
@@ -134,7 +135,7 @@ func TestIssuerOpensPages(t *testing.T) {
 	issuer.Person = func() oidctest.Claims { return oidctest.Claims{"sub": "ann"} }
 	ca := filepath.Join(t.TempDir(), "ca.pem")
 	require.NoError(t, os.WriteFile(ca, issuer.PEM, 0o600))
-	address := freeAddress(t)
+	address := porttest.Address(t)
 	r := run(t, configFile{http: "addr: " + address + "\nhost: http://" + address, elliptics: onCluster(ellipticstest.Start(t, 1)), more: fmt.Sprintf(`
 auth:
   htpasswd: {realm: test, path: %s}
