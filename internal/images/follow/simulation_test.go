@@ -111,8 +111,12 @@ func (s *simulation) changeSource() {
 	case action < 3 || len(known) == 0:
 		m = s.source.push(repository)
 	case action < 5:
-		m = imagestest.PutIndex(s.t, s.source.Store, repository, "anchor", s.source.push(repository), s.source.push(repository))
+		// Set the tag last. A running pass could otherwise copy the index before its signature exists, which
+		// checkComplete would report as a violation.
+		m = imagestest.PutIndex(s.t, s.source.Store, repository, "", s.source.push(repository), s.source.push(repository))
 		imagestest.Attach(s.t, s.source.Store, repository, m, "signature")
+		_, err := s.source.PutManifest(ctx, repository, images.PutManifest{Content: m.Content, Tags: []string{"anchor"}})
+		require.NoError(s.t, err)
 	default:
 		m = known[len(known)-1-s.random.IntN(min(3, len(known)))]
 	}

@@ -110,7 +110,7 @@ func EachCluster(t *testing.T, f func(t *testing.T, groups *MemStore)) {
 	})
 }
 
-// PutIndex pushes an index of existing manifests.
+// PutIndex pushes an index of existing manifests. If tag is "", the index gets no tag.
 func PutIndex(t testing.TB, s *images.Store, repository, tag string, children ...*db.Manifest) *db.Manifest {
 	t.Helper()
 	var index v1.Index
@@ -120,7 +120,11 @@ func PutIndex(t testing.TB, s *images.Store, repository, tag string, children ..
 	}
 	content, err := json.Marshal(index)
 	require.NoError(t, err)
-	m, err := s.PutManifest(t.Context(), repository, images.PutManifest{Content: content, Tags: []string{tag}, By: "anna"})
+	put := images.PutManifest{Content: content, By: "anna"}
+	if tag != "" {
+		put.Tags = []string{tag}
+	}
+	m, err := s.PutManifest(t.Context(), repository, put)
 	require.NoError(t, err)
 	return m
 }
