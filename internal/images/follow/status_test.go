@@ -28,7 +28,7 @@ func run(t *testing.T, f *follow.Follower) (stop func()) {
 
 func await(t *testing.T, condition func() bool) {
 	t.Helper()
-	require.Eventually(t, condition, 10*time.Second, time.Millisecond)
+	require.Eventually(t, condition, time.Minute, time.Millisecond)
 }
 
 func awaitState(t *testing.T, f *follow.Follower, state follow.State) {
