@@ -22,7 +22,10 @@ func TestMain(m *testing.M) {
 
 var tiny = load.Scale{
 	Size: 3 << 20, Chunk: 1 << 20, Range: 300_000, Layer: 2000, Resumed: 2 << 20,
-	Images: 4, Tags: 20, Listed: 20, Repositories: 10, Page: 7, Heads: 20, Deletes: 5, Resumes: 2, Mounts: 20, Walks: 1,
+	Images: 4, Tags: 20, Listed: 20, Repositories: 10, Page: 7, Heads: 20, Deletes: 5, Resumes: 2, Mounts: 20,
+	// The kernel counts a write only after the client may have received it. With two requests, at least the first
+	// response has been counted when a row ends.
+	Walks: 2,
 }
 
 // All rows run on two in-memory registries in separate processes.
