@@ -39,6 +39,7 @@ type result struct {
 	arrived  []time.Time                 // arrival times of the local tags that are newer than guardWindow
 	copying  map[digest.Digest]*download // images that are being copied
 	pending  map[string]*change          // by tag, the oldest change whose image is being copied; see catchUp
+	next     string                      // the first tag that found no free download; the next comparison starts there
 	paused   []string                    // tags that were changed locally, and so are not overwritten
 	kept     map[string]bool             // local tags that the source has deleted, or that are not selected
 	changes  []*change                   // moves and deletions that were not applied yet
@@ -199,11 +200,17 @@ func (c *comparison) run(ctx context.Context, inventory images.Inventory, start 
 	if err != nil {
 		return err
 	}
+	// Tags take turns (round robin), so that tags that keep moving cannot occupy all downloads forever.
+	if i := slices.IndexFunc(local, func(t *db.Tag) bool { return t.Name == c.r.next }); i > 0 {
+		local = slices.Concat(local[i:], local[:i])
+	}
 	var ordinary, attached []func() error
+	unfinished := make([]bool, len(local))
 	c.synced = make(map[string]func() error, len(local))
-	for _, t := range local {
+	for i, t := range local {
 		once := sync.OnceValue(func() error {
 			if err := c.syncTag(ctx, t); err != nil {
+				unfinished[i] = errors.Is(err, errCopying)
 				return fmt.Errorf("tag %s: %w", t.Name, err)
 			}
 			return nil
@@ -219,6 +226,12 @@ func (c *comparison) run(ctx context.Context, inventory images.Inventory, start 
 	}
 	if err = runAll(ordinary); !errors.Is(err, mirror.ErrUnavailable) {
 		err = cmp.Or(err, runAll(attached))
+	}
+	for i, t := range local {
+		if unfinished[i] && c.pending[t.Name] == nil {
+			c.next = t.Name
+			break
+		}
 	}
 	if !c.source.extended && slices.ContainsFunc(c.changes, func(ch *change) bool { return ch.suspicion == olderImage }) {
 		for _, ch := range c.changes {

@@ -82,7 +82,7 @@ func (c *comparison) startDownload(ctx context.Context, image digest.Digest) *do
 	defer c.mu.Unlock()
 	d := cmp.Or(c.copying[image], c.r.copying[image])
 	if d == nil {
-		if len(c.copying) >= maxRepositoryDownloads || c.downloads.Load() >= maxDownloads {
+		if max(len(c.copying), int(c.r.downloads.Load())) >= maxRepositoryDownloads || c.downloads.Load() >= maxDownloads {
 			return nil
 		}
 		ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
@@ -92,10 +92,12 @@ func (c *comparison) startDownload(ctx context.Context, image digest.Digest) *do
 		}
 		d = &download{deadline: time.Now().Add(wait), cancel: cancel, done: make(chan struct{})}
 		c.downloads.Add(1)
+		c.r.downloads.Add(1)
 		go func() {
 			defer cancel()
 			d.err = c.copies.Copy(ctx, image, "")
 			c.downloads.Add(-1)
+			c.r.downloads.Add(-1)
 			close(d.done)
 		}()
 	}

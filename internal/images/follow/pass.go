@@ -47,6 +47,8 @@ type repository struct {
 	compared time.Time                // when the last comparison began; zero forces a comparison
 	searched time.Time                // when all images were last checked for new referrers
 	result
+
+	downloads atomic.Int32 // the number of running downloads, including those that earlier passes started
 }
 
 func (r *repository) noteOwner(owner *images.Owner, source string) {

@@ -142,6 +142,26 @@ func TestTagThatMovesFasterThanItIsCopied(t *testing.T) {
 	}
 }
 
+func TestMovingTagsDoNotStarveOtherTags(t *testing.T) {
+	t.Parallel()
+	inVirtualTime(t, false, func(t *testing.T, source, local *site, f *follow.Follower) {
+		source.slowLayers()
+		moveTags := func() {
+			for i := range 8 { // as many as a repository may download at a time
+				source.pushSlow("app", fmt.Sprint("nightly", i), 2)
+			}
+		}
+		moveTags()
+		release := source.push("app", "v1")
+		run(t, f)
+		for range 8 {
+			time.Sleep(61 * time.Second)
+			moveTags()
+		}
+		require.Equal(t, release.Digest, readTag(local.Store, "app:v1"))
+	})
+}
+
 // The memory for a comparison grows with the number of tags.
 func TestLargeRepositoriesAreComparedOneAtATime(t *testing.T) {
 	t.Parallel()
