@@ -98,12 +98,12 @@ func (c *crowd) measure(ctx context.Context, s *server, cert *certificate, proto
 		return "", err
 	}
 	counters, err := s.counters()
-	var lost int64
+	var refused, failed int64
 	for _, p := range pushes {
-		lost += p.Refused.Load() + p.Failed.Load()
+		refused, failed = refused+p.Refused.Load(), failed+p.Failed.Load()
 	}
-	if lost > 0 {
-		return fmt.Sprintf("%d (%d pushes failed)", counters.peak>>20, lost), err
+	if refused+failed > 0 {
+		return fmt.Sprintf("%d (%d pushes were told to retry, %d failed)", counters.peak>>20, refused, failed), err
 	}
 	return fmt.Sprint(counters.peak >> 20), err
 }
