@@ -237,6 +237,18 @@ func TestDesignNamesFunctions(t *testing.T) {
 	}
 }
 
+// A program that skipped syncs would lose acknowledged writes in a power failure.
+func TestOnlyTestsSkipSyncs(t *testing.T) {
+	sources(t, parser.SkipObjectResolution, func(_, _ string, set *token.FileSet, parsed *ast.File) {
+		ast.Inspect(parsed, func(n ast.Node) bool {
+			if s, ok := n.(*ast.SelectorExpr); ok && s.Sel.Name == "SkipInTests" {
+				t.Errorf("%s: only TestMain may call fsync.SkipInTests", set.Position(n.Pos()))
+			}
+			return true
+		})
+	})
+}
+
 // Libraries receive a logger as a parameter. Only main packages use the global
 // logger.
 func TestLoggersAreGiven(t *testing.T) {

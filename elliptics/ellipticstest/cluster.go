@@ -185,7 +185,7 @@ func (c *Cluster) Restart(i int) {
 		m.node, err = node.OpenDir(m.dir, m.groups, node.Config{
 			Listen:    m.listen,
 			Sync:      node.SyncNone,
-			MinFree:   1 << 20, // tests run many nodes and do not fill the disk
+			MinFree:   1, // no reserve, because tests run many nodes and do not fill the disk
 			Logger:    m.log,
 			Intercept: m.injector.intercept,
 		})

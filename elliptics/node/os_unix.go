@@ -9,6 +9,8 @@ import (
 	"os"
 	"path/filepath"
 	"syscall"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 )
 
 // tryLock takes an exclusive or shared lock on f without blocking. It returns false if a
@@ -37,7 +39,7 @@ func syncDir(path string) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return errors.Join(fsync.File(dir), dir.Close())
 }
 
 // unlock releases the lock of tryLock.

@@ -171,7 +171,7 @@ func (s *DB) addSegment(g *segment) error {
 }
 
 // MakeDir durably creates a directory and its parents.
-func MakeDir(dir string) error { return makeDir(vfs.Default, dir) }
+func MakeDir(dir string) error { return makeDir(systemFS(), dir) }
 
 func makeDir(fs vfs.FS, dir string) error {
 	missing := []string{}

@@ -146,7 +146,7 @@ func (o *Options) setDefaults() {
 		o.OnDamage = func() {}
 	}
 	if o.FS == nil {
-		o.FS = plainFS{vfs.Default}
+		o.FS = plainFS{systemFS()}
 	}
 }
 

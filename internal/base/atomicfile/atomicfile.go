@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 )
 
 // Write replaces the content of the named file with data. Readers see either the old or the new content, even after a
@@ -18,7 +20,7 @@ func Write(name string, data []byte, perm os.FileMode) error {
 		return err
 	}
 	if _, err = f.Write(data); err == nil {
-		err = f.Sync()
+		err = fsync.File(f)
 	}
 	if err = errors.Join(err, f.Close()); err == nil {
 		err = os.Rename(f.Name(), name)

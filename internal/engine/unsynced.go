@@ -1,0 +1,43 @@
+package engine
+
+import (
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
+)
+
+// systemFS returns the file system of the operating system.
+func systemFS() vfs.FS {
+	if fsync.Skipped() {
+		return unsyncedFS{vfs.Default}
+	}
+	return vfs.Default
+}
+
+// unsyncedFS is a file system whose files ignore syncs; see package fsync.
+type unsyncedFS struct{ vfs.FS }
+
+func (u unsyncedFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
+	return withoutSync(u.FS.Create(name, category))
+}
+
+func (u unsyncedFS) OpenReadWrite(name string, category vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
+	return withoutSync(u.FS.OpenReadWrite(name, category, opts...))
+}
+
+func (u unsyncedFS) OpenDir(name string) (vfs.File, error) { return withoutSync(u.FS.OpenDir(name)) }
+
+func (u unsyncedFS) Unwrap() vfs.FS { return u.FS }
+
+type unsyncedFile struct{ vfs.File }
+
+func withoutSync(f vfs.File, err error) (vfs.File, error) {
+	if err != nil {
+		return nil, err
+	}
+	return unsyncedFile{f}, nil
+}
+
+func (unsyncedFile) Sync() error                { return nil }
+func (unsyncedFile) SyncData() error            { return nil }
+func (unsyncedFile) SyncTo(int64) (bool, error) { return false, nil }
