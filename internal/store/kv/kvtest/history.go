@@ -58,8 +58,36 @@ func (h *History) Linked(path string, from, to int) bool {
 
 // state is one possible state of a path during the check.
 type state struct {
-	value   Value
-	applied uint64 // bit set of the pending accesses that have taken effect
+	value Value
+	// credit is a bit set of the pending accesses. The bit of a running access is set if the access has taken
+	// effect, so that it may be acknowledged. The bit of an access that ended without an acknowledgment is set if
+	// the access can still take effect. A set bit therefore never rules out anything that a cleared bit allows.
+	credit uint64
+}
+
+// stateSet holds the credits of the possible states, by value. It omits a state if another state has the same value
+// and all of its credit, because that state explains every history that the omitted one explains. Otherwise, each
+// unacknowledged write would double the size of the set.
+type stateSet map[Value][]uint64
+
+// add adds a state, and reports whether the set has changed.
+func (set stateSet) add(s state) bool {
+	credits := set[s.value]
+	if slices.ContainsFunc(credits, func(c uint64) bool { return s.credit&^c == 0 }) {
+		return false
+	}
+	credits = slices.DeleteFunc(credits, func(c uint64) bool { return c&^s.credit == 0 })
+	set[s.value] = append(credits, s.credit)
+	return true
+}
+
+func (set stateSet) all() (list []state) {
+	for v, credits := range set {
+		for _, c := range credits {
+			list = append(list, state{v, c})
+		}
+	}
+	return list
 }
 
 // Check describes why the history is not linearizable, or returns "" if it is.
@@ -107,7 +135,7 @@ func checkPath(list []*Access) *Access {
 	list = slices.Clone(list)
 	sort.SliceStable(list, func(i, j int) bool { return list[i].Call < list[j].Call })
 	var (
-		states = map[state]bool{{}: true}
+		states = stateSet{0: {0}}
 		open   []*Access // the pending accesses; at most 64, because each index is a bit in a uint64
 		once   uint64    // bit set of the pending accesses that ended without an acknowledgment
 	)
@@ -139,10 +167,13 @@ func checkPath(list []*Access) *Access {
 		}
 		a, bit := open[next], uint64(1)<<next
 		spread(states, open, once)
-		after := make(map[state]bool, len(states))
-		for s := range states {
-			if a.Unknown || s.applied&bit != 0 {
-				after[state{s.value, s.applied &^ bit}] = true
+		after := make(stateSet)
+		for _, s := range states.all() {
+			switch {
+			case a.Unknown:
+				after.add(state{s.value, s.credit | bit})
+			case s.credit&bit != 0:
+				after.add(state{s.value, s.credit &^ bit})
 			}
 		}
 		if len(after) == 0 {
@@ -159,23 +190,20 @@ func checkPath(list []*Access) *Access {
 }
 
 // spread adds to the given set of states every state that can be reached by applying some of the pending accesses.
-func spread(states map[state]bool, open []*Access, once uint64) {
-	queue := make([]state, 0, len(states))
-	for s := range states {
-		queue = append(queue, s)
-	}
-	for len(queue) > 0 {
-		s := queue[len(queue)-1]
-		queue = queue[:len(queue)-1]
+func spread(states stateSet, open []*Access, once uint64) {
+	for queue := states.all(); len(queue) > 0; queue = queue[1:] {
+		s := queue[0]
 		for i, a := range open {
 			bit := uint64(1) << i
-			if a == nil || once&bit != 0 && s.applied&bit != 0 {
+			if a == nil || once&bit != 0 && s.credit&bit == 0 {
 				continue
 			}
+			credit := s.credit | bit
+			if once&bit != 0 {
+				credit &^= bit
+			}
 			for _, v := range a.results(s.value) {
-				n := state{v, s.applied | bit}
-				if !states[n] {
-					states[n] = true
+				if n := (state{v, credit}); states.add(n) {
 					queue = append(queue, n)
 				}
 			}
