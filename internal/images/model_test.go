@@ -428,6 +428,7 @@ func TestModel(t *testing.T) {
 // playSeeds runs a range of seeds, or a tenth of them with -short. The parameter flags is the prefix of the test's
 // flag names.
 func playSeeds(t *testing.T, flags string, first, runs uint64, tracing bool, play func(t *testing.T, seed uint64, trace func(string, ...any)) (wrong string, m *model)) {
+	kvtest.UseOneThread(t)
 	steps := 0
 	if testing.Short() {
 		runs = max(runs/10, 1)

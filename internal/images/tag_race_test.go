@@ -25,6 +25,7 @@ import (
 // separate registry. After all requests have finished, the tag must be in the tag list if and only if the tag
 // exists.
 func TestTagIsListedAfterARace(t *testing.T) {
+	kvtest.UseOneThread(t)
 	seeds := uint64(600)
 	if testing.Short() {
 		seeds /= 10

@@ -409,6 +409,7 @@ var (
 )
 
 func TestModel(t *testing.T) {
+	kvtest.UseOneThread(t)
 	runs, steps := *modelRuns, 0
 	if testing.Short() {
 		runs = max(runs/10, 1)

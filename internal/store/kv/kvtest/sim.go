@@ -2,14 +2,17 @@ package kvtest
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
-	"hash/fnv"
+	"hash/maphash"
 	"maps"
 	"math/rand/v2"
+	"runtime"
 	"slices"
 	"sort"
 	"sync"
+	"testing"
 	"testing/synctest"
 	"time"
 )
@@ -32,7 +35,7 @@ type Sim struct {
 	Priority []int
 	Steps    int                              // the number of steps so far
 	Trace    func(format string, args ...any) // if not nil, receives a line for each step
-	Hash     uint64                           // a hash of all scheduling decisions
+	Hash     uint64                           // a hash of all scheduling decisions; comparable only within a process
 	FellBack bool                             // true once any group has been rolled back to an earlier state
 
 	mu      sync.Mutex
@@ -81,6 +84,7 @@ type request struct {
 	run    func(m Values) error
 	read   bool
 	done   chan error
+	err    error // the result, which only the client may use
 }
 
 var (
@@ -102,16 +106,29 @@ func NewSim(seed uint64, groups int, f Faults) *Sim {
 	return s
 }
 
+// UseOneThread runs the rest of a test on one thread. The test must not be parallel. A simulation takes one
+// step at a time, so a second thread would mostly be woken only to go back to sleep.
+func UseOneThread(t testing.TB) {
+	before := runtime.GOMAXPROCS(1)
+	t.Cleanup(func() { runtime.GOMAXPROCS(before) })
+}
+
 // Logf adds a line to the trace, and mixes it into Hash.
 func (s *Sim) Logf(format string, args ...any) {
+	line := fmt.Sprintf(format, args...)
+	note(s, line, func() string { return line })
+}
+
+var hashSeed = maphash.MakeSeed()
+
+// note mixes an event into Hash. It calls describe only if there is a trace, because formatting a step costs more
+// than executing it.
+func note[E comparable](s *Sim, event E, describe func() string) {
 	s.noting.Lock()
 	defer s.noting.Unlock()
-	h := fnv.New64a()
-	fmt.Fprintf(h, "%d ", s.Hash)
-	fmt.Fprintf(h, format, args...)
-	s.Hash = h.Sum64()
+	s.Hash = maphash.Comparable(hashSeed, [2]uint64{s.Hash, maphash.Comparable(hashSeed, event)})
 	if s.Trace != nil {
-		s.Trace("%5d %s", s.Steps, fmt.Sprintf(format, args...))
+		s.Trace("%5d %s", s.Steps, describe())
 	}
 }
 
@@ -211,12 +228,18 @@ func (s *Sim) Step() {
 		err, what = errLost, "answer lost"
 	default:
 		err = r.run(g.Values)
-		what = fmt.Sprint(err)
 		if !r.read && s.Chance(f.Twice) {
 			s.late = append(s.late, r)
 		}
 	}
-	s.Logf("%d: %s %s%s in %d: %s", r.who, r.op, r.key, r.detail, g.ID, what)
+	type step struct {
+		who, group    int
+		op, key, what string
+		err           error
+	}
+	note(s, step{r.who, r.group, r.op, r.key, what, err}, func() string {
+		return fmt.Sprintf("%d: %s %s%s in %d: %s", r.who, r.op, r.key, r.detail, g.ID, cmp.Or(what, fmt.Sprint(err)))
+	})
 	if len(s.late) > 0 && s.Chance(0.1) {
 		s.runLate(s.Rand.IntN(len(s.late)))
 	}

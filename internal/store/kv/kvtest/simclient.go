@@ -67,69 +67,118 @@ func (c *Client) WaitTurn(ctx context.Context) {
 	<-turn
 }
 
-func (c *Client) do(ctx context.Context, group uint32, op, key, detail string, data []byte, run func(m Values) error) error {
-	s := c.sim
-	r := &request{client: c, who: c.sender(ctx), group: int(group) - 1, op: op, key: key, data: data, detail: detail, run: run, read: op == "read", done: make(chan error, 1)}
+// do sends requests to a group, waits until each one is answered or abandoned, and sets their errors.
+func (c *Client) do(ctx context.Context, group uint32, requests ...*request) {
+	s, who := c.sim, c.sender(ctx)
 	s.mu.Lock()
+	for _, r := range requests {
+		r.client, r.who, r.group, r.done = c, who, int(group)-1, make(chan error, 1)
+		if c.dead {
+			r.err = ErrKilled
+		}
+	}
 	if c.dead {
 		s.mu.Unlock()
-		return ErrKilled
+		return
 	}
-	s.arrived = append(s.arrived, r)
+	s.arrived = append(s.arrived, requests...)
 	s.mu.Unlock()
 	s.Signal()
 	timeout := time.NewTimer(Timeout)
 	defer timeout.Stop()
-	var err error
-	select {
-	case err := <-r.done:
-		return err
-	case <-timeout.C:
-		err = errTimedOut
-	case <-ctx.Done():
-		err = context.Cause(ctx)
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if i := slices.Index(s.pending, r); i >= 0 {
-		s.pending = slices.Delete(s.pending, i, i+1)
-		if !r.read {
-			s.late = append(s.late, r)
+	for i, r := range requests {
+		select {
+		case r.err = <-r.done:
+		case <-timeout.C:
+			s.abandon(requests[i:], errTimedOut)
+			return
+		case <-ctx.Done():
+			s.abandon(requests[i:], context.Cause(ctx))
+			return
 		}
 	}
-	s.arrived = slices.DeleteFunc(s.arrived, func(o *request) bool { return o == r })
-	return err
 }
 
-// Read implements kv.Store.
-func (c *Client) Read(ctx context.Context, group uint32, key string, offset, size uint64) (v kv.Value, err error) {
-	err = c.do(ctx, group, "read", key, "", nil, func(m Values) error {
-		data, total, err := m.read(key, offset, size)
-		v = kv.NewValue(data, total, nil) // safe without a copy, because stored bytes are never modified
-		return err
-	})
-	return v, err
-}
-
-// Write implements kv.Store.
-func (c *Client) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
-	op, detail := "write", ""
-	if w.Append {
-		op = "append"
+// abandon fails the requests that have no answer yet. An abandoned write may still be executed later.
+func (s *Sim) abandon(requests []*request, cause error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, r := range requests {
+		if len(r.done) > 0 {
+			r.err = <-r.done
+			continue
+		}
+		r.err = cause
+		if i := slices.Index(s.pending, r); i >= 0 {
+			s.pending = slices.Delete(s.pending, i, i+1)
+			if !r.read {
+				s.late = append(s.late, r)
+			}
+		}
+		s.arrived = slices.DeleteFunc(s.arrived, func(o *request) bool { return o == r })
 	}
+}
+
+// readRequest returns a request that stores its result in v.
+func readRequest(key string, offset, size uint64, v *kv.Value) *request {
+	return &request{op: "read", key: key, read: true, run: func(m Values) error {
+		data, total, err := m.read(key, offset, size)
+		*v = kv.NewValue(data, total, nil) // safe without a copy, because stored bytes are never modified
+		return err
+	}}
+}
+
+// writeRequest calls onWrite, and returns the request for a write.
+func (c *Client) writeRequest(ctx context.Context, key string, w kv.Write) *request {
 	if c.onWrite != nil {
 		c.sim.Locked(func() { c.onWrite(ctx, key, w) })
 	}
 	data := slices.Concat(w.Data...)
-	if c.sim.Trace != nil {
-		detail = describeWrite(data, w.Append)
+	r := &request{op: "write", key: key, data: data, run: func(m Values) error { return m.write(key, data, w) }}
+	if w.Append {
+		r.op = "append"
 	}
-	return c.do(ctx, group, op, key, detail, data, func(m Values) error { return m.write(key, data, w) })
+	if c.sim.Trace != nil {
+		r.detail = describeWrite(data, w.Append)
+	}
+	return r
+}
+
+// Read implements kv.Store.
+func (c *Client) Read(ctx context.Context, group uint32, key string, offset, size uint64) (v kv.Value, err error) {
+	r := readRequest(key, offset, size, &v)
+	c.do(ctx, group, r)
+	return v, r.err
+}
+
+// Write implements kv.Store.
+func (c *Client) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
+	r := c.writeRequest(ctx, key, w)
+	c.do(ctx, group, r)
+	return r.err
 }
 
 // Remove implements kv.Store.
 func (c *Client) Remove(ctx context.Context, group uint32, key string) error {
-	return c.do(ctx, group, "remove", key, "", nil, func(m Values) error { return m.remove(key) })
+	r := &request{op: "remove", key: key, run: func(m Values) error { return m.remove(key) }}
+	c.do(ctx, group, r)
+	return r.err
+}
+
+// Batch implements kv.Batcher. Each part is scheduled as a request of its own.
+func (c *Client) Batch(ctx context.Context, group uint32, parts []kv.Part) {
+	requests := make([]*request, len(parts))
+	for i := range parts {
+		if p := &parts[i]; p.Write != nil {
+			requests[i] = c.writeRequest(ctx, p.Key, *p.Write)
+		} else {
+			requests[i] = readRequest(p.Key, p.Offset, p.Size, &p.Value)
+		}
+	}
+	c.do(ctx, group, requests...)
+	for i, r := range requests {
+		parts[i].Err = r.err
+	}
 }
 
 // describeWrite describes a write for the trace.
