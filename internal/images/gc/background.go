@@ -147,13 +147,15 @@ const (
 // result full is true if a write was refused after the time in the parameter since.
 func (c *Collector) waitForNextRun(ctx context.Context, pause time.Duration, since time.Time) (full bool) {
 	end := time.After(pause)
+	poll := time.NewTicker(pollInterval)
+	defer poll.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return false
 		case <-end:
 			return c.background.Refused().After(since)
-		case <-time.After(pollInterval):
+		case <-poll.C:
 		}
 		if c.background.Refused().After(since) {
 			return true
