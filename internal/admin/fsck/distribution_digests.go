@@ -46,7 +46,7 @@ func (r *run) checkDistributionDigest(ctx context.Context, p string) error {
 	content := f.Reader(ctx, 0, -1)
 	defer content.Close()
 	sum := sha256.New()
-	buf := make([]byte, 1<<20)
+	buf := make([]byte, min(f.Info().Size+1, 1<<20))
 	for {
 		n, err := content.Read(buf)
 		sum.Write(buf[:n])

@@ -38,7 +38,7 @@ func (auditor *Auditor) CheckDigest(ctx context.Context, name string, rec *forma
 	sum := want.Algorithm().Hash()
 	r := auditor.records.Reader(ctx, rec, 0, -1)
 	defer r.Close()
-	buf := make([]byte, 1<<20)
+	buf := make([]byte, min(rec.Size()+1, 1<<20))
 	for {
 		n, err := r.Read(buf)
 		_, _ = sum.Write(buf[:n]) // never fails
