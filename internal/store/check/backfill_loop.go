@@ -14,7 +14,9 @@ const backfillInterval = 5 * time.Second
 
 // StartBackfill starts a goroutine that runs Checker.Backfill whenever a group is not in sync. The returned
 // function stops the goroutine.
-func StartBackfill(s *store.Records) (stop func()) {
+func StartBackfill(s *store.Records) (stop func()) { return startBackfill(s, backfillInterval) }
+
+func startBackfill(s *store.Records, interval time.Duration) (stop func()) {
 	c, err := NewChecker(s, Options{Repair: true, Incomplete: true})
 	if err != nil || len(s.Groups().IDs) == 1 {
 		return func() {} // there is no other group to backfill from
@@ -34,7 +36,7 @@ func StartBackfill(s *store.Records) (stop func()) {
 			case len(backfilled) > 0:
 				log.Info("everything was copied to the new disks", "groups", backfilled)
 			}
-			_ = sleep.For(ctx, backfillInterval)
+			_ = sleep.For(ctx, interval)
 		}
 	}()
 	return func() { cancel(); <-ended }

@@ -2,6 +2,7 @@ package check_test
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"log/slog"
 	"os"
@@ -19,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -26,6 +28,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
+
+func TestMain(m *testing.M) {
+	fsync.SkipInTests()
+	// The tests with servers mostly wait. A -parallel flag on the command line overrides this.
+	_ = flag.Set("test.parallel", "4")
+	m.Run()
+}
 
 // server is a node for one group, whose disk can be replaced.
 type server struct {
@@ -38,7 +47,7 @@ type server struct {
 
 func (s *server) start() {
 	s.t.Helper()
-	n, err := node.OpenDir(s.dir, []uint32{s.group}, node.Config{Listen: s.address, Sync: node.SyncNone, Logger: slog.New(slog.DiscardHandler)})
+	n, err := node.OpenDir(s.dir, []uint32{s.group}, node.Config{Listen: s.address, Sync: node.SyncNone, MinFree: 1, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(s.t, err)
 	s.node, s.address = n, n.Addr().String()
 }
@@ -97,7 +106,7 @@ func openRegistry(t *testing.T, servers []*server, ids ...uint32) *store.Records
 		store.Options{Timeout: 2 * time.Second})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, s.Close()) })
-	t.Cleanup(check.StartBackfill(s))
+	t.Cleanup(check.StartBackfillEvery(s, 100*time.Millisecond))
 	return s
 }
 
@@ -123,6 +132,7 @@ const waitTimeout, pollInterval = 2 * time.Minute, 20 * time.Millisecond
 // A node gets a new disk. Reads return the acknowledged version or fail, even while another node is
 // down, and the registries backfill the disk automatically.
 func TestNewDiskIsBackfilled(t *testing.T) {
+	t.Parallel()
 	servers := startServers(t)
 	registries := []*store.Records{openRegistry(t, servers, 1, 2, 3), openRegistry(t, servers, 1, 2, 3)}
 	ctx := t.Context()
@@ -336,6 +346,7 @@ func TestRegistryWithStaleStateBackfills(t *testing.T) {
 // A group is removed from the configuration, and is later added again with an empty disk, as docs/groups.md
 // describes. Records that were deleted in the meantime do not come back.
 func TestRemovedGroupReturns(t *testing.T) {
+	t.Parallel()
 	servers := startServers(t)
 	write := func(gs *quorum.Groups, version string) {
 		for _, name := range []string{"tag:r:moved", "token:revoked"} {
