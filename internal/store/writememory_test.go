@@ -41,9 +41,10 @@ func stored(t *testing.T, r *Records, name string, content format.Content, inlin
 	t.Helper()
 	reader := r.Reader(t.Context(), &format.Record{State: format.StateOpen, Name: name, Content: content, Inline: inline}, 0, -1)
 	defer reader.Close()
-	all, err := io.ReadAll(reader)
+	all := bytes.NewBuffer(make([]byte, 0, int(content.Size())+len(inline)+bytes.MinRead))
+	_, err := all.ReadFrom(reader)
 	require.NoError(t, err)
-	return all
+	return all.Bytes()
 }
 
 // Stalled uploads release their buffers so that other uploads can continue, and all uploads are intact in the end.
@@ -139,7 +140,7 @@ func TestWriterWithStalls(t *testing.T) {
 					name := fmt.Sprint("upload:", i)
 					pauseRate := rnd.IntN(3)
 					var rec *format.Record
-					sum := sha256.New()
+					sum, wantSum := sha256.New(), sha256.New()
 					for at := 0; at < len(data); { // write in several parts, each with a resumed writer
 						end := min(len(data), at+1+rnd.IntN(1<<20))
 						w := r.NewWriter(t.Context(), name)
@@ -159,7 +160,8 @@ func TestWriterWithStalls(t *testing.T) {
 						require.NoError(t, err)
 						content, inline, err := w.Flush(t.Context())
 						require.NoError(t, err)
-						require.Equal(t, sha256.Sum256(data[:end]), [sha256.Size]byte(sum.Sum(nil)))
+						wantSum.Write(data[at:end])
+						require.Equal(t, wantSum.Sum(nil), sum.Sum(nil))
 						require.Equal(t, end, int(content.Size())+len(inline))
 						require.LessOrEqual(t, len(content.Extents)-extents, maxExtents)
 						rec = &format.Record{State: format.StateOpen, Name: name, Content: content, Inline: inline}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/throttle"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/ocilayout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -188,7 +189,7 @@ func (ex *Exporter) toTar(ctx context.Context, name string) (err error) {
 	}
 	err = errors.Join(out.File(stateFile, filepath.Join(dir, stateFile), 0o600), out.Close())
 	if err == nil && !ex.opt.NoSync {
-		err = file.Sync()
+		err = fsync.File(file)
 	}
 	if err == nil && ex.opt.Verify {
 		err = ex.verify(ctx, file.Name())

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -8,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -19,12 +21,15 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.uber.org/goleak"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 func TestMain(m *testing.M) {
+	fsync.SkipInTests()
+	debug.SetGCPercent(400)
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/docker/go-events.(*Broadcaster).run")) // Distribution never stops this goroutine
 }
 
@@ -173,10 +178,10 @@ func readBlob(t testing.TB, s *images.Store, name string, d digest.Digest) []byt
 	require.NoError(t, err, "%s@%s", name, d)
 	r := b.Reader(t.Context(), 0, -1)
 	defer r.Close()
-	var content strings.Builder
-	_, err = r.WriteTo(&content)
+	content := bytes.NewBuffer(make([]byte, 0, b.Size))
+	_, err = r.WriteTo(content)
 	require.NoError(t, err)
-	return []byte(content.String())
+	return content.Bytes()
 }
 
 // runImport imports a source, and fails the test on a storage error.

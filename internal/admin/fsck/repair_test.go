@@ -22,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/driver"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -32,6 +33,7 @@ import (
 // The tests create much garbage and keep little, so the garbage collector can
 // run less often.
 func TestMain(m *testing.M) {
+	fsync.SkipInTests()
 	debug.SetGCPercent(400)
 	goleak.VerifyTestMain(m)
 }

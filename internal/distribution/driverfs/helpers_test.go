@@ -42,10 +42,9 @@ func emptiedUntil(s *kvtest.Mem, hour int64) error {
 }
 
 func randomBytes(n int, seed uint64) []byte {
-	var key [32]byte
-	binary.LittleEndian.PutUint64(key[:], seed)
-	binary.LittleEndian.PutUint64(key[8:], uint64(n))
-	b := make([]byte, n)
-	_, _ = rand.NewChaCha8(key).Read(b) // never fails
-	return b
+	b := make([]byte, 0, n+8)
+	for r := rand.NewPCG(seed, uint64(n)); len(b) < n; {
+		b = binary.LittleEndian.AppendUint64(b, r.Uint64())
+	}
+	return b[:n:n]
 }

@@ -406,17 +406,20 @@ func (f *former) missing() (missing []string) {
 	s := f.open()
 	old, today := driverfs.New(s), newImages(f.t, s)
 	ctx := f.t.Context()
-	read := func(p string) string {
+	holds := func(p, want string) bool {
 		content, err := old.Get(ctx, p)
-		return string(content) + fmt.Sprint(err)
+		return err == nil && string(content) == want
 	}
 	for _, p := range f.pushed {
 		link := distpath.LayerLink(p.repository, pathOf(p.digest))
 		if p.manifest {
 			link = distpath.ManifestLink(p.repository, pathOf(p.digest))
 		}
-		stored := digest.FromString(p.content)
-		if read(link) == string(stored)+"<nil>" && read(distpath.BlobData(pathOf(stored))) == p.content+"<nil>" {
+		stored := p.digest
+		if stored.Algorithm() != digest.SHA256 {
+			stored = digest.FromString(p.content)
+		}
+		if holds(link, string(stored)) && holds(distpath.BlobData(pathOf(stored)), p.content) {
 			continue
 		}
 		if got := pull(f.t, today, p); got != p.content {
@@ -426,7 +429,7 @@ func (f *former) missing() (missing []string) {
 	for name, d := range f.tags {
 		repository, tag, _ := strings.Cut(name, ":")
 		now, err := today.Tag(ctx, repository, tag)
-		if now.Digest != d && read(distpath.TagLink(repository, tag)) != string(d)+"<nil>" {
+		if now.Digest != d && !holds(distpath.TagLink(repository, tag), string(d)) {
 			missing = append(missing, fmt.Sprint(name, now.Digest, err))
 		}
 	}

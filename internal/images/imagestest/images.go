@@ -54,9 +54,9 @@ func NewStore(t testing.TB, groups kv.Store, opt db.Options) *images.Store {
 
 func Random(n int, seed uint64) []byte {
 	b := make([]byte, n)
-	r := rand.New(rand.NewPCG(seed, 1))
+	r := rand.NewPCG(seed, 1)
 	for i := range b {
-		b[i] = byte(r.Uint32())
+		b[i] = byte(r.Uint64() >> 32)
 	}
 	return b
 }

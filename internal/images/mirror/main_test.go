@@ -4,9 +4,9 @@ import (
 	"bytes"
 	"encoding/json"
 	"flag"
-	"io"
 	"net/http"
 	"net/http/httptest"
+	"runtime/debug"
 	"strings"
 	"sync"
 	"testing"
@@ -28,6 +28,7 @@ func TestMain(m *testing.M) {
 	// Most tests wait for an unresponsive upstream, so run several in parallel.
 	// A -parallel flag on the command line overrides this.
 	_ = flag.Set("test.parallel", "4")
+	debug.SetGCPercent(200)
 	goleak.VerifyTestMain(m)
 }
 
@@ -173,8 +174,9 @@ func (c *testMirror) do(method, path string, headers ...string) answer {
 		return answer{err: err}
 	}
 	defer resp.Body.Close()
-	b, err := io.ReadAll(resp.Body)
-	return answer{resp, b, err}
+	b := bytes.NewBuffer(make([]byte, 0, max(resp.ContentLength, 0)+bytes.MinRead))
+	_, err = b.ReadFrom(resp.Body)
+	return answer{resp, b.Bytes(), err}
 }
 
 // gets requires a GET to return the complete expected body.
@@ -182,7 +184,7 @@ func (c *testMirror) gets(path string, want []byte, headers ...string) {
 	c.t.Helper()
 	a := c.do("GET", path, headers...)
 	require.NoError(c.t, a.err)
-	require.Less(c.t, a.StatusCode, 300, string(a.body))
+	require.Less(c.t, a.StatusCode, 300, "%s", a.body)
 	require.True(c.t, bytes.Equal(want, a.body), "%s: %d bytes, %d expected", path, len(a.body), len(want))
 }
 

@@ -1,7 +1,9 @@
 package mirror_test
 
 import (
+	"bytes"
 	"context"
+	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -23,10 +25,11 @@ import (
 )
 
 func random(n int, seed uint64) []byte {
-	b := make([]byte, n)
-	r := rand.NewChaCha8([32]byte{byte(seed), byte(seed >> 8)})
-	_, _ = r.Read(b)
-	return b
+	b := make([]byte, 0, n+8)
+	for r := rand.NewPCG(seed, 1); len(b) < n; {
+		b = binary.LittleEndian.AppendUint64(b, r.Uint64())
+	}
+	return b[:n:n]
 }
 
 // A pulled image is cached. A second pull queries upstream only for the tag, and also works if upstream is
@@ -231,7 +234,7 @@ func TestManyClientsOneDownload(t *testing.T) {
 	for range 10 {
 		wg.Go(func() {
 			a := m.do("GET", "app/blobs/"+l.Digest.String())
-			if a.err != nil || l.Digest != digest.FromBytes(a.body) {
+			if a.err != nil || !bytes.Equal(a.body, layer) {
 				t.Errorf("%d bytes, error %v", len(a.body), a.err)
 			}
 		})

@@ -52,7 +52,7 @@ func transfer(t *testing.T, seed uint64) {
 			s, _, _ = strings.Cut(s, "-")
 			from, _ = strconv.Atoi(s)
 		}
-		body := bytes.Clone(content)
+		body := content
 		switch kind {
 		case 0, 6:
 			return false
@@ -64,6 +64,7 @@ func transfer(t *testing.T, seed uint64) {
 				return false
 			}
 			wrong.Store(true)
+			body = bytes.Clone(content)
 			body[from+(at%(len(body)-from))] ^= 1
 		}
 		w.Header().Set("Content-Length", strconv.Itoa(len(body)-from))
@@ -146,15 +147,19 @@ func TestFailuresDoNotPileUp(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
-	content := random(4<<20, 1)
+	content, wrong := random(4<<20, 1), random(4<<20, 2)
 	for name, fault := range map[string]func(w http.ResponseWriter){
 		"too short": func(w http.ResponseWriter) {
 			w.Header().Set("Content-Length", strconv.Itoa(len(content)))
 			_, _ = w.Write(content[:3<<20])
 			panic(http.ErrAbortHandler)
 		},
-		"wrong":   func(w http.ResponseWriter) { _, _ = w.Write(random(len(content), 2)) },
-		"endless": func(w http.ResponseWriter) { _, _ = w.Write(append(random(len(content), 2), random(40<<20, 3)...)) },
+		"wrong": func(w http.ResponseWriter) { _, _ = w.Write(wrong) },
+		"endless": func(w http.ResponseWriter) {
+			for range 11 {
+				_, _ = w.Write(wrong)
+			}
+		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
