@@ -87,7 +87,9 @@ func TestRecordsThatNeedRequests(t *testing.T) {
 	require.Error(t, open(t.Context(), 1, "missing"))
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
-	require.ErrorIs(t, open(ended, 1, "a"), context.Canceled)
+	for range 1000 { // the lookup and the cancellation race
+		require.ErrorIs(t, open(ended, 1, "a"), context.Canceled)
+	}
 
 	require.Equal(t, wire.OK, c.write("open", wire.IOAttr{Flags: wire.IOPrepare | wire.IOPlainWrite, Num: 10}, "x").Status)
 	require.Error(t, open(t.Context(), 1, "open"), "not committed")

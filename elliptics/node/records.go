@@ -254,6 +254,9 @@ func (r *request) await(ctx context.Context, do func() error) error {
 	})
 	select {
 	case err := <-ended:
+		if err != nil && ctx.Err() != nil { // finish has reduced the context's error to a status
+			return context.Cause(ctx)
+		}
 		return err
 	case <-ctx.Done():
 		return context.Cause(ctx)
