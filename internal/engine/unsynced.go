@@ -1,6 +1,8 @@
 package engine
 
 import (
+	"syscall"
+
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
@@ -34,6 +36,12 @@ type unsyncedFile struct{ vfs.File }
 func withoutSync(f vfs.File, err error) (vfs.File, error) {
 	if err != nil {
 		return nil, err
+	}
+	if conn, ok := f.(syscall.Conn); ok { // keep the system calls of writeParts and dropCached in use
+		return struct {
+			unsyncedFile
+			syscall.Conn
+		}{unsyncedFile{f}, conn}, nil
 	}
 	return unsyncedFile{f}, nil
 }
