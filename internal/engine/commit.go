@@ -48,6 +48,7 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 	c.segment, c.pos, c.end = g, pos, pos+size
 	s.pending = append(s.pending, c)
 	s.newest = c
+	*s.lastChanges.of(&f.key) = c.seq
 	if !c.lazy {
 		s.awaited = c.seq
 	}

@@ -423,7 +423,8 @@ func (s *DB) move(ctx context.Context, g *segment, f *frame, needed bool) (moved
 // Iterate calls f for each record with from <= key <= to, in key order. The iteration is not atomic, so it may or
 // may not see concurrent changes. The Snapshot passed to f is valid only until f returns.
 func (s *DB) Iterate(ctx context.Context, from, to Key, f func(Key, *Snapshot) error) error {
-	if err := s.flush(ctx); err != nil && s.failure() == nil {
+	indexed, err := s.flushToIndex(ctx)
+	if err != nil {
 		return err
 	}
 	upper := append(recordKey(to), 0)
@@ -438,7 +439,7 @@ func (s *DB) Iterate(ctx context.Context, from, to Key, f func(Key, *Snapshot) e
 		}
 		var key Key
 		copy(key[:], it.Key()[1:])
-		snap, err := s.Get(ctx, key)
+		snap, err := s.getListed(ctx, key, it.Value(), indexed)
 		if errors.Is(err, ErrNotFound) {
 			continue // the record was deleted in the meantime
 		}

@@ -215,7 +215,7 @@ const badBlock = 4096
 // findFrame searches for the next header in [pos, size). If findFrame skips read errors, it returns the most recent
 // read error as its third result, even if it then finds a header.
 func (s *DB) findFrame(g *segment, pos, size uint64) (at uint64, ok bool, unread error) {
-	buf := make([]byte, 1<<20)
+	buf := make([]byte, min(1<<20, size-pos))
 	head := make([]byte, headerSize)
 	step := uint64(len(buf))
 	for pos+headerSize <= size {

@@ -118,6 +118,7 @@ type Options struct {
 	FS       vfs.FS // default: the operating system's file system
 
 	checkpointInterval time.Duration // how often the progress of a rebuild is saved; default 5 s
+	closeFlushTimeout  time.Duration // how long Close waits for the index to be written; default indexCloseTimeout
 }
 
 func (o *Options) setDefaults() {
@@ -131,6 +132,9 @@ func (o *Options) setDefaults() {
 	}
 	if o.checkpointInterval == 0 {
 		o.checkpointInterval = 5 * time.Second
+	}
+	if o.closeFlushTimeout == 0 {
+		o.closeFlushTimeout = indexCloseTimeout
 	}
 	def(&o.MaxUnsynced, 64<<20)
 	if o.Logger == nil {
@@ -201,7 +205,8 @@ type DB struct {
 	copied   atomic.Int64        // bytes written by compaction
 	freed    atomic.Int64        // the number of segments that compaction has freed
 
-	revisions revisions // guarded by mu
+	revisions   revisions   // guarded by mu
+	lastChanges lastChanges // guarded by mu
 }
 
 // Open opens or creates the store in a directory, and replays the part of the log that is
@@ -272,7 +277,7 @@ func (s *DB) stop() error {
 	s.wg.Wait()
 	err := s.failure()
 	if err == nil {
-		ctx, cancel := context.WithTimeout(context.Background(), indexCloseTimeout)
+		ctx, cancel := context.WithTimeout(context.Background(), s.opt.closeFlushTimeout)
 		defer cancel()
 		if e := s.index.flush(ctx); e != nil && !errors.Is(e, ErrClosed) {
 			s.opt.Logger.Warn("cannot write the index; the next start completes it", "directory", s.dir, "error", e)

@@ -3,6 +3,7 @@ package engine
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"testing"
 	"time"
@@ -134,6 +135,33 @@ func TestUpdateSeesTheNewestState(t *testing.T) {
 	require.True(t, swap("one", "two"))
 	require.False(t, swap("one", "three"))
 	requireRecord(t, s, key(1), []byte("two"))
+}
+
+// A record that is changed, moved, or removed during an iteration is visited in its newest state.
+func TestIterateSeesChangesAhead(t *testing.T) {
+	s := newStore(t, Options{SegmentSize: 32 << 10})
+	want := map[Key][]byte{}
+	for i := range 30 {
+		want[key(i)] = pattern(i, 3000)
+		require.NoError(t, set(s, key(i), want[key(i)]))
+	}
+	require.NoError(t, s.Iterate(t.Context(), Key{}, lastKey(), func(k Key, snap *Snapshot) error {
+		switch k {
+		case key(0):
+			want[key(1)] = []byte("changed")
+			delete(want, key(2))
+			require.NoError(t, errors.Join(set(s, key(1), want[key(1)]), remove(s, key(2))))
+		case key(3):
+			require.NoError(t, s.Compact(t.Context()))
+			require.Positive(t, s.Stats().Copied)
+		}
+		b := make([]byte, snap.Info().Size)
+		require.NoError(t, snap.ReadAt(b, 0))
+		require.Equal(t, want[k], b)
+		delete(want, k)
+		return nil
+	}))
+	require.Empty(t, want)
 }
 
 func TestIterateInOrder(t *testing.T) {
