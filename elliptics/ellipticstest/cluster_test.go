@@ -46,6 +46,7 @@ func client(t *testing.T, c *ellipticstest.Cluster) *elliptics.Client {
 // TestFaults checks the error that each fault causes at the client, and whether
 // the write was executed.
 func TestFaults(t *testing.T) {
+	t.Parallel()
 	for name, c := range map[string]struct {
 		fault node.Fault
 		err   error

@@ -55,7 +55,7 @@ func BenchmarkNode(b *testing.B) {
 		for _, transport := range []string{"pipe", "tcp"} {
 			for _, flight := range []int{1, op.flight} {
 				b.Run(fmt.Sprintf("%s/%s/%d", op.name, transport, flight), func(b *testing.B) {
-					n := startNode(b, transports[transport], func(cfg *Config) { cfg.Sync = SyncNone })
+					n := startNode(b, transports[transport], func(cfg *Config) { cfg.Sync, cfg.MinFree = SyncNone, 0 })
 					c := dial(b, n)
 					for i := range keys {
 						var r wire.FileInfo

@@ -3,6 +3,7 @@ package node
 import (
 	"bytes"
 	"crypto/sha512"
+	"flag"
 	"io"
 	"log/slog"
 	"net"
@@ -24,7 +25,10 @@ import (
 // The tests create much garbage and keep little, so the garbage collector can run less often.
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400)
+	debug.SetMemoryLimit(256 << 20) // reusing memory is cheaper than faulting in new pages
 	fsync.SkipInTests()
+	// Several tests mostly wait, so let them overlap. A -parallel flag on the command line overrides this.
+	_ = flag.Set("test.parallel", "6")
 	goleak.VerifyTestMain(m)
 }
 
@@ -40,6 +44,7 @@ func startNode(t testing.TB, edit ...func(*Config)) *Node {
 	cfg := Config{
 		Backends: []Backend{{ID: 1, Group: 1, Dir: filepath.Join(t.TempDir(), "group-1")}},
 		Logger:   testLog(t),
+		MinFree:  1, // no reserve files
 
 		engineOptions: unsynced,
 	}

@@ -89,6 +89,7 @@ func TestAnswersAreIgnored(t *testing.T) {
 }
 
 func TestRequestThatIsTooLarge(t *testing.T) {
+	t.Parallel()
 	both(t, func(t *testing.T, transport func(*Config)) {
 		n := startNode(t, transport, func(cfg *Config) { cfg.MaxRequest = 1 << 20 })
 		for _, size := range []uint64{1<<20 + 1, math.MaxInt64, math.MaxUint64} {
@@ -184,6 +185,7 @@ func requireBacklog(t testing.TB, n *Node) {
 // limited amount, keeps serving other clients, and frees everything when the client is
 // disconnected.
 func TestSlowReader(t *testing.T) {
+	t.Parallel()
 	both(t, func(t *testing.T, transport func(*Config)) {
 		n := startNode(t, transport, func(cfg *Config) { cfg.MaxMemory = 64 << 20 })
 		other := dial(t, n)

@@ -12,7 +12,7 @@ import (
 func TestGroupsOfADataDirectory(t *testing.T) {
 	t.Parallel()
 	start := func(dir string, acceptLoss bool, groups ...uint32) error {
-		n, err := OpenDir(dir, groups, Config{AcceptLoss: acceptLoss, MinFree: 1 << 20, engineOptions: unsynced})
+		n, err := OpenDir(dir, groups, Config{AcceptLoss: acceptLoss, MinFree: 1, engineOptions: unsynced})
 		if err == nil {
 			require.NoError(t, n.Close())
 		}

@@ -219,7 +219,7 @@ func (c neighbour) step(ctx context.Context, name string, data []byte) error {
 func startBesieged(t testing.TB) *Node {
 	n := startNode(t, listening, func(cfg *Config) {
 		cfg.MaxRequest, cfg.MaxPeerMemory = hostileRequest, 4*hostileRequest
-		cfg.Sync = SyncNone
+		cfg.Sync, cfg.MinFree = SyncNone, 0 // the default sizes, because a benchmark also uses this node
 		cfg.Logger = slog.New(slog.DiscardHandler)
 	})
 	c := dial(t, n)

@@ -16,6 +16,7 @@ import (
 // A flipped byte anywhere in a segment causes an error for its own record only,
 // and never wrong data.
 func TestFlippedBytes(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

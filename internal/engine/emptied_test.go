@@ -156,11 +156,13 @@ func (c *crowd) check() {
 // disk space. Garbage collection always finds room, both before and after a restart. Afterwards, the disk can store
 // almost as many records as it did originally.
 func TestDiskFullOfSmallRecords(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("one thing after the other, for minutes with the race detector")
 	}
 	for seed, size := range []int{3000, 20_000} {
 		t.Run(fmt.Sprint(size), func(t *testing.T) {
+			t.Parallel()
 			c := newCrowd(t, uint64(seed), size)
 			first := c.fill()
 			c.restart()

@@ -105,6 +105,7 @@ func (r *faultRound) run() {
 	r.opt = Options{
 		FS: r.fs, SegmentSize: 64 << 10, MinFree: 256 << 10, MaxUnsynced: 256 << 10, Logger: quiet,
 		Sync: []SyncMode{SyncAlways, SyncAlways, SyncInterval, SyncNone}[r.rng.IntN(4)], SyncInterval: time.Millisecond,
+		closeFlushTimeout: blockedFlush,
 	}
 	for i := range r.histories {
 		r.histories[i] = &history{acked: -1}
@@ -291,7 +292,7 @@ func (r *faultRound) again(disk *vfs.MemFS) {
 		acked = acked || h.acked >= 0 && h.versions[len(h.versions)-1] != nil
 	}
 	opt := r.opt
-	opt.FS = newFaultFS(disk, r.seed)
+	opt.FS, opt.closeFlushTimeout = newFaultFS(disk, r.seed), 0
 	open := func() (s *DB) {
 		within(t, 20*time.Second, "a start", func() { s, err = Open("store", opt) })
 		return s
@@ -344,7 +345,7 @@ func (r *faultRound) again(disk *vfs.MemFS) {
 var goroutineHead = regexp.MustCompile(`(?m)^goroutine (\d+) .*\[(running|runnable)`)
 
 // requireNoSpin fails if a goroutine of the engine or of pebble keeps running while the
-// store is idle.
+// store is idle. It looks at the whole process, so it is not for parallel tests.
 func requireNoSpin(t testing.TB) {
 	t.Helper()
 	var always map[string]string

@@ -10,11 +10,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
+// blockedFlush is how long Close waits for the index in tests whose disk may never accept it. If the time is too short
+// for a healthy disk, the next start completes the index.
+const blockedFlush = 300 * time.Millisecond
+
 // fullStore returns a store on a completely full disk.
 func fullStore(t *testing.T) (*DB, *faultFS, Options) {
 	t.Helper()
 	fs := newFaultFS(vfs.NewMem(), 1)
-	opt := Options{FS: fs, SegmentSize: 64 << 10, MinFree: 512 << 10, Logger: quiet}
+	opt := Options{FS: fs, SegmentSize: 64 << 10, MinFree: 512 << 10, Logger: quiet, closeFlushTimeout: blockedFlush}
 	s := newStore(t, opt)
 	s.diskReserve.refill()
 	for i := range 100 {
@@ -124,6 +128,7 @@ func TestIndexWaitsForRoom(t *testing.T) {
 
 // If the file system has no free inodes, the store does not panic, and reads, deletions, and restarts still work.
 func TestNoInodes(t *testing.T) {
+	t.Parallel()
 	fs := newFaultFS(vfs.NewMem(), 1)
 	opt := Options{FS: fs, SegmentSize: 64 << 10, Logger: quiet}
 	s := newStore(t, opt)
@@ -247,6 +252,7 @@ func TestReserveServesWritesThatFreeSpace(t *testing.T) {
 // A disk that is repeatedly filled and emptied can store the same amount each time, even if a tenth of the data is
 // never deleted.
 func TestFullDiskIsEmptiedAndFilledAgain(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

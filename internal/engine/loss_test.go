@@ -144,6 +144,7 @@ func TestSegmentIsMissing(t *testing.T) {
 // If the end of the log is missing, it is unknown what was lost, so the store
 // starts only with AcceptLoss.
 func TestEndOfTheLogIsMissing(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
@@ -211,6 +212,7 @@ func TestEndOfTheLogIsMissing(t *testing.T) {
 
 // After any damage to the index files, the store starts and has all records.
 func TestIndexIsDamaged(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

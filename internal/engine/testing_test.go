@@ -9,6 +9,7 @@ import (
 	"io"
 	"log/slog"
 	"slices"
+	"strconv"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -37,7 +38,8 @@ func newStore(t testing.TB, opt Options) *DB {
 
 // key returns the nth test key. Like real hashed keys, the test keys are spread evenly over the striped key locks.
 func key(n int) (k Key) {
-	copy(k[:], fmt.Sprintf("%c%c-key-%d", byte(n), byte(n>>8), n))
+	k[0], k[1] = byte(n), byte(n>>8)
+	copy(k[2:], "-key-"+strconv.Itoa(n))
 	return k
 }
 

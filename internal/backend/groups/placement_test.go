@@ -4,6 +4,7 @@ import (
 	"crypto/sha512"
 	"fmt"
 	"log/slog"
+	"runtime/debug"
 	"testing"
 	"time"
 
@@ -22,6 +23,7 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	debug.SetGCPercent(400)
 	fsync.SkipInTests()
 	goleak.VerifyTestMain(m)
 }

@@ -28,7 +28,7 @@ func TestDiskIsReplacedDuringWrites(t *testing.T) {
 	open := func() {
 		// Retry, because the previous node may still be closing.
 		require.EventuallyWithT(t, func(t *assert.CollectT) {
-			n, err := node.OpenDir(dir, []uint32{1}, node.Config{Listen: address, Sync: node.SyncNone, MinFree: 1 << 20, Logger: slog.New(slog.DiscardHandler)})
+			n, err := node.OpenDir(dir, []uint32{1}, node.Config{Listen: address, Sync: node.SyncNone, MinFree: 1, Logger: slog.New(slog.DiscardHandler)})
 			if assert.NoError(t, err) {
 				server, address = n, n.Addr().String()
 			}
@@ -36,11 +36,12 @@ func TestDiskIsReplacedDuringWrites(t *testing.T) {
 	}
 	open()
 	defer func() { _ = server.Close() }()
-	registries := make([]*groups.KV, 4)
+	registries, clients := make([]*groups.KV, 4), make([]*elliptics.Client, 4)
 	for i := range registries {
 		client, err := elliptics.New(elliptics.Config{Remotes: []string{server.Remote()}, CheckTimeout: 20 * time.Millisecond, Logger: slog.New(slog.DiscardHandler)})
 		require.NoError(t, err)
 		defer func() { require.NoError(t, client.Close()) }()
+		clients[i] = client
 		registries[i] = groups.New(client, groups.Options{Groups: []uint32{1, 2}, ContentRequests: 8, OtherRequests: 8}) // group 2 is never contacted
 	}
 	ctx, stop := context.WithCancel(t.Context())
@@ -50,6 +51,7 @@ func TestDiskIsReplacedDuringWrites(t *testing.T) {
 	for i, s := range registries {
 		writers.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
+				_ = clients[i].Wait(ctx) // do not spin while the node is down
 				_ = s.Write(ctx, 1, fmt.Sprintf("record:%d:%d", i, n%10), kv.Write{Data: [][]byte{[]byte("x")}})
 			}
 		})

@@ -39,7 +39,7 @@ func (n *diskNode) start() {
 	id := wire.ID{n.id, 1}
 	require.NoError(n.t, os.WriteFile(filepath.Join(dir, "ids"), id[:], 0o600))
 	require.EventuallyWithT(n.t, func(t *assert.CollectT) { // the port may still be in use
-		started, err := node.OpenDir(n.dir, []uint32{1}, node.Config{Listen: n.address, Sync: node.SyncNone, MinFree: 1 << 20, Logger: slog.New(slog.DiscardHandler)})
+		started, err := node.OpenDir(n.dir, []uint32{1}, node.Config{Listen: n.address, Sync: node.SyncNone, MinFree: 1, Logger: slog.New(slog.DiscardHandler)})
 		if assert.NoError(t, err) {
 			n.node, n.address, n.remote = started, started.Addr().String(), started.Remote()
 		}
@@ -224,7 +224,7 @@ func TestUnreadableNodeIsNotInSync(t *testing.T) {
 	f.await(1)
 	require.NoError(t, os.RemoveAll(f.nodes[0].dir))
 	n, err := node.OpenDir(f.nodes[0].dir, []uint32{1}, node.Config{
-		Listen: f.nodes[0].address, Sync: node.SyncNone, Logger: slog.New(slog.DiscardHandler),
+		Listen: f.nodes[0].address, Sync: node.SyncNone, MinFree: 1, Logger: slog.New(slog.DiscardHandler),
 		Intercept: func(h wire.Header) node.Fault {
 			if h.Command == wire.CmdRead {
 				return node.Fault{Status: wire.ErrAgain}

@@ -31,7 +31,7 @@ func TestMain(m *testing.M) {
 // open returns two stores on the same node: one in process, and one that
 // connects through the socket, as commands do.
 func open(t *testing.T, sync node.SyncMode) (n *node.Node, inside *local.KV, outside *groups.KV) {
-	n, err := node.OpenDir(t.TempDir(), []uint32{1}, node.Config{Sync: sync})
+	n, err := node.OpenDir(t.TempDir(), []uint32{1}, node.Config{Sync: sync, MinFree: 1})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, n.Close()) })
 	client, err := elliptics.New(elliptics.Config{Remotes: []string{n.Remote()}, KnownOnly: true, Logger: slog.New(slog.DiscardHandler)})

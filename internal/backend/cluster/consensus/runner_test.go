@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime/debug"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -14,7 +15,10 @@ import (
 	"go.uber.org/goleak"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	debug.SetGCPercent(800) // the simulations create much garbage and keep little
+	goleak.VerifyTestMain(m)
+}
 
 // memory is a disk that is safe for concurrent use and syncs immediately.
 type memory struct {
@@ -78,7 +82,9 @@ func (n *network) SendSnapshotPart(ctx context.Context, to uint64, p SnapshotPar
 }
 
 // Each change is applied exactly once while the leader stops and another member joins.
-func TestRunner(t *testing.T) {
+func TestRunner(t *testing.T) { synctest.Test(t, testRunner) }
+
+func testRunner(t *testing.T) {
 	n := &network{runners: map[uint64]*Runner{}}
 	records := map[uint64]*memory{}
 	start := func(id uint64, voters ...uint64) {
@@ -157,7 +163,9 @@ func TestRunner(t *testing.T) {
 
 // After a successful call, ReadBarrierAsOf needs no quorum for a time before that call. It does need a quorum for a
 // later time, and for any time while a snapshot is being installed.
-func TestReadBarrierAsOf(t *testing.T) {
+func TestReadBarrierAsOf(t *testing.T) { synctest.Test(t, testReadBarrierAsOf) }
+
+func testReadBarrierAsOf(t *testing.T) {
 	n := &network{runners: map[uint64]*Runner{}}
 	for id := range uint64(2) {
 		r, err := Run(Config{ID: id + 1, Records: &memory{disk: newDisk()}, Voters: []uint64{1, 2}}, n)

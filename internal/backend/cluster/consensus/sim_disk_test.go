@@ -52,8 +52,9 @@ func (d *disk) Apply(k Key, r Record, more bool) error {
 	}
 	if more {
 		r.Data = slices.Concat(d.now[k].Data, r.Data)
+	} else {
+		r.Data = bytes.Clone(r.Data)
 	}
-	r.Data = bytes.Clone(r.Data)
 	if d.corrupt != nil {
 		d.corrupt(k, &r)
 	}
@@ -85,7 +86,7 @@ func (d *disk) sync(n int) {
 			delete(d.stable, c.key)
 		}
 	}
-	d.changes, d.done = slices.Clone(d.changes[n:]), d.done+n
+	d.changes, d.done = slices.Delete(d.changes, 0, n), d.done+n
 }
 
 // crash keeps the first n unsynced writes, and loses the rest.

@@ -26,13 +26,22 @@ var plantedBugs = []string{
 // plantedRollbackBugs names the deliberate bugs that the simulation can find only by rolling back disks.
 var plantedRollbackBugs = []string{"no summaries", "epochs without IDs", "history is not stored"}
 
+// firstSeeds holds, for the bugs that few seeds reveal, the seed at which the search begins. The search wraps around,
+// so an outdated entry costs only time. The test logs the seed that has revealed each bug.
+var firstSeeds = map[string]uint64{
+	"session during a snapshot": 10, "changed keys are not tracked": 40, "commit index is not stored": 15,
+	"replaced membership change stays pending": 56, "no summaries": 25, "epochs without IDs": 110,
+}
+
 func TestSimulationFindsPlantedBugs(t *testing.T) {
 	if testing.Short() {
 		t.Skip("the search uses one goroutine, so it gains nothing from the race detector; it runs without -short")
 	}
 	find := func(name, plant string, simulate func(*testing.T, uint64, string) (*world, string)) {
 		t.Run(name, func(t *testing.T) {
-			for seed := range uint64(1000) {
+			const searched = 1000
+			for i := range uint64(searched) {
+				seed := (firstSeeds[plant] + i) % searched
 				if _, violation := simulate(t, seed, plant); violation != "" {
 					t.Logf("seed %d: %s", seed, violation)
 					return

@@ -20,6 +20,7 @@ import (
 	pb "go.etcd.io/raft/v3/raftpb"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 )
 
 // memory is an in-memory consensus.Records.
@@ -111,6 +112,7 @@ func introduce(peers ...*peer) {
 
 // Three members replicate changes, and a fourth catches up through a snapshot.
 func TestConsensus(t *testing.T) {
+	t.Parallel()
 	secret := NewSecret()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -158,13 +160,11 @@ func TestFailedMembersCauseNoDelay(t *testing.T) {
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	require.NoError(t, err)
 	defer silent.Close()
-	gone, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	require.NoError(t, gone.Close())
+	gone := porttest.Address(t)
 
 	n := NewNetwork(newClient(t, secretsOf(t, secret), 1))
 	defer n.Close()
-	for i, address := range []string{good, outsider, hangs, silent.Addr().String(), gone.Addr().String(), good} {
+	for i, address := range []string{good, outsider, hangs, silent.Addr().String(), gone, good} {
 		n.SetAddress(uint64(i+2), address) // The last ID, 7, gets the address of member 2.
 	}
 	large := make([]byte, 1<<20)
@@ -201,6 +201,7 @@ func listen(t testing.TB, secret string, id uint64, f func(*pb.Message)) (addres
 
 // The secret is rotated one member at a time while the members keep committing changes.
 func TestRotateSecret(t *testing.T) {
+	t.Parallel()
 	old, next := NewSecret(), NewSecret()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()

@@ -2,7 +2,6 @@ package replicated
 
 import (
 	"fmt"
-	"maps"
 	"math/rand/v2"
 	"slices"
 	"testing"
@@ -146,7 +145,7 @@ func (w *world) step() {
 
 // missing returns an acknowledged chunk that no member has, or -1 if there is none.
 func (w *world) missing() int {
-	for _, c := range slices.Sorted(maps.Keys(w.acked)) {
+	for c := range w.next {
 		if w.acked[c] && !slices.ContainsFunc(w.members, func(m *member) bool { return !m.lost && m.chunks[c] }) {
 			return c
 		}

@@ -4,9 +4,11 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha512"
+	"flag"
 	"fmt"
 	"io"
 	"log/slog"
+	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -35,7 +37,11 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	debug.SetGCPercent(400)
+	debug.SetMemoryLimit(256 << 20) // reusing memory is cheaper than faulting in new pages
 	fsync.SkipInTests()
+	// Several tests mostly wait, so let them overlap. A -parallel flag on the command line overrides this.
+	_ = flag.Set("test.parallel", "4")
 	goleak.VerifyTestMain(m)
 }
 
