@@ -155,9 +155,13 @@ func testRunner(t *testing.T) {
 	require.NoError(t, err)
 	require.Equal(t, want, string(got.Data))
 
+	// Cut the member off, because the change could otherwise succeed before the call notices the cancellation.
+	learner := n.runner(4)
+	defer learner.Close()
+	n.set(4, nil)
 	gone, cancelled := context.WithCancel(ctx)
 	cancelled()
-	_, err = n.runner(4).Change(gone, Change{Key: keys[0]})
+	_, err = learner.Change(gone, Change{Key: keys[0]})
 	require.ErrorIs(t, err, context.Canceled)
 }
 
