@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -135,10 +136,23 @@ var without = map[string]struct {
 }
 
 // sources calls f for each non-test file of this module, with its directory.
-func sources(t *testing.T, mode parser.Mode, f func(dir, file string, set *token.FileSet, parsed *ast.File)) {
+func sources(t *testing.T, f func(dir, file string, set *token.FileSet, parsed *ast.File)) {
 	t.Helper()
-	n := 0
-	require.NoError(t, filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
+	files, err := parseSources()
+	require.NoError(t, err)
+	require.Greater(t, len(files), 100, "files were found")
+	for _, parsed := range files {
+		path := sourceSet.File(parsed.Pos()).Name()
+		f(filepath.ToSlash(filepath.Dir(path)), path, sourceSet, parsed)
+	}
+}
+
+// sourceSet holds the positions in the files that parseSources returns.
+var sourceSet = token.NewFileSet()
+
+// parseSources parses the non-test files of this module, once for all tests.
+var parseSources = sync.OnceValues(func() (files []*ast.File, err error) {
+	err = filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
 		switch name := d.Name(); {
 		case err != nil:
 			return err
@@ -149,17 +163,12 @@ func sources(t *testing.T, mode parser.Mode, f func(dir, file string, set *token
 		case d.IsDir() || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go"):
 			return nil
 		}
-		set := token.NewFileSet()
-		parsed, err := parser.ParseFile(set, path, nil, mode)
-		if err != nil {
-			return err
-		}
-		n++
-		f(filepath.ToSlash(filepath.Dir(path)), path, set, parsed)
-		return nil
-	}))
-	require.Greater(t, n, 100, "files were found")
-}
+		parsed, err := parser.ParseFile(sourceSet, path, nil, parser.SkipObjectResolution)
+		files = append(files, parsed)
+		return err
+	})
+	return files, err
+})
 
 // isModule reports whether a directory is a separate module.
 func isModule(dir string) bool {
@@ -168,7 +177,7 @@ func isModule(dir string) bool {
 }
 
 func TestImportsGoOneWay(t *testing.T) {
-	sources(t, parser.ImportsOnly, func(dir, file string, _ *token.FileSet, parsed *ast.File) {
+	sources(t, func(dir, file string, _ *token.FileSet, parsed *ast.File) {
 		layer := layerOf(dir)
 		if layer < 0 {
 			t.Errorf("%s belongs to no layer: move it, or add its folder to the layers in this test", file)
@@ -239,7 +248,7 @@ func TestDesignNamesFunctions(t *testing.T) {
 
 // A program that skipped syncs would lose acknowledged writes in a power failure.
 func TestOnlyTestsSkipSyncs(t *testing.T) {
-	sources(t, parser.SkipObjectResolution, func(_, _ string, set *token.FileSet, parsed *ast.File) {
+	sources(t, func(_, _ string, set *token.FileSet, parsed *ast.File) {
 		ast.Inspect(parsed, func(n ast.Node) bool {
 			if s, ok := n.(*ast.SelectorExpr); ok && s.Sel.Name == "SkipInTests" {
 				t.Errorf("%s: only TestMain may call fsync.SkipInTests", set.Position(n.Pos()))
@@ -253,7 +262,7 @@ func TestOnlyTestsSkipSyncs(t *testing.T) {
 // logger.
 func TestLoggersAreGiven(t *testing.T) {
 	global := []string{"Default", "SetDefault", "Debug", "Info", "Warn", "Error", "Log", "DebugContext", "InfoContext", "WarnContext", "ErrorContext"}
-	sources(t, parser.SkipObjectResolution, func(dir, file string, set *token.FileSet, parsed *ast.File) {
+	sources(t, func(dir, file string, set *token.FileSet, parsed *ast.File) {
 		if strings.HasPrefix(dir, "cmd/") || strings.HasPrefix(dir, "benchmarks/") {
 			return
 		}

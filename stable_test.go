@@ -2,7 +2,6 @@ package architecture
 
 import (
 	"go/ast"
-	"go/parser"
 	"go/token"
 	"regexp"
 	"strconv"
@@ -25,7 +24,7 @@ func TestVariablesAreStable(t *testing.T) {
 		return ""
 	}
 	constants := make(map[string]string) // by package and name
-	sources(t, parser.SkipObjectResolution, func(dir, _ string, _ *token.FileSet, parsed *ast.File) {
+	sources(t, func(dir, _ string, _ *token.FileSet, parsed *ast.File) {
 		ast.Inspect(parsed, func(n ast.Node) bool {
 			if v, ok := n.(*ast.ValueSpec); ok && len(v.Values) == len(v.Names) {
 				for i, name := range v.Names {
@@ -36,7 +35,7 @@ func TestVariablesAreStable(t *testing.T) {
 		})
 	})
 	lines := []string{"GOMAXPROCS"} // read by the Go runtime
-	sources(t, parser.SkipObjectResolution, func(dir, _ string, _ *token.FileSet, parsed *ast.File) {
+	sources(t, func(dir, _ string, _ *token.FileSet, parsed *ast.File) {
 		if strings.HasPrefix(dir, "benchmarks/") || strings.HasSuffix(dir, "test") {
 			return
 		}
