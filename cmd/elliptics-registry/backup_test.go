@@ -200,13 +200,13 @@ type snapshot struct {
 // while backups run back to back. Each backup must restore to a state that
 // existed.
 func TestBackupWhileClientsPush(t *testing.T) {
+	storeTimeout += 2 * *backupFor // before t.Parallel, because other tests read the variable
+	t.Parallel()
 	dir := t.TempDir()
 	text := "version: 0.1\nhttp: {addr: '127.0.0.1:0'}\nlog: {level: error, accesslog: {disabled: true}}\nstorage: {delete: {enabled: true}, elliptics: {embedded: data, sync: none}}\n"
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "registry.yml"), []byte(text), 0o600))
-	storeTimeout += 2 * *backupFor
 	address, stop := serveStore(t, dir)
 	defer stop()
-	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 
 	clients := make([]*client, 8)
 	var working sync.WaitGroup

@@ -58,6 +58,7 @@ func codeOf(path, text string) (lines []string) {
 
 // Every command and flag that the documentation mentions exists.
 func TestCommandsInDocuments(t *testing.T) {
+	t.Parallel()
 	root := command()
 	root.InitDefaultHelpCmd()
 	root.InitDefaultCompletionCmd()

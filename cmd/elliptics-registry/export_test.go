@@ -100,6 +100,7 @@ func TestExport(t *testing.T) {
 
 // "export" recovers everything even if only one of three replicas is left.
 func TestExportOfOneReplica(t *testing.T) {
+	t.Parallel()
 	file := stored(t, "[1, 2, 3]", func(p *pusher) { p.image("shop/app", "1.0", "anna", strings.Repeat("the app ", 100_000), nil) })
 	data := filepath.Join(filepath.Dir(file), "data")
 	for _, g := range []string{"1", "3"} {
@@ -121,6 +122,7 @@ func TestExportOfOneReplica(t *testing.T) {
 
 // "export" recovers the remaining images of a registry that no longer starts because a segment file is lost.
 func TestExportOfALostSegment(t *testing.T) {
+	t.Parallel()
 	file := stored(t, "[1]", func(p *pusher) {
 		p.image("shop/app", "1.0", "anna", "the app", nil)
 		p.image("shop/last", "1.0", "anna", "what was written last", nil)
@@ -148,6 +150,7 @@ func TestExportOfALostSegment(t *testing.T) {
 // The restore drill in the documentation works as written, with only the
 // directories changed.
 func TestRestoreDrill(t *testing.T) {
+	t.Parallel()
 	text, err := os.ReadFile("../../docs/backup.md")
 	require.NoError(t, err)
 	_, after, ok := strings.Cut(string(text), "<!-- drill -->\n```console\n")

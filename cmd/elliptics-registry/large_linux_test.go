@@ -135,6 +135,7 @@ func TestLargeReview(t *testing.T) {
 	if dir == "" {
 		t.Skip("a part of TestLargeRegistry")
 	}
+	t.Setenv("GOMEMLIMIT", "")   // TestMain has set it
 	limitMemory(toolMemoryLimit) // as "garbage-collect" does
 	var ahead atomic.Int64
 	now := func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }

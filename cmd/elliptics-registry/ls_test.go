@@ -107,6 +107,7 @@ func TestListAndRemove(t *testing.T) {
 
 // Tables fit a narrow terminal, and other commands accept the shortened digests from these tables.
 func TestNarrowTerminal(t *testing.T) {
+	t.Parallel()
 	dir := serving(t, func(p *pusher) {
 		p.image("shop/app", "1.0", "anna", "the first app", nil)
 		p.image("shop/app", "1.0", "anna", "the app", nil)

@@ -7,6 +7,7 @@ import (
 	"flag"
 	"os"
 	"os/exec"
+	"runtime/debug"
 	"strings"
 	"sync"
 	"testing"
@@ -14,18 +15,29 @@ import (
 
 	"github.com/sirupsen/logrus"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
 // asProgram is the environment variable that makes the test binary run main.
 const asProgram = "ELLIPTICS_REGISTRY_TEST_AS_PROGRAM"
 
 func TestMain(m *testing.M) {
+	fsync.SkipInTests()
+	// On a store that garbage collection has never visited, commands look up the lists of every hour since the epoch.
+	// No store in these tests is older than the oldest archive in testdata/stores.
+	timescale.Epoch = time.Date(2026, 12, 19, 0, 0, 0, 0, time.UTC)
 	if os.Getenv(asProgram) != "" {
 		os.Exit(run(os.Args[1:]))
 	}
 	// Run several tests in parallel, because they mostly wait for other processes. A -parallel flag on the command
 	// line overrides this value.
-	_ = flag.Set("test.parallel", "6")
+	_ = flag.Set("test.parallel", "12")
+	// Commands that run in this process must not apply their memory limits to all tests.
+	_ = os.Setenv("GOMEMLIMIT", "off")
+	debug.SetGCPercent(400)
+	debug.SetMemoryLimit(512 << 20)
 	os.Exit(m.Run())
 }
 

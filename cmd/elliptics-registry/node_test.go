@@ -59,6 +59,7 @@ func TestNodeRefusedStarts(t *testing.T) {
 // If a node can be reached only by the system user who runs it, the node explains how to make it listen for other
 // clients.
 func TestNodeSaysHowToListen(t *testing.T) {
+	t.Parallel()
 	for _, c := range []struct {
 		args []string
 		says bool

@@ -189,13 +189,14 @@ func (m *testMember) restart(edit func(string) string) {
 	m.await("/startupz")
 }
 
-// Without a quorum, logins with a password still work. Stored tokens work only after the operator has opted in. A
-// mirror still refuses blocked images, and passes images that it has not cached through from the upstream.
-func TestAccessWithoutQuorum(t *testing.T) {
-	t.Parallel()
+// startSurvivor returns the only running member of a cluster of three. The member requires a login, has stored the
+// returned token, and mirrors a registry whose tag app:bad is blocked. After the loss of the quorum, it was restarted
+// with a configuration that the function edit has changed.
+func startSurvivor(t *testing.T, edit func(string) string) (m *testMember, image digest.Digest, token string) {
+	t.Helper()
 	upstream, image := startTestCluster(t, 1)
 	members, _ := startTestCluster(t, 3)
-	m := members[2]
+	m = members[2]
 	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
 	require.NoError(t, err)
 	users := filepath.Join(t.TempDir(), "users")
@@ -205,23 +206,36 @@ func TestAccessWithoutQuorum(t *testing.T) {
 	})
 	m.await("/readyz")
 	created := runProgram(t, nil, "token", "create", "--for", "robot:ci", "--config", m.config)
-	token := regexp.MustCompile(`ellreg_\w+`).FindString(created.out)
+	token = regexp.MustCompile(`ellreg_\w+`).FindString(created.out)
 	require.NotEmpty(t, token, created.errOut)
 	blocked := runProgram(t, nil, "mirror", "block", "example.com/app:bad", "--config", m.config)
 	require.Zero(t, blocked.status, blocked.errOut)
-	byDigest := "/v2/app/manifests/" + image.String()
-	require.Equal(t, http.StatusOK, first(m.get(byDigest, token)))
+	require.Equal(t, http.StatusOK, first(m.get("/v2/app/manifests/"+image.String(), token)))
 
 	members[0].kill()
 	members[1].kill()
-	m.restart(func(s string) string { return s })
+	m.restart(edit)
+	return m, image, token
+}
+
+// Without a quorum, logins with a password still work, but stored tokens do not. A mirror passes images that it has
+// not cached through from the upstream.
+func TestAccessWithoutQuorum(t *testing.T) {
+	t.Parallel()
+	m, image, token := startSurvivor(t, func(s string) string { return s })
+	byDigest := "/v2/app/manifests/" + image.String()
 	require.Equal(t, http.StatusOK, first(m.get(byDigest, "secret")))
 	require.Equal(t, http.StatusUnauthorized, first(m.get(byDigest, "wrong")))
 	require.Equal(t, http.StatusServiceUnavailable, first(m.get(byDigest, token)))
 	require.Equal(t, http.StatusOK, first(m.get("/v2/example.com/app/manifests/"+image.String(), "secret")))
 	require.Equal(t, http.StatusOK, first(m.get("/v2/example.com/app/blobs/"+digest.FromString("{}").String(), "secret")))
+}
 
-	m.restart(func(s string) string { return strings.Replace(s, "embedded:", "stalereads: all, embedded:", 1) })
+// If the operator has opted in to all stale reads, stored tokens and tags work without a quorum too. A mirror still
+// refuses blocked images.
+func TestAccessWithAllStaleReads(t *testing.T) {
+	t.Parallel()
+	m, _, token := startSurvivor(t, func(s string) string { return strings.Replace(s, "embedded:", "stalereads: all, embedded:", 1) })
 	require.Equal(t, http.StatusOK, first(m.get("/v2/app/manifests/latest", token)))
 	require.Equal(t, http.StatusOK, first(m.get("/v2/app/tags/list", token)))
 	require.Equal(t, http.StatusOK, first(m.get("/v2/example.com/app/manifests/latest", "secret")))
@@ -245,6 +259,19 @@ func TestQuorumLossManual(t *testing.T) {
 	require.Equal(t, http.StatusOK, status)
 	require.NotEmpty(t, warning)
 	require.Contains(t, string(text), "Warning: "+warning)
+
+	// Commands that need a quorum fail with the same advice that "cluster status" gives. They wait for the
+	// quorum first, as do the requests below, so all of them run concurrently.
+	var commands sync.WaitGroup
+	defer commands.Wait() // also if the test fails
+	for _, args := range [][]string{{"ls"}, {"rm", "app:latest"}, {"fsck"}, {"fsck", "--repair"}, {"scrub"}, {"token", "list"}} {
+		commands.Go(func() {
+			r := runProgram(t, nil, append(args, "--config", m.config)...)
+			assert.Equal(t, 3, r.status, args)
+			assert.Contains(t, r.errOut, "The cluster has no quorum", args)
+			assert.NotContains(t, r.errOut, "group", args)
+		})
+	}
 	for path, want := range map[string]int{
 		"/v2/app/manifests/latest":                               http.StatusServiceUnavailable,
 		"/v2/app/blobs/" + digest.FromString("missing").String(): http.StatusServiceUnavailable,
@@ -253,17 +280,6 @@ func TestQuorumLossManual(t *testing.T) {
 		status, body, _ := m.get(path, "")
 		require.Equal(t, want, status, path)
 		require.Contains(t, body, noQuorum, path)
-	}
-
-	// Commands that need a quorum fail with the same advice that "cluster status" gives.
-	var commands sync.WaitGroup
-	for _, args := range [][]string{{"ls"}, {"rm", "app:latest"}, {"fsck"}, {"fsck", "--repair"}, {"scrub"}, {"token", "list"}} {
-		commands.Go(func() {
-			r := runProgram(t, []string{"REGISTRY_STORAGE_ELLIPTICS_WAITTIMEOUT=300ms"}, append(args, "--config", m.config)...)
-			assert.Equal(t, 3, r.status, args)
-			assert.Contains(t, r.errOut, "The cluster has no quorum", args)
-			assert.NotContains(t, r.errOut, "group", args)
-		})
 	}
 	commands.Wait()
 

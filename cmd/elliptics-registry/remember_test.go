@@ -15,6 +15,7 @@ import (
 // With --remember, registries and nodes do not mistake the mount point of an
 // unmounted disk for a new data directory.
 func TestUnmountedDisk(t *testing.T) {
+	t.Parallel()
 	for _, words := range [][]string{{"serve", "--listen", "0"}, {"node"}} {
 		t.Run(words[0], func(t *testing.T) {
 			dir := t.TempDir()

@@ -66,6 +66,7 @@ func TestListenAddress(t *testing.T) {
 
 // If --listen has only a port, the registry listens on localhost.
 func TestServeOnPort(t *testing.T) {
+	t.Parallel()
 	cmd := program(t, nil, "serve", "--listen", "0")
 	out, err := cmd.StdoutPipe()
 	require.NoError(t, err)
@@ -85,6 +86,7 @@ func TestServeOnPort(t *testing.T) {
 
 // Traces can go to standard output instead of a collector.
 func TestTracesOnConsole(t *testing.T) {
+	t.Parallel()
 	cmd := program(t, []string{"OTEL_TRACES_EXPORTER=console"}, "serve", "--listen", "0")
 	out, err := cmd.StdoutPipe()
 	require.NoError(t, err)

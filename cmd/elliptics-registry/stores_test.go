@@ -268,6 +268,7 @@ func testEarlierStore(t *testing.T, dir string, want storeContents) {
 // An old store keeps its images when it is opened years later, after all grace
 // periods have expired.
 func TestStoreOfEarlierVersionAfterYears(t *testing.T) {
+	t.Parallel()
 	dir, want := storeOf(t, "ee2d9e7")
 	file := filepath.Join(dir, "registry.yml")
 	text, err := os.ReadFile(file)

@@ -234,6 +234,7 @@ func TestUndeleteRefuses(t *testing.T) {
 // A repeated purge succeeds, and does not claim that the secret content still
 // exists.
 func TestPurgeAgain(t *testing.T) {
+	t.Parallel()
 	var secret v1.Descriptor
 	dir := serving(t, func(p *pusher) { secret = p.blob("shop/app", "a password") })
 	for _, want := range []string{"with its content", "already deleted"} {
