@@ -12,8 +12,6 @@ import (
 	"testing"
 
 	"github.com/stretchr/testify/require"
-
-	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 )
 
 // modelRules are the access rules under test. mayInModel reimplements them in
@@ -70,10 +68,9 @@ func TestAccessModel(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
-	c := ellipticstest.Start(t, 1)
 	more := fmt.Sprintf(modelRules, passwords(t, append(modelUsers[1:], "root")...))
 	m := &accessModel{
-		t: t, url: run(t, configFile{elliptics: onCluster(c), more: more}.load(t)).url, r: rand.New(rand.NewPCG(21, 10000)),
+		t: t, url: run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t)).url, r: rand.New(rand.NewPCG(21, 10000)),
 		names:    []string{"public/app", "shop/app", "shop/app/below", "home/alice/app", "home/bob/app", "home/shop", "local", "other", "publicity", "v2/public"},
 		manifest: make(map[string]string), layers: make(map[string]map[string]bool),
 	}

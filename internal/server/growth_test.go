@@ -25,9 +25,18 @@ import (
 
 // image is what a client has pushed.
 type image struct {
-	tag                  string
-	config, layer, bytes []byte
+	tag           string
+	config, layer imageBlob
+	bytes         []byte
 }
+
+// imageBlob is the content of a config or a layer, with its digest.
+type imageBlob struct {
+	content []byte
+	digest  string
+}
+
+func newBlob(content []byte) imageBlob { return imageBlob{content, digestOf(content)} }
 
 // load is a set of clients that push and pull until they are stopped.
 type load struct {
@@ -67,10 +76,10 @@ func (l *load) do(retry bool, want int, method, url string, body []byte, header 
 	}
 }
 
-func (l *load) pushBlob(content []byte) bool {
+func (l *load) pushBlob(b imageBlob) bool {
 	resp, _, ok := l.do(true, http.StatusAccepted, "POST", l.url+"/v2/hello/blobs/uploads/", nil)
 	if ok {
-		_, _, ok = l.do(true, http.StatusCreated, "PUT", resp.Header.Get("Location")+"&digest="+digestOf(content), content)
+		_, _, ok = l.do(true, http.StatusCreated, "PUT", resp.Header.Get("Location")+"&digest="+b.digest, b.content)
 	}
 	return ok
 }
@@ -78,10 +87,10 @@ func (l *load) pushBlob(content []byte) bool {
 const manifestType = "application/vnd.oci.image.manifest.v1+json"
 
 func (l *load) push(tag string) {
-	i := image{tag: tag, config: []byte(`{"tag": "` + tag + `"}`), layer: random(70_000 + rand.IntN(200_000))}
+	i := image{tag: tag, config: newBlob([]byte(`{"tag": "` + tag + `"}`)), layer: newBlob(random(70_000 + rand.IntN(200_000)))}
 	i.bytes = fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":%q,"config":{"mediaType":"application/vnd.oci.image.config.v1+json","digest":%q,"size":%d},`+
 		`"layers":[{"mediaType":"application/vnd.oci.image.layer.v1.tar","digest":%q,"size":%d}]}`,
-		manifestType, digestOf(i.config), len(i.config), digestOf(i.layer), len(i.layer))
+		manifestType, i.config.digest, len(i.config.content), i.layer.digest, len(i.layer.content))
 	if !l.pushBlob(i.config) || !l.pushBlob(i.layer) {
 		return
 	}
@@ -94,7 +103,7 @@ func (l *load) push(tag string) {
 
 func (l *load) pull(i image) {
 	for url, want := range map[string][]byte{
-		"/v2/hello/manifests/" + i.tag: i.bytes, "/v2/hello/blobs/" + digestOf(i.config): i.config, "/v2/hello/blobs/" + digestOf(i.layer): i.layer,
+		"/v2/hello/manifests/" + i.tag: i.bytes, "/v2/hello/blobs/" + i.config.digest: i.config.content, "/v2/hello/blobs/" + i.layer.digest: i.layer.content,
 	} {
 		if _, b, ok := l.do(false, http.StatusOK, "GET", l.url+url, nil, "Accept", manifestType); ok && !bytes.Equal(b, want) {
 			l.note("GET %s: %d bytes, not those that were pushed", url, len(b))
@@ -218,7 +227,7 @@ func grow(t *testing.T, c nodes, groups []uint32, known []string) {
 	for i := first; i < c.Len(); i++ {
 		c.Stop(i)
 	}
-	lines := fmt.Sprintf("nodes: [%s]\ngroups: [%s]\nwaittimeout: 2s\nchecktimeout: 100ms\n",
+	lines := fmt.Sprintf("nodes: [%s]\ngroups: [%s]\nwaittimeout: 30s\nchecktimeout: 100ms\n",
 		strings.Join(known, ", "), strings.ReplaceAll(strings.Trim(fmt.Sprint(groups), "[]"), " ", ", "))
 	l := &load{T: t, url: run(t, configFile{elliptics: lines}.load(t)).url}
 	p, err := config.ParseParameters(map[string]any{"nodes": known, "groups": strings.Trim(fmt.Sprint(groups), "[]"), "checktimeout": "100ms"})
@@ -276,7 +285,7 @@ func grow(t *testing.T, c nodes, groups []uint32, known []string) {
 	}
 	copies := uint64(0)
 	for _, i := range l.pushed {
-		copies += uint64(len(groups) * len(i.layer))
+		copies += uint64(len(groups) * len(i.layer.content))
 	}
 	require.Less(t, all, copies*5/4, "moved records are still on the old nodes")
 	t.Logf("the old nodes have %d of %d bytes", old, all)

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"path"
 	"sync"
 	"testing"
 	"time"
@@ -50,7 +51,8 @@ func silence(nc net.Conn) error {
 
 func sendTo(nc net.Conn, h wire.Header, size int, payload ...[]byte) error {
 	h.Size = uint64(size)
-	_, err := nc.Write(append(h.Append(nil), bytes.Join(payload, nil)...))
+	buffers := append(net.Buffers{h.Append(nil)}, payload...)
+	_, err := buffers.WriteTo(nc)
 	return err
 }
 
@@ -81,8 +83,7 @@ func newSiege(t testing.TB) *siege {
 		require.NoError(t, err)
 	}
 	blob := make([]byte, 32<<20)
-	pushBlob(t, r.url, blob)
-	s.blob = digest.FromBytes(blob)
+	s.blob = digest.Digest(path.Base(pushBlob(t, r.url, blob)))
 	return s
 }
 
@@ -109,11 +110,12 @@ func (s *siege) hostiles() []hostile {
 			return silence(nc)
 		}
 	}
+	zeros := make([]byte, 3<<20)
 	announce := func(size, sent int) func(net.Conn) error {
 		return func(nc net.Conn) error {
 			attr := wire.IOAttr{ID: s.target["large"], Size: uint64(size - wire.IOAttrSize)}
 			h := wire.Header{ID: attr.ID, Group: 1, Command: wire.CmdWrite, Flags: wire.FlagNeedAck}
-			if err := sendTo(nc, h, size, attr.Append(nil)[:min(sent, wire.IOAttrSize)], make([]byte, max(0, sent-wire.IOAttrSize))); err != nil {
+			if err := sendTo(nc, h, size, attr.Append(nil)[:min(sent, wire.IOAttrSize)], zeros[:max(0, sent-wire.IOAttrSize)]); err != nil {
 				return err
 			}
 			return silence(nc)
@@ -139,7 +141,7 @@ func (s *siege) hostiles() []hostile {
 		{"uploads that stop", true, func(nc net.Conn) error {
 			_, err := fmt.Fprintf(nc, "POST /v2/hello/blobs/uploads/?digest=%s HTTP/1.1\r\nHost: localhost\r\nContent-Length: 67108864\r\n\r\n", digest.FromString("x"))
 			if err == nil {
-				_, err = nc.Write(make([]byte, 3<<20))
+				_, err = nc.Write(zeros)
 			}
 			if err != nil {
 				return err
@@ -185,8 +187,9 @@ func (s *siege) under(h hostile, count int) (stop func()) {
 func (s *siege) round(n int) error {
 	config, layer := []byte(fmt.Sprint("{\"n\":", n, "}")), make([]byte, 1<<20)
 	_, _ = rand.Read(layer)
-	for _, blob := range [][]byte{config, layer} {
-		resp, b, err := try("POST", s.url+"/v2/images/blobs/uploads/?digest="+digestOf(blob), blob)
+	configDigest, layerDigest := digestOf(config), digestOf(layer)
+	for d, blob := range map[string][]byte{configDigest: config, layerDigest: layer} {
+		resp, b, err := try("POST", s.url+"/v2/images/blobs/uploads/?digest="+d, blob)
 		if err != nil {
 			return err
 		}
@@ -196,7 +199,7 @@ func (s *siege) round(n int) error {
 	}
 	manifest := fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.manifest.v1+json",`+
 		`"config":{"mediaType":"application/vnd.oci.image.config.v1+json","digest":"%s","size":%d},`+
-		`"layers":[{"mediaType":"application/vnd.oci.image.layer.v1.tar","digest":"%s","size":%d}]}`, digestOf(config), len(config), digestOf(layer), len(layer))
+		`"layers":[{"mediaType":"application/vnd.oci.image.layer.v1.tar","digest":"%s","size":%d}]}`, configDigest, len(config), layerDigest, len(layer))
 	resp, b, err := try("PUT", s.url+"/v2/images/manifests/latest", manifest, "Content-Type", "application/vnd.oci.image.manifest.v1+json")
 	if err == nil && resp.StatusCode != http.StatusCreated {
 		err = fmt.Errorf("push of a manifest: %s: %s", resp.Status, b)
@@ -204,10 +207,10 @@ func (s *siege) round(n int) error {
 	if err != nil {
 		return err
 	}
-	for path, want := range map[string][]byte{"manifests/latest": manifest, "blobs/" + digestOf(layer): layer, "blobs/" + digestOf(config): config} {
-		_, b, err := try("GET", s.url+"/v2/images/"+path, nil)
+	for name, want := range map[string][]byte{"manifests/latest": manifest, "blobs/" + layerDigest: layer, "blobs/" + configDigest: config} {
+		_, b, err := try("GET", s.url+"/v2/images/"+name, nil)
 		if err == nil && !bytes.Equal(want, b) {
-			err = fmt.Errorf("%s came back as other bytes", path)
+			err = fmt.Errorf("%s came back as other bytes", name)
 		}
 		if err != nil {
 			return err

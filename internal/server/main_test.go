@@ -9,8 +9,10 @@ import (
 	"io"
 	"log/slog"
 	"net/http"
+	"net/http/httptrace"
 	"os"
 	"path/filepath"
+	"runtime/debug"
 	"strings"
 	"testing"
 	"time"
@@ -21,15 +23,19 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
 func TestMain(m *testing.M) {
+	fsync.SkipInTests()
+	debug.SetGCPercent(400)
+	debug.SetMemoryLimit(512 << 20)
 	logrus.SetOutput(io.Discard)
 	// Most tests spend most of their time waiting, so run several in parallel. A -parallel flag on the command line
 	// overrides this.
-	_ = flag.Set("test.parallel", "4")
+	_ = flag.Set("test.parallel", "6")
 	goleak.VerifyTestMain(m)
 }
 
@@ -81,7 +87,7 @@ func onCluster(c *ellipticstest.Cluster, groups ...uint32) string {
 	if len(groups) == 0 {
 		groups = []uint32{1}
 	}
-	return fmt.Sprintf("nodes: [%s]\ngroups: %s\nwaittimeout: 2s\nchecktimeout: 500ms\n",
+	return fmt.Sprintf("nodes: [%s]\ngroups: %s\nwaittimeout: 30s\nchecktimeout: 500ms\n",
 		strings.Join(c.Remotes(), ", "), strings.ReplaceAll(fmt.Sprint(groups), " ", ", "))
 }
 
@@ -150,8 +156,9 @@ func try(method, url string, body []byte, header ...string) (*http.Response, []b
 		return nil, nil, err
 	}
 	defer resp.Body.Close()
-	b, err := io.ReadAll(resp.Body)
-	return resp, b, err
+	b := bytes.NewBuffer(make([]byte, 0, max(resp.ContentLength, 0)+bytes.MinRead)) // allocated once, also for large blobs
+	_, err = b.ReadFrom(resp.Body)
+	return resp, b.Bytes(), err
 }
 
 // pushBlob stores a blob in the repository hello and returns its address.
@@ -163,6 +170,31 @@ func pushBlob(t testing.TB, registry string, content []byte) (blob string) {
 	resp, b = request(t, "PUT", resp.Header.Get("Location")+"&digest="+dgst, content)
 	require.Equal(t, http.StatusCreated, resp.StatusCode, "%s", b)
 	return registry + "/v2/hello/blobs/" + dgst
+}
+
+// startPatch starts a PATCH request for an upload, and waits until the registry reads its body, which the caller
+// writes to feed. The channel receives the response, or nil if the request fails.
+func startPatch(t *testing.T, location string) (feed io.WriteCloser, response <-chan *http.Response) {
+	t.Helper()
+	body, feed := io.Pipe()
+	reading, done := make(chan struct{}), make(chan *http.Response, 1)
+	ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{Got100Continue: func() { close(reading) }})
+	r, err := http.NewRequestWithContext(ctx, "PATCH", location, body)
+	require.NoError(t, err)
+	r.Header.Set("Expect", "100-continue")
+	go func() {
+		resp, err := http.DefaultClient.Do(r)
+		if err == nil {
+			resp.Body.Close()
+		}
+		done <- resp
+	}()
+	select {
+	case <-reading:
+	case resp := <-done:
+		require.Fail(t, "the registry did not read the body", "response: %v", resp)
+	}
+	return feed, done
 }
 
 func digestOf(content []byte) string { return digest.FromBytes(content).String() }

@@ -235,23 +235,9 @@ func TestRequestsEndDuringAStop(t *testing.T) {
 	debug := porttest.Address(t)
 	r := run(t, configFile{http: "draintimeout: 1m\ndebug: {addr: " + debug + "}", elliptics: onCluster(c)}.load(t))
 	resp, _ := request(t, "POST", r.url+"/v2/app/blobs/uploads/", nil)
-	before := settled(t, func() int { return c.Requests(0, wire.CmdRead) })
-	body, feed := io.Pipe()
-	q, err := http.NewRequest("PATCH", resp.Header.Get("Location"), body)
+	feed, response := startPatch(t, resp.Header.Get("Location"))
+	_, err := feed.Write([]byte("he"))
 	require.NoError(t, err)
-	done := make(chan int, 1)
-	go func() {
-		resp, err := http.DefaultClient.Do(q)
-		if err != nil {
-			done <- 0
-			return
-		}
-		resp.Body.Close()
-		done <- resp.StatusCode
-	}()
-	_, err = feed.Write([]byte("he"))
-	require.NoError(t, err)
-	requireSoon(t, func() bool { return c.Requests(0, wire.CmdRead) > before }, "the upload is not opened")
 	r.stop()
 	requireSoon(t, func() bool {
 		resp, b, err := try("GET", "http://"+debug+"/readyz", nil)
@@ -262,5 +248,7 @@ func TestRequestsEndDuringAStop(t *testing.T) {
 	_, err = feed.Write([]byte("llo"))
 	require.NoError(t, err)
 	require.NoError(t, feed.Close())
-	require.Equal(t, http.StatusAccepted, <-done)
+	resp = <-response
+	require.NotNil(t, resp)
+	require.Equal(t, http.StatusAccepted, resp.StatusCode)
 }

@@ -2,7 +2,6 @@ package server_test
 
 import (
 	"context"
-	"io"
 	"net/http"
 	"strings"
 	"testing"
@@ -10,7 +9,6 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
-	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
@@ -55,20 +53,9 @@ func TestShowPushes(t *testing.T) {
 
 	// Stop the registry during an upload.
 	resp, _ = request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
-	before := c.Requests(0, wire.CmdRead)
-	body, feed := io.Pipe()
-	req, err := http.NewRequest("PATCH", resp.Header.Get("Location"), body)
-	require.NoError(t, err)
-	answered := make(chan struct{})
-	go func() {
-		defer close(answered)
-		if resp, err := http.DefaultClient.Do(req); err == nil {
-			resp.Body.Close()
-		}
-	}()
+	feed, answered := startPatch(t, resp.Header.Get("Location"))
 	_, err = feed.Write(make([]byte, 100_000))
 	require.NoError(t, err)
-	requireSoon(t, func() bool { return c.Requests(0, wire.CmdRead) > before }, "the request has not begun")
 	r.stop()
 	requireSoon(t, func() bool {
 		return strings.Contains(shown.String(), "waiting for 1 requests (1 uploads, 0 downloads)")

@@ -3,7 +3,6 @@ package server_test
 import (
 	"bytes"
 	"encoding/json"
-	"io"
 	"net/http"
 	"testing"
 
@@ -160,20 +159,9 @@ func TestTwoWritersOfAnUpload(t *testing.T) {
 	r := run(t, configFile{elliptics: onCluster(c)}.load(t))
 	resp, _ := request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
 	location := resp.Header.Get("Location")
-	before := settled(t, func() int { return c.Requests(0, wire.CmdRead) })
-	body, feed := io.Pipe()
-	slow := make(chan *http.Response, 1)
-	go func() {
-		q, _ := http.NewRequest("PATCH", location, body)
-		resp, err := http.DefaultClient.Do(q)
-		if err == nil {
-			resp.Body.Close()
-		}
-		slow <- resp
-	}()
+	feed, slow := startPatch(t, location)
 	_, err := feed.Write(random(1000))
 	require.NoError(t, err)
-	requireSoon(t, func() bool { return c.Requests(0, wire.CmdRead) > before }, "the upload is not opened")
 	resp, _ = request(t, "PATCH", location, []byte("another"))
 	require.Equal(t, http.StatusAccepted, resp.StatusCode)
 	require.NoError(t, feed.Close())

@@ -124,9 +124,10 @@ func (g *registry) send(r *http.Request) answer {
 	resp, err := g.client.Do(r)
 	require.NoError(g.t, err)
 	defer resp.Body.Close()
-	b, err := io.ReadAll(resp.Body)
+	b := bytes.NewBuffer(make([]byte, 0, max(resp.ContentLength, 0)+bytes.MinRead)) // allocated once, also for large blobs
+	_, err = b.ReadFrom(resp.Body)
 	require.NoError(g.t, err)
-	return answer{resp, b}
+	return answer{resp, b.Bytes()}
 }
 
 // do sends a request. Headers are pairs of names and values.

@@ -67,6 +67,7 @@ func TestOpenRangesThatAreClosed(t *testing.T) {
 			g.store.read = 0
 			g.store.mu.Unlock()
 			g.store.group.bytes.Store(0)
+			b := make([]byte, test.chunk)
 			for n := 0; n < size; n += test.chunk {
 				r, err := http.NewRequest("GET", s.URL+path, nil)
 				require.NoError(t, err)
@@ -75,9 +76,9 @@ func TestOpenRangesThatAreClosed(t *testing.T) {
 				require.NoError(t, err)
 				require.Equal(t, http.StatusPartialContent, resp.StatusCode)
 				require.EqualValues(t, size-n, resp.ContentLength)
-				b, err := io.ReadAll(io.LimitReader(resp.Body, int64(test.chunk)))
+				_, err = io.ReadFull(resp.Body, b)
 				require.NoError(t, err)
-				require.Equal(t, content[n:n+test.chunk], string(b))
+				require.True(t, content[n:n+test.chunk] == string(b), "wrong content at %d", n)
 				resp.Body.Close()
 			}
 			require.Less(t, float64(g.store.group.bytes.Load()), 1.1*size, "read from storage")
@@ -96,6 +97,6 @@ func TestOpenRangesThatAreReadToTheirEnd(t *testing.T) {
 	for _, from := range []int{0, 1, 12345678, len(content) - openStep, len(content) - openStep - 1, len(content) - 1} {
 		a := g.do("GET", path, nil, "Range", fmt.Sprintf("bytes=%d-", from))
 		require.Equal(t, http.StatusPartialContent, a.StatusCode)
-		require.Equal(t, content[from:], string(a.body))
+		require.True(t, content[from:] == string(a.body), "wrong content from %d", from)
 	}
 }

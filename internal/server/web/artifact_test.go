@@ -1,6 +1,7 @@
 package web
 
 import (
+	"context"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -11,6 +12,8 @@ import (
 	"github.com/opencontainers/image-spec/specs-go"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
 // An image's platform comes from its configuration. In an index, each entry states the platform of its image, but
@@ -74,7 +77,7 @@ func TestAttachedInIndex(t *testing.T) {
 
 // An artifact's files can be downloaded, and are never executed by the browser.
 func TestDownload(t *testing.T) {
-	s := newSite(t)
+	s := newSite(t, func(o *Options) { o.Images = largeBlob{o.Images, digest.FromString("large")} })
 	image := s.image("app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("one")}, "1")
 	const content = `<script>alert(1)</script>`
 	sbom := s.refer("app", image, "application/spdx+json", content)
@@ -91,7 +94,7 @@ func TestDownload(t *testing.T) {
 	_, body = s.get("/ui/image/app:1")
 	require.NotContains(t, body, "/ui/file/app@"+string(digest.FromString("one")), "layers are for clients")
 
-	large := s.blob("app", make([]byte, maxFile+1), "application/octet-stream")
+	large := s.blob("app", []byte("large"), "application/octet-stream")
 	status, _ := s.get("/ui/file/app@" + string(large.Digest))
 	require.Equal(t, http.StatusForbidden, status)
 	for _, path := range []string{"app", "app@x", "app@sha256:" + strings.Repeat("0", 64), "none@" + string(large.Digest)} {
@@ -151,4 +154,18 @@ func TestBuilt(t *testing.T) {
 	}
 	created := time.Date(2026, 12, 22, 7, 30, 0, 0, time.UTC)
 	require.Equal(t, []Field{{Name: "Built", Value: "22 December 2026, 07:30 UTC"}}, fields(&v1.Image{Created: &created}))
+}
+
+// largeBlob is a storage that reports one of its blobs as too large for a download.
+type largeBlob struct {
+	Images
+	digest digest.Digest
+}
+
+func (l largeBlob) Blob(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
+	blob, err := l.Images.Blob(ctx, repository, d)
+	if err == nil && d == l.digest {
+		blob.Size = maxFile + 1
+	}
+	return blob, err
 }

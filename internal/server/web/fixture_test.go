@@ -20,6 +20,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
@@ -59,12 +60,18 @@ func everything(name string) Viewer {
 	return Viewer{Name: name, May: func(string, string) bool { return true }, Admin: true}
 }
 
+// siteAge is the age of a site's storage. No test pushes at an earlier time.
+const siteAge = 91 * 24 * time.Hour
+
 func newSite(t testing.TB, change ...func(*Options)) *site {
 	s := &site{t: t, people: &people{everything("alice")}, log: new(bytes.Buffer)}
 	now := func() time.Time { return time.Now().Add(-time.Duration(s.ago.Load())) }
 	records, err := store.New(kvtest.NewMem(1), store.Options{ChunkSize: 4 << 20, Now: now})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, records.Close()) })
+	s.ago.Store(int64(siteAge))
+	imagestest.CollectedUntil(t, records, now())
+	s.ago.Store(0)
 	s.images, err = images.New(records, images.Options{Now: now})
 	require.NoError(t, err)
 	opt := Options{Images: s.images, Collector: gc.New(s.images, gc.Options{}), Sessions: s.people, Host: "registry.example.com", Version: "1.2.3", Logger: slog.New(slog.NewTextHandler(s.log, nil))}
@@ -189,12 +196,10 @@ var (
 // fill pushes a typical team's images: signed two-platform services with SBOMs,
 // shared base images, charts, and a few deletions.
 func (s *site) fill(repositories int) {
-	random := rand.New(rand.NewPCG(1, 2))
+	random, noise := rand.New(rand.NewPCG(1, 2)), rand.NewChaCha8([32]byte{})
 	bytesOf := func(n int) []byte {
 		b := make([]byte, n)
-		for i := range b {
-			b[i] = byte(random.Uint32())
-		}
+		_, _ = noise.Read(b) // never fails
 		return b
 	}
 	base := bytesOf(280_000)
