@@ -23,6 +23,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -284,12 +285,7 @@ func clientLog(t *testing.T, c *ellipticstest.Cluster, key string, level any) st
 }
 
 // freePort returns a local address on which no node listens.
-func freePort(t *testing.T) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	defer l.Close()
-	return l.Addr().String() + ":2"
-}
+func freePort(t *testing.T) string { return porttest.Address(t) + ":2" }
 
 // levelsFilter checks that each log level adds one kind of message.
 func levelsFilter(t *testing.T, key string) {

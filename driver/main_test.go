@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"runtime/debug"
 	"testing"
 	"time"
 
@@ -16,9 +17,13 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/driver"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 )
 
 func TestMain(m *testing.M) {
+	fsync.SkipInTests()
+	debug.SetGCPercent(400)
+	debug.SetMemoryLimit(512 << 20)
 	// Most tests spend most of their time waiting, so run several in parallel. A -parallel flag on the command line
 	// overrides this.
 	_ = flag.Set("test.parallel", "8")
