@@ -41,6 +41,8 @@ func (c *tool) try(stdin string, args ...string) (string, error) {
 	cmd.SetIn(strings.NewReader(stdin))
 	cmd.SetOut(&out)
 	cmd.SetErr(&out)
+	logging.Lock()
+	defer logging.Unlock()
 	err := cmd.ExecuteContext(c.t.Context())
 	return out.String(), err
 }
