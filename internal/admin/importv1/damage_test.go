@@ -3,6 +3,7 @@ package importv1
 import (
 	"bytes"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -190,6 +191,7 @@ func TestStopsAfterStorageErrors(t *testing.T) {
 		names = append(names, name+":1")
 	}
 	im := f.importer(Options{Jobs: 1})
+	im.pause = time.Microsecond // each tag uses up all of its attempts
 	p, err := im.Plan(f.ctx, f.selections(names...))
 	require.NoError(t, err)
 	full := f.nodes.Fail(0, wire.CmdWrite, -1, node.Fault{Status: wire.ErrNoSpace})
