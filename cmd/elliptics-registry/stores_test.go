@@ -76,9 +76,17 @@ func storeOf(t *testing.T, commit string) (dir string, contents storeContents) {
 		require.NoError(t, err)
 		if filepath.Base(name) == "registry.yml" { // absolute paths, for commands that run in another directory
 			content = regexp.MustCompile(`(embedded|path|secret): `).ReplaceAll(content, []byte("${0}"+filepath.Dir(name)+"/"))
+			content = bytes.Replace(content, []byte("embedded: "), []byte("reviewwindow: "+distantWindow()+", embedded: "), 1)
 		}
 		require.NoError(t, os.WriteFile(name, content, 0o600))
 	}
+}
+
+// distantWindow returns a window for garbage collection that begins in about twelve hours. It keeps a registry from
+// collecting the deleted images of an archived store while a slow test still needs them.
+func distantWindow() string {
+	from := time.Now().Add(12 * time.Hour)
+	return from.Format("15:04-") + from.Add(2*time.Hour).Format("15:04")
 }
 
 // storeTimeout limits the run time of a registry on an unpacked store.
