@@ -52,8 +52,7 @@ const ReviewShards = 8
 // ReviewList returns the key of one shard of the reviews that are due in the given hour. Hours are
 // counted from the Unix epoch.
 func ReviewList(hour int64, shard int) string {
-	key := strconv.AppendInt(append(make([]byte, 0, 32), "review:"...), hour, 10)
-	return string(strconv.AppendInt(append(key, ':'), int64(shard), 10))
+	return "review:" + strconv.FormatInt(hour, 10) + ":" + strconv.Itoa(shard)
 }
 
 func (c *Review) Encode() string {

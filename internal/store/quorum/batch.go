@@ -203,20 +203,14 @@ func (gs *Groups) WriteAll(ctx context.Context, writes ...BatchWrite) []error {
 	return errs
 }
 
-// existParts holds batches for reuse, because a search through the hours of a year calls Exist hundreds of times.
-var existParts = sync.Pool{New: func() any { return new([]kv.Part) }}
-
 // Exist reports for each key whether any group has a value for the key. It sends one batch to each group. The
 // parameter "want" is the minimum number of groups that must answer.
 func (gs *Groups) Exist(ctx context.Context, want int, keys ...string) ([]bool, error) {
 	answers, err := AskN(ctx, gs, want, func(ctx context.Context, group uint32) ([]bool, error) {
-		buffer := existParts.Get().(*[]kv.Part)
-		defer existParts.Put(buffer)
-		parts := (*buffer)[:0]
-		for _, key := range keys {
-			parts = append(parts, kv.Part{Key: key, Size: 1})
+		parts := make([]kv.Part, len(keys))
+		for i, key := range keys {
+			parts[i] = kv.Part{Key: key, Size: 1}
 		}
-		*buffer = parts
 		gs.Send(ctx, group, parts)
 		there := make([]bool, len(keys))
 		for i := range parts {

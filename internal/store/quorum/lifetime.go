@@ -2,7 +2,6 @@ package quorum
 
 import (
 	"context"
-	"runtime"
 	"sync"
 	"time"
 )
@@ -49,14 +48,4 @@ func (l *Tasks) Start(d time.Duration, f func(ctx context.Context)) {
 func (l *Tasks) Close() {
 	l.cancel()
 	l.wg.Wait()
-}
-
-// growStack grows the stack of a new goroutine to the 8 KiB that a request to a group needs. The runtime would
-// otherwise double the stack twice in the middle of the request, and the cost of each move is proportional to the
-// number of frames.
-//
-//go:noinline
-func growStack() {
-	var frame [5 << 10]byte
-	runtime.KeepAlive(&frame)
 }
