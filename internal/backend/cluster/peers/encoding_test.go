@@ -55,7 +55,6 @@ func TestSnapshotPart(t *testing.T) {
 
 // A list can grow beyond the size of any message. A snapshot must still be able to carry it.
 func TestRecordLargerThanAMessage(t *testing.T) {
-	t.Parallel()
 	secret := NewSecret()
 	to := newPeer(t, 2, secret)
 	n := NewNetwork(newClient(t, secretsOf(t, secret), 1))
