@@ -25,10 +25,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
 func TestMain(m *testing.M) {
+	imagestest.StartEpochNow()
 	fsync.SkipInTests()
 	debug.SetGCPercent(400)
 	debug.SetMemoryLimit(512 << 20)

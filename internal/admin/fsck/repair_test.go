@@ -33,6 +33,7 @@ import (
 // The tests create much garbage and keep little, so the garbage collector can
 // run less often.
 func TestMain(m *testing.M) {
+	imagestest.StartEpochNow()
 	fsync.SkipInTests()
 	debug.SetGCPercent(400)
 	goleak.VerifyTestMain(m)

@@ -24,6 +24,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
 // Contents returns a function that iterates over all records, like a scan of
@@ -200,6 +201,11 @@ func CollectedUntil(t testing.TB, records *store.Records, now time.Time) {
 		}))
 	}
 }
+
+// StartEpochNow moves timescale.Epoch to the present. Call it from TestMain if no store in the package's tests is
+// older than the test. On a store without cursors, a search for garbage then covers 40 days, and does not get slower
+// every year.
+func StartEpochNow() { timescale.Epoch = time.Now() }
 
 // Advance moves the clock.
 func (a *Registry) Advance(d time.Duration) {
