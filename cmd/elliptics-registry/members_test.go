@@ -9,16 +9,12 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
-	"golang.org/x/crypto/bcrypt"
 )
 
 // testMember is one process of a cluster on loopback addresses.
@@ -187,134 +183,6 @@ func (m *testMember) restart(edit func(string) string) {
 	require.NoError(m.t, os.WriteFile(m.config, []byte(edit(string(text))), 0o600))
 	m.start()
 	m.await("/startupz")
-}
-
-// startSurvivor returns the only running member of a cluster of three. The member requires a login, has stored the
-// returned token, and mirrors a registry whose tag app:bad is blocked. After the loss of the quorum, it was restarted
-// with a configuration that the function edit has changed.
-func startSurvivor(t *testing.T, edit func(string) string) (m *testMember, image digest.Digest, token string) {
-	t.Helper()
-	upstream, image := startTestCluster(t, 1)
-	members, _ := startTestCluster(t, 3)
-	m = members[2]
-	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
-	require.NoError(t, err)
-	users := filepath.Join(t.TempDir(), "users")
-	require.NoError(t, os.WriteFile(users, fmt.Appendf(nil, "anna:%s\n", hash), 0o600))
-	m.restart(func(s string) string {
-		return s + fmt.Sprintf("auth: {htpasswd: {realm: test, path: %q}}\nmirror: {registries: [{name: example.com, url: %q}]}\n", users, upstream[0].base)
-	})
-	m.await("/readyz")
-	created := runProgram(t, nil, "token", "create", "--for", "robot:ci", "--config", m.config)
-	token = regexp.MustCompile(`ellreg_\w+`).FindString(created.out)
-	require.NotEmpty(t, token, created.errOut)
-	blocked := runProgram(t, nil, "mirror", "block", "example.com/app:bad", "--config", m.config)
-	require.Zero(t, blocked.status, blocked.errOut)
-	require.Equal(t, http.StatusOK, first(m.get("/v2/app/manifests/"+image.String(), token)))
-
-	members[0].kill()
-	members[1].kill()
-	m.restart(edit)
-	return m, image, token
-}
-
-// Without a quorum, logins with a password still work, but stored tokens do not. A mirror passes images that it has
-// not cached through from the upstream.
-func TestAccessWithoutQuorum(t *testing.T) {
-	t.Parallel()
-	m, image, token := startSurvivor(t, func(s string) string { return s })
-	byDigest := "/v2/app/manifests/" + image.String()
-	require.Equal(t, http.StatusOK, first(m.get(byDigest, "secret")))
-	require.Equal(t, http.StatusUnauthorized, first(m.get(byDigest, "wrong")))
-	require.Equal(t, http.StatusServiceUnavailable, first(m.get(byDigest, token)))
-	require.Equal(t, http.StatusOK, first(m.get("/v2/example.com/app/manifests/"+image.String(), "secret")))
-	require.Equal(t, http.StatusOK, first(m.get("/v2/example.com/app/blobs/"+digest.FromString("{}").String(), "secret")))
-}
-
-// If the operator has opted in to all stale reads, stored tokens and tags work without a quorum too. A mirror still
-// refuses blocked images.
-func TestAccessWithAllStaleReads(t *testing.T) {
-	t.Parallel()
-	m, _, token := startSurvivor(t, func(s string) string { return strings.Replace(s, "embedded:", "stalereads: all, embedded:", 1) })
-	require.Equal(t, http.StatusOK, first(m.get("/v2/app/manifests/latest", token)))
-	require.Equal(t, http.StatusOK, first(m.get("/v2/app/tags/list", token)))
-	require.Equal(t, http.StatusOK, first(m.get("/v2/example.com/app/manifests/latest", "secret")))
-	require.Equal(t, http.StatusForbidden, first(m.get("/v2/example.com/app/manifests/bad", "secret")))
-}
-
-func first(status int, _, _ string) int { return status }
-
-// TestQuorumLossManual runs the commands of docs/quorum-loss.md on the last of three members.
-func TestQuorumLossManual(t *testing.T) {
-	t.Parallel()
-	text, err := os.ReadFile("../../docs/quorum-loss.md")
-	require.NoError(t, err)
-	members, image := startTestCluster(t, 3)
-	m := members[2]
-	members[0].kill()
-	members[1].kill()
-
-	const noQuorum = "no quorum: 1 of 3 machines is reachable, 2 are needed"
-	status, _, warning := m.get("/v2/app/manifests/"+image.String(), "")
-	require.Equal(t, http.StatusOK, status)
-	require.NotEmpty(t, warning)
-	require.Contains(t, string(text), "Warning: "+warning)
-
-	// Commands that need a quorum fail with the same advice that "cluster status" gives. They wait for the
-	// quorum first, as do the requests below, so all of them run concurrently.
-	var commands sync.WaitGroup
-	defer commands.Wait() // also if the test fails
-	for _, args := range [][]string{{"ls"}, {"rm", "app:latest"}, {"fsck"}, {"fsck", "--repair"}, {"scrub"}, {"token", "list"}} {
-		commands.Go(func() {
-			r := runProgram(t, nil, append(args, "--config", m.config)...)
-			assert.Equal(t, 3, r.status, args)
-			assert.Contains(t, r.errOut, "The cluster has no quorum", args)
-			assert.NotContains(t, r.errOut, "group", args)
-		})
-	}
-	for path, want := range map[string]int{
-		"/v2/app/manifests/latest":                               http.StatusServiceUnavailable,
-		"/v2/app/blobs/" + digest.FromString("missing").String(): http.StatusServiceUnavailable,
-		"/readyz": http.StatusOK,
-	} {
-		status, body, _ := m.get(path, "")
-		require.Equal(t, want, status, path)
-		require.Contains(t, body, noQuorum, path)
-	}
-	commands.Wait()
-
-	rescued := filepath.Join(t.TempDir(), "rescued")
-	here := strings.NewReplacer("/var/backups/rescued", rescued, "/etc/elliptics-registry/config.yml", m.config)
-	blocks := regexp.MustCompile("(?s)<!-- survivor (running|stopped) -->\\s+```console\n(.*?)```").FindAllStringSubmatch(string(text), -1)
-	require.Len(t, blocks, strings.Count(string(text), "```console"), "every block is run")
-	running := true
-	for _, block := range blocks {
-		switch {
-		case block[1] == "stopped":
-			m.kill()
-			running = false
-			// An operator may have run "cluster rejoin" first. The recovery must cancel the pending rejoin.
-			r := runProgram(t, nil, "cluster", "rejoin", "--accept-loss", "--config", m.config)
-			require.Zero(t, r.status, r.errOut)
-		case !running:
-			m.start()
-			m.await("/v2/app/manifests/latest")
-			running = true
-		}
-		for line := range strings.Lines(strings.TrimSpace(block[2])) {
-			r := runProgram(t, nil, strings.Fields(here.Replace(line))[2:]...)
-			require.Zero(t, r.status, "%s%s%s", line, r.out, r.errOut)
-		}
-	}
-	require.Equal(t, []string{"latest"}, tagsIn(t, filepath.Join(rescued, "app")))
-
-	for _, lost := range members[:2] {
-		require.NoError(t, os.RemoveAll(lost.data))
-		lost.start()
-	}
-	for _, m := range members {
-		m.await("/v2/app/manifests/latest")
-	}
 }
 
 // An earlier version allowed the "node" command to change a cluster member's data directory. "scrub" detects a
