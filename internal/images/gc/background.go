@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -146,6 +147,10 @@ const (
 // waitForNextRun waits for the given duration, or until a write is refused for lack of space. The
 // result full is true if a write was refused after the time in the parameter since.
 func (c *Collector) waitForNextRun(ctx context.Context, pause time.Duration, since time.Time) (full bool) {
+	if c.background.Refused == nil {
+		_ = sleep.For(ctx, pause) // the caller checks ctx
+		return false
+	}
 	end := time.After(pause)
 	poll := time.NewTicker(pollInterval)
 	defer poll.Stop()

@@ -38,9 +38,6 @@ type Collector struct {
 
 // New returns a Collector for a Store. It does no I/O.
 func New(s *images.Store, opt Options) *Collector {
-	if opt.Refused == nil {
-		opt.Refused = func() time.Time { return time.Time{} }
-	}
 	if opt.Expired == nil {
 		opt.Expired = func(Expired) {}
 	}
