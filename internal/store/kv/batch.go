@@ -53,6 +53,7 @@ func SendEach(ctx context.Context, store Store, group uint32, parts []Part) {
 			if n < len(parts) && standby.CompareAndSwap(false, true) {
 				others.Go(func() {
 					standby.Store(false)
+					GrowStack()
 					work()
 				})
 			}

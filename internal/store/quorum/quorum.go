@@ -80,6 +80,7 @@ func askOnce[T any](ctx context.Context, gs *Groups, want int, first []int, read
 			gs.Tasks.Begin()
 			go func() {
 				defer gs.Tasks.End()
+				kv.GrowStack()
 				v, m, err := readWithSyncState(ctx, gs, i, read)
 				ch <- Answer[T]{i, v, m, err}
 			}()
@@ -204,6 +205,7 @@ func (gs *Groups) writeParts(ctx context.Context, n int, write func(ctx context.
 		var all sync.WaitGroup
 		outcome := make([][]error, len(gs.IDs))
 		one := func(i int) {
+			kv.GrowStack()
 			errs := make([]error, n)
 			leave, err := gs.queue(undecided, i)
 			if err == nil {
