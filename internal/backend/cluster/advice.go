@@ -78,6 +78,9 @@ func (s *Status) nextStep() Step {
 	case len(s.Successors) > 0:
 		return Step{ActionRejoin, self, fmt.Sprintf("A cluster that was recovered from this one runs on %s, so clients can see two different registries. %s",
 			quoteAll(s.Successors), rejoinAdvice("On each machine of this older cluster"))}
+	case !s.Formed && slices.ContainsFunc(s.Machines, func(m State) bool { return m.Replaces != 0 }):
+		return Step{Action: ActionWait, Text: "This machine is rejoining, and waits for a quorum to accept it. " +
+			"If that does not happen, run cluster status on a machine that is not rejoining, or see elliptics-registry cluster recover --help."}
 	case !s.Formed:
 		return Step{Action: ActionStart, Text: "The cluster accepts no requests until all listed machines have joined. Start the missing ones with the same command."}
 	}
@@ -166,7 +169,7 @@ func (s *Status) recoveryStep() (step Step, needed bool) {
 	})
 	return Step{ActionRecover, best.Name, fmt.Sprintf("The quorum cannot return, because too many data directories were replaced or rolled back. "+
 		"Stop all machines, and export the images of each one that has data. Run elliptics-registry cluster recover on %s, unless cluster recover --dry-run shows newer changes on another machine. "+
-		"Then start the machines again, and import the images that are missing.",
+		"Then follow the steps that the command prints, and import the images that are missing.",
 		quote(best.Name))}, true
 }
 

@@ -75,6 +75,14 @@ func TestAdvice(t *testing.T) {
 		`with the same name and an empty data directory, or run elliptics-registry cluster remove reg3.`, statusOf(3, inSync, inSync, unreachable).Advice())
 }
 
+// A machine that is rejoining knows no membership, just like a machine of a cluster that is still forming.
+func TestAdviceWhileRejoining(t *testing.T) {
+	s := Status{Machines: []State{{ID: 2, Error: "rejoining", Replaces: 1}}, Self: 1}
+	s.evaluate(nil, nil)
+	require.Equal(t, ActionWait, s.Next.Action)
+	require.Contains(t, s.Advice(), "run cluster status on a machine that is not rejoining")
+}
+
 // A failing disk may have the only copy of some data, so the status must not advise the operator to empty the disk.
 func TestAdviceKeepsTheOnlyCopy(t *testing.T) {
 	for _, m := range []State{{Error: "the disk does not answer", Failed: true}, {Complete: true, ReadErrors: 500}} {
