@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha512"
-	"flag"
 	"fmt"
 	"io"
 	"log/slog"
@@ -40,8 +39,6 @@ func TestMain(m *testing.M) {
 	debug.SetGCPercent(400)
 	debug.SetMemoryLimit(256 << 20) // reusing memory is cheaper than faulting in new pages
 	fsync.SkipInTests()
-	// Several tests mostly wait, so let them overlap. A -parallel flag on the command line overrides this.
-	_ = flag.Set("test.parallel", "4")
 	goleak.VerifyTestMain(m)
 }
 
