@@ -77,6 +77,14 @@ func (c *Cluster) checkAdmitted(ctx context.Context) (witnessed uint64, refusal 
 			return 0, fmt.Errorf("%s is a clone of the data directory of %s, which is running: stop that registry to move it here, or run \"cluster recover\" on a separate network to use the clone by itself", c.cfg.Dir, quote(a.address))
 		}
 	}
+	// Ignore a minority of machines from unrelated clusters, such as a replacement that was started with a wrong list.
+	// It would otherwise keep the majority from restarting.
+	unrelated := func(a answer) bool {
+		return a.hello.Cluster != own.Cluster && a.hello.Predecessor != own.Cluster && (own.Predecessor == 0 || a.hello.Predecessor != own.Predecessor)
+	}
+	if related := slices.DeleteFunc(slices.Clone(answers), unrelated); len(answers)-len(related) <= (len(own.Others)+1)/2 {
+		answers = related
+	}
 	admitted := false
 	for _, a := range answers {
 		var h hello

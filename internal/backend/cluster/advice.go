@@ -78,9 +78,15 @@ func (s *Status) nextStep() Step {
 	case len(s.Successors) > 0:
 		return Step{ActionRejoin, self, fmt.Sprintf("A cluster that was recovered from this one runs on %s, so clients can see two different registries. %s",
 			quoteAll(s.Successors), rejoinAdvice("On each machine of this older cluster"))}
+	case len(s.Siblings) > 0:
+		return Step{ActionSwitchOff, displayName(s.Siblings[0]), fmt.Sprintf("A second cluster was recovered from the same old cluster and runs on %s, so clients can see two different registries. "+
+			"Export the images of one of the two clusters, restart its machines with empty data directories, and import the images.", quoteAll(s.Siblings))}
 	case !s.Formed && slices.ContainsFunc(s.Machines, func(m State) bool { return m.Replaces != 0 }):
 		return Step{Action: ActionWait, Text: "This machine is rejoining, and waits for a quorum to accept it. " +
 			"If that does not happen, run cluster status on a machine that is not rejoining, or see elliptics-registry cluster recover --help."}
+	case !s.Formed && slices.ContainsFunc(s.Machines, func(m State) bool { return m.Failed }):
+		return Step{ActionRepairDisk, self, "This machine cannot read its data. Check its disk, and start the other machines, which have copies. " +
+			"If none of them can start, see elliptics-registry cluster recover --help."}
 	case !s.Formed:
 		return Step{Action: ActionStart, Text: "The cluster accepts no requests until all listed machines have joined. Start the missing ones with the same command."}
 	}

@@ -214,6 +214,7 @@ func (c *Cluster) start(ctx context.Context) error {
 		ID: uint64(id.Member), Bootstrap: id.Bootstrap, Peers: replicated.Transport{Network: c.network}, Logger: c.log,
 		OnlyMember: func() bool { return IsOnlyMember(c.cfg.Dir) }, Members: c.memberIDs, Rejoin: c.rejoinAfterRollback,
 		Recovered: func() bool { return c.identity().Predecessor != 0 }, Excluded: c.isExcluded, Reachable: c.isReachable,
+		LastMember: c.isLastMember, Rebuildable: []string{membershipKey},
 	}
 	if id.Bootstrap {
 		cfg.Voters = []uint64{cfg.ID}

@@ -32,9 +32,8 @@ type discovered struct {
 	// one of these addresses has not been probed yet.
 	announced []string
 	unprobed  bool
-	// predecessors are the running machines of the cluster from which this cluster was recovered. successors are the
-	// running machines of a cluster that was recovered from this cluster.
-	predecessors, successors []string
+	// These lists hold the running machines of related clusters; see Status.Predecessors.
+	predecessors, successors, siblings []string
 }
 
 // addressOf returns the address at which a member is expected, or "" if it is unknown. The caller holds c.mu.
@@ -78,7 +77,7 @@ func (c *Cluster) needsDiscovery() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f := &c.found
-	if f.unprobed || len(f.predecessors)+len(f.successors) > 0 || len(c.members.Members) == 0 || c.store.Member().Leaderless() > discoveryInterval {
+	if f.unprobed || len(f.predecessors)+len(f.successors)+len(f.siblings) > 0 || len(c.members.Members) == 0 || c.store.Member().Leaderless() > discoveryInterval {
 		return true
 	}
 	if own.Predecessor != 0 && slices.ContainsFunc(c.seeds, func(seed string) bool { return c.members.named(seed) == nil }) {
@@ -115,11 +114,11 @@ func (c *Cluster) discover(ctx context.Context) {
 }
 
 // recordAnswers updates c.found with the answers to the probes. It returns one address for each other member that has
-// answered. It also returns the addresses of the machines that belong to a related cluster: the cluster from which
-// this one was recovered, or a cluster that was recovered from this one.
+// answered. It also returns the addresses of the machines that belong to a cluster that "cluster recover" has
+// separated from this one.
 func (c *Cluster) recordAnswers(answers []answer) (members, relatives []string) {
 	own := c.identity()
-	var predecessors, successors []string
+	var predecessors, successors, siblings []string
 	reached := map[ID][]string{}
 	for _, a := range answers {
 		switch {
@@ -130,11 +129,13 @@ func (c *Cluster) recordAnswers(answers []answer) (members, relatives []string) 
 			predecessors = append(predecessors, a.address)
 		case a.hello.Predecessor == own.Cluster:
 			successors = append(successors, a.address)
+		case own.Predecessor != 0 && a.hello.Predecessor == own.Predecessor:
+			siblings = append(siblings, a.address)
 		}
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.found.predecessors, c.found.successors = predecessors, successors
+	c.found.predecessors, c.found.successors, c.found.siblings = predecessors, successors, siblings
 	for id, at := range reached {
 		if slices.Contains(c.members.Removed, id) {
 			continue
@@ -151,7 +152,7 @@ func (c *Cluster) recordAnswers(answers []answer) (members, relatives []string) 
 		}
 		members = append(members, address)
 	}
-	return members, slices.Concat(predecessors, successors)
+	return members, slices.Concat(predecessors, successors, siblings)
 }
 
 // recordPeerMembership queues the addresses in another member's membership for probing. It adopts that membership

@@ -207,6 +207,47 @@ func TestRecordIsRepairedDuringReplay(t *testing.T) {
 	})
 }
 
+// The only member of a cluster has no intact copy of the membership when it replays its log, so it rebuilds the record.
+func TestOnlyMemberRebuildsMembershipDuringReplay(t *testing.T) {
+	simulate(t, 1, func(t *testing.T, s *site) {
+		name := s.names[0]
+		s.form(name)
+		s.write(name, 0)
+		s.stop(name)
+		require.True(t, s.flip(name, `"formed":true`))
+		for range 2 {
+			s.restart(name, name)
+			s.requireComplete(name)
+			s.requireWritten(name, 1)
+			s.stop(name)
+		}
+	})
+}
+
+// A replacement machine was started with only its own name, and has formed a cluster of its own. It must not keep the
+// majority from restarting. A member still refuses to start if the other cluster has taken the majority's place.
+func TestMachineOfAnotherClusterDoesNotBlockTheStart(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *site) {
+		s.form(s.names...)
+		s.write(s.names[0], 0)
+		replace := func(name string) {
+			s.stop(name)
+			s.dirs[name] = s.newDir()
+			s.form(name)
+		}
+		replace(s.names[2])
+		s.stop(s.names[0])
+		s.stop(s.names[1])
+		s.restart(s.names[0], s.names...)
+		s.restart(s.names[1], s.names...)
+		s.requireWritten(s.names[0], 1)
+
+		s.stop(s.names[0])
+		replace(s.names[1])
+		require.ErrorContains(t, s.start(t.Context(), s.names[0], s.names...), "belongs to the cluster")
+	})
+}
+
 // The cluster removes reg3. Then reg2 and reg3 are rolled back to a time before the removal, and continue as a
 // majority. When reg1 returns, it has diverged, and its membership still says that reg3 was removed. The majority
 // must ignore that removal.

@@ -43,6 +43,25 @@ func TestRemoveTheOnlyVoter(t *testing.T) {
 	})
 }
 
+// The last machine replaces its damaged chunks before the machines with the intact copies leave.
+func TestShrinkingToOneMachineRepairsItsChunks(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *site) {
+		s.form(s.names...)
+		last := s.names[0]
+		s.write(last, 0)
+		s.requireComplete(s.names...)
+		s.stop(last)
+		require.True(t, s.flip(last, chunkData(0)))
+		s.restart(last, s.names...)
+		s.requireComplete(s.names...)
+		for _, name := range s.names[1:] {
+			require.NoError(t, s.at(last).Remove(t.Context(), name))
+		}
+		s.requireComplete(last)
+		require.NoError(t, readImage(t.Context(), s.disk(last), 0))
+	})
+}
+
 // A leaving machine fails its health check only when the cluster no longer needs it. It then keeps serving until
 // load balancers have noticed. During that time, its removal can still be cancelled.
 func TestDrainAndCancel(t *testing.T) {

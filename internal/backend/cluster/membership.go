@@ -118,6 +118,18 @@ func (c *Cluster) memberIDs() (ids []uint64) {
 	return ids
 }
 
+// isLastMember implements replicated.Config.LastMember. It reads the record, because c.membership lags behind it.
+func (c *Cluster) isLastMember(ctx context.Context) bool {
+	ms := c.membership()
+	if b, err := c.store.Metadata(ctx, membershipKey); err == nil {
+		if stored, err := parseMembership(b); err == nil {
+			ms = stored
+		}
+	}
+	own := ms.find(c.identity().Member)
+	return own != nil && !own.Leaving && ms.staying() == 1 && len(ms.Members) > 1
+}
+
 // followMembership periodically reads the local membership record, and adopts newer versions. While the record is
 // unreadable, runDiscovery provides the addresses that are needed to repair the record.
 func (c *Cluster) followMembership() {

@@ -109,6 +109,31 @@ func TestRecoverBesideAHiddenMajority(t *testing.T) {
 	})
 }
 
+// The operator runs "cluster recover" on two survivors, and starts them while they cannot reach each other.
+func TestTwoRecoveredClustersReportTheSplit(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *site) {
+		s.form(s.names...)
+		for _, name := range s.names {
+			s.stop(name)
+		}
+		survivors := s.names[:2]
+		s.isolate(survivors[0])
+		for _, name := range survivors {
+			require.NoError(t, s.recover(name))
+			s.restart(name, s.names...)
+		}
+		s.net.heal()
+		for i, name := range survivors {
+			status := s.await(name, "the split is reported", (*Status).IsSplit)
+			require.Contains(t, status.Advice(), quote(survivors[1-i]))
+		}
+		s.stop(survivors[1])
+		s.dirs[survivors[1]] = s.newDir()
+		s.restart(survivors[1], s.names...)
+		s.requireComplete(survivors...)
+	})
+}
+
 // The recovered machine lacks an old chunk. Another machine of the old cluster still has the chunk, and rejoins
 // after the new cluster has already grown again. That machine must not discard the chunk as garbage.
 func TestRecoveredClusterGetsChunksFromSurvivors(t *testing.T) {

@@ -21,10 +21,12 @@ type Status struct {
 	Removed bool `json:"removed,omitempty"`
 	Clone   bool `json:"clone,omitempty"`
 	// Predecessors are the running machines of the cluster from which this cluster was recovered. Successors are the
-	// running machines of a cluster that was recovered from this cluster. If either list is not empty, two separate
-	// registries are running under one name.
+	// running machines of a cluster that was recovered from this cluster. Siblings are the running machines of
+	// another cluster that was recovered from the same predecessor. If any list is not empty, two separate registries
+	// are running under one name.
 	Predecessors []string `json:"predecessors,omitempty"`
 	Successors   []string `json:"successors,omitempty"`
+	Siblings     []string `json:"siblings,omitempty"`
 	// MayFail is the number of further failures that the cluster tolerates. It is negative without a quorum.
 	MayFail int `json:"mayFail"`
 	// Next is what the operator should do next.
@@ -42,7 +44,7 @@ func (c *Cluster) Status(ctx context.Context) Status {
 		s.Machines = []State{c.Self()}
 	}
 	c.mu.Lock()
-	s.Predecessors, s.Successors = c.found.predecessors, c.found.successors
+	s.Predecessors, s.Successors, s.Siblings = c.found.predecessors, c.found.successors, c.found.siblings
 	c.mu.Unlock()
 	raft := c.store.Member().Status()
 	s.evaluate(raft.Voters, raft.Outgoing)
@@ -131,8 +133,8 @@ func (s *Status) CheckSelf() error {
 	return fmt.Errorf("this machine does not take part in its cluster (%s). %s", self.condition(), s.Advice())
 }
 
-// IsSplit reports whether a recovered cluster and its predecessor are both running.
-func (s *Status) IsSplit() bool { return len(s.Predecessors)+len(s.Successors) > 0 }
+// IsSplit reports whether a recovered cluster is running beside its predecessor, or beside a sibling.
+func (s *Status) IsSplit() bool { return len(s.Predecessors)+len(s.Successors)+len(s.Siblings) > 0 }
 
 // find returns the state of a member, or nil.
 func (s *Status) find(id ID) *State {

@@ -83,6 +83,12 @@ func TestAdviceWhileRejoining(t *testing.T) {
 	require.Contains(t, s.Advice(), "run cluster status on a machine that is not rejoining")
 }
 
+func TestAdviceWithUnreadableMembership(t *testing.T) {
+	s := Status{Machines: []State{{ID: 1, Error: "checksum mismatch", Failed: true}}, Self: 1}
+	s.evaluate([]uint64{1}, nil)
+	require.Contains(t, s.Advice(), "cluster recover")
+}
+
 // A failing disk may have the only copy of some data, so the status must not advise the operator to empty the disk.
 func TestAdviceKeepsTheOnlyCopy(t *testing.T) {
 	for _, m := range []State{{Error: "the disk does not answer", Failed: true}, {Complete: true, ReadErrors: 500}} {

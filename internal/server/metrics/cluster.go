@@ -10,7 +10,7 @@ var (
 	clusterVotes     = desc("cluster_votes", "Voters of the cluster, of which a majority must be reachable.")
 	clusterMayFail   = desc("cluster_may_fail", "Further failures that the cluster tolerates; negative without a quorum.")
 	clusterHasLeader = desc("cluster_has_leader", "Whether the cluster has a leader with a quorum: 1 or 0.")
-	clusterSplit     = desc("cluster_split", "Whether a recovered cluster and its predecessor are both running: 1 or 0.")
+	clusterSplit     = desc("cluster_split", "Whether a recovered cluster runs beside its predecessor or another recovered cluster: 1 or 0.")
 	clusterIsLeader  = desc("cluster_is_leader", "Whether this machine is the leader: 1 or 0.")
 	clusterTerm      = desc("cluster_term", "Raft term of this machine, which increases with each election.")
 	clusterLag       = desc("cluster_lag_entries", "Log entries by which this machine is behind the most advanced one.")

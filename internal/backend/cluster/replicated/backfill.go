@@ -43,6 +43,8 @@ type backfill struct {
 	missing  atomic.Int64  // chunks that were found on other members and are not stored here yet
 
 	fetched atomic.Uint64 // bytes fetched since the start of the process
+
+	verified bool // see KV.verifyLastCopies; only the goroutine of runBackfill uses it
 }
 
 // comparisonResult describes a finished comparison.

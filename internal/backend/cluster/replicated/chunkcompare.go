@@ -66,6 +66,9 @@ func (s *KV) compareChunks(ctx context.Context) (result comparisonResult, err er
 			}
 		}
 	}
+	if err := s.verifyLastCopies(ctx); err != nil {
+		return result, err
+	}
 	return comparisonResult{index: status.Applied, ended: time.Now(), lost: lost.Load()}, nil
 }
 

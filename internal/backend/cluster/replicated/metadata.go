@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha512"
 	"errors"
+	"slices"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
@@ -18,6 +19,13 @@ func metadataKey(name string) consensus.Key {
 	return consensus.Key(sha512.Sum512([]byte("note:" + name)))
 }
 
+// lostData is the content of a record that was damaged on every member, and whose bytes were not kept.
+const lostData = "lost"
+
+func (s *KV) isRebuildable(id wire.ID) bool {
+	return slices.ContainsFunc(s.rebuildable, func(name string) bool { return wire.ID(metadataKey(name)) == id })
+}
+
 // Metadata returns the local copy of a metadata record, or nil if the record does not exist. It does not wait for a
 // read barrier. A damaged record is first repaired from another member. If no member has an intact copy, kv.IsLost
 // is true for the error.
@@ -29,6 +37,9 @@ func (s *KV) Metadata(ctx context.Context, name string) ([]byte, error) {
 			return nil, err
 		}
 		r, err = s.records.Get(ctx, id, true)
+	}
+	if err == nil && string(r.Data) == lostData {
+		return nil, wire.ErrChecksum
 	}
 	return r.Data, err
 }

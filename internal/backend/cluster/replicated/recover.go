@@ -128,7 +128,8 @@ func (s *KV) runOrSalvage() error {
 //
 // If no member has a good copy, repairOrKeep stores the damaged bytes again, so that the engine's checksum is valid.
 // The registry's records and journals have checksums of their own, so readers still find the damage, and fsck can
-// still salvage a journal, exactly as in a standalone registry.
+// still salvage a journal, exactly as in a standalone registry. A rebuildable metadata record has no such checksum, so
+// it is replaced with lostData.
 func (s *KV) repairOrKeep(ctx context.Context, id wire.ID) error {
 	err := s.repair(ctx, id)
 	if !kv.IsDamage(err) {
@@ -139,13 +140,16 @@ func (s *KV) repairOrKeep(ctx context.Context, id wire.ID) error {
 	if !kv.IsDamage(failed) {
 		return failed
 	}
-	if !state.Exists || format.RecordKindOf(state.UserFlags) == format.RecordForeign {
+	state.Data = []byte(lostData)
+	switch {
+	case state.Exists && s.isRebuildable(id):
+	case !state.Exists || format.RecordKindOf(state.UserFlags) == format.RecordForeign:
 		return err // Do not keep the damaged bytes, because nothing else would detect the damage.
-	}
-	state.Data = []byte("lost")
-	if v, err := s.own.ReadLeftID(ctx, id); err == nil {
-		defer v.Release()
-		state.Data = v.Data
+	default:
+		if v, err := s.own.ReadLeftID(ctx, id); err == nil {
+			defer v.Release()
+			state.Data = v.Data
+		}
 	}
 	damaged := records{bootstrap: true}.recordOf(state)
 	member := s.Member()

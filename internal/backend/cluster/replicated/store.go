@@ -47,6 +47,11 @@ type Config struct {
 	// OnlyMember reports whether the cluster has no other member. The function must not depend on the log, which may
 	// be damaged. If OnlyMember is nil, other members are assumed to exist.
 	OnlyMember func() bool
+	// LastMember reports whether all other members are leaving the cluster, according to the applied membership.
+	// This field is optional.
+	LastMember func(context.Context) bool
+	// Rebuildable names the metadata records that the caller rewrites if KV.Metadata reports them as lost.
+	Rebuildable []string
 	// Members returns the IDs of all members according to the newest known membership, or nil if the membership is
 	// not known yet. If this field is nil, the applied Raft configuration is used.
 	Members func() []uint64
@@ -80,8 +85,10 @@ type KV struct {
 
 	lastComparison atomic.Pointer[Comparison]
 
-	// These functions are copied from Config, which documents them.
+	// These fields are copied from Config, which documents them.
 	onlyMember, excluded, recovered func() bool
+	lastMember                      func(context.Context) bool
+	rebuildable                     []string
 	members                         func() []uint64
 	reachable                       func(id uint64) bool
 
@@ -116,7 +123,7 @@ func New(n *node.Node, group uint32, opts local.Options) (*KV, error) {
 func (s *KV) Start(cfg Config) error {
 	s.memberID.Store(cfg.ID)
 	s.peers, s.log, s.rejoin = cfg.Peers, cfg.Logger, cfg.Rejoin
-	s.recovered = cfg.Recovered
+	s.recovered, s.lastMember, s.rebuildable = cfg.Recovered, cfg.LastMember, cfg.Rebuildable
 	s.onlyMember, s.members, s.excluded, s.reachable = cfg.OnlyMember, cfg.Members, cfg.Excluded, cfg.Reachable
 	s.failFastAfter = cmp.Or(cfg.FailFastAfter, defaultFailFastAfter)
 	s.config = consensus.Config{ID: cfg.ID, Voters: cfg.Voters, LogCapacity: cfg.LogCapacity, Records: records{s.records, s.ctx, cfg.Bootstrap, s.repairLater}}

@@ -36,6 +36,24 @@ func (s *KV) verify(interval time.Duration) {
 	}
 }
 
+// verifyLastCopies checks the whole disk once if all other members are leaving. They wait for this member's chunk
+// comparison, so damaged data can still be replaced with their copies.
+func (s *KV) verifyLastCopies(ctx context.Context) error {
+	b, last := &s.chunks.backfill, s.lastMember != nil && s.lastMember(ctx)
+	if last && !b.verified {
+		s.log.Info("checking all data on this machine, because it will have the only copy")
+		for prefix := range uint16(256) { // in steps, because a scan keeps obsolete files of the index on disk
+			first, _ := boundsOf(prefix << 8)
+			_, end := boundsOf(prefix<<8 | 0xff)
+			if err := s.verifyRange(ctx, first, end); err != nil {
+				return err
+			}
+		}
+	}
+	b.verified = last
+	return nil
+}
+
 // boundsOf returns the first and the last ID of a slice of the ID space. A slice contains all IDs that start with the
 // same two bytes.
 func boundsOf(slice uint16) (first, last wire.ID) {
