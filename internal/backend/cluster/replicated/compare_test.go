@@ -69,11 +69,7 @@ func TestCompareUnderLoad(t *testing.T) {
 	}
 	ms.store(1).Batch(t.Context(), 1, parts)
 	require.NoError(t, parts[0].Err)
-	caughtUp, stop := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer stop()
-	for _, id := range ms.ids() {
-		require.NoError(t, ms.store(id).Member().ReadBarrier(caughtUp))
-	}
+	ms.awaitLeader()
 	ms.storeEverywhere(1, true)
 
 	ctx, cancel := context.WithCancel(t.Context())

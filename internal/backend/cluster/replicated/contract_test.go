@@ -9,7 +9,7 @@ import (
 func TestContract(t *testing.T) {
 	t.Parallel()
 	t.Run("in the process", func(t *testing.T) { kvtest.Contract(t, newMachines(t, 3).store(2)) })
-	t.Run("through the node", func(t *testing.T) { kvtest.Contract(t, newMachines(t, 3).all[2].outside) })
+	t.Run("through the node", func(t *testing.T) { kvtest.Contract(t, newMachines(t, 3).awaitLeader().all[2].outside) })
 }
 
 func TestRevisionsShowChangesOfOtherMembers(t *testing.T) {

@@ -83,6 +83,17 @@ func newMachinesWith(t *testing.T, n int, config replicated.Config) *machines {
 	return ms
 }
 
+// awaitLeader waits until every member has caught up with a leader. Call it before the first write of machine.outside:
+// if the read of the topology log times out, that store assumes that the ring has changed, and refuses removals.
+func (ms *machines) awaitLeader() *machines {
+	ctx, cancel := context.WithTimeout(ms.t.Context(), 2*time.Minute)
+	defer cancel()
+	for _, id := range ms.ids() {
+		require.NoError(ms.t, ms.store(id).Member().ReadBarrier(ctx))
+	}
+	return ms
+}
+
 func (ms *machines) ids() (ids []uint64) {
 	ms.mu.Lock()
 	defer ms.mu.Unlock()
@@ -218,7 +229,7 @@ func (ms *machines) Missed(_ context.Context, to uint64) error {
 // order.
 func TestOneOrderOnAllMachines(t *testing.T) {
 	t.Parallel()
-	ms := newMachines(t, 3)
+	ms := newMachines(t, 3).awaitLeader()
 	var stores []kv.Store
 	for _, id := range ms.ids() {
 		stores = append(stores, ms.all[id].store, ms.all[id].outside)
