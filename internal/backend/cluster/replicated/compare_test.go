@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -74,6 +75,7 @@ func TestCompareUnderLoad(t *testing.T) {
 
 	ctx, cancel := context.WithCancel(t.Context())
 	var writers sync.WaitGroup
+	var slowdown atomic.Int64
 	defer writers.Wait()
 	defer cancel()
 	for _, id := range ms.ids() {
@@ -83,7 +85,7 @@ func TestCompareUnderLoad(t *testing.T) {
 				_ = ms.store(id).Write(ctx, 1, key, kv.Write{Data: [][]byte{{1}}, Append: i%2 == 0, Timestamp: format.Timestamp(i), Flags: format.FlagsDirLog})
 				if i%3 == 0 {
 					_ = ms.store(id).Remove(ctx, 1, key)
-					time.Sleep(time.Millisecond) // leave CPU time for the comparison
+					time.Sleep(time.Millisecond << min(3*slowdown.Load(), 10)) // leave CPU time for the comparison
 				}
 			}
 		})
@@ -95,9 +97,11 @@ func TestCompareUnderLoad(t *testing.T) {
 			next := pass
 			err := s.CompareNextRange(t.Context(), &next, true)
 			require.Empty(t, next.Differing)
-			// This test runs in real time, so a digest can time out on a busy machine. Repeat the range then.
+			// This test runs in real time, so a digest can time out on a busy machine. Repeat the range then, with
+			// slower writers.
 			if errors.Is(err, context.DeadlineExceeded) || len(next.NotCompared) > 0 {
 				timeouts++
+				slowdown.Add(1)
 				require.Less(t, timeouts, 10, "the range is never compared: %v", err)
 				continue
 			}
