@@ -52,7 +52,7 @@ func clusterProblems(s *cluster.Status) (problems []string) {
 		return []string{"this machine is a clone of a running member of its cluster"}
 	}
 	if c.Split {
-		problems = append(problems, "a recovered cluster and its predecessor are both running")
+		problems = append(problems, "two clusters are running after a recovery")
 	}
 	if c.Diverged > 0 {
 		problems = append(problems, fmt.Sprintf("machines of the cluster that have diverged: %d of %d", c.Diverged, c.Machines))

@@ -86,7 +86,7 @@ func (s *Status) nextStep() Step {
 			"If that does not happen, run cluster status on a machine that is not rejoining, or see elliptics-registry cluster recover --help."}
 	case !s.Formed && slices.ContainsFunc(s.Machines, func(m State) bool { return m.Failed }):
 		return Step{ActionRepairDisk, self, "This machine cannot read its data. Check its disk, and start the other machines, which have copies. " +
-			"If none of them can start, see elliptics-registry cluster recover --help."}
+			"If no machine has an intact copy, see elliptics-registry cluster recover --help."}
 	case !s.Formed:
 		return Step{Action: ActionStart, Text: "The cluster accepts no requests until all listed machines have joined. Start the missing ones with the same command."}
 	}
