@@ -80,6 +80,10 @@ func (c *Cluster) needsDiscovery() bool {
 	if f.unprobed || len(f.predecessors)+len(f.successors)+len(f.siblings) > 0 || len(c.members.Members) == 0 || c.store.Member().Leaderless() > discoveryInterval {
 		return true
 	}
+	// A member that answers but cannot reach the cluster may not know this member's new address.
+	if s := c.Watched(); s != nil && slices.ContainsFunc(s.Machines, func(m State) bool { return m.Error == "" && (m.Isolated || len(m.CannotReach) > 0) }) {
+		return true
+	}
 	if own.Predecessor != 0 && slices.ContainsFunc(c.seeds, func(seed string) bool { return c.members.named(seed) == nil }) {
 		// This cluster was created by "cluster recover", and one of its seeds is not a member yet. Keep probing,
 		// because a machine of the old cluster may come back under that name.

@@ -151,6 +151,27 @@ func TestPreviousLeaderWitnessesRollback(t *testing.T) {
 	})
 }
 
+// The only voter moves while its learner is off. The voter reaches the learner again and needs nobody for a quorum,
+// so only the learner's state shows that the learner does not know the new address.
+func TestLearnerFindsMovedVoter(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, s *site) {
+		s.form(s.names...)
+		voter, learner := s.withRole(RoleLeader)[0], s.withRole(RoleLearner)[0]
+		for i := range 4 {
+			s.stop(learner)
+			s.stop(voter)
+			old := voter
+			voter = s.addMachine()
+			s.dirs[voter] = s.dirs[old]
+			s.restart(voter, voter, learner)
+			// Vary the moment of the learner's start within the interval of the voter's discovery.
+			time.Sleep(5*time.Second + time.Duration(i)*discoveryInterval/4)
+			s.restart(learner, old, learner)
+			s.requireComplete(voter, learner)
+		}
+	})
+}
+
 // flip damages the segment files of a stopped machine: it changes one byte in the last occurrence of the given text.
 // It returns false if the text does not occur.
 func (s *site) flip(name, text string) bool {
