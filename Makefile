@@ -15,7 +15,7 @@ help: ## list the targets
 build: ## build ./elliptics-registry
 	$(GO) build -trimpath -o elliptics-registry ./cmd/elliptics-registry
 
-test: ## run the tests, which take several minutes and need only Go
+test: ## run the tests, which take a few minutes and need only Go
 	$(GO) test ./...
 
 test-elliptics: ## test the client and the driver on three local groups, or on ELLIPTICS_TEST_REMOTES

@@ -31,6 +31,7 @@ func openEmbedded(t testing.TB, dir string) *images.Store {
 	storage, err := backend.OpenBeside(t.Context(), settings.Storage, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, storage.Close()) })
+	require.NoError(t, storage.WaitForTool(t.Context()))
 	s, err := images.New(storage.Store(), images.Options{})
 	require.NoError(t, err)
 	return s
