@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"encoding/json"
-	"io"
 	"log/slog"
 	"math/rand/v2"
 	"os"
@@ -98,40 +97,24 @@ func TestLongCommands(t *testing.T) {
 
 	t.Run("import-v1", func(t *testing.T) {
 		broken := `failed    team/app:broken: .+`
-		var live []string
-		for _, width := range []int{200, 40} {
-			a := screen{cols: width, rows: 24}.run(t, nil, "import-v1", "--data", copyDir(t, dir), "--rate", "10MiB")
-			require.Equal(t, cli.StatusProblems, a.status, a.raw)
-			if width == 200 {
-				requireLines(t, []string{
-					`imported  team/app:1`, broken, `tags: 1 imported, 1 failed`,
-					`layers: 1 converted \(6\.0 MiB read, \S+ MiB written\), 0 known, 0 failed`,
-					`elliptics-registry: import-v1: 1 of 2 tags cannot be imported for the reasons above`,
-				}, a.lines)
-				live = a.live
-			}
-			require.NotEmpty(t, a.live)
-			for _, l := range a.live {
-				require.LessOrEqual(t, len([]rune(l)), width)
-			}
-		}
-		require.Regexp(t, `import-v1: layers \[=*>?-*\] [0-9.]+ MiB of 6\.0 MiB \(\d+%\).*; 1 of 2 tags, 1 failed$`, live[len(live)-1])
-
 		everywhere(t, cli.StatusProblems, []string{
 			`planned   team/app:1`, broken, `tags: 1 planned, 1 failed`, `layers: 1 to convert \(6\.0 MiB\), 0 known`,
 			`elliptics-registry: import-v1: 1 of 2 tags cannot be imported for the reasons above`,
 		}, "import-v1", "--data", dir, "--dry-run")
-		r := runCommand(t, "import-v1", "--data", dir)
-		require.Equal(t, cli.StatusProblems, r.status, r.errOut)
+		a := screen{cols: 200, rows: 24}.run(t, nil, "import-v1", "--data", dir, "--rate", "16MiB")
+		require.Equal(t, cli.StatusProblems, a.status, a.raw)
+		requireLines(t, []string{
+			`imported  team/app:1`, broken, `tags: 1 imported, 1 failed`,
+			`layers: 1 converted \(6\.0 MiB read, \S+ MiB written\), 0 known, 0 failed`,
+			`elliptics-registry: import-v1: 1 of 2 tags cannot be imported for the reasons above`,
+		}, a.lines)
 		everywhere(t, 0, []string{`unchanged team/app:1: an earlier run imported it`, `tags: 1 unchanged`, `layers: 0 converted .*`},
 			"import-v1", "--data", dir, "team/app:1")
 	})
 
 	t.Run("scrub", func(t *testing.T) {
-		live := everywhere(t, 0, []string{`\S+ records, 6\.\d MiB; read 6\.\d MiB in \S+s`, `nothing found`},
+		everywhere(t, 0, []string{`\S+ records, 6\.\d MiB; read 6\.\d MiB in \S+s`, `nothing found`},
 			"scrub", "--data", dir, "--rate", "4MiB")
-		require.NotEmpty(t, live)
-		require.Regexp(t, `^scrub: copies \[=*>?-*\] [0-9.]+ \S?i?B of 6\.\d MiB \(\d+%\)`, live[len(live)-1])
 	})
 	t.Run("fsck", func(t *testing.T) {
 		everywhere(t, 0, []string{`\S+ records, 6\.\d MiB; read .* in \S+s`, `nothing found`},
@@ -156,6 +139,21 @@ func TestLongCommands(t *testing.T) {
 	})
 }
 
+// The progress line fits the terminal. If the terminal is narrow, the bar is
+// dropped first, and then the text is truncated. The rate is so low that the
+// import is still running when the test has seen the line.
+func TestProgressLineFitsTerminal(t *testing.T) {
+	t.Parallel()
+	dir := oldRegistry(t)
+	for cols, want := range map[int]string{
+		200: `^import-v1: layers \[=*>?-*\] [0-9.]+ \S?i?B of 6\.0 MiB \(\d+%\).*; 1 of 2 tags, 1 failed$`,
+		40:  `^import-v1: layers [0-9.]+ \S?i?B of 6\.0 MiB.*…$`,
+	} {
+		a := screen{cols: cols, rows: 24, interruptAt: want}.run(t, nil, "import-v1", "--data", dir, "--rate", "10KiB")
+		require.Regexp(t, `^not done  team/app:1`, a.lines[0], "the line is erased")
+	}
+}
+
 // Ctrl-C stops a command immediately. The command reports its partial results,
 // erases the progress line, and exits with a status that marks the run as
 // incomplete.
@@ -164,11 +162,11 @@ func TestLongCommandInterrupted(t *testing.T) {
 	dir := oldRegistry(t)
 	require.Zero(t, runCommand(t, "import-v1", "--data", dir, "team/app:1").status)
 	state := filepath.Join(t.TempDir(), "state")
-	press := screen{cols: 200, rows: 24, onLive: func(keyboard io.Writer) { _, _ = keyboard.Write([]byte{3}) }}
+	press := screen{cols: 200, rows: 24, interruptAt: `^scrub: copies \[=*>?-*\] [0-9.]+ \S?i?B of 6\.\d MiB \(\d+%\)`}
 	a := press.run(t, nil, "scrub", "--data", dir, "--rate", "100KiB", "--state", state)
 	require.Equal(t, cli.StatusIncomplete, a.status, a.raw)
 	requireLines(t, []string{
-		`(\^C)?\S+ records, 6\.\d MiB; read \S+ .?i?B in \S+s`,
+		`\d+ records, 6\.\d MiB; read \S+ .?i?B in \S+s`,
 		`nothing found so far, but not everything was checked`,
 		`elliptics-registry: scrub: interrupted; run the same command again to continue`,
 	}, a.lines)

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"io"
 	"regexp"
 	"strings"
 	"testing"
@@ -15,8 +14,8 @@ import (
 // screen is an emulated terminal of a given size.
 type screen struct {
 	cols, rows int
-	// onLive is called once, when progress is first seen.
-	onLive func(keyboard io.Writer)
+	// interruptAt is a regular expression. If it is set, Ctrl-C is pressed when a progress line first matches it.
+	interruptAt string
 }
 
 // after is the result of a run on a terminal. It holds the exit status and the terminal's final contents.
@@ -24,11 +23,10 @@ type after struct {
 	status int
 	lines  []string // without trailing empty lines
 	raw    string   // the raw bytes written to the terminal
-	live   []string // every progress line that was displayed
 }
 
-// liveLine matches the start of a progress line.
-var liveLine = regexp.MustCompile(`^(fsck|scrub|import-v1|garbage-collect)(: [^|\[]+)? *[|/\\\[-] ?`)
+// liveLine matches the start of a progress line. No result line starts with the name of a command.
+var liveLine = regexp.MustCompile(`^(fsck|scrub|import-v1|garbage-collect)\b`)
 
 // cursorUp is the escape sequence that precedes each redraw of the progress
 // line.
@@ -46,6 +44,7 @@ func (s screen) run(t *testing.T, env []string, args ...string) after {
 	defer terminal.Close()
 	var a after
 	var raw strings.Builder
+	waiting := s.interruptAt != ""
 	chunk := make([]byte, 64<<10)
 	for {
 		n, err := f.Read(chunk)
@@ -63,10 +62,10 @@ func (s screen) run(t *testing.T, env []string, args ...string) after {
 			}
 			for i, l := range lines {
 				if liveLine.MatchString(l) {
-					if len(a.live) == 0 && s.onLive != nil {
-						s.onLive(f)
+					if waiting && regexp.MustCompile(s.interruptAt).MatchString(l) {
+						_, _ = f.Write([]byte{3})
+						waiting = false
 					}
-					a.live = append(a.live, l)
 					require.Equal(t, len(lines)-1, i, "progress is the last line:\n%s", strings.Join(lines, "\n"))
 				}
 			}
@@ -77,6 +76,7 @@ func (s screen) run(t *testing.T, env []string, args ...string) after {
 	}
 	a.status = status(t, cmd.Wait())
 	a.lines, a.raw = visible(terminal), raw.String()
+	require.False(t, waiting, "no progress line matches %s:\n%s", s.interruptAt, a.raw)
 	require.NotContains(t, a.raw, "\x1b[3", "no colours")
 	return a
 }
@@ -115,7 +115,7 @@ var terminals = []struct {
 // everywhere runs a command on every kind of terminal, and without a terminal.
 // Each run must leave exactly the lines that match the regular expressions in
 // want.
-func everywhere(t *testing.T, wantStatus int, want []string, args ...string) (live []string) {
+func everywhere(t *testing.T, wantStatus int, want []string, args ...string) {
 	t.Helper()
 	for _, c := range terminals {
 		t.Run(c.name, func(t *testing.T) {
@@ -123,10 +123,8 @@ func everywhere(t *testing.T, wantStatus int, want []string, args ...string) (li
 			require.Equal(t, wantStatus, a.status, a.raw)
 			requireLines(t, want, a.lines)
 			if !c.live {
-				require.Empty(t, a.live)
 				require.NotContains(t, a.raw, "\x1b")
 			}
-			live = append(live, a.live...)
 		})
 	}
 	t.Run("no terminal", func(t *testing.T) {
@@ -135,7 +133,6 @@ func everywhere(t *testing.T, wantStatus int, want []string, args ...string) (li
 		requireLines(t, want, strings.Split(strings.TrimSuffix(r.out+r.errOut, "\n"), "\n"))
 		require.NotContains(t, r.out+r.errOut, "\x1b")
 	})
-	return live
 }
 
 func requireLines(t *testing.T, want, got []string) {

@@ -10,6 +10,7 @@ import (
 	"github.com/dustin/go-humanize"
 	"github.com/sirupsen/logrus"
 	"github.com/spf13/cobra"
+	"github.com/vbauerster/cupwriter"
 	"github.com/vbauerster/mpb/v8"
 	"github.com/vbauerster/mpb/v8/decor"
 	"golang.org/x/term"
@@ -74,9 +75,16 @@ func newProgress(name string, out, errOut io.Writer, quiet bool, every time.Dura
 	switch {
 	case quiet:
 	case canRedraw(errOut):
-		p.bars = mpb.New(mpb.WithOutput(errOut))
+		console := cupwriter.New(fromFirstColumn{errOut}, false)
+		console.SetTermFd(int(errOut.(*os.File).Fd()))
+		p.bars = mpb.New(mpb.WithConsoleWriter(console))
 		bar, spinner := mpb.BarStyle().Build(), mpb.SpinnerStyle("|", "/", "-", "\\").Build()
 		filler := mpb.BarFillerFunc(func(w io.Writer, stat decor.Statistics) error {
+			if stat.AvailableWidth < 2 {
+				return nil
+			}
+			stat.AvailableWidth--
+			fmt.Fprint(w, " ")
 			at, _ := p.at()
 			if at.Total <= 0 {
 				stat.RequestedWidth = 1
@@ -85,19 +93,29 @@ func newProgress(name string, out, errOut io.Writer, quiet bool, every time.Dura
 			stat.RequestedWidth, stat.Total, stat.Current = barWidth, at.Total, min(at.Done, at.Total)
 			return bar.Fill(w, stat)
 		})
-		p.bar = p.bars.New(0, drawn{filler},
+		// The bar and the numbers each begin with their own space, because mpb omits its spaces on a narrow terminal.
+		p.bar = p.bars.New(0, drawn{filler}, mpb.BarFillerTrim(),
 			mpb.PrependDecorators(decor.Any(func(decor.Statistics) string {
 				at, _ := p.at()
 				return p.title(at)
 			})),
 			mpb.AppendDecorators(decor.Any(func(decor.Statistics) string {
 				at, rate := p.at()
-				return at.numbers(rate)
+				return " " + at.numbers(rate)
 			})))
 	default:
 		p.running.Go(func() { p.lines(every) })
 	}
 	return p
+}
+
+// fromFirstColumn begins each redraw with a carriage return. The terminal's echo of a key, such as "^C", moves the
+// cursor, and the start of the status line would otherwise not be erased.
+type fromFirstColumn struct{ terminal io.Writer }
+
+func (f fromFirstColumn) Write(b []byte) (int, error) {
+	n, err := f.terminal.Write(append([]byte{'\r'}, b...))
+	return max(n-1, 0), err
 }
 
 // drawn adapts a BarFiller to mpb.BarFillerBuilder.
