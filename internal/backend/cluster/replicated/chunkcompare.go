@@ -30,13 +30,10 @@ var errTooFewLists = errors.New("cannot compare chunks, because too few voters l
 func (s *KV) compareChunks(ctx context.Context) (result comparisonResult, err error) {
 	// Wait for a read barrier first, so that this member has the tombstones of removed chunks and does not fetch
 	// these chunks again.
-	barrier, cancel := context.WithTimeout(ctx, chunkTimeout)
-	defer cancel()
-	member := s.Member()
-	if err := member.ReadBarrier(barrier); err != nil {
+	if err := s.awaitQuorum(ctx); err != nil {
 		return result, err
 	}
-	status, b := member.Status(), &s.chunks.backfill
+	status, b := s.Member().Status(), &s.chunks.backfill
 	b.began.Store(time.Now().UnixNano())
 	b.position.Store(0)
 	lists, err := s.openLists(ctx, status.Voters)
@@ -70,6 +67,13 @@ func (s *KV) compareChunks(ctx context.Context) (result comparisonResult, err er
 		return result, err
 	}
 	return comparisonResult{index: status.Applied, ended: time.Now(), lost: lost.Load()}, nil
+}
+
+// awaitQuorum waits for a read barrier, but at most for chunkTimeout.
+func (s *KV) awaitQuorum(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, chunkTimeout)
+	defer cancel()
+	return s.Member().ReadBarrier(ctx)
 }
 
 // openLists reads the first page of chunk IDs from every member that answers. Each acknowledged chunk is stored on a

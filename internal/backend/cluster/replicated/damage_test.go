@@ -8,6 +8,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -158,6 +159,37 @@ func TestVerify(t *testing.T) {
 			ms.damage(2, v)
 			ms.damage(3, v)
 			require.NoError(t, v.read(t.Context(), store), v.key)
+		}
+	})
+}
+
+// The other members leave when the last member reports that it is in sync. It must not do so while a member that may
+// have the only intact copy is merely slow, but it must not wait forever for a member that is gone.
+func TestLastMemberWaitsForTheOnlyIntactCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var last atomic.Bool
+		ms := newMachines(t, 3)
+		ms.config.LastMember = func(context.Context) bool { return last.Load() }
+		store := ms.start(1, ms.stop(1)).store
+		compare := func(isLast bool) {
+			last.Store(isLast)
+			store.Backfill()
+		}
+		for seed, answersAgain := range []bool{true, false} {
+			v := ms.storeEverywhere(byte(seed), true)
+			compare(false)
+			require.Eventually(t, store.InSync, time.Minute, 100*time.Millisecond)
+			ms.damage(1, v)
+			ms.damage(2, v)
+			ms.hung.Store(3)
+			compare(true)
+			require.Never(t, store.InSync, 2*time.Minute, time.Second)
+			if answersAgain {
+				ms.hung.Store(0)
+			}
+			require.Eventually(t, store.InSync, 10*time.Minute, time.Second)
+			_, repaired := store.Repairs()
+			require.EqualValues(t, 1, repaired, "only the first chunk is repaired")
 		}
 	})
 }
