@@ -146,6 +146,8 @@ func (s *Status) problems() []problem {
 			"The data of NAMES differs from the cluster's, and may include pushes that the cluster has lost. " + rejoinAdvice("There")},
 		{func(m *State) bool { return m.Clock != "" }, ActionSetClock, "Set the clock of NAMES, preferably with NTP."},
 		{func(m *State) bool { return m.LostChunks > 0 }, ActionFsck, "Some chunks have no intact copy. Run fsck on NAME to find the images that must be pushed again."},
+		{func(m *State) bool { return m.Replaced }, ActionWait, "Wait for the new data directory of NAMES to join. " +
+			"If that does not happen within a minute, stop the registry there, move its data directory aside, and start it again."},
 		{func(m *State) bool { return !m.Complete }, ActionWait, "Wait for NAMES to catch up."},
 		{func(m *State) bool { return len(m.Differs) > 0 }, ActionCopyConfig, "Copy the configuration and the password file from another machine to NAMES. Entering the same password again gives a different file."},
 	}

@@ -83,6 +83,11 @@ func TestAdviceWhileRejoining(t *testing.T) {
 	require.Contains(t, s.Advice(), "run cluster status on a machine that is not rejoining")
 }
 
+// A machine whose member ID was damaged looks like a replacement, but never joins.
+func TestAdviceWhenAReplacementDoesNotJoin(t *testing.T) {
+	require.Contains(t, statusOf(3, inSync, inSync, replaced).Advice(), "move its data directory aside")
+}
+
 func TestAdviceWithUnreadableMembership(t *testing.T) {
 	s := Status{Machines: []State{{ID: 1, Error: "checksum mismatch", Failed: true}}, Self: 1}
 	s.evaluate([]uint64{1}, nil)
