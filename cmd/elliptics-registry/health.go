@@ -16,6 +16,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
@@ -81,6 +82,10 @@ func findHealth(ctx context.Context, flags *settingsFlags, settings *config.Sett
 		if err := checkStore(settings.Storage); err != nil {
 			return nil, err
 		}
+	}
+	// If the directory is not in use, only an unrelated registry can answer at the configured address.
+	if dir := settings.Storage.Embedded; flags.given("data") && dir != "" && backend.InUse(settings.Storage) == nil {
+		return nil, fmt.Errorf("health: no registry is running on %s; start it with serve", dir)
 	}
 	condition, err := askHealth(ctx, settings)
 	if isRefusedConnection(err) {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
@@ -132,11 +133,21 @@ func TestHealthOfDirectory(t *testing.T) {
 	require.NoError(t, <-ended)
 	require.NoFileExists(t, filepath.Join(dir, "registry.json"))
 
-	// A killed registry leaves registry.json behind, and its successor may
-	// listen on another address.
+	requireStopped := func() {
+		r := runCommand(t, "health", "--data", dir)
+		require.Equal(t, cli.StatusProblems, r.status, "another registry is healthy")
+		require.Contains(t, r.message(t), "no registry is running on "+dir)
+	}
+	requireStopped()
+	// A killed registry leaves registry.json behind.
 	require.NoError(t, os.WriteFile(filepath.Join(dir, "registry.json"), written, 0o600))
-	r = runCommand(t, "health", "--data", dir)
-	require.Zero(t, r.status, r.errOut)
+	requireStopped()
+
+	// If the next registry cannot replace the file, the command uses the configured address.
+	onStore(t, dir, func(context.Context, *elliptics.Session) {
+		r = runCommand(t, "health", "--data", dir)
+		require.Zero(t, r.status, r.errOut)
+	})
 }
 
 func TestSelfAddress(t *testing.T) {
