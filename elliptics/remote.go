@@ -87,7 +87,7 @@ const shortLived = time.Second
 func (r *remote) connectFailed(err error) {
 	r.client.mu.Lock()
 	defer r.client.mu.Unlock()
-	if r.ctx.Err() != nil {
+	if r.ctx.Err() != nil || r.up > 0 { // another connection may have succeeded in the meantime
 		return
 	}
 	first := r.lastErr == nil
@@ -95,7 +95,7 @@ func (r *remote) connectFailed(err error) {
 	if first {
 		r.client.update()
 	}
-	if r.up == 0 && !r.reported {
+	if !r.reported {
 		r.reported = true
 		r.client.cfg.Logger.Warn("cannot reach an elliptics node; trying again", "remote", r.name.String(), "error", err)
 	}
