@@ -143,7 +143,11 @@ func TestClientLeaves(t *testing.T) {
 		require.Equal(t, wire.ErrNotFound, status)
 		// A complete request is executed although no client waits for the reply.
 		c := dial(t, n)
-		_, err := c.nc.Write(packet)
+		nc := c.nc
+		if queued, ok := nc.(*queuedWrites); ok { // Close would give up on a queued write after a second
+			nc = queued.Conn
+		}
+		_, err := nc.Write(packet)
 		require.NoError(t, err)
 		c.nc.Close()
 		require.Eventually(t, func() bool {

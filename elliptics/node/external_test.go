@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"path/filepath"
@@ -148,9 +147,7 @@ func TestEndlessRecord(t *testing.T) {
 		}, 10*time.Second, time.Millisecond)
 		requireBuffersReleased(t, n)
 		ask()
-		impatient, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-		defer cancel()
-		require.ErrorIs(t, n.Shutdown(impatient), context.DeadlineExceeded)
+		requireShutdownTimesOut(t, n)
 	})
 }
 

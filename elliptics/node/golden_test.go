@@ -128,6 +128,9 @@ var before = map[string]func(*testing.T, *cluster){
 		c.subscriber = dial(t, c.nodes["127.0.0.1:1025"])
 		require.NotEmpty(t, c.subscriber.call(wire.Header{ID: wire.Handshake{Version: wire.Version226}.ID(), Command: wire.CmdReverseLookup}).payload)
 	},
+	// A notification describes the backend at the time of sending, so wait for it before the next change.
+	"raw-backend-enable": func(_ *testing.T, c *cluster) { c.notifications = append(c.notifications, c.subscriber.receive()) },
+	"notify-update-ids":  func(_ *testing.T, c *cluster) { c.notifications = append(c.notifications, c.subscriber.receive()) },
 	"raw-read-corrupted-chunk": func(t *testing.T, c *cluster) {
 		ask := vectors.Load(t, captures, "raw-read-corrupted-chunk")[0].Header
 		io := wire.IOAttr{ID: ask.ID, Timestamp: wire.Time{Sec: 1500000000}, Size: 1_200_000}
@@ -149,6 +152,8 @@ type cluster struct {
 	nodes      map[string]*Node
 	conns      map[string]*client
 	subscriber *client // has completed a handshake with node 1025, so it receives that node's notifications
+
+	notifications []reply // received by the subscriber, and not compared yet
 }
 
 // fullDisk is a file system without free space.
@@ -229,7 +234,8 @@ func (c *cluster) play(t *testing.T, name string) {
 	for i := range packets {
 		p := &packets[i]
 		if p.Direction == vectors.Notify {
-			requireSame(t, []vectors.Packet{*p}, []reply{c.subscriber.receive()}, name)
+			requireSame(t, []vectors.Packet{*p}, c.notifications[:1], name)
+			c.notifications = c.notifications[1:]
 			continue
 		}
 		if p.Direction != vectors.Request {

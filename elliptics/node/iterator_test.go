@@ -452,6 +452,9 @@ func TestTooManyIterators(t *testing.T) {
 		defer s.mu.Unlock()
 		return len(s.byID) == maxExternalIterators
 	}, 10*time.Second, time.Millisecond)
+	for number := range uint64(maxExternalIterators) { // otherwise one could finish as soon as the client reads
+		require.Equal(t, wire.OK, act(t, n, number, wire.IteratorPause))
+	}
 	last := c.send(iteratorHeader(), ask.Append(nil))
 	for {
 		if r := c.receive(); r.Trans == last {

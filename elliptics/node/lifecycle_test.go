@@ -135,6 +135,19 @@ func TestShutdown(t *testing.T) {
 	})
 }
 
+// requireShutdownTimesOut shuts a node down with a time limit that starts only when the shutdown has begun. With a
+// context that has already ended, Shutdown would act like Close and report no error.
+func requireShutdownTimesOut(t *testing.T, n *Node) {
+	t.Helper()
+	ctx, cancel := context.WithCancelCause(t.Context())
+	go func() {
+		<-n.stopping
+		time.Sleep(50 * time.Millisecond)
+		cancel(context.DeadlineExceeded)
+	}()
+	require.ErrorIs(t, n.Shutdown(ctx), context.DeadlineExceeded)
+}
+
 // A shutdown times out if a client does not read its replies.
 func TestShutdownTimesOut(t *testing.T) {
 	t.Parallel()
@@ -147,9 +160,7 @@ func TestShutdownTimesOut(t *testing.T) {
 			c.send(wire.Header{ID: key("k"), Group: 1, Command: wire.CmdRead}, io.Append(nil))
 		}
 		requireBacklog(t, n)
-		impatient, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
-		defer cancel()
-		require.ErrorIs(t, n.Shutdown(impatient), context.DeadlineExceeded)
+		requireShutdownTimesOut(t, n)
 		c.requireClosed()
 	})
 }

@@ -211,6 +211,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 }
 
 func (n *Node) shutdown(ctx context.Context) error {
+	immediate := ctx.Err() != nil
 	n.mu.Lock()
 	if n.closing {
 		n.mu.Unlock()
@@ -233,7 +234,6 @@ func (n *Node) shutdown(ctx context.Context) error {
 		n.running.Wait()
 		close(drained)
 	}()
-	immediate := ctx.Err() != nil
 	select {
 	case <-drained:
 	case <-ctx.Done():

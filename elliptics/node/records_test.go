@@ -9,7 +9,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
@@ -83,7 +82,8 @@ func TestFailedWrites(t *testing.T) {
 // hangingFS is a disk whose writes block while the mutex in the field stuck is locked.
 type hangingFS struct {
 	vfs.FS
-	stuck sync.RWMutex
+	stuck   sync.RWMutex
+	blocked func() // called when a write begins to block
 }
 
 func (f *hangingFS) Create(name string, category vfs.DiskWriteCategory) (vfs.File, error) {
@@ -97,7 +97,10 @@ type hangingFile struct {
 }
 
 func (f hangingFile) WriteAt(p []byte, at int64) (int, error) {
-	f.fs.stuck.RLock()
+	if !f.fs.stuck.TryRLock() {
+		f.fs.blocked()
+		f.fs.stuck.RLock()
+	}
 	defer f.fs.stuck.RUnlock()
 	return f.File.WriteAt(p, at)
 }
@@ -105,17 +108,17 @@ func (f hangingFile) WriteAt(p []byte, at int64) (int, error) {
 // The caller of a write does not wait for a disk that hangs. The write's buffer stays in use until the disk has
 // finished.
 func TestWriteRecordOnHangingDisk(t *testing.T) {
-	fs := &hangingFS{FS: vfs.NewMem()}
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	fs := &hangingFS{FS: vfs.NewMem(), blocked: cancel}
 	n := startNode(t, func(cfg *Config) {
 		cfg.engineOptions = func(_ Backend, opt *engine.Options) { opt.FS = fs }
 	})
 	fs.stuck.Lock()
 	released := make(chan struct{})
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
-	defer cancel()
 	data := bytes.Repeat([]byte("x"), 300_000)
 	_, err := n.WriteRecord(ctx, 1, wire.IOAttr{ID: key("a")}, [][]byte{data}, func() { close(released) })
-	require.ErrorIs(t, err, context.DeadlineExceeded)
+	require.ErrorIs(t, err, context.Canceled)
 	select {
 	case <-released:
 		t.Error("the disk still reads the data")
