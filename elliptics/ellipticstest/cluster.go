@@ -17,7 +17,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
@@ -28,6 +27,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 )
 
 // Cluster is a set of nodes. Its methods are safe for concurrent use and fail
@@ -41,10 +41,10 @@ type Cluster struct {
 type member struct {
 	dir    string
 	groups []uint32
+	listen string // reserved for the whole test, so that no other test takes the port of a stopped node
 	log    *slog.Logger
 
 	mu     sync.Mutex
-	listen string // includes the port after the first start
 	remote string
 	node   *node.Node // nil if stopped
 
@@ -75,7 +75,7 @@ func StartNodes(t testing.TB, groups ...[]uint32) *Cluster {
 		c.members = append(c.members, &member{
 			dir:    filepath.Join(dir, fmt.Sprintf("node-%d", i)),
 			groups: g,
-			listen: "127.0.0.1:0",
+			listen: porttest.Address(t),
 			log:    log.With("node", i),
 		})
 	}
@@ -168,8 +168,8 @@ func (c *Cluster) Stop(i int) {
 	m.node = nil
 }
 
-// restartTimeout bounds how long Restart waits for its port, which a connection
-// of another process may have taken in the meantime.
+// restartTimeout bounds how long Restart waits for its port, which a child
+// process may hold for a moment while it is being started.
 const restartTimeout = 10 * time.Second
 
 // Restart stops node i, if it is running, and starts it with the same data on
@@ -196,8 +196,6 @@ func (c *Cluster) Restart(i int) {
 			c.t.Fatalf("ellipticstest: cannot start node %d: %v", i, err)
 		}
 	}
-	addr := m.node.Addr()
-	m.listen = net.JoinHostPort(addr.Addr().String(), fmt.Sprint(addr.Port()))
 	m.remote = m.node.Remote()
 }
 

@@ -2,6 +2,7 @@ package ellipticstest_test
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"testing"
 	"time"
@@ -27,7 +28,7 @@ const waitTimeout = 20 * time.Second
 func client(t *testing.T, c *ellipticstest.Cluster) *elliptics.Client {
 	t.Helper()
 	n, err := elliptics.New(elliptics.Config{
-		Remotes: c.Remotes(), CheckTimeout: 100 * time.Millisecond,
+		Remotes: c.Remotes(), WaitTimeout: waitTimeout, CheckTimeout: 100 * time.Millisecond,
 		Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
 	})
 	require.NoError(t, err)
@@ -77,10 +78,11 @@ func TestFaults(t *testing.T) {
 			_, err := first.WriteData(t.Context(), s.Key("k"), []byte("data"))
 			require.ErrorIs(t, err, c.err)
 			require.GreaterOrEqual(t, time.Since(began), c.fault.Delay)
-			require.Equal(t, 1, failure.Hits())
+			// The client may time out before the node has received or executed the write.
+			require.Eventually(t, func() bool { return failure.Hits() == 1 }, waitTimeout, time.Millisecond)
 			require.Eventually(t, func() bool {
 				_, err = s.Read(t.Context(), s.Key("k"), 0, 0)
-				return err == nil || elliptics.Missing(err)
+				return err == nil || !c.done && elliptics.Missing(err)
 			}, waitTimeout, time.Millisecond)
 			require.Equal(t, c.done, err == nil)
 			_, err = s.WriteData(t.Context(), s.Key("k"), []byte("data"))
@@ -166,7 +168,7 @@ func TestStopAndRestart(t *testing.T) {
 	require.Equal(t, remotes, c.Remotes())
 	require.Eventually(t, func() bool {
 		results, _ := s.LookupAll(t.Context(), key)
-		return results[2].Err == nil && elliptics.Retry(results[0].Err) == wire.RetryIdempotent
+		return results[2].Err == nil && errors.Is(results[0].Err, elliptics.ErrIO)
 	}, waitTimeout, time.Millisecond, "data and faults must survive a restart")
 	require.Positive(t, failure.Hits())
 	require.Equal(t, requests, c.Requests(0, wire.CmdWrite))

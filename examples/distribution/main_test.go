@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -16,6 +15,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 )
 
 // asProgram makes the test binary run main, which saves linking a second program.
@@ -39,7 +39,7 @@ func TestServesFromElliptics(t *testing.T) {
 	require.NoError(t, err)
 
 	serve := func() string {
-		address := freeAddress(t)
+		address := porttest.Address(t)
 		config := filepath.Join(t.TempDir(), "config.yml")
 		edit := strings.NewReplacer("127.0.0.1:1025:2", c.Remote(0), "127.0.0.1:5000", address)
 		require.NoError(t, os.WriteFile(config, []byte(edit.Replace(string(text))), 0o600))
@@ -87,12 +87,4 @@ func TestServesFromElliptics(t *testing.T) {
 	b, err := io.ReadAll(resp.Body)
 	require.NoError(t, err)
 	require.Equal(t, content, b)
-}
-
-// freeAddress returns an address with an unused port.
-func freeAddress(t *testing.T) string {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	defer l.Close()
-	return l.Addr().String()
 }
