@@ -35,7 +35,7 @@ type app struct {
 func serve(t *testing.T, c *ellipticstest.Cluster, parameters map[string]any) *app {
 	t.Helper()
 	logrus.SetOutput(io.Discard)
-	elliptics := configuration.Parameters{"nodes": c.Remotes()}
+	elliptics := configuration.Parameters{"nodes": c.Remotes(), "waittimeout": waitTimeout}
 	for k, v := range parameters {
 		elliptics[k] = v
 	}
@@ -57,7 +57,6 @@ func serve(t *testing.T, c *ellipticstest.Cluster, parameters map[string]any) *a
 		handler.ServeHTTP(w, r)
 	}))
 	t.Cleanup(func() {
-		http.DefaultClient.CloseIdleConnections()
 		a.Close()
 		require.NoError(t, handler.Shutdown())
 	})
@@ -74,7 +73,7 @@ func (a *app) do(method, path string, body io.Reader) *http.Response {
 	}
 	r, err := http.NewRequest(method, path, body)
 	require.NoError(a.t, err)
-	resp, err := http.DefaultClient.Do(r)
+	resp, err := a.Client().Do(r) // closing any test server can abort requests of the default client
 	require.NoError(a.t, err)
 	defer resp.Body.Close()
 	b, err := io.ReadAll(resp.Body)

@@ -24,7 +24,7 @@ import (
 // made returns a driver on groups 1 to 3 of a test cluster.
 func made(t *testing.T, c *ellipticstest.Cluster, opt driver.Options) *driver.Driver {
 	t.Helper()
-	n, _ := client(t, c, map[string]any{"waittimeout": "3s"}, nil)
+	n, _ := client(t, c, nil, nil)
 	d, err := driver.New(context.Background(), n, driver.Parameters{Groups: []uint32{1, 2, 3}}, opt)
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, d.Close()) })

@@ -2,6 +2,7 @@ package driver_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"io"
 	"maps"
@@ -15,6 +16,7 @@ import (
 	"time"
 
 	"github.com/distribution/distribution/v3/registry/storage/driver/factory"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/driver"
@@ -78,10 +80,11 @@ func TestEffects(t *testing.T) {
 	}
 }
 
-// client returns a client with the given parameters.
+// client returns a client with the given parameters. It waits until the routes no longer change, because each
+// change makes a driver send additional requests.
 func client(t *testing.T, c *ellipticstest.Cluster, parameters map[string]any, change func(*elliptics.Config)) (*elliptics.Client, config.Parameters) {
 	t.Helper()
-	m := map[string]any{"nodes": c.Remotes()}
+	m := map[string]any{"nodes": c.Remotes(), "waittimeout": waitTimeout}
 	maps.Copy(m, parameters)
 	p, err := config.ParseParameters(m)
 	require.NoError(t, err)
@@ -95,12 +98,13 @@ func client(t *testing.T, c *ellipticstest.Cluster, parameters map[string]any, c
 	t.Cleanup(func() { require.NoError(t, n.Close()) })
 	require.Eventually(t, func() bool {
 		for _, r := range n.Remotes() {
-			if r.Connections == 0 {
+			if r.Connections < cmp.Or(cfg.Connections, 2) {
 				return false
 			}
 		}
 		return true
 	}, 20*time.Second, time.Millisecond)
+	require.NoError(t, n.Settle(t.Context()))
 	return n, p
 }
 
@@ -141,8 +145,10 @@ func waitEnds(t *testing.T) {
 	d := open(t, c, map[string]any{"waittimeout": "123ms"})
 	_, stop := silence(c)
 	defer stop()
-	_, err := d.Stat(context.Background(), "/f")
-	require.ErrorContains(t, err, "123ms")
+	require.EventuallyWithT(t, func(t *assert.CollectT) { // the driver may not have connected in that time
+		_, err := d.Stat(context.Background(), "/f")
+		require.ErrorContains(t, err, "123ms")
+	}, 20*time.Second, time.Millisecond)
 }
 
 func checksAreMade(t *testing.T) {
@@ -243,10 +249,11 @@ func trashIsKept(t *testing.T) {
 	c := ellipticstest.Start(t)
 	n, _ := client(t, c, nil, nil)
 	ctx := context.Background()
+	start := time.Now() // the next hour may begin during the test
 	emptied := func(grace string, after time.Duration) int {
 		p, err := config.ParseParameters(map[string]any{"trashgrace": grace, "nodes": c.Remotes()})
 		require.NoError(t, err)
-		now := func() time.Time { return time.Now().Add(after) }
+		now := func() time.Time { return start.Add(after) }
 		d, err := driver.New(ctx, n, driver.Parameters(p.Driver), driver.Options{Now: now})
 		require.NoError(t, err)
 		defer d.Close()

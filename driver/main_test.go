@@ -30,6 +30,10 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/docker/go-events.(*Broadcaster).run")) // leaked by Distribution's app
 }
 
+// waitTimeout is long because the machine may be busy. No test waits for it, since stopped nodes refuse connections
+// immediately.
+const waitTimeout = "30s"
+
 // open creates a driver on a test cluster from configuration parameters.
 func open(t testing.TB, c *ellipticstest.Cluster, parameters map[string]any) *driver.Driver {
 	t.Helper()
@@ -38,7 +42,7 @@ func open(t testing.TB, c *ellipticstest.Cluster, parameters map[string]any) *dr
 
 func openNodes(t testing.TB, remotes []string, parameters map[string]any) *driver.Driver {
 	t.Helper()
-	m := map[string]any{"nodes": remotes, "waittimeout": "3s", "checktimeout": "1s"}
+	m := map[string]any{"nodes": remotes, "waittimeout": waitTimeout, "checktimeout": "1s"}
 	for k, v := range parameters {
 		m[k] = v
 	}

@@ -55,18 +55,17 @@ func runSuite(t *testing.T, d storagedriver.StorageDriver) {
 func setFlag(t *testing.T, name, value string) func() {
 	t.Helper()
 	was := flag.Lookup(name).Value.String()
+	if was == value { // avoid a data race with parallel tests that read the flag
+		return func() {}
+	}
 	require.NoError(t, flag.Set(name, value))
 	return func() { _ = flag.Set(name, was) }
 }
 
-// suiteTimeout is long because the suite transfers gigabytes on machines that
-// may be busy. Stopped nodes refuse connections immediately.
-const suiteTimeout = "30s"
-
 func suiteDriver(t *testing.T) *driver.Driver {
 	remotes, groups := ioservtest.Given(t)
 	if len(remotes) == 0 {
-		return open(t, ellipticstest.Start(t, 1), map[string]any{"waittimeout": suiteTimeout})
+		return open(t, ellipticstest.Start(t, 1), nil)
 	}
 	// The suite expects an empty storage, but servers may have files of an
 	// earlier run.
@@ -82,7 +81,7 @@ func suiteDriver(t *testing.T) *driver.Driver {
 func TestSuiteOnThreeGroupsOfThreeNodes(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 1, 1, 2, 2, 2, 3, 3, 3)
-	d := open(t, c, map[string]any{"groups": "1 2 3", "waittimeout": suiteTimeout})
+	d := open(t, c, map[string]any{"groups": "1 2 3"})
 	stopping := &stopsHalfway{StorageDriver: d, stop: func() { c.Stop(4) }}
 	runSuite(t, stopping)
 	require.Nil(t, c.Node(4), "no node was stopped")

@@ -8,6 +8,7 @@ import (
 	"net"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -38,6 +39,26 @@ func TestReconnect(t *testing.T) {
 		return err == nil && string(r.Data) == "before"
 	}, waitTimeout, instant)
 	require.NoError(t, n.Remotes()[0].Err)
+}
+
+// A connected node has no error, even if the client fails to open a further connection to it.
+func TestConnectedNodeHasNoError(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := pipeFake(t, nil)
+		var dialed atomic.Bool
+		n := connect(t, []string{f.remote()}, f.dialed, func(c *elliptics.Config) {
+			dial := c.Dial
+			c.Dial = func(ctx context.Context, network, address string) (net.Conn, error) {
+				if dialed.Swap(true) {
+					return nil, errors.New("refused")
+				}
+				return dial(ctx, network, address)
+			}
+		})
+		time.Sleep(time.Second)
+		require.Equal(t, 1, n.Remotes()[0].Connections)
+		require.NoError(t, n.Remotes()[0].Err)
+	})
 }
 
 // The pauses between connection attempts grow up to CheckTimeout, and are reset after a successful connection.
@@ -114,7 +135,10 @@ func TestConnectionLostInFlight(t *testing.T) {
 			}
 		}
 	})
-	n := connect(t, []string{f.remote()}, func(c *elliptics.Config) { c.WaitTimeout = time.Hour })
+	n := connect(t, []string{f.remote()}, func(c *elliptics.Config) {
+		// Send no other requests, because a server that closes a connection with unread data resets it.
+		c.WaitTimeout, c.CheckTimeout, c.KnownOnly = time.Hour, time.Hour, true
+	})
 	errs := make(chan error, 10)
 	for i := range byte(10) {
 		go func() {
@@ -151,21 +175,22 @@ func TestResetAndHalfAnAnswer(t *testing.T) {
 			c.Close()
 		}
 	})
-	n = connect(t, []string{f.remote()})
+	n = connect(t, []string{f.remote()}, withoutPings)
 	_, err = n.NewSession(1).Read(t.Context(), key, 0, 0)
 	require.ErrorIs(t, err, elliptics.ErrConnectionReset)
 }
 
 func TestClose(t *testing.T) {
-	f := startFake(t, nil)
-	n := connect(t, []string{f.remote()})
+	asked := make(chan struct{})
+	f := startFake(t, func(f *fake) { f.handle = func(*fakeConn, wire.Header, []byte) { close(asked) } })
+	n := connect(t, []string{f.remote()}, withoutPings)
 	s := n.NewSession(1)
 	errs := make(chan error)
 	go func() {
 		_, err := s.Read(t.Context(), id(1), 0, 0)
 		errs <- err
 	}()
-	time.Sleep(10 * time.Millisecond) // let the request start; it must end even if it has not started yet
+	<-asked
 	require.NoError(t, n.Close())
 	err := <-errs
 	require.True(t, errors.Is(err, elliptics.ErrClosed), "%v", err)
@@ -190,6 +215,7 @@ func TestFrozenNodeIsDetected(t *testing.T) {
 		require.ErrorContains(t, err, "no response for 5s")
 		require.Less(t, time.Since(began), 2*time.Minute)
 		require.Eventually(t, func() bool { return connected(n) == 0 }, 2*time.Minute, time.Second)
+		synctest.Wait()
 		require.Greater(t, f.dials.Load(), dials, "it is tried again")
 		_, err = s.Read(t.Context(), id(1), 0, 0)
 		require.ErrorIs(t, err, elliptics.ErrNoRoute)

@@ -20,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 )
 
 // The tests create much garbage and keep little, so the garbage collector can
@@ -35,7 +36,7 @@ const (
 	instant     = 5 * time.Millisecond
 )
 
-// connect opens a client with short time-outs, applies edit to its
+// connect opens a client that reconnects quickly, applies edit to its
 // configuration, and waits until it is connected.
 func connect(t testing.TB, remotes []string, edit ...func(*elliptics.Config)) *elliptics.Client {
 	t.Helper()
@@ -51,7 +52,7 @@ func open(t testing.TB, remotes []string, edit ...func(*elliptics.Config)) *elli
 	t.Helper()
 	cfg := elliptics.Config{
 		Remotes: remotes, Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
-		CheckTimeout: 100 * time.Millisecond,
+		WaitTimeout: waitTimeout, CheckTimeout: 100 * time.Millisecond,
 	}
 	for _, e := range edit {
 		e(&cfg)
@@ -98,6 +99,7 @@ type fake struct {
 	shake func(c *fakeConn, h wire.Header)
 
 	mu       sync.Mutex
+	stopped  bool
 	conns    map[*fakeConn]bool
 	asked    []wire.Version // versions requested in handshakes
 	backends []wire.BackendIDs
@@ -113,7 +115,7 @@ type fakeConn struct {
 // connects.
 func startFake(t testing.TB, edit func(*fake)) *fake {
 	t.Helper()
-	ln, err := net.Listen("tcp", "127.0.0.1:0")
+	ln, err := net.Listen("tcp", porttest.Address(t)) // clients keep dialing the port after stop
 	require.NoError(t, err)
 	f := newFake(t, ln, edit)
 	f.wg.Go(f.accept)
@@ -135,8 +137,10 @@ func newFake(t testing.TB, ln net.Listener, edit func(*fake)) *fake {
 	return f
 }
 
-// dialed configures a client to connect to a pipeFake.
+// dialed configures a client to connect to a pipeFake. It restores the default WaitTimeout, which is safe with the
+// fake clock.
 func (f *fake) dialed(c *elliptics.Config) {
+	c.WaitTimeout = 0
 	c.Dial = func(context.Context, string, string) (net.Conn, error) {
 		ours, theirs := net.Pipe()
 		f.take(theirs)
@@ -148,6 +152,9 @@ func (f *fake) stop() {
 	if f.ln != nil {
 		f.ln.Close()
 	}
+	f.mu.Lock()
+	f.stopped = true
+	f.mu.Unlock()
 	f.hangUp()
 	f.wg.Wait()
 }
@@ -185,6 +192,9 @@ func (f *fake) take(nc net.Conn) {
 	c := &fakeConn{nc, f}
 	f.mu.Lock()
 	f.conns[c] = true
+	if f.stopped { // the connection was accepted just before the listener closed
+		nc.Close()
+	}
 	f.mu.Unlock()
 	f.wg.Go(func() {
 		c.serve()

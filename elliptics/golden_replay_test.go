@@ -64,7 +64,7 @@ func replayed(t *testing.T, name string, mask func(h *wire.Header, payload []byt
 		servers[p.Node] = f
 		remotes = append(remotes, f.remote())
 	}
-	n := connect(t, remotes, oneConnection, func(c *elliptics.Config) { c.KnownOnly = true })
+	n := connect(t, remotes, oneConnection, withoutPings, func(c *elliptics.Config) { c.KnownOnly = true })
 	require.Eventually(t, func() bool { return connected(n) == len(remotes) }, waitTimeout, instant)
 	t.Cleanup(func() { // fail the test for packets that were never requested
 		r.mu.Lock()

@@ -3,6 +3,7 @@ package elliptics_test
 import (
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -105,13 +106,9 @@ func TestReadFallsBack(t *testing.T) {
 		require.NoError(t, err)
 	}
 	for _, f := range []node.Fault{
-		{Status: wire.ErrNotFound}, {Status: wire.ErrChecksum}, {Status: wire.ErrIO}, {Drop: true}, {ResetAnswer: true},
+		{Status: wire.ErrNotFound}, {Status: wire.ErrChecksum}, {Status: wire.ErrIO}, {ResetAnswer: true},
 	} {
 		failure := servers.Fail(0, wire.CmdRead, -1, f)
-		s := s
-		if f.Drop {
-			s = s.WithTimeout(500 * time.Millisecond)
-		}
 		r, err := s.Read(t.Context(), key, 0, 0)
 		require.NoError(t, err)
 		require.Equal(t, "b", string(r.Data))
@@ -134,6 +131,25 @@ func TestReadFallsBack(t *testing.T) {
 		require.ErrorIs(t, err, wire.Status(-22-i))
 	}
 	require.EqualValues(t, 1, servers.Requests(2, wire.CmdRead))
+}
+
+func TestReadFallsBackAfterTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := pipeFake(t, func(f *fake) {
+			f.backends = append(f.backends, wire.BackendIDs{Backend: 2, Group: 2, IDs: []wire.ID{{}}})
+			f.handle = func(c *fakeConn, h wire.Header, payload []byte) {
+				if h.Group != 1 {
+					who("b")(c, h, payload)
+				}
+			}
+		})
+		s := connect(t, []string{f.remote()}, f.dialed).NewSession(1, 2).WithTimeout(time.Second)
+		began := time.Now()
+		r, err := s.Read(t.Context(), id(1), 0, 0)
+		require.NoError(t, err)
+		require.Equal(t, "b", string(r.Data))
+		require.Equal(t, time.Second, time.Since(began))
+	})
 }
 
 func TestNoGroups(t *testing.T) {

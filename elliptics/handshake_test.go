@@ -19,6 +19,8 @@ import (
 
 func oneConnection(c *elliptics.Config) { c.Connections = 1 }
 
+func withoutPings(c *elliptics.Config) { c.CheckTimeout = time.Hour }
+
 func TestHandshake226(t *testing.T) {
 	f := startFake(t, func(f *fake) { f.shards = 16 })
 	n := connect(t, []string{f.remote()}, oneConnection)
@@ -40,7 +42,7 @@ func TestHandshakeFallbackIsCached(t *testing.T) {
 	require.Equal(t, wire.Version300, n.Remotes()[0].Version)
 	require.Equal(t, []wire.Version{wire.Version226, wire.Version300}, f.versions())
 	f.hangUp()
-	require.Eventually(t, func() bool { return len(f.versions()) == 3 }, waitTimeout, instant)
+	require.Eventually(t, func() bool { return len(f.versions()) == 3 && connected(n) == 1 }, waitTimeout, instant)
 	require.Equal(t, wire.Version300, f.versions()[2])
 	// The client still connects if the 3.0 server is later replaced by a 2.26 server.
 	f.mu.Lock()

@@ -6,6 +6,7 @@ import (
 	"io"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -168,24 +169,19 @@ func TestInvalidIteratorReplies(t *testing.T) {
 		"half a record's head": {func(h wire.Header) []byte { return found(h, id(1), "data")[:200] }, 0, "no answer in time", elliptics.ErrTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			f := startFake(t, iterators(func(fc *fakeConn, h wire.Header, _ wire.IteratorRequest) { _, _ = fc.Write(c.answer(h)) }))
-			silent := c.is
-			n := connect(t, []string{f.remote()}, func(c *elliptics.Config) {
-				c.MaxReply = 64 << 10
-				if errors.Is(silent, elliptics.ErrTimeout) {
-					c.WaitTimeout = 500 * time.Millisecond
+			synctest.Test(t, func(t *testing.T) {
+				f := pipeFake(t, iterators(func(fc *fakeConn, h wire.Header, _ wire.IteratorRequest) { _, _ = fc.Write(c.answer(h)) }))
+				n := connect(t, []string{f.remote()}, f.dialed, withoutPings, func(c *elliptics.Config) { c.MaxReply = 64 << 10 })
+				entries, errs := walk(t.Context(), n, elliptics.Iteration{Data: true})
+				require.Len(t, entries, c.keys)
+				if c.want == "" {
+					require.Empty(t, errs)
+					return
 				}
+				require.Len(t, errs, 1)
+				require.ErrorContains(t, errs[0], c.want)
+				require.ErrorIs(t, errs[0], c.is)
 			})
-			entries, errs := walk(t.Context(), n, elliptics.Iteration{Data: true})
-			require.Len(t, entries, c.keys)
-			if c.want == "" {
-				require.Empty(t, errs)
-				return
-			}
-			require.Len(t, errs, 1)
-			require.ErrorContains(t, errs[0], c.want)
-			require.ErrorIs(t, errs[0], c.is)
 		})
 	}
 }

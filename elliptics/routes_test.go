@@ -130,7 +130,8 @@ func TestRouting(t *testing.T) {
 
 func TestPushes(t *testing.T) {
 	f := startFake(t, func(f *fake) { f.handle = who("f") })
-	n := connect(t, []string{f.remote()})
+	// A second connection would repeat each notification, possibly after the first has delivered the next one.
+	n := connect(t, []string{f.remote()}, oneConnection)
 	require.Contains(t, reads(n, 2, id(1)), "the connected nodes have groups [1]")
 	f.push(wire.BackendIDs{Backend: 2, Group: 2, IDs: []wire.ID{id(0)}})
 	require.Eventually(t, func() bool { return reads(n, 2, id(1)) == "f" }, waitTimeout, instant)

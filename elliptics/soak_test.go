@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
@@ -52,7 +53,7 @@ func TestSoak(t *testing.T) {
 		c.Logger = slog.New(slog.DiscardHandler)
 	})
 	require.Eventually(t, func() bool { return connected(n) == 3 }, waitTimeout, instant)
-	ctx, cancel := context.WithTimeout(t.Context(), *soakFor)
+	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	var wg sync.WaitGroup
 	wg.Go(func() { injectFaults(ctx, c) })
@@ -72,9 +73,11 @@ func TestSoak(t *testing.T) {
 			}
 		})
 	}
+	time.Sleep(*soakFor)
+	assert.Eventually(t, func() bool { return done.Load() > 0 }, waitTimeout, instant, "no operation succeeds")
+	cancel()
 	wg.Wait()
 	t.Logf("%d operations succeeded, %d failed", done.Load(), failed.Load())
-	require.Positive(t, done.Load())
 	for i := range c.Len() {
 		c.Restart(i)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 )
 
 // When Wait is given groups, it also waits for nodes that are slow to reply and for nodes discovered through a
@@ -67,10 +68,7 @@ func TestSettleWaitsForEveryNodeOfAGroup(t *testing.T) {
 // group.
 func TestWaitForUnreachableGroups(t *testing.T) {
 	f := startFake(t, nil)
-	gone, err := net.Listen("tcp", "127.0.0.1:0")
-	require.NoError(t, err)
-	require.NoError(t, gone.Close())
-	n := open(t, []string{f.remote(), gone.Addr().String() + ":2"})
+	n := open(t, []string{f.remote(), porttest.Address(t) + ":2"})
 	require.NoError(t, n.Wait(t.Context(), 1, 2, 7))
 	require.NotEmpty(t, n.Backends(1))
 }

@@ -25,14 +25,11 @@ func TestMain(m *testing.M) {
 const waitTimeout = time.Minute // the timeout for every wait in a test
 
 // connect opens a client and waits until all nodes are connected.
-func connect(t *testing.T, remotes []string, edit func(*elliptics.Config)) *elliptics.Client {
+func connect(t *testing.T, remotes []string) *elliptics.Client {
 	t.Helper()
 	cfg := elliptics.Config{
-		Remotes: remotes, WaitTimeout: 5 * time.Second, CheckTimeout: time.Second,
+		Remotes: remotes, WaitTimeout: waitTimeout, CheckTimeout: time.Second,
 		Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
-	}
-	if edit != nil {
-		edit(&cfg)
 	}
 	n, err := elliptics.New(cfg)
 	require.NoError(t, err)
@@ -65,7 +62,7 @@ func servers(t *testing.T, groups ...uint32) (store *v1.Store, session *elliptic
 	}
 	// Real servers may still have records of earlier tests.
 	namespace := fmt.Sprintf("%s %d", t.Name(), time.Now().UnixNano())
-	session = connect(t, remotes, nil).NewSession(groups...).WithNamespace(namespace)
+	session = connect(t, remotes).NewSession(groups...).WithNamespace(namespace)
 	return v1.New(session), session
 }
 

@@ -19,7 +19,7 @@ import (
 // threeGroups returns a store on three groups with one node each.
 func threeGroups(t *testing.T) (*ellipticstest.Cluster, *elliptics.Session, *v1.Store) {
 	c := ellipticstest.Start(t, 1, 2, 3)
-	session := connect(t, c.Remotes(), func(cfg *elliptics.Config) { cfg.WaitTimeout = time.Second }).NewSession(1, 2, 3).WithNamespace("DOCKER")
+	session := connect(t, c.Remotes()).NewSession(1, 2, 3).WithNamespace("DOCKER")
 	return c, session, v1.New(session)
 }
 

@@ -253,7 +253,7 @@ func TestBrokenStream(t *testing.T) {
 // Unknown groups cause an error, not a missing file.
 func TestUnknownGroups(t *testing.T) {
 	c := ellipticstest.Start(t, 1)
-	s := v1.New(connect(t, c.Remotes(), nil).NewSession(999, 1000).WithNamespace("DOCKER"))
+	s := v1.New(connect(t, c.Remotes()).NewSession(999, 1000).WithNamespace("DOCKER"))
 	ctx := deadline(t)
 	_, err := s.Get(ctx, "file")
 	require.ErrorIs(t, err, elliptics.ErrNoRoute)

@@ -139,58 +139,60 @@ func listed(t *testing.T, fs *FS, p string) bool {
 // After the trash is emptied, canceled and replaced uploads leave no data behind. Concurrent uploads store their
 // content intact.
 func TestConcurrentUploads(t *testing.T) {
-	s := kvtest.NewMem(1, 2, 3)
-	start := time.Now()
-	var passed atomic.Int64 // atomic, because background goroutines read it
-	fs := newTestFS(t, s, store.Options{Now: func() time.Time { return start.Add(time.Duration(passed.Load())) }})
-	ctx := context.Background()
-	var wg sync.WaitGroup
-	for i := range 8 {
-		wg.Go(func() {
-			session := fmt.Sprintf("/r/_uploads/%d", i)
-			data := randomBytes(400_000+i*1000, uint64(i))
-			must(t, fs.SetAttrs(ctx, session, map[string][]byte{"startedat": []byte("now")}, true))
-			for off := 0; off < len(data); {
+	synctest.Test(t, func(t *testing.T) {
+		s := kvtest.NewMem(1, 2, 3)
+		start := time.Now()
+		var passed atomic.Int64 // atomic, because background goroutines read it
+		fs := newTestFS(t, s, store.Options{Now: func() time.Time { return start.Add(time.Duration(passed.Load())) }})
+		ctx := context.Background()
+		var wg sync.WaitGroup
+		for i := range 8 {
+			wg.Go(func() {
+				session := fmt.Sprintf("/r/_uploads/%d", i)
+				data := randomBytes(400_000+i*1000, uint64(i))
+				must(t, fs.SetAttrs(ctx, session, map[string][]byte{"startedat": []byte("now")}, true))
+				for off := 0; off < len(data); {
+					w, err := fs.Resume(ctx, session)
+					must(t, err)
+					n := min(len(data)-off, 150_000)
+					_, err = w.Write(data[off : off+n])
+					must(t, err)
+					must(t, w.Close())
+					off += n
+				}
 				w, err := fs.Resume(ctx, session)
 				must(t, err)
-				n := min(len(data)-off, 150_000)
-				_, err = w.Write(data[off : off+n])
-				must(t, err)
-				must(t, w.Close())
-				off += n
-			}
-			w, err := fs.Resume(ctx, session)
+				must(t, w.Commit(ctx))
+				if i%2 == 0 {
+					must(t, w.Cancel(ctx))
+					return
+				}
+				must(t, fs.Move(ctx, session, fmt.Sprintf("/blobs/%d", i%4))) // two uploads move to each destination
+			})
+		}
+		wg.Wait()
+		passed.Store(int64(5 * time.Hour))
+		if _, err := fs.store.EmptyTrash(ctx); err != nil {
+			t.Fatal(err)
+		}
+		chunks := 0
+		for _, i := range []int{1, 3} {
+			b, err := fs.Get(ctx, fmt.Sprintf("/blobs/%d", i))
 			must(t, err)
-			must(t, w.Commit(ctx))
-			if i%2 == 0 {
-				must(t, w.Cancel(ctx))
-				return
+			same := bytes.Equal(b, randomBytes(400_000+i*1000, uint64(i))) || bytes.Equal(b, randomBytes(404_000+i*1000, uint64(i+4)))
+			if !same {
+				t.Fatalf("blob %d is neither upload", i)
 			}
-			must(t, fs.Move(ctx, session, fmt.Sprintf("/blobs/%d", i%4))) // two uploads move to each destination
-		})
-	}
-	wg.Wait()
-	passed.Store(int64(5 * time.Hour))
-	if _, err := fs.store.EmptyTrash(ctx); err != nil {
-		t.Fatal(err)
-	}
-	chunks := 0
-	for _, i := range []int{1, 3} {
-		b, err := fs.Get(ctx, fmt.Sprintf("/blobs/%d", i))
-		must(t, err)
-		same := bytes.Equal(b, randomBytes(400_000+i*1000, uint64(i))) || bytes.Equal(b, randomBytes(404_000+i*1000, uint64(i+4)))
-		if !same {
-			t.Fatalf("blob %d is neither upload", i)
+			rec, err := fs.groups.ReadRecord(ctx, fmt.Sprintf("/blobs/%d", i))
+			must(t, err)
+			for _, e := range rec.Content.Extents {
+				chunks += e.Chunks()
+			}
 		}
-		rec, err := fs.groups.ReadRecord(ctx, fmt.Sprintf("/blobs/%d", i))
-		must(t, err)
-		for _, e := range rec.Content.Extents {
-			chunks += e.Chunks()
+		if n := len(s.Keys(1, "chunk:")); n != chunks {
+			t.Errorf("%d chunks left, %d are needed", n, chunks)
 		}
-	}
-	if n := len(s.Keys(1, "chunk:")); n != chunks {
-		t.Errorf("%d chunks left, %d are needed", n, chunks)
-	}
+	})
 }
 
 // All concurrent writers of one file succeed.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -15,50 +16,51 @@ import (
 func TestReadersHealChunks(t *testing.T) {
 	for _, lose := range []string{"damaged", "missing", "cut off"} {
 		t.Run(lose, func(t *testing.T) {
-			s := kvtest.NewMem(1, 2, 3)
-			fs := newTestFS(t, s, store.Options{})
-			ctx := context.Background()
-			data := randomBytes(1<<20, 1)
-			must(t, fs.Put(ctx, "/blob", data))
-			want := s.Snapshot(3, "chunk:")
-			for _, g := range []uint32{1, 2} {
-				switch lose {
-				case "damaged":
-					s.Damage(g, "chunk:")
-				case "missing":
-					s.RemovePrefix(g, "chunk:")
-				case "cut off":
-					s.Lock()
-					for k, v := range s.Values[g] {
-						if strings.HasPrefix(k, "chunk:") {
-							v.Data = v.Data[:len(v.Data)/3]
-							s.Values[g][k] = v
+			synctest.Test(t, func(t *testing.T) {
+				s := kvtest.NewMem(1, 2, 3)
+				fs := newTestFS(t, s, store.Options{})
+				ctx := context.Background()
+				data := randomBytes(1<<20, 1)
+				must(t, fs.Put(ctx, "/blob", data))
+				want := s.Snapshot(3, "chunk:")
+				for _, g := range []uint32{1, 2} {
+					switch lose {
+					case "damaged":
+						s.Damage(g, "chunk:")
+					case "missing":
+						s.RemovePrefix(g, "chunk:")
+					case "cut off":
+						s.Lock()
+						for k, v := range s.Values[g] {
+							if strings.HasPrefix(k, "chunk:") {
+								v.Data = v.Data[:len(v.Data)/3]
+								s.Values[g][k] = v
+							}
+						}
+						s.Unlock()
+					}
+				}
+				// A reader repairs only the copies that it reads. The chunk's number
+				// determines the order of the groups.
+				healed := func() bool {
+					got1, got2 := s.Snapshot(1, "chunk:"), s.Snapshot(2, "chunk:")
+					for key, v := range want {
+						switch n := key[len(key)-1] - '0'; {
+						case n%3 == 0 && (got1[key] != v || got2[key] != v), n%3 == 1 && got2[key] != v:
+							return false
 						}
 					}
-					s.Unlock()
+					return true
 				}
-			}
-			// A reader repairs only the copies that it reads. The chunk's number
-			// determines the order of the groups.
-			healed := func() bool {
-				got1, got2 := s.Snapshot(1, "chunk:"), s.Snapshot(2, "chunk:")
-				for key, v := range want {
-					switch n := key[len(key)-1] - '0'; {
-					case n%3 == 0 && (got1[key] != v || got2[key] != v), n%3 == 1 && got2[key] != v:
-						return false
+				// Retry for a while, because the repairs run in the background.
+				for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
+					mustGet(t, fs, "/blob", data)
+					if healed() {
+						return
 					}
 				}
-				return true
-			}
-			// Retry for a while: on a busy machine a group may seem slow, and readers then try that group last for
-			// ten seconds.
-			for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
-				mustGet(t, fs, "/blob", data)
-				if healed() {
-					return
-				}
-			}
-			t.Fatal("the groups still differ")
+				t.Fatal("the groups still differ")
+			})
 		})
 	}
 }
@@ -142,50 +144,54 @@ func TestQuarantineOfMissingContent(t *testing.T) {
 
 // An unreachable group may have the data that the other groups have lost.
 func TestNoQuarantineWhileGroupIsUnreachable(t *testing.T) {
-	s := kvtest.NewMem(1, 2, 3)
-	fs := newTestFS(t, s, store.Options{})
-	ctx := context.Background()
-	data := randomBytes(1<<20, 1)
-	must(t, fs.Put(ctx, "/blob", data))
-	s.Damage(1, "chunk:")
-	s.Damage(2, "chunk:")
-	s.SetDown(3, true)
-	if _, err := fs.Get(ctx, "/blob"); err == nil || errors.Is(err, ErrQuarantined) {
-		t.Fatal(err)
-	}
-	info, err := fs.Stat(ctx, "/blob")
-	must(t, err)
-	if info.Quarantined {
-		t.Fatal("quarantined although a group did not answer")
-	}
-	s.SetDown(3, false)
-	mustGet(t, fs, "/blob", data)
+	synctest.Test(t, func(t *testing.T) {
+		s := kvtest.NewMem(1, 2, 3)
+		fs := newTestFS(t, s, store.Options{})
+		ctx := context.Background()
+		data := randomBytes(1<<20, 1)
+		must(t, fs.Put(ctx, "/blob", data))
+		s.Damage(1, "chunk:")
+		s.Damage(2, "chunk:")
+		s.SetDown(3, true)
+		if _, err := fs.Get(ctx, "/blob"); err == nil || errors.Is(err, ErrQuarantined) {
+			t.Fatal(err)
+		}
+		info, err := fs.Stat(ctx, "/blob")
+		must(t, err)
+		if info.Quarantined {
+			t.Fatal("quarantined although a group did not answer")
+		}
+		s.SetDown(3, false)
+		mustGet(t, fs, "/blob", data)
+	})
 }
 
 // Corrupted copies of a record are repaired from another group, if that group certainly
 // has the newest version.
 func TestDamagedRecordsAreRestored(t *testing.T) {
-	for groups, bad := range map[int]int{2: 1, 3: 1, 5: 2} {
-		var list []uint32
-		for g := range groups {
-			list = append(list, uint32(g+1))
-		}
-		s := kvtest.NewMem(list...)
-		fs := newTestFS(t, s, store.Options{})
-		ctx := context.Background()
-		must(t, fs.Put(ctx, "/file", []byte("content")))
-		for _, all := range []bool{false, true} {
-			for g := range bad {
-				s.Damage(uint32(g+1), "file:")
+	synctest.Test(t, func(t *testing.T) {
+		for groups, bad := range map[int]int{2: 1, 3: 1, 5: 2} {
+			var list []uint32
+			for g := range groups {
+				list = append(list, uint32(g+1))
 			}
-			reader := newTestFS(t, s, store.Options{AllGroups: all})
-			mustGet(t, reader, "/file", []byte("content"))
-			reader.store.Close()
-			if groups == 2 || all {
-				if want, got := s.Snapshot(uint32(groups), "file:"), s.Snapshot(1, "file:"); fmt.Sprint(want) != fmt.Sprint(got) {
-					t.Errorf("%d groups: the damaged copy is still there", groups)
+			s := kvtest.NewMem(list...)
+			fs := newTestFS(t, s, store.Options{})
+			ctx := context.Background()
+			must(t, fs.Put(ctx, "/file", []byte("content")))
+			for _, all := range []bool{false, true} {
+				for g := range bad {
+					s.Damage(uint32(g+1), "file:")
+				}
+				reader := newTestFS(t, s, store.Options{AllGroups: all})
+				mustGet(t, reader, "/file", []byte("content"))
+				reader.store.Close()
+				if groups == 2 || all {
+					if want, got := s.Snapshot(uint32(groups), "file:"), s.Snapshot(1, "file:"); fmt.Sprint(want) != fmt.Sprint(got) {
+						t.Errorf("%d groups: the damaged copy is still there", groups)
+					}
 				}
 			}
 		}
-	}
+	})
 }

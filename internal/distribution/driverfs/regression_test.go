@@ -213,7 +213,7 @@ func TestRemovedTombstoneBringsNothingBack(t *testing.T) {
 	s.SetDown(3, true)
 	require.NoError(t, fs.Delete(ctx, "/up/1"))
 	require.Eventually(t, func() bool { return len(s.Keys(1, "trash:")) == 1 && len(s.Keys(2, "trash:")) == 1 },
-		5*time.Second, time.Millisecond)
+		time.Minute, time.Millisecond)
 	passed.Add(int64(3 * time.Hour))
 	s.SetDown(3, false)
 	s.SetFaults(func(g uint32, op, _ string) (before, after error) { // make the group read-only

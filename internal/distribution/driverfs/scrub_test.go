@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -122,57 +123,61 @@ func (one) Groups() []uint32 { return []uint32{1} }
 // Scrub also replaces a damaged copy whose timestamp is newer than the
 // acknowledged write.
 func TestScrubReplacesDamageThatLooksNewer(t *testing.T) {
-	s := kvtest.NewMem(1, 2, 3)
-	fs := newTestFS(t, s, store.Options{})
-	must(t, fs.Put(context.Background(), "/file", []byte("content")))
-	s.Lock()
-	v := s.Values[2]["file:/file"]
-	v.Data, v.Timestamp = []byte("damaged"), v.Timestamp+5
-	s.Values[2]["file:/file"] = v
-	s.Unlock()
-	if left := unrepaired(scrub(t, fs, true)); len(left) > 0 {
-		t.Fatal(left)
-	}
-	if f := scrub(t, fs, true); len(f) > 0 {
-		t.Fatal(f)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := kvtest.NewMem(1, 2, 3)
+		fs := newTestFS(t, s, store.Options{})
+		must(t, fs.Put(context.Background(), "/file", []byte("content")))
+		s.Lock()
+		v := s.Values[2]["file:/file"]
+		v.Data, v.Timestamp = []byte("damaged"), v.Timestamp+5
+		s.Values[2]["file:/file"] = v
+		s.Unlock()
+		if left := unrepaired(scrub(t, fs, true)); len(left) > 0 {
+			t.Fatal(left)
+		}
+		if f := scrub(t, fs, true); len(f) > 0 {
+			t.Fatal(f)
+		}
+	})
 }
 
 // Scrub quarantines a file whose content is missing in every group, and lifts the quarantine when the content is
 // back.
 func TestScrubQuarantines(t *testing.T) {
-	s := kvtest.NewMem(1, 2, 3)
-	fs := newTestFS(t, s, store.Options{})
-	ctx := context.Background()
-	data := randomBytes(400_000, 1)
-	must(t, fs.Put(ctx, "/blob", data))
-	rec, err := fs.groups.ReadRecord(ctx, "/blob")
-	must(t, err)
-	key := format.ChunkKey(rec.Content.Extents[0].ID, 1)
-	for _, lose := range []string{"damaged", "missing"} {
-		backup := s.Snapshot(3, key)
-		for _, g := range s.Groups() {
-			if lose == "damaged" {
-				s.Damage(g, key)
-			} else {
-				s.RemovePrefix(g, key)
+	synctest.Test(t, func(t *testing.T) {
+		s := kvtest.NewMem(1, 2, 3)
+		fs := newTestFS(t, s, store.Options{})
+		ctx := context.Background()
+		data := randomBytes(400_000, 1)
+		must(t, fs.Put(ctx, "/blob", data))
+		rec, err := fs.groups.ReadRecord(ctx, "/blob")
+		must(t, err)
+		key := format.ChunkKey(rec.Content.Extents[0].ID, 1)
+		for _, lose := range []string{"damaged", "missing"} {
+			backup := s.Snapshot(3, key)
+			for _, g := range s.Groups() {
+				if lose == "damaged" {
+					s.Damage(g, key)
+				} else {
+					s.RemovePrefix(g, key)
+				}
 			}
+			if f := problems(scrub(t, fs, true)); f["lost content"] == 0 {
+				t.Fatalf("%s: %v", lose, f)
+			}
+			if _, err := fs.Get(ctx, "/blob"); !errors.Is(err, ErrQuarantined) {
+				t.Fatal(err)
+			}
+			s.Lock()
+			for k, v := range backup {
+				s.Values[3][k] = kvtest.Stored{Data: []byte(v), Timestamp: 1, Flags: format.FlagsChunk}
+			}
+			s.Unlock()
+			scrub(t, fs, true)
+			if f := unrepaired(scrub(t, fs, true)); len(f) > 0 {
+				t.Fatal(f)
+			}
+			mustGet(t, fs, "/blob", data)
 		}
-		if f := problems(scrub(t, fs, true)); f["lost content"] == 0 {
-			t.Fatalf("%s: %v", lose, f)
-		}
-		if _, err := fs.Get(ctx, "/blob"); !errors.Is(err, ErrQuarantined) {
-			t.Fatal(err)
-		}
-		s.Lock()
-		for k, v := range backup {
-			s.Values[3][k] = kvtest.Stored{Data: []byte(v), Timestamp: 1, Flags: format.FlagsChunk}
-		}
-		s.Unlock()
-		scrub(t, fs, true)
-		if f := unrepaired(scrub(t, fs, true)); len(f) > 0 {
-			t.Fatal(f)
-		}
-		mustGet(t, fs, "/blob", data)
-	}
+	})
 }

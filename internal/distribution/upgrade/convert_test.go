@@ -450,7 +450,9 @@ func TestKilledConversion(t *testing.T) {
 		f.fill(driverfs.New(f.open()))
 		for {
 			f.kill(r.IntN(150 * len(groups)))
-			_, err := run(t, f.open())
+			s := f.open()
+			_, err := run(t, s)
+			require.NoError(t, s.Close()) // requests of the killed process must not arrive during the next run
 			f.SetFaults(nil, nil)
 			if err == nil {
 				break
