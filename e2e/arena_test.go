@@ -104,11 +104,15 @@ type racer struct {
 	*arena
 	random  *rand.Rand
 	http    *http.Client
-	timeout time.Duration // the request timeout; if it is 0, each request gets a random timeout
+	ctx     context.Context // canceling it makes the client give up on its requests
+	timeout time.Duration   // the request timeout; if it is 0, each request gets a random timeout
 }
 
 func (a *arena) racer(number int) *racer {
-	return &racer{arena: a, random: rand.New(rand.NewPCG(a.seed, uint64(number))), http: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}}
+	return &racer{
+		arena: a, random: rand.New(rand.NewPCG(a.seed, uint64(number))),
+		http: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}, ctx: context.Background(),
+	}
 }
 
 // run changes tags until stop is closed.
@@ -288,7 +292,7 @@ var refusals = map[action][]int{
 // send sends a request for a manifest, and records the outcome of the request.
 func (c *racer) send(t *contest, r request, method, reference string, header http.Header, body []byte) result {
 	timeout := cmp.Or(c.timeout, []time.Duration{time.Second, 5 * time.Second, 10 * time.Second}[c.random.IntN(3)])
-	ctx, cancel := context.WithTimeout(context.Background(), timeout)
+	ctx, cancel := context.WithTimeout(c.ctx, timeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+c.registries[r.registry]+"/v2/"+c.repo+"/manifests/"+reference, bytes.NewReader(body))
 	if err != nil {

@@ -41,7 +41,7 @@ func TestClusterLosesNodes(t *testing.T) {
 		run(i, "127.0.0.1:0")
 		remotes[i] = nodes[i].addr
 	}
-	config := writeConfig(t, "nodes: ["+strings.Join(remotes, ", ")+"], groups: [1, 2, 3], waittimeout: 3s, checktimeout: 1s")
+	config := writeConfig(t, "nodes: ["+strings.Join(remotes, ", ")+"], groups: [1, 2, 3], waittimeout: 30s, checktimeout: 1s")
 	p := serve(t, "--config", config)
 	first, err := pushBlob(p, "cluster", content(1, 30<<20))
 	require.NoError(t, err)

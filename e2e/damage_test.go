@@ -162,7 +162,9 @@ func (r *damageRound) run(t *testing.T) (refused bool, lost int) {
 		})
 		require.True(t, inSegments, "%d images are lost", lost)
 		restored := r.harm.name == asEarlier && !strings.HasSuffix(r.entry, ".seg") // equivalent to restoring a consistent backup
-		require.True(t, restored || strings.Contains(p.output(), "level=error"), "%d images are lost in silence", lost)
+		if !restored {
+			requireLog(t, p, "level=error") // images are never lost in silence
+		}
 	}
 	fresh, err := pushBlob(p, "fresh", content(9, 300_000))
 	if err != nil && r.harm.name == notToBeWritten {

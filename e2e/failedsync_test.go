@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -63,8 +64,9 @@ func TestFailedSync(t *testing.T) {
 // checks and reports progress to the service manager.
 func TestLongStart(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
-	disk := mountFaulty(t, dir)
+	// A disk has one fault at a time, so the two faults below need one disk on top of another.
+	lower := mountFaulty(t, t.TempDir())
+	disk := mountFaulty(t, lower.mount)
 	data := filepath.Join(disk.mount, "data")
 	p := serve(t, "--data", data)
 	digest := ""
@@ -75,7 +77,11 @@ func TestLongStart(t *testing.T) {
 	}
 	p.stop()
 	require.NoError(t, os.RemoveAll(filepath.Join(data, "group-1", "index")))
-	disk.fail(diskFault{Ops: "read", Match: segments, Delay: 200 * time.Millisecond})
+	// Slow reads make the rebuild report its progress. Its last step then hangs until the test has seen the responses.
+	disk.fail(diskFault{Ops: "read", Match: segments, Delay: 100 * time.Millisecond})
+	lower.fail(diskFault{Ops: "rename", Match: `/index$`, Delay: 5 * time.Minute})
+	finishRebuild := sync.OnceFunc(lower.heal)
+	defer finishRebuild() // a process that waits for the disk cannot be killed
 
 	m := newManager(t)
 	address := "127.0.0.1:" + freePort(t)
@@ -97,6 +103,7 @@ func TestLongStart(t *testing.T) {
 		}
 	}
 	disk.heal()
+	finishRebuild()
 	for text := m.notice(); !strings.HasPrefix(text, "READY=1"); text = m.notice() {
 		require.Contains(t, text, "EXTEND_TIMEOUT_USEC=")
 	}
@@ -108,4 +115,5 @@ func TestLongStart(t *testing.T) {
 	require.NoError(t, cmd.Process.Signal(syscall.SIGTERM))
 	require.NoError(t, cmd.Wait())
 	disk.unmount()
+	lower.unmount()
 }

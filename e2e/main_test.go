@@ -107,7 +107,6 @@ var tools = map[string]func() error{
 	"crane":           tool("../tools", "github.com/google/go-containerregistry/cmd/crane"),
 	"oras":            tool("../tools", "oras.land/oras/cmd/oras"),
 	"regctl":          tool("../tools", "github.com/regclient/regclient/cmd/regctl"),
-	"regsync":         tool("../tools", "github.com/regclient/regclient/cmd/regsync"),
 	"distribution":    tool("../benchmarks/http", "./distribution"),
 	"conformance":     tool("../tools", "github.com/opencontainers/distribution-spec/conformance"),
 	"helm":            tool("../tools/deploy", "helm.sh/helm/v3/cmd/helm"),

@@ -129,8 +129,7 @@ func TestMirrorManyClients(t *testing.T) {
 	took, waits := time.Since(began).Round(time.Millisecond), others()
 	t.Logf("%d clients pulled %d MiB each in %v; peak memory: %d MiB; %d small pulls: median %v, 99 of 100 below %v",
 		clients, size>>20, took, p.peakMemory()>>20, len(waits), waits[len(waits)/2], waits[len(waits)*99/100])
-	upstream.mu.Lock()
-	defer upstream.mu.Unlock()
+	upstream.Close() // waits for the handlers, which count bytes only after sending them
 	for _, l := range upstream.layers {
 		require.Equal(t, 1, upstream.requests["GET "+l.Digest.String()], l.Digest)
 	}

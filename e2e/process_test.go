@@ -39,8 +39,9 @@ type process struct {
 
 const (
 	startTimeout = 30 * time.Second
-	// stopTimeout limits the duration of a shutdown, even with a failing disk.
-	stopTimeout = 10 * time.Second
+	// stopTimeout limits the duration of a shutdown, even with a failing disk. It exceeds the program's own limits:
+	// net/http waits 5 s for a connection without a request, and closing the node and its store may take 13 s.
+	stopTimeout = 30 * time.Second
 )
 
 var (
@@ -231,6 +232,9 @@ var lastPort atomic.Int64
 // restart.
 func freePort(t *testing.T) string {
 	t.Helper()
+	// A child that another test forked during the probe would keep the listener open until it called exec.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	for {
 		port := strconv.FormatInt(10_000+(int64(os.Getpid())*100+lastPort.Add(1))%20_000, 10)
 		if ln, err := net.Listen("tcp", "127.0.0.1:"+port); err == nil {

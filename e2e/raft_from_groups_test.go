@@ -22,7 +22,7 @@ func TestGroupsBecomeACluster(t *testing.T) {
 		nodes[i] = runNode(t, "--listen", "127.0.0.1:0", "--group", fmt.Sprint(i+1), "--data", dirs[i])
 		remotes[i] = nodes[i].addr
 	}
-	config := writeConfig(t, "nodes: ["+strings.Join(remotes, ", ")+"], groups: [1, 2, 3], waittimeout: 3s, checktimeout: 1s")
+	config := writeConfig(t, "nodes: ["+strings.Join(remotes, ", ")+"], groups: [1, 2, 3], waittimeout: 30s, checktimeout: 1s")
 	p := serve(t, "--config", config)
 	nodes[1].kill()
 	missed, err := pushBlob(p, "shop/app", content(1, 9<<20))

@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"bytes"
+	"context"
 	"strings"
 	"sync"
 	"syscall"
@@ -136,15 +137,18 @@ func TestRegistryWakesUp(t *testing.T) {
 
 	push := stopAt([]string{older.hex()}, w.links[1][:]...)
 	defer push.open()
+	ctx, giveUp := context.WithCancel(t.Context())
+	defer giveUp()
 	client.Go(func() {
-		c := a.racer(1)
-		c.timeout = time.Second
+		c := a.patient(1)
+		c.ctx = ctx
 		c.push(tag, request{registry: 1}, older)
 	})
 	await(t, push.reached)
 	sleeper := w.registries[1]
 	require.NoError(t, sleeper.cmd.Process.Signal(syscall.SIGSTOP))
 	push.open()
+	time.AfterFunc(time.Second, giveUp) // starts only now, because the push may take longer to reach the barrier
 	client.Wait()
 	require.Equal(t, done, a.patient(2).push(tag, request{}, a.newImage()))
 	a.patient(2).get(tag, request{registry: 2})
