@@ -48,17 +48,19 @@ func TestHealthOfACluster(t *testing.T) {
 		_, b := request(t, "GET", machines[0].url+"/ui/cluster", nil)
 		return string(b)
 	}
-	requireSoon(t, func() bool { return strings.Contains(page(), "2 of 2 machines") }, "the page does not show both machines")
-	require.Contains(t, page(), "The cluster survives the loss of")
-
 	// It is random which of the two members becomes the voter.
 	metrics := func() string {
 		_, b := request(t, "GET", "http://"+debug+"/metrics", nil)
 		return string(b)
 	}
+	// The members poll each other, so a member may be reported as up before it is reported as complete.
 	for _, line := range []string{"machines 2", "machines_up 2", "machines_complete 2", "votes 1", "may_fail 0"} {
-		require.Contains(t, metrics(), "\nelliptics_registry_cluster_"+line+"\n")
+		requireSoon(t, func() bool { return strings.Contains(metrics(), "\nelliptics_registry_cluster_"+line+"\n") }, "the metrics lack "+line)
 	}
+	for _, text := range []string{"2 of 2 machines", "The cluster survives the loss of"} {
+		requireSoon(t, func() bool { return strings.Contains(page(), text) }, "the page lacks "+text)
+	}
+
 	machines[1].end(t)()
 	requireSoon(t, func() bool { return strings.Contains(metrics(), "\nelliptics_registry_cluster_machines_up 1\n") }, "metrics do not follow")
 	_, b := request(t, "GET", machines[0].url+"/readyz", nil)

@@ -41,7 +41,7 @@ func remove(ctx context.Context, s *elliptics.Session, e elliptics.Entry) error 
 // loseChunks calls the function lose for every chunk in the given groups.
 func loseChunks(t *testing.T, c *ellipticstest.Cluster, lose func(context.Context, *elliptics.Session, elliptics.Entry) error, groups ...uint32) (lost int) {
 	t.Helper()
-	client, err := elliptics.New(elliptics.Config{Remotes: c.Remotes()})
+	client, err := elliptics.New(elliptics.Config{Remotes: c.Remotes(), WaitTimeout: waitTimeout})
 	require.NoError(t, err)
 	defer client.Close()
 	ctx := context.Background()

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -45,7 +46,7 @@ func TestEndpointThatRedirects(t *testing.T) {
 	}))
 	defer server.Close()
 	for status, kept := range map[int]bool{301: false, 302: false, 303: false, 307: true, 308: true} {
-		e := newEndpoint(config.Endpoint{Name: "e", URL: server.URL + "/" + strconv.Itoa(status)}, slog.New(slog.DiscardHandler), func() {})
+		e := newEndpoint(config.Endpoint{Name: "e", URL: server.URL + "/" + strconv.Itoa(status), Timeout: time.Minute}, slog.New(slog.DiscardHandler), func() {})
 		got.Store(0)
 		err := e.send([]byte("event"))
 		if kept {

@@ -43,7 +43,7 @@ func TestNotifications(t *testing.T) {
 	file := configFile{
 		elliptics: onCluster(ellipticstest.Start(t)),
 		more: fmt.Sprintf("log: {level: warn, accesslog: {disabled: true}}\n"+
-			"notifications: {endpoints: [{name: e, url: %q, timeout: 1s, threshold: 3, backoff: 50ms, headers: {Authorization: [s3cr3t]}, ignore: {actions: [pull]}}]}", endpoint.URL),
+			"notifications: {endpoints: [{name: e, url: %q, timeout: 1m, threshold: 3, backoff: 50ms, headers: {Authorization: [s3cr3t]}, ignore: {actions: [pull]}}]}", endpoint.URL),
 	}
 	r := run(t, file.load(t))
 	content := []byte("hello")

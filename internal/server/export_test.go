@@ -10,6 +10,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 )
 
+// Tests require that a shutdown delivers all events, even on a busy machine.
+func init() { flushTimeout = time.Minute }
+
 // SetFlushTimeout overrides, until the test ends, how long a shutdown spends
 // sending queued events.
 func SetFlushTimeout(t *testing.T, d time.Duration) {
@@ -29,3 +32,6 @@ func IsMirrored(c *config.Config, repository string) bool { return cacheOptions(
 
 // Handler returns the handler that Run serves requests with.
 func (s *Server) Handler() http.Handler { return s.handler }
+
+// SetHandler replaces the handler. It must be called before Run.
+func (s *Server) SetHandler(h http.Handler) { s.handler = h }

@@ -230,7 +230,7 @@ func grow(t *testing.T, c nodes, groups []uint32, known []string) {
 	lines := fmt.Sprintf("nodes: [%s]\ngroups: [%s]\nwaittimeout: 30s\nchecktimeout: 100ms\n",
 		strings.Join(known, ", "), strings.ReplaceAll(strings.Trim(fmt.Sprint(groups), "[]"), " ", ", "))
 	l := &load{T: t, url: run(t, configFile{elliptics: lines}.load(t)).url}
-	p, err := config.ParseParameters(map[string]any{"nodes": known, "groups": strings.Trim(fmt.Sprint(groups), "[]"), "checktimeout": "100ms"})
+	p, err := config.ParseParameters(map[string]any{"nodes": known, "groups": strings.Trim(fmt.Sprint(groups), "[]"), "waittimeout": "30s", "checktimeout": "100ms"})
 	require.NoError(t, err)
 	s, err := backend.Open(t.Context(), p, log)
 	require.NoError(t, err)

@@ -70,7 +70,7 @@ func newSiege(t testing.TB) *siege {
 	node := porttest.Address(t)
 	r := run(t, configFile{elliptics: "embedded: " + t.TempDir() + "\nlisten: " + node}.load(t))
 	s := &siege{running: r, node: node, target: make(map[string]wire.ID)}
-	c, err := elliptics.New(elliptics.Config{Remotes: []string{node + ":2"}, KnownOnly: true})
+	c, err := elliptics.New(elliptics.Config{Remotes: []string{node + ":2"}, KnownOnly: true, WaitTimeout: waitTimeout})
 	require.NoError(t, err)
 	defer c.Close()
 	require.NoError(t, c.Wait(t.Context(), 1))

@@ -2,6 +2,7 @@ package server_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"flag"
@@ -14,6 +15,7 @@ import (
 	"path/filepath"
 	"runtime/debug"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -38,8 +40,31 @@ func TestMain(m *testing.M) {
 	// Most tests spend most of their time waiting, so run several in parallel. A -parallel flag on the command line
 	// overrides this.
 	_ = flag.Set("test.parallel", "6")
+	http.DefaultTransport.(*http.Transport).RegisterProtocol("http", &transports)
 	goleak.VerifyTestMain(m)
 }
+
+// transportPerHost gives each server its own connection pool. Parallel tests cannot share one pool, because
+// CloseIdleConnections, which httptest.Server.Close also calls, can close a connection that has received an empty
+// response but not yet delivered it.
+type transportPerHost struct{ byHost sync.Map }
+
+var transports transportPerHost
+
+func (p *transportPerHost) of(host string) *http.Transport {
+	t, ok := p.byHost.Load(host)
+	if !ok {
+		t, _ = p.byHost.LoadOrStore(host, http.DefaultTransport.(*http.Transport).Clone())
+	}
+	return t.(*http.Transport)
+}
+
+func (p *transportPerHost) RoundTrip(r *http.Request) (*http.Response, error) {
+	return p.of(r.URL.Host).RoundTrip(r)
+}
+
+// waitTimeout replaces the storage's default timeout of 5 s, which can expire on a busy machine.
+const waitTimeout = 30 * time.Second
 
 var log = slog.New(slog.DiscardHandler)
 
@@ -52,6 +77,7 @@ func (c configFile) load(t testing.TB) *config.Settings {
 	t.Helper()
 	s, err := config.Load(c.write(t))
 	require.NoError(t, err)
+	s.Storage.WaitTimeout = cmp.Or(s.Storage.WaitTimeout, waitTimeout)
 	return s
 }
 
@@ -102,14 +128,17 @@ type running struct {
 }
 
 // run starts a registry, and requires it to shut down cleanly at the end of the
-// test.
-func run(t testing.TB, s *config.Settings) *running {
+// test. The prepare functions are called before the registry serves requests.
+func run(t testing.TB, s *config.Settings, prepare ...func(*server.Server)) *running {
 	t.Helper()
 	ctx, stop := context.WithCancel(context.Background())
 	log, err := server.Logging(s.Config.Log)
 	require.NoError(t, err)
 	server, err := server.New(ctx, s, log)
 	require.NoError(t, err)
+	for _, f := range prepare {
+		f(server)
+	}
 	r := &running{Server: server, url: "http://" + server.Addr().String(), stop: stop, ended: make(chan error, 1)}
 	go func() { r.ended <- server.Run(ctx) }()
 	t.Cleanup(r.end(t))
@@ -120,7 +149,7 @@ func run(t testing.TB, s *config.Settings) *running {
 func (r *running) end(t testing.TB) func() {
 	return func() {
 		t.Helper()
-		http.DefaultClient.CloseIdleConnections()
+		transports.of(strings.TrimPrefix(r.url, "http://")).CloseIdleConnections()
 		r.stop()
 		err := <-r.ended
 		r.ended <- err

@@ -10,6 +10,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
@@ -44,7 +45,8 @@ func TestPrefetchedImages(t *testing.T) {
 // The cached images are kept if the configuration is changed from the proxy section to the mirror section.
 func TestFromProxyToMirror(t *testing.T) {
 	t.Parallel()
-	upstream := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
+	// The port stays reserved, so that no other server answers after the upstream registry has stopped.
+	upstream := run(t, configFile{http: "addr: " + porttest.Address(t), elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
 	image := pushImage(t, upstream.url, "", "library/app", "1")
 	c := ellipticstest.Start(t, 1)
 	r := run(t, configFile{elliptics: onCluster(c), more: "proxy: {remoteurl: '" + upstream.url + "'}"}.load(t))

@@ -200,7 +200,7 @@ func TestReadyWhileBackfilling(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
 	// Groups 2 and 3 were in sync before group 1 got an empty disk.
-	client, err := elliptics.New(elliptics.Config{Remotes: c.Remotes()})
+	client, err := elliptics.New(elliptics.Config{Remotes: c.Remotes(), WaitTimeout: waitTimeout})
 	require.NoError(t, err)
 	defer client.Close()
 	require.NoError(t, client.Wait(t.Context(), 1, 2, 3))

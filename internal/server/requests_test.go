@@ -18,36 +18,48 @@ func TestRequestsForABlob(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
 	registry := start(t, c)
-	reads := func(f func()) int {
-		writes := settled(t, func() int { return c.Requests(0, wire.CmdWrite) }) // the push finishes some writes in the background
-		before := c.Requests(0, wire.CmdRead)
-		f()
-		require.Equal(t, writes, c.Requests(0, wire.CmdWrite), "something was written")
-		return c.Requests(0, wire.CmdRead) - before
-	}
-	for _, size := range []int{100, 10_000_000} {
-		content := bytes.Repeat([]byte("0123456789"), size/10)
+	// measure pushes a new blob, reads it, and describes each kind of request that was too expensive.
+	measure := func(size int) (excess []string) {
+		content := random(size)
 		blob := pushBlob(t, registry, content)
+		limit := func(name string, most int, f func()) {
+			writes := settled(t, func() int { return c.Requests(0, wire.CmdWrite) }) // the push finishes some writes in the background
+			reads := c.Requests(0, wire.CmdRead)
+			f()
+			reads, writes = c.Requests(0, wire.CmdRead)-reads, c.Requests(0, wire.CmdWrite)-writes
+			if reads > most || writes > 0 {
+				excess = append(excess, fmt.Sprintf("%s: %d reads and %d writes, instead of at most %d reads", name, reads, writes, most))
+			}
+		}
 		windows := 0
 		if size > 64<<10 {
 			windows = size>>20 + 4 // allow a few extra reads at chunk boundaries
 		}
-
-		require.LessOrEqual(t, reads(func() {
+		limit("GET", 3+windows, func() {
 			resp, b := request(t, "GET", blob, nil)
 			require.Equal(t, http.StatusOK, resp.StatusCode)
 			require.True(t, bytes.Equal(content, b))
-		}), 3+windows, "GET of %d bytes", size)
-		require.LessOrEqual(t, reads(func() {
+		})
+		limit("HEAD", 2, func() {
 			resp, b := request(t, "HEAD", blob, nil)
 			require.Equal(t, http.StatusOK, resp.StatusCode)
 			require.Equal(t, fmt.Sprint(size), resp.Header.Get("Content-Length"))
 			require.Empty(t, b)
-		}), 2, "HEAD")
-		require.LessOrEqual(t, reads(func() {
+		})
+		limit("range", 4, func() {
 			resp, b := request(t, "GET", blob, nil, "Range", "bytes=10-29")
 			require.Equal(t, http.StatusPartialContent, resp.StatusCode)
 			require.Equal(t, content[10:30], b)
-		}), 4, "range")
+		})
+		return excess
+	}
+	for _, size := range []int{100, 10_000_000} {
+		// Delays can only add requests: background work ends late, or a slow client gets smaller windows. A single
+		// measurement within the limits is therefore proof.
+		excess := measure(size)
+		for retry := 0; len(excess) > 0 && retry < 5; retry++ {
+			excess = measure(size)
+		}
+		require.Empty(t, excess, "a blob of %d bytes", size)
 	}
 }

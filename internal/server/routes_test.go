@@ -243,8 +243,10 @@ func TestRequestsEndDuringAStop(t *testing.T) {
 		resp, b, err := try("GET", "http://"+debug+"/readyz", nil)
 		return err == nil && resp.StatusCode == http.StatusServiceUnavailable && strings.Contains(string(b), "the registry is stopping")
 	}, "/readyz does not say that the registry stops")
-	_, _, err = try("GET", r.url+"/v2/", nil)
-	require.Error(t, err, "a new request")
+	requireSoon(t, func() bool { // The listener is closed after /readyz has changed.
+		_, _, err := try("GET", r.url+"/v2/", nil)
+		return err != nil
+	}, "new requests are still served")
 	_, err = feed.Write([]byte("llo"))
 	require.NoError(t, err)
 	require.NoError(t, feed.Close())

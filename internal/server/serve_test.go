@@ -1,6 +1,7 @@
 package server_test
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"errors"
@@ -14,6 +15,7 @@ import (
 	"path/filepath"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -32,7 +34,7 @@ import (
 
 func TestShutdownDrainsRequests(t *testing.T) {
 	t.Parallel()
-	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t))}.load(t))
+	r := run(t, configFile{http: "draintimeout: 1m", elliptics: onCluster(ellipticstest.Start(t))}.load(t))
 	resp, _ := request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
 	body, feed := io.Pipe()
 	begun := make(chan struct{})
@@ -281,13 +283,32 @@ func file(t *testing.T, text string) string {
 	return name
 }
 
+// countedBody adds the number of bytes that are read from a request body to n.
+type countedBody struct {
+	io.ReadCloser
+	n *atomic.Int64
+}
+
+func (b countedBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	b.n.Add(int64(n))
+	return n, err
+}
+
 // An upload interrupted by a shutdown resumes after the restart, from the last
 // byte received.
 func TestShutdownStoresReceivedBytes(t *testing.T) {
 	t.Parallel()
 	data := t.TempDir()
-	settings := configFile{http: "draintimeout: 2s", elliptics: "embedded: " + data}
-	r := run(t, settings.load(t))
+	settings := configFile{http: "draintimeout: 10ms", elliptics: "embedded: " + data}
+	var received atomic.Int64
+	r := run(t, settings.load(t), func(s *server.Server) {
+		next := s.Handler()
+		s.SetHandler(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			r.Body = countedBody{r.Body, &received}
+			next.ServeHTTP(w, r)
+		}))
+	})
 	content := make([]byte, 9<<20)
 	for i := range content {
 		content[i] = byte(i >> 10)
@@ -306,6 +327,7 @@ func TestShutdownStoresReceivedBytes(t *testing.T) {
 	}()
 	_, err = feed.Write(content[:7<<20])
 	require.NoError(t, err)
+	requireSoon(t, func() bool { return received.Load() == 7<<20 }, "the registry does not read the body")
 	r.end(t)()
 	require.NoError(t, feed.Close())
 	<-answered
@@ -338,12 +360,14 @@ func TestStallTimeout(t *testing.T) {
 	r := run(t, configFile{elliptics: "embedded: " + t.TempDir() + "\nstalltimeout: 300ms"}.load(t))
 	resp, _ := request(t, "POST", r.url+"/v2/hello/blobs/uploads/", nil)
 	location := resp.Header.Get("Location")
-	body, feed := io.Pipe()
-	defer feed.Close()
-	req, err := http.NewRequest("PATCH", location, body)
+	client, err := net.Dial("tcp", r.Addr().String())
 	require.NoError(t, err)
-	go func() { _, _ = feed.Write(make([]byte, 1000)) }()
-	resp, err = http.DefaultClient.Do(req)
+	defer client.Close()
+	require.NoError(t, client.SetDeadline(time.Now().Add(time.Minute)))
+	// Send the header and the data in a single write, so that the timeout cannot expire between them.
+	_, err = fmt.Fprintf(client, "PATCH %s HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2000\r\n\r\n%s", strings.TrimPrefix(location, r.url), make([]byte, 1000))
+	require.NoError(t, err)
+	resp, err = http.ReadResponse(bufio.NewReader(client), nil)
 	require.NoError(t, err)
 	resp.Body.Close()
 	require.Equal(t, http.StatusRequestTimeout, resp.StatusCode)

@@ -28,6 +28,7 @@ func openEmbedded(t testing.TB, dir string) *images.Store {
 	t.Helper()
 	settings, err := config.Default(dir)
 	require.NoError(t, err)
+	settings.Storage.WaitTimeout = waitTimeout
 	storage, err := backend.OpenBeside(t.Context(), settings.Storage, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, storage.Close()) })

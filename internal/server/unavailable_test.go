@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/json"
 	"net/http"
+	"path"
 	"testing"
 
 	"github.com/stretchr/testify/require"
@@ -178,14 +179,19 @@ func TestTwoWritersOfAnUpload(t *testing.T) {
 func TestStorageDoesNotAnswer(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t)
+	// Any request to this registry may time out on a busy machine, so another registry takes the push.
 	r := run(t, configFile{elliptics: "nodes: " + c.Remote(0) + "\nwaittimeout: 200ms"}.load(t))
-	blob := pushBlob(t, r.url, []byte("hello"))
+	blob := r.url + "/v2/hello/blobs/" + path.Base(pushBlob(t, start(t, c), []byte("hello")))
+	isServed := func() bool {
+		_, b, err := try("GET", blob, nil)
+		return err == nil && string(b) == "hello"
+	}
+	requireSoon(t, isServed, "the blob is not served")
 	silent := c.Fail(0, wire.CmdRead, -1, node.Fault{DropAnswer: true})
 	resp, b := request(t, "GET", blob, nil)
 	requireUnavailable(t, resp, b, "the storage does not answer in time (0 of 1 groups answered, 1 needed)")
 	silent.Stop()
-	_, b = request(t, "GET", blob, nil)
-	require.Equal(t, "hello", string(b))
+	requireSoon(t, isServed, "the registry did not recover")
 }
 
 // A registry starts even if its storage is unreachable.

@@ -50,12 +50,16 @@ func (m *memory) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 }
 
 // inMemory is like newRegistry, but works inside synctest.
-func inMemory(t *testing.T, stall time.Duration) *registry {
+func inMemory(t *testing.T, stall time.Duration) *registry { return inMemoryWith(t, stall, nil) }
+
+// inMemoryWith is like inMemory, but the server and its client speak the given protocols.
+func inMemoryWith(t *testing.T, stall time.Duration, protocols *http.Protocols) *registry {
 	g := unserved(t, func(o *Options) { o.StallTimeout = stall })
 	m := &memory{accepted: make(chan net.Conn)}
 	m.open, m.close = context.WithCancel(context.Background())
-	g.serve(&httptest.Server{Listener: m, Config: &http.Server{Handler: g}})
-	g.client.Transport.(*http.Transport).DialContext = m.dial
+	g.serve(&httptest.Server{Listener: m, Config: &http.Server{Handler: g, Protocols: protocols}})
+	transport := g.client.Transport.(*http.Transport)
+	transport.DialContext, transport.Protocols = m.dial, protocols
 	return g
 }
 
@@ -163,13 +167,14 @@ func TestAConnectionServesMoreAfterADeadline(t *testing.T) {
 	})
 }
 
-func TestStallsOverHTTP2(t *testing.T) {
-	g := newRegistry(t, func(o *Options) { o.StallTimeout = 200 * time.Millisecond })
-	s := httptest.NewUnstartedServer(g)
-	s.EnableHTTP2 = true
-	s.StartTLS()
-	defer s.Close()
-	content := strings.Repeat("0123456789", 4<<20)
+func TestStallsOverHTTP2(t *testing.T) { synctest.Test(t, testStallsOverHTTP2) }
+
+func testStallsOverHTTP2(t *testing.T) {
+	http2 := new(http.Protocols)
+	http2.SetUnencryptedHTTP2(true)
+	g := inMemoryWith(t, time.Second, http2)
+	s := g.http
+	content := strings.Repeat("0123456789", 1<<20) // more than the client's flow-control window
 	d := g.stored("a", content)
 	resp, err := s.Client().Get(s.URL + "/v2/a/blobs/" + d.String())
 	require.NoError(t, err)

@@ -348,6 +348,7 @@ func TestNextUserWithTheName(t *testing.T) {
 		},
 		Removed: func(user string, _ time.Time) bool { return removed && users[user] == "" },
 	})
+	list[0].cleanup.last = now.now() // A cleanup in the background would read users while the test changes it.
 	create := func(credential string) string {
 		_, secret, err := list[0].Create(t.Context(), Token{For: policy.User{Name: "bob"}, OwnerCredential: credential})
 		require.NoError(t, err)
@@ -485,6 +486,7 @@ func TestExpiredTokensAreRemoved(t *testing.T) {
 	groups := kvtest.NewMem(1, 2, 3)
 	list, now := registries(t, groups, 1, Options{})
 	s := list[0]
+	s.cleanup.last = now.now() // A cleanup in the background could be halfway through a removal at the end.
 	for i := range 3 {
 		_, _, err := s.Create(t.Context(), Token{For: robot("ci"), Expires: now.now().Add(time.Duration(i+1) * time.Hour)})
 		require.NoError(t, err)
