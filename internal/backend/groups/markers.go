@@ -102,7 +102,7 @@ func (p *placement) missingMarkers(ctx context.Context, ref elliptics.BackendRef
 	if listed = slices.DeleteFunc(listed, present); len(listed) == 0 {
 		return nil, nil
 	}
-	journal, err := p.readJournal(ctx, ref, p.session.Key(markersKey))
+	journal, err := readLog(ctx, p.logSession.WithBackend(ref), p.session.Key(markersKey))
 	if err != nil {
 		return nil, err
 	}
@@ -130,7 +130,7 @@ func (p *placement) missingHistory(ctx context.Context, ref elliptics.BackendRef
 	// The copies of the log were read from all nodes concurrently. This node's copy may therefore have been read too
 	// early, before the entries that another copy shows were written. Read this node's copy again.
 	delete(p.nodeLogs, ref)
-	if err := p.readLogs(ctx, []elliptics.BackendRef{ref}); err != nil {
+	if err := p.readLogs(ctx, p.logSession, []elliptics.BackendRef{ref}); err != nil {
 		return nil, err
 	}
 	return slices.DeleteFunc(inSync, hasHistory), nil

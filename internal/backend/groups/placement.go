@@ -2,6 +2,8 @@ package groups
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -12,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // placement tracks whether the records of a group are on the nodes that own them, and whether the
@@ -23,6 +26,7 @@ import (
 type placement struct {
 	client       *elliptics.Client
 	session      *elliptics.Session // addresses only this group
+	logSession   *elliptics.Session // like placement.session, but with logTimeout
 	group        uint32
 	logKey       elliptics.Key // key of the namespace's topology log
 	sharedLogKey elliptics.Key // key of the log that all namespaces share
@@ -31,6 +35,8 @@ type placement struct {
 
 	// propagationWindow is how long other registries may take to learn of a ring change.
 	propagationWindow time.Duration
+	// disconnectTimeout is the constant of the same name, except in tests.
+	disconnectTimeout time.Duration
 
 	current atomic.Pointer[view]
 
@@ -70,9 +76,9 @@ const (
 
 func newPlacement(client *elliptics.Client, session *elliptics.Session, group uint32) *placement {
 	return &placement{
-		client: client, session: session, group: group,
+		client: client, session: session, logSession: session.WithTimeout(logTimeout), group: group,
 		logKey: session.Key(topologyKey), sharedLogKey: client.NewSession(group).Key(departuresKey),
-		propagationWindow: 3 * client.CheckTimeout(), now: time.Now,
+		propagationWindow: 3 * client.CheckTimeout(), disconnectTimeout: disconnectTimeout, now: time.Now,
 		lock: ctxlock.New(), nodeLogs: make(map[elliptics.BackendRef]topologyLog), log: make(topologyLog),
 	}
 }
@@ -143,15 +149,38 @@ func (p *placement) viewForWrite(ctx context.Context) (*view, error) {
 		// error, so that the waiting callers do not all retry one after the other.
 		return v, p.appendErr
 	}
+	if v, err = p.recordPending(ctx); err != nil && ctx.Err() == nil {
+		p.appendFailedAt, p.appendErr = p.now(), err
+	}
+	return v, err
+}
+
+// recordPending logs the entries that must precede a write, and returns the resulting view. Called with p.lock held.
+func (p *placement) recordPending(ctx context.Context) (*view, error) {
 	// Read the logs again before logging the ring change, because the apparent change may be a node with a new disk.
 	// In that case no change must be logged. An entryChanged entry would be newer than the entryLost entry that
 	// records the new disk, so it would stay in effect.
-	if v = p.update(ctx, true); len(v.pending) > 0 {
-		if v, err = p.record(ctx, v, v.pending...); err != nil && ctx.Err() == nil {
-			p.appendFailedAt, p.appendErr = p.now(), err
+	v := p.update(ctx, true)
+	if p.isUnconfirmed(v) {
+		// The write depends on the log, so wait for the log as long as for any other request.
+		if err := p.readLogs(ctx, p.session, v.backends); err == nil || len(p.nodeLogs) > 0 {
+			v = p.update(ctx, false)
 		}
 	}
-	return v, err
+	switch {
+	case p.isUnconfirmed(v):
+		return v, fmt.Errorf("could not read the topology log of the group: %w", v.readErr)
+	case len(v.pending) == 0:
+		return v, nil
+	}
+	return p.record(ctx, v, v.pending...)
+}
+
+// isUnconfirmed reports whether v shows a ring change although no node's log could be read. Without the log, every
+// node appears to have just joined, and logging that would unbalance the group. A log on a failing disk may never
+// become readable, so the change is then taken as real. Called with p.lock held.
+func (p *placement) isUnconfirmed(v *view) bool {
+	return len(v.pending) > 0 && len(p.nodeLogs) == 0 && v.readErr != nil && !kv.IsDamage(v.readErr) && !errors.Is(v.readErr, wire.ErrIO)
 }
 
 // update builds and stores a new view. If its boolean argument is true, it rereads the topology log of every node,
@@ -222,7 +251,7 @@ func (p *placement) buildView(ctx context.Context, all bool) *view {
 			delete(p.nodeLogs, ref)
 		}
 	}
-	v.readErr = p.readLogs(ctx, v.backends)
+	v.readErr = p.readLogs(ctx, p.logSession, v.backends)
 	if !p.ringChangedAt.IsZero() {
 		v.propagating = max(0, p.propagationWindow-now.Sub(p.ringChangedAt))
 	}

@@ -196,7 +196,7 @@ func (p *placement) drop(name string) format.ListEntry {
 
 // readLogs reads the logs of the nodes that are not in p.nodeLogs. If any node cannot be read, it
 // returns the error of one of them.
-func (p *placement) readLogs(ctx context.Context, backends []elliptics.BackendRef) error {
+func (p *placement) readLogs(ctx context.Context, session *elliptics.Session, backends []elliptics.BackendRef) error {
 	type answer struct {
 		ref         elliptics.BackendRef
 		own, shared []byte
@@ -212,9 +212,9 @@ func (p *placement) readLogs(ctx context.Context, backends []elliptics.BackendRe
 	var all sync.WaitGroup
 	for i, ref := range list {
 		all.Go(func() {
-			a := answer{ref: ref}
-			if a.own, a.err = p.readJournal(ctx, ref, p.logKey); a.err == nil {
-				a.shared, a.err = p.readJournal(ctx, ref, p.sharedLogKey)
+			a, at := answer{ref: ref}, session.WithBackend(ref)
+			if a.own, a.err = readLog(ctx, at, p.logKey); a.err == nil {
+				a.shared, a.err = readLog(ctx, at, p.sharedLogKey)
 			}
 			answers[i] = a
 		})
@@ -236,9 +236,8 @@ func (p *placement) readLogs(ctx context.Context, backends []elliptics.BackendRe
 	return failed
 }
 
-// readJournal reads a journal from one node. It returns nil if the node has none.
-func (p *placement) readJournal(ctx context.Context, ref elliptics.BackendRef, key elliptics.Key) ([]byte, error) {
-	at := p.session.WithBackend(ref).WithTimeout(logTimeout)
+// readLog reads a topology log, or the disk markers, from one node. It returns nil if the node has no such record.
+func readLog(ctx context.Context, at *elliptics.Session, key elliptics.Key) ([]byte, error) {
 	rec, err := at.Read(ctx, key, 0, 0)
 	// Damage can be tolerated, because each entry has its own checksum.
 	if kv.IsDamage(err) {

@@ -125,7 +125,7 @@ func isDisconnect(err error) bool {
 const disconnectTimeout = time.Second
 
 func (p *placement) awaitChange(ctx context.Context, v *view) (next *view, changed bool) {
-	ctx, cancel := context.WithTimeout(ctx, disconnectTimeout)
+	ctx, cancel := context.WithTimeout(ctx, p.disconnectTimeout)
 	defer cancel()
 	for {
 		next, err := p.view(ctx)

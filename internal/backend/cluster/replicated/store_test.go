@@ -84,7 +84,7 @@ func newMachinesWith(t *testing.T, n int, config replicated.Config) *machines {
 }
 
 // awaitLeader waits until every member has caught up with a leader. Call it before the first write of machine.outside:
-// if the read of the topology log times out, that store assumes that the ring has changed, and refuses removals.
+// without a leader, the read of the topology log can time out, and that store then refuses removals for a moment.
 func (ms *machines) awaitLeader() *machines {
 	ctx, cancel := context.WithTimeout(ms.t.Context(), 2*time.Minute)
 	defer cancel()
