@@ -67,7 +67,9 @@ func (s *Server) Serve(l net.Listener) error {
 		return l.Close()
 	}
 	defer s.conns.all.Done()
-	s.conns.all.Go(func() { s.conns.closeRevoked(s.ctx, s.Secrets) })
+	// Load the credentials before accepting connections, so that closeRevoked cannot miss a reload.
+	creds := s.Secrets.creds.Load()
+	s.conns.all.Go(func() { s.conns.closeRevoked(s.ctx, s.Secrets, creds) })
 	err := s.http.Serve(tls.NewListener(listener{l}, &tls.Config{
 		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) { return s.Secrets.creds.Load().config, nil },
 	}))
@@ -186,21 +188,21 @@ func (s *connections) track(c net.Conn, state http.ConnState) {
 
 // closeRevoked waits for changes of the secrets, and closes the connections of peers that know none of the new
 // secrets.
-func (s *connections) closeRevoked(ctx context.Context, secrets *Secrets) {
-	for r := secrets.creds.Load(); ; {
+func (s *connections) closeRevoked(ctx context.Context, secrets *Secrets, creds *tlsCredentials) {
+	for {
 		select {
 		case <-ctx.Done():
 			return
-		case <-r.replaced:
+		case <-creds.replaced:
 		}
-		r = secrets.creds.Load()
+		creds = secrets.creds.Load()
 		s.mu.Lock()
 		for _, c := range s.unauthenticated {
 			// Close the connection, because its handshake may have used the old secrets.
 			abort(c)
 		}
 		for c := range s.members {
-			if r.verify(c.(*tls.Conn).ConnectionState()) != nil {
+			if creds.verify(c.(*tls.Conn).ConnectionState()) != nil {
 				abort(c)
 			}
 		}
