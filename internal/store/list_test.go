@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -83,16 +84,18 @@ func TestListsOfTwoRegistries(t *testing.T) {
 // In each group, the first entry of a list contains the list's name, regardless of which write reaches that group
 // first.
 func TestListStoresItsName(t *testing.T) {
-	store := kvtest.NewMem(1, 2, 3)
-	r := newTestStore(t, store, Options{})
-	store.SetDown(3, true)
-	require.NoError(t, r.Append(t.Context(), "l", format.Add("a", r.Now())))
-	namesIn(t, r, "l")
-	store.SetDown(3, false)
-	require.NoError(t, r.Append(t.Context(), "l", format.Add("b", r.Now())))
-	for g, m := range store.Values {
-		require.Equal(t, "l", format.ListOwner(m["l"].Data), g)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		store := kvtest.NewMem(1, 2, 3)
+		r := newTestStore(t, store, Options{})
+		store.SetDown(3, true)
+		require.NoError(t, r.Append(t.Context(), "l", format.Add("a", r.Now())))
+		namesIn(t, r, "l")
+		store.SetDown(3, false)
+		require.NoError(t, r.Append(t.Context(), "l", format.Add("b", r.Now())))
+		for g, m := range store.Values {
+			require.Equal(t, "l", format.ListOwner(m["l"].Data), g)
+		}
+	})
 }
 
 func TestListReplicasAreRepaired(t *testing.T) {
@@ -115,30 +118,32 @@ func TestCompactedListIsReloaded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
-	store := kvtest.NewMem(1)
-	now := time.Now()
-	r := newTestStore(t, store, Options{Now: func() time.Time { return now }})
-	other := newTestStore(t, store, Options{})
-	names := 3000
-	var added, dropped []format.ListEntry
-	for i := range names {
-		added = append(added, format.Add(fmt.Sprintf("%04d", i), r.Now()))
-	}
-	appendAll(t, r, "l", added)
-	require.Len(t, namesIn(t, other, "l"), names)
-	for i := range names {
-		if i%3 > 0 {
-			dropped = append(dropped, format.Drop(fmt.Sprintf("%04d", i), r.Now()))
+	synctest.Test(t, func(t *testing.T) {
+		store := kvtest.NewMem(1)
+		now := time.Now()
+		r := newTestStore(t, store, Options{Now: func() time.Time { return now }})
+		other := newTestStore(t, store, Options{})
+		names := 3000
+		var added, dropped []format.ListEntry
+		for i := range names {
+			added = append(added, format.Add(fmt.Sprintf("%04d", i), r.Now()))
 		}
-	}
-	appendAll(t, r, "l", dropped)
-	now = now.Add(20 * time.Minute)
-	before := len(store.Values[1]["l"].Data)
-	_, err := r.lists.Get("l").Compact(t.Context(), worthCompacting)
-	require.NoError(t, err)
-	require.Less(t, len(store.Values[1]["l"].Data), before/2)
-	require.Len(t, namesIn(t, other, "l"), names/3)
-	require.Len(t, namesIn(t, r, "l"), names/3)
+		appendAll(t, r, "l", added)
+		require.Len(t, namesIn(t, other, "l"), names)
+		for i := range names {
+			if i%3 > 0 {
+				dropped = append(dropped, format.Drop(fmt.Sprintf("%04d", i), r.Now()))
+			}
+		}
+		appendAll(t, r, "l", dropped)
+		now = now.Add(20 * time.Minute)
+		before := len(store.Values[1]["l"].Data)
+		_, err := r.lists.Get("l").Compact(t.Context(), worthCompacting)
+		require.NoError(t, err)
+		require.Less(t, len(store.Values[1]["l"].Data), before/2)
+		require.Len(t, namesIn(t, other, "l"), names/3)
+		require.Len(t, namesIn(t, r, "l"), names/3)
+	})
 }
 
 // observed is a store that calls the hook "begins" before each read at offset 0.
@@ -176,30 +181,32 @@ func TestCompactedListIsNeverEmpty(t *testing.T) {
 // and compaction drops its tombstone. The name must then disappear from the reader's cache, even if that one group
 // is unreachable.
 func TestForgottenNameDoesNotStayInMemory(t *testing.T) {
-	store := kvtest.NewMem(1, 2, 3)
-	now := time.Now()
-	opt := Options{Now: func() time.Time { return now }}
-	reader, writer := newTestStore(t, store, opt), newTestStore(t, store, opt)
-	require.NoError(t, writer.Append(t.Context(), "l", format.Add("a", writer.Now())))
-	x := format.Add("x", writer.Now())
-	late := kv.Write{Data: [][]byte{x.Append(nil)}, Timestamp: x.Timestamp, Flags: format.FlagsList, Append: true}
-	require.NoError(t, store.Write(t.Context(), 3, "l", late))
-	store.SetDown(1, true) // take group 1 down, so that the majority includes group 3
-	require.Equal(t, []string{"a", "x"}, namesIn(t, writer, "l"))
-	require.Equal(t, []string{"a", "x"}, namesIn(t, reader, "l"))
-	store.SetDown(1, false)
-	require.NoError(t, writer.Append(t.Context(), "l", format.Drop("x", writer.Now())))
-	var others []format.ListEntry
-	for range quorum.CompactMin / 10 {
-		others = append(others, format.Add("other", writer.Now()))
-	}
-	appendAll(t, writer, "l", others)
-	now = now.Add(25 * time.Hour)
-	_, err := writer.lists.Get("l").Compact(t.Context(), worthCompacting)
-	require.NoError(t, err)
-	store.SetDown(3, true)
-	require.Equal(t, []string{"a", "other"}, namesIn(t, newTestStore(t, store, opt), "l"))
-	require.Equal(t, []string{"a", "other"}, namesIn(t, reader, "l"))
+	synctest.Test(t, func(t *testing.T) {
+		store := kvtest.NewMem(1, 2, 3)
+		now := time.Now()
+		opt := Options{Now: func() time.Time { return now }}
+		reader, writer := newTestStore(t, store, opt), newTestStore(t, store, opt)
+		require.NoError(t, writer.Append(t.Context(), "l", format.Add("a", writer.Now())))
+		x := format.Add("x", writer.Now())
+		late := kv.Write{Data: [][]byte{x.Append(nil)}, Timestamp: x.Timestamp, Flags: format.FlagsList, Append: true}
+		require.NoError(t, store.Write(t.Context(), 3, "l", late))
+		store.SetDown(1, true) // take group 1 down, so that the majority includes group 3
+		require.Equal(t, []string{"a", "x"}, namesIn(t, writer, "l"))
+		require.Equal(t, []string{"a", "x"}, namesIn(t, reader, "l"))
+		store.SetDown(1, false)
+		require.NoError(t, writer.Append(t.Context(), "l", format.Drop("x", writer.Now())))
+		var others []format.ListEntry
+		for range quorum.CompactMin / 10 {
+			others = append(others, format.Add("other", writer.Now()))
+		}
+		appendAll(t, writer, "l", others)
+		now = now.Add(25 * time.Hour)
+		_, err := writer.lists.Get("l").Compact(t.Context(), worthCompacting)
+		require.NoError(t, err)
+		store.SetDown(3, true)
+		require.Equal(t, []string{"a", "other"}, namesIn(t, newTestStore(t, store, opt), "l"))
+		require.Equal(t, []string{"a", "other"}, namesIn(t, reader, "l"))
+	})
 }
 
 // damagedGroup is a store in which one group cannot read its lists.
@@ -222,35 +229,39 @@ func (s *damagedGroup) Salvage(ctx context.Context, group uint32, key string, of
 // Repairing a replica of a list keeps the tombstones of dropped names, because another group may have missed the
 // removal of a name.
 func TestRenewedListKeepsDroppedNames(t *testing.T) {
-	store := &damagedGroup{Mem: kvtest.NewMem(1, 2, 3)}
-	r := newTestStore(t, store, Options{})
-	require.NoError(t, r.Append(t.Context(), "l", format.Add("a", r.Now()), format.Add("b", r.Now())))
-	store.SetDown(3, true)
-	require.NoError(t, r.Append(t.Context(), "l", format.Drop("a", r.Now())))
-	store.SetDown(3, false)
-	store.group = 2
-	require.NoError(t, r.Renew(t.Context(), "l"))
-	store.group = 0
-	store.SetDown(1, true)
-	require.Equal(t, []string{"b"}, namesIn(t, newTestStore(t, store, Options{}), "l"))
+	synctest.Test(t, func(t *testing.T) {
+		store := &damagedGroup{Mem: kvtest.NewMem(1, 2, 3)}
+		r := newTestStore(t, store, Options{})
+		require.NoError(t, r.Append(t.Context(), "l", format.Add("a", r.Now()), format.Add("b", r.Now())))
+		store.SetDown(3, true)
+		require.NoError(t, r.Append(t.Context(), "l", format.Drop("a", r.Now())))
+		store.SetDown(3, false)
+		store.group = 2
+		require.NoError(t, r.Renew(t.Context(), "l"))
+		store.group = 0
+		store.SetDown(1, true)
+		require.Equal(t, []string{"b"}, namesIn(t, newTestStore(t, store, Options{}), "l"))
+	})
 }
 
 // ListEverywhere fails if the replica of any group is corrupted.
 func TestListEverywhereFailsOnCorruption(t *testing.T) {
-	store := kvtest.NewMem(1, 2, 3)
-	r := newTestStore(t, store, Options{})
-	for i := range 3 {
-		require.NoError(t, r.Append(t.Context(), "l", format.Add(fmt.Sprint(i), r.Now())))
-	}
-	l, err := r.ListEverywhere(t.Context(), "l")
-	require.NoError(t, err)
-	require.Equal(t, 3, l.Len())
-	store.Values[2]["l"].Data[len(store.Values[2]["l"].Data)/2] ^= 1
-	_, err = r.ListEverywhere(t.Context(), "l")
-	require.ErrorIs(t, err, kv.ErrCorrupt)
-	store.SetDown(1, true)
-	_, err = r.ListEverywhere(t.Context(), "l")
-	require.Error(t, err)
+	synctest.Test(t, func(t *testing.T) {
+		store := kvtest.NewMem(1, 2, 3)
+		r := newTestStore(t, store, Options{})
+		for i := range 3 {
+			require.NoError(t, r.Append(t.Context(), "l", format.Add(fmt.Sprint(i), r.Now())))
+		}
+		l, err := r.ListEverywhere(t.Context(), "l")
+		require.NoError(t, err)
+		require.Equal(t, 3, l.Len())
+		store.Values[2]["l"].Data[len(store.Values[2]["l"].Data)/2] ^= 1
+		_, err = r.ListEverywhere(t.Context(), "l")
+		require.ErrorIs(t, err, kv.ErrCorrupt)
+		store.SetDown(1, true)
+		_, err = r.ListEverywhere(t.Context(), "l")
+		require.Error(t, err)
+	})
 }
 
 func TestListCacheIsBounded(t *testing.T) {
@@ -331,22 +342,24 @@ func TestCompactionTrustsNoOtherGroup(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
-	for _, toNewest := range []bool{false, true} {
-		store := &renewing{Mem: kvtest.NewMem(1, 2, 3), toNewest: toNewest}
-		r := newTestStore(t, store, Options{})
-		require.NoError(t, r.Append(t.Context(), "l", format.Add("user", r.Now())))
-		var others []format.ListEntry
-		for range quorum.CompactMin / 10 {
-			others = append(others, format.Add("other", r.Now()))
+	synctest.Test(t, func(t *testing.T) {
+		for _, toNewest := range []bool{false, true} {
+			store := &renewing{Mem: kvtest.NewMem(1, 2, 3), toNewest: toNewest}
+			r := newTestStore(t, store, Options{})
+			require.NoError(t, r.Append(t.Context(), "l", format.Add("user", r.Now())))
+			var others []format.ListEntry
+			for range quorum.CompactMin / 10 {
+				others = append(others, format.Add("other", r.Now()))
+			}
+			appendAll(t, r, "l", others)
+			store.entry = format.Add("user", r.Now())
+			before := len(store.Values[2]["l"].Data)
+			_, err := r.lists.Get("l").Compact(t.Context(), worthCompacting)
+			require.NoError(t, err)
+			require.Less(t, len(store.Values[2]["l"].Data), before/2)
+			store.SetDown(1, true)
+			kept := slices.Contains(namesIn(t, newTestStore(t, store.Mem, Options{}), "l"), "user")
+			require.Equal(t, !toNewest, kept)
 		}
-		appendAll(t, r, "l", others)
-		store.entry = format.Add("user", r.Now())
-		before := len(store.Values[2]["l"].Data)
-		_, err := r.lists.Get("l").Compact(t.Context(), worthCompacting)
-		require.NoError(t, err)
-		require.Less(t, len(store.Values[2]["l"].Data), before/2)
-		store.SetDown(1, true)
-		kept := slices.Contains(namesIn(t, newTestStore(t, store.Mem, Options{}), "l"), "user")
-		require.Equal(t, !toNewest, kept)
-	}
+	})
 }

@@ -75,12 +75,20 @@ func (f *fixture) openAs(namespace string) (*elliptics.Client, *groups.KV) {
 
 func (f *fixture) openTo(namespace string, remotes ...string) (*elliptics.Client, *groups.KV) {
 	client, err := elliptics.New(elliptics.Config{
-		Remotes: remotes, CheckTimeout: f.check, KnownOnly: len(remotes) < f.cluster.Len(), Logger: slog.New(slog.DiscardHandler),
+		Remotes: remotes, CheckTimeout: f.check, WaitTimeout: testTimeout, KnownOnly: len(remotes) < f.cluster.Len(),
+		Logger: slog.New(slog.DiscardHandler),
 	})
 	require.NoError(f, err)
 	f.Cleanup(func() { require.NoError(f, client.Close()) })
-	p := config.Driver{Groups: []uint32{1}, Namespace: namespace}
-	return client, groups.New(client, groups.OptionsFor(p))
+	p := config.Driver{Groups: []uint32{1}, Namespace: namespace, WaitTimeout: testTimeout}
+	return client, newStore(client, groups.OptionsFor(p))
+}
+
+// newStore returns a store whose reads of the topology log do not time out on a busy machine.
+func newStore(client *elliptics.Client, opt groups.Options) *groups.KV {
+	s := groups.New(client, opt)
+	s.SetTimeouts(testTimeout, time.Second)
+	return s
 }
 
 // await waits until n nodes are connected.
@@ -389,6 +397,7 @@ func TestUnreachableKeyIsNotReportedAsMissing(t *testing.T) {
 func TestReadWhileANodeStops(t *testing.T) {
 	t.Parallel()
 	f := start(t, 2, 1)
+	f.store.SetTimeouts(testTimeout, testTimeout)
 	require.NoError(t, f.write("a", record("a", "content", 1)))
 	f.join(1)
 	busy := f.cluster.Fail(1, wire.CmdRead, -1, node.Fault{Status: wire.ErrAgain})

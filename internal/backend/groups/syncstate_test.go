@@ -17,20 +17,21 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Several registries write while the disk is replaced. No registry is allowed to copy the old topology to the new
 // disk, because the old node would then be missing forever.
 func TestDiskIsReplacedDuringWrites(t *testing.T) {
-	dir, address := filepath.Join(t.TempDir(), "data"), "127.0.0.1:0"
+	dir, address := filepath.Join(t.TempDir(), "data"), porttest.Address(t)
 	var server *node.Node
 	open := func() {
 		// Retry, because the previous node may still be closing.
 		require.EventuallyWithT(t, func(t *assert.CollectT) {
 			n, err := node.OpenDir(dir, []uint32{1}, node.Config{Listen: address, Sync: node.SyncNone, MinFree: 1, Logger: slog.New(slog.DiscardHandler)})
 			if assert.NoError(t, err) {
-				server, address = n, n.Addr().String()
+				server = n
 			}
 		}, testTimeout, time.Millisecond)
 	}
@@ -42,7 +43,7 @@ func TestDiskIsReplacedDuringWrites(t *testing.T) {
 		require.NoError(t, err)
 		defer func() { require.NoError(t, client.Close()) }()
 		clients[i] = client
-		registries[i] = groups.New(client, groups.Options{Groups: []uint32{1, 2}, ContentRequests: 8, OtherRequests: 8}) // group 2 is never contacted
+		registries[i] = newStore(client, groups.Options{Groups: []uint32{1, 2}, ContentRequests: 8, OtherRequests: 8}) // group 2 is never contacted
 	}
 	ctx, stop := context.WithCancel(t.Context())
 	var writers sync.WaitGroup
@@ -71,11 +72,11 @@ func TestDiskIsReplacedDuringWrites(t *testing.T) {
 func TestSlowRegistryKeepsGroupCount(t *testing.T) {
 	servers := ellipticstest.Start(t, 1, 2, 3)
 	open := func() *groups.KV {
-		client, err := elliptics.New(elliptics.Config{Remotes: servers.Remotes()})
+		client, err := elliptics.New(elliptics.Config{Remotes: servers.Remotes(), WaitTimeout: testTimeout})
 		require.NoError(t, err)
 		t.Cleanup(func() { require.NoError(t, client.Close()) })
 		require.NoError(t, client.Wait(t.Context(), 1, 2, 3))
-		return groups.New(client, groups.Options{Groups: []uint32{1, 2, 3}, ContentRequests: 8, OtherRequests: 8})
+		return newStore(client, groups.Options{Groups: []uint32{1, 2, 3}, ContentRequests: 8, OtherRequests: 8})
 	}
 	first, late := open(), open()
 	state, err := late.SyncState(t.Context(), 2)

@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -38,12 +39,9 @@ func (n *diskNode) start() {
 	require.NoError(n.t, os.MkdirAll(dir, 0o700))
 	id := wire.ID{n.id, 1}
 	require.NoError(n.t, os.WriteFile(filepath.Join(dir, "ids"), id[:], 0o600))
-	require.EventuallyWithT(n.t, func(t *assert.CollectT) { // the port may still be in use
-		started, err := node.OpenDir(n.dir, []uint32{1}, node.Config{Listen: n.address, Sync: node.SyncNone, MinFree: 1, Logger: slog.New(slog.DiscardHandler)})
-		if assert.NoError(t, err) {
-			n.node, n.address, n.remote = started, started.Addr().String(), started.Remote()
-		}
-	}, testTimeout, time.Millisecond)
+	started, err := node.OpenDir(n.dir, []uint32{1}, node.Config{Listen: n.address, Sync: node.SyncNone, MinFree: 1, Logger: slog.New(slog.DiscardHandler)})
+	require.NoError(n.t, err)
+	n.node, n.remote = started, started.Remote()
 }
 
 func (n *diskNode) stop() {
@@ -64,7 +62,7 @@ type wipeFixture struct {
 func startInSync(t *testing.T, nodes, running int) *wipeFixture {
 	f := &wipeFixture{fixture: &fixture{T: t}}
 	for i := range nodes {
-		n := &diskNode{t: t, dir: filepath.Join(t.TempDir(), "data"), id: byte(i * 256 / nodes), address: "127.0.0.1:0"}
+		n := &diskNode{t: t, dir: filepath.Join(t.TempDir(), "data"), id: byte(i * 256 / nodes), address: porttest.Address(t)}
 		n.start()
 		t.Cleanup(n.stop)
 		if i >= running {
@@ -85,11 +83,11 @@ func (f *wipeFixture) restartRegistry(running int) {
 	for _, n := range f.nodes {
 		remotes = append(remotes, n.remote)
 	}
-	client, err := elliptics.New(elliptics.Config{Remotes: remotes, CheckTimeout: 50 * time.Millisecond, KnownOnly: true, Logger: slog.New(slog.DiscardHandler)})
+	client, err := elliptics.New(elliptics.Config{Remotes: remotes, CheckTimeout: 50 * time.Millisecond, WaitTimeout: testTimeout, KnownOnly: true})
 	require.NoError(f, err)
 	f.Cleanup(func() { require.NoError(f, client.Close()) })
 	f.client = client
-	f.store = groups.New(client, groups.Options{Groups: []uint32{1, 2, 3}, Namespace: "TEST", ContentRequests: 8, OtherRequests: 8})
+	f.store = newStore(client, groups.Options{Groups: []uint32{1, 2, 3}, Namespace: "TEST", ContentRequests: 8, OtherRequests: 8})
 	f.await(running)
 }
 
@@ -303,7 +301,7 @@ func TestMarkersAddNoRequests(t *testing.T) {
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, client.Close()) })
 	require.NoError(t, client.Settle(t.Context()))
-	f := &fixture{T: t, store: groups.New(client, groups.Options{Groups: []uint32{1, 2, 3}, ContentRequests: 8, OtherRequests: 8})}
+	f := &fixture{T: t, store: newStore(client, groups.Options{Groups: []uint32{1, 2, 3}, ContentRequests: 8, OtherRequests: 8})}
 	requests := func() int { return servers.Requests(0, wire.CmdRead) + servers.Requests(0, wire.CmdWrite) }
 	// Measure repeatedly, because the first attempts include the requests that set up the topology log and the
 	// marker.

@@ -34,7 +34,7 @@ func open(t *testing.T, sync node.SyncMode) (n *node.Node, inside *local.KV, out
 	n, err := node.OpenDir(t.TempDir(), []uint32{1}, node.Config{Sync: sync, MinFree: 1})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, n.Close()) })
-	client, err := elliptics.New(elliptics.Config{Remotes: []string{n.Remote()}, KnownOnly: true, Logger: slog.New(slog.DiscardHandler)})
+	client, err := elliptics.New(elliptics.Config{Remotes: []string{n.Remote()}, KnownOnly: true, WaitTimeout: time.Minute, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, client.Close()) })
 	require.NoError(t, client.Wait(t.Context(), 1))

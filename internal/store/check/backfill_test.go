@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/assert"
@@ -21,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -49,7 +51,7 @@ func (s *server) start() {
 	s.t.Helper()
 	n, err := node.OpenDir(s.dir, []uint32{s.group}, node.Config{Listen: s.address, Sync: node.SyncNone, MinFree: 1, Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(s.t, err)
-	s.node, s.address = n, n.Addr().String()
+	s.node = n
 }
 
 func (s *server) stop() {
@@ -78,7 +80,7 @@ func (s *server) setIDs(ids []byte) {
 // that the caller passes. The two servers of such a group own equal shares of the keys.
 func startServers(t *testing.T, shared ...uint32) (servers []*server) {
 	for i, g := range append([]uint32{1, 2, 3}, shared...) {
-		s := &server{t: t, dir: filepath.Join(t.TempDir(), "data"), group: g, address: "127.0.0.1:0"}
+		s := &server{t: t, dir: filepath.Join(t.TempDir(), "data"), group: g, address: porttest.Address(t)}
 		if slices.Contains(shared, g) {
 			id := wire.ID{byte(min(i/3, 1) * 128), 1}
 			s.setIDs(id[:])
@@ -98,7 +100,7 @@ func openRegistry(t *testing.T, servers []*server, ids ...uint32) *store.Records
 			remotes = append(remotes, s.node.Remote())
 		}
 	}
-	client, err := elliptics.New(elliptics.Config{Remotes: remotes, CheckTimeout: 50 * time.Millisecond, KnownOnly: true})
+	client, err := elliptics.New(elliptics.Config{Remotes: remotes, CheckTimeout: 50 * time.Millisecond, WaitTimeout: waitTimeout, KnownOnly: true})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, client.Close()) })
 	require.NoError(t, client.Settle(t.Context()))
@@ -129,6 +131,32 @@ func areInSync(registries ...*store.Records) bool {
 
 const waitTimeout, pollInterval = 2 * time.Minute, 20 * time.Millisecond
 
+// retry repeats a write until it succeeds. The stores of openRegistry have a short Timeout, because a backfill waits
+// that long, so a write can time out on a busy machine.
+func retry(t *testing.T, write func() error) {
+	t.Helper()
+	require.EventuallyWithT(t, func(t *assert.CollectT) { assert.NoError(t, write()) }, waitTimeout, pollInterval)
+}
+
+// writeRecord writes a new version of a record.
+func writeRecord(t *testing.T, gs *quorum.Groups, name, text string) {
+	t.Helper()
+	retry(t, func() error {
+		return gs.WriteRecord(t.Context(), &format.Record{Name: name, State: format.StateFile, Timestamp: gs.Clock.Next(), Inline: []byte(text)})
+	})
+}
+
+// decide proposes a value for the key "ballot:x", and returns the decided value.
+func decide(t *testing.T, gs *quorum.Groups, value string) string {
+	t.Helper()
+	var decided []byte
+	retry(t, func() (err error) {
+		decided, err = gs.Decide(t.Context(), "ballot:x", []byte(value))
+		return err
+	})
+	return string(decided)
+}
+
 // A node gets a new disk. Reads return the acknowledged version or fail, even while another node is
 // down, and the registries backfill the disk automatically.
 func TestNewDiskIsBackfilled(t *testing.T) {
@@ -143,10 +171,7 @@ func TestNewDiskIsBackfilled(t *testing.T) {
 	name := func(i int) string { return fmt.Sprintf("tag:r:%d", i) }
 	write := func(version string) {
 		for i := range records {
-			gs := registries[i%2].Groups()
-			require.EventuallyWithT(t, func(t *assert.CollectT) {
-				assert.NoError(t, gs.WriteRecord(ctx, &format.Record{Name: name(i), State: format.StateFile, Timestamp: gs.Clock.Next(), Inline: []byte(version)}))
-			}, waitTimeout, pollInterval)
+			writeRecord(t, registries[i%2].Groups(), name(i), version)
 		}
 	}
 	// read reads all records through both registries, and returns the number of reads that failed. It fails the
@@ -166,8 +191,7 @@ func TestNewDiskIsBackfilled(t *testing.T) {
 		return failed
 	}
 	write("old")
-	decided, err := registries[0].Groups().Decide(ctx, "ballot:x", []byte("first"))
-	require.NoError(t, err)
+	require.Equal(t, "first", decide(t, registries[0].Groups(), "first"))
 	servers[2].stop()
 	write("new")
 	servers[1].stop()
@@ -185,7 +209,7 @@ func TestNewDiskIsBackfilled(t *testing.T) {
 		return failed == 2*records
 	}, waitTimeout, pollInterval)
 	require.Equal(t, 2*records, read(), "two groups, of which one has nothing and one missed a write")
-	_, err = registries[1].Groups().Decide(ctx, "ballot:x", []byte("second"))
+	_, err := registries[1].Groups().Decide(ctx, "ballot:x", []byte("second"))
 	require.Error(t, err)
 
 	servers[0].start()
@@ -193,9 +217,7 @@ func TestNewDiskIsBackfilled(t *testing.T) {
 	require.Eventually(t, inSync, waitTimeout, pollInterval)
 	servers[0].stop()
 	require.Eventually(t, func() bool { return read() == 0 }, waitTimeout, pollInterval)
-	again, err := registries[1].Groups().Decide(ctx, "ballot:x", []byte("third"))
-	require.NoError(t, err)
-	require.Equal(t, string(decided), string(again))
+	require.Equal(t, "first", decide(t, registries[1].Groups(), "third"))
 	for _, key := range []string{name(0), name(records - 1)} {
 		c, err := registries[0].Groups().ReadCopy(ctx, 2, key)
 		require.NoError(t, err)
@@ -227,7 +249,7 @@ func TestWipedServerIsBackfilled(t *testing.T) {
 	}
 	servers[2].stop()
 	for i := range records {
-		require.NoError(t, gs.WriteRecord(t.Context(), &format.Record{Name: name(i), State: format.StateFile, Timestamp: gs.Clock.Next()}))
+		writeRecord(t, gs, name(i), "")
 	}
 	servers[1].stop()
 	servers[0].stop()
@@ -283,20 +305,19 @@ func TestInterruptedMarkingIsCompleted(t *testing.T) {
 
 // A backfill must not succeed if the group from which it copies is wiped during the backfill.
 func TestSourceIsWipedDuringBackfill(t *testing.T) {
-	groups := kvtest.NewMem(1, 2, 3)
-	for g := range uint32(3) {
-		require.NoError(t, groups.MarkInSync(t.Context(), g+1, 0, 3))
-	}
-	groups.ReplaceDisk(1)
-	s, err := store.New(&wipedAtScan{Mem: groups}, store.Options{Timeout: time.Millisecond})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, s.Close()) })
-	c, err := check.NewChecker(s, check.Options{Repair: true, Incomplete: true})
-	require.NoError(t, err)
-	_, err = c.Backfill(t.Context())
-	require.ErrorContains(t, err, "group 2 lost records")
-	_, err = c.Backfill(t.Context())
-	require.ErrorIs(t, err, check.ErrMajorityLost)
+	synctest.Test(t, func(t *testing.T) {
+		groups := kvtest.NewMem(1, 2, 3)
+		for g := range uint32(3) {
+			require.NoError(t, groups.MarkInSync(t.Context(), g+1, 0, 3))
+		}
+		groups.ReplaceDisk(1)
+		c, err := check.NewChecker(newStore(t, &wipedAtScan{Mem: groups}), check.Options{Repair: true, Incomplete: true})
+		require.NoError(t, err)
+		_, err = c.Backfill(t.Context())
+		require.ErrorContains(t, err, "group 2 lost records")
+		_, err = c.Backfill(t.Context())
+		require.ErrorIs(t, err, check.ErrMajorityLost)
+	})
 }
 
 // wipedAtScan is a store that wipes group 2 just before the first scan.
@@ -325,22 +346,21 @@ func (s staleState) RefreshSyncState(ctx context.Context, group uint32) (kv.Sync
 // A group gets a new disk while a registry's cached sync states are outdated. The registry must backfill the group,
 // and must not conclude that the whole store is new.
 func TestRegistryWithStaleStateBackfills(t *testing.T) {
-	groups := kvtest.NewMem(1, 2, 3)
-	rec := &format.Record{Name: "tag:r:v1", State: format.StateFile, Timestamp: 1}
-	require.NoError(t, newStore(t, groups).Groups().WriteRecord(t.Context(), rec))
-	for g := range uint32(3) {
-		require.NoError(t, groups.MarkInSync(t.Context(), g+1, 0, 3))
-	}
-	groups.ReplaceDisk(2)
-	s, err := store.New(staleState{groups}, store.Options{Timeout: time.Millisecond})
-	require.NoError(t, err)
-	t.Cleanup(func() { require.NoError(t, s.Close()) })
-	c, err := check.NewChecker(s, check.Options{Repair: true, Incomplete: true})
-	require.NoError(t, err)
-	backfilled, err := c.Backfill(t.Context())
-	require.NoError(t, err)
-	require.Equal(t, []uint32{2}, backfilled)
-	require.Len(t, groups.Keys(2, ""), 1)
+	synctest.Test(t, func(t *testing.T) {
+		groups := kvtest.NewMem(1, 2, 3)
+		rec := &format.Record{Name: "tag:r:v1", State: format.StateFile, Timestamp: 1}
+		require.NoError(t, newStore(t, groups).Groups().WriteRecord(t.Context(), rec))
+		for g := range uint32(3) {
+			require.NoError(t, groups.MarkInSync(t.Context(), g+1, 0, 3))
+		}
+		groups.ReplaceDisk(2)
+		c, err := check.NewChecker(newStore(t, staleState{groups}), check.Options{Repair: true, Incomplete: true})
+		require.NoError(t, err)
+		backfilled, err := c.Backfill(t.Context())
+		require.NoError(t, err)
+		require.Equal(t, []uint32{2}, backfilled)
+		require.Len(t, groups.Keys(2, ""), 1)
+	})
 }
 
 // A group is removed from the configuration, and is later added again with an empty disk, as docs/groups.md
@@ -348,19 +368,19 @@ func TestRegistryWithStaleStateBackfills(t *testing.T) {
 func TestRemovedGroupReturns(t *testing.T) {
 	t.Parallel()
 	servers := startServers(t)
-	write := func(gs *quorum.Groups, version string) {
+	write := func(t *testing.T, gs *quorum.Groups, version string) {
 		for _, name := range []string{"tag:r:moved", "token:revoked"} {
-			require.NoError(t, gs.WriteRecord(t.Context(), &format.Record{Name: name, State: format.StateFile, Timestamp: gs.Clock.Next(), Inline: []byte(version)}))
+			writeRecord(t, gs, name, version)
 		}
 	}
 	require.True(t, t.Run("three groups", func(t *testing.T) {
 		s := openRegistry(t, servers, 1, 2, 3)
 		require.Eventually(t, func() bool { return areInSync(s) }, waitTimeout, pollInterval)
-		write(s.Groups(), "old")
+		write(t, s.Groups(), "old")
 	}))
 	require.True(t, t.Run("two groups", func(t *testing.T) {
 		gs := openRegistry(t, servers, 1, 2).Groups()
-		write(gs, "new")
+		write(t, gs, "new")
 		require.NoError(t, gs.RemoveEverywhere(t.Context(), format.RecordKey("token:revoked")), "its tombstone is not kept for ever")
 	}))
 	servers[2].stop()

@@ -6,6 +6,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"testing"
+	"testing/synctest"
 
 	"github.com/stretchr/testify/require"
 
@@ -51,36 +52,38 @@ func syncAll(t *testing.T, groups *kvtest.Mem) (all []check.Finding) {
 // Checker.Sync, which the "scrub" command runs, also covers lists and records outside the directory tree. It copies
 // them to a new group, and repairs their damaged replicas.
 func TestScrubOfUnlistedRecords(t *testing.T) {
-	groups := kvtest.NewMem(1, 2, 3)
-	r := newStore(t, groups)
-	w := r.NewWriter(t.Context(), "blob:x")
-	_, err := w.Write(randomBytes(300_000, 1))
-	require.NoError(t, err)
-	content, inline, err := w.Flush(t.Context())
-	require.NoError(t, err)
-	require.NoError(t, r.Write(t.Context(), &format.Record{State: format.StateFile, Timestamp: r.Now(), Name: "blob:x", Content: content, Inline: inline}))
-	for i := range 5 {
-		require.NoError(t, r.Append(t.Context(), "users:x", format.Add(fmt.Sprint(i), r.Now())))
-	}
-	groups.RemovePrefix(3, "")
-	groups.Damage(2, "users:x")
-	require.NotEmpty(t, syncAll(t, groups))
-	require.Len(t, groups.Keys(3, ""), len(groups.Keys(1, "")))
-	require.Empty(t, syncAll(t, groups), "all is well now")
-	groups.SetDown(1, true)
-	groups.SetDown(2, true)
-	alone := newStore(t, oneGroup{groups, 3})
-	l, err := alone.List(t.Context(), "users:x")
-	require.NoError(t, err)
-	require.Equal(t, 5, l.Len())
-	rec, err := alone.Read(t.Context(), "blob:x")
-	require.NoError(t, err)
-	b := make([]byte, 300_000)
-	reader := alone.Reader(t.Context(), rec, 0, -1)
-	_, err = io.ReadFull(reader, b)
-	require.NoError(t, err)
-	require.True(t, bytes.Equal(randomBytes(300_000, 1), b))
-	require.NoError(t, reader.Close())
+	synctest.Test(t, func(t *testing.T) {
+		groups := kvtest.NewMem(1, 2, 3)
+		r := newStore(t, groups)
+		w := r.NewWriter(t.Context(), "blob:x")
+		_, err := w.Write(randomBytes(300_000, 1))
+		require.NoError(t, err)
+		content, inline, err := w.Flush(t.Context())
+		require.NoError(t, err)
+		require.NoError(t, r.Write(t.Context(), &format.Record{State: format.StateFile, Timestamp: r.Now(), Name: "blob:x", Content: content, Inline: inline}))
+		for i := range 5 {
+			require.NoError(t, r.Append(t.Context(), "users:x", format.Add(fmt.Sprint(i), r.Now())))
+		}
+		groups.RemovePrefix(3, "")
+		groups.Damage(2, "users:x")
+		require.NotEmpty(t, syncAll(t, groups))
+		require.Len(t, groups.Keys(3, ""), len(groups.Keys(1, "")))
+		require.Empty(t, syncAll(t, groups), "all is well now")
+		groups.SetDown(1, true)
+		groups.SetDown(2, true)
+		alone := newStore(t, oneGroup{groups, 3})
+		l, err := alone.List(t.Context(), "users:x")
+		require.NoError(t, err)
+		require.Equal(t, 5, l.Len())
+		rec, err := alone.Read(t.Context(), "blob:x")
+		require.NoError(t, err)
+		b := make([]byte, 300_000)
+		reader := alone.Reader(t.Context(), rec, 0, -1)
+		_, err = io.ReadFull(reader, b)
+		require.NoError(t, err)
+		require.True(t, bytes.Equal(randomBytes(300_000, 1), b))
+		require.NoError(t, reader.Close())
+	})
 }
 
 // oneGroup exposes only one group of a store.
@@ -94,28 +97,30 @@ func (s oneGroup) Groups() []uint32 { return []uint32{s.group} }
 // A ballot contains the Paxos promises of one group, so a repair must never copy a ballot to another group (see
 // quorum.TestRepairedBallotsDecideAnew).
 func TestScrubLeavesBallotsAlone(t *testing.T) {
-	groups := kvtest.NewMem(1, 2, 3)
-	r := newStore(t, groups)
-	for _, value := range []string{"a", "b"} {
-		_, err := r.Decide(t.Context(), "ballot:"+value, []byte(value))
+	synctest.Test(t, func(t *testing.T) {
+		groups := kvtest.NewMem(1, 2, 3)
+		r := newStore(t, groups)
+		for _, value := range []string{"a", "b"} {
+			_, err := r.Decide(t.Context(), "ballot:"+value, []byte(value))
+			require.NoError(t, err)
+		}
+		older := groups.Values[2]["ballot:b"]
+		promise, err := format.DecodeBallot("ballot:b", older.Data)
 		require.NoError(t, err)
-	}
-	older := groups.Values[2]["ballot:b"]
-	promise, err := format.DecodeBallot("ballot:b", older.Data)
-	require.NoError(t, err)
-	promise.Promised.Timestamp += format.Stamps
-	newer := older
-	newer.Data = promise.Encode()
-	groups.Values[2]["ballot:b"] = newer
-	delete(groups.Values[3], "ballot:b")
-	var before []map[string]string
-	for g := range uint32(3) {
-		before = append(before, groups.Snapshot(g+1, "ballot:"))
-	}
-	for range 2 {
-		syncAll(t, groups)
-	}
-	for g := range uint32(3) {
-		require.Equal(t, before[g], groups.Snapshot(g+1, "ballot:"), "group %d", g+1)
-	}
+		promise.Promised.Timestamp += format.Stamps
+		newer := older
+		newer.Data = promise.Encode()
+		groups.Values[2]["ballot:b"] = newer
+		delete(groups.Values[3], "ballot:b")
+		var before []map[string]string
+		for g := range uint32(3) {
+			before = append(before, groups.Snapshot(g+1, "ballot:"))
+		}
+		for range 2 {
+			syncAll(t, groups)
+		}
+		for g := range uint32(3) {
+			require.Equal(t, before[g], groups.Snapshot(g+1, "ballot:"), "group %d", g+1)
+		}
+	})
 }

@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -30,58 +31,61 @@ func proposers(t *testing.T, store kv.Store, n int) (list []*quorum.Groups) {
 // All callers of Decide get the same value, even if requests are lost, delayed or repeated, and even if any one
 // group is unreachable or has lost its disk.
 func TestOneValueIsDecided(t *testing.T) {
-	lost := errors.New("lost")
-	for seed := range uint64(60) {
-		store := kvtest.NewMem(1, 2, 3)
-		r := rand.New(rand.NewPCG(seed, 1))
-		var mu sync.Mutex
-		chance := func(p float64) bool { mu.Lock(); defer mu.Unlock(); return r.Float64() < p }
-		loss := float64(seed%4) * 0.1
-		store.SetFaults(func(uint32, string, string) (before, after error) {
-			if chance(loss) {
-				before = lost
-			} else if chance(loss) {
-				after = lost
-			}
-			return before, after
-		}, nil)
-		answers := make(chan string, 1000)
-		all := proposers(t, store, 4)
-		var running sync.WaitGroup
-		for i, gs := range all {
-			running.Go(func() {
-				for n := range 6 {
-					ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
-					if v, err := gs.Decide(ctx, "ballot:x", fmt.Appendf(nil, "%d/%d", i, n)); err == nil {
-						answers <- string(v)
-					}
-					cancel()
+	synctest.Test(t, func(t *testing.T) {
+		lost := errors.New("lost")
+		for seed := range uint64(60) {
+			store := kvtest.NewMem(1, 2, 3)
+			r := rand.New(rand.NewPCG(seed, 1))
+			var mu sync.Mutex
+			chance := func(p float64) bool { mu.Lock(); defer mu.Unlock(); return r.Float64() < p }
+			loss := float64(seed%4) * 0.1
+			store.SetFaults(func(uint32, string, string) (before, after error) {
+				if chance(loss) {
+					before = lost
+				} else if chance(loss) {
+					after = lost
 				}
-			})
+				return before, after
+			}, nil)
+			answers := make(chan string, 1000)
+			all := proposers(t, store, 4)
+			var running sync.WaitGroup
+			for i, gs := range all {
+				running.Go(func() {
+					for n := range 6 {
+						ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+						if v, err := gs.Decide(ctx, "ballot:x", fmt.Appendf(nil, "%d/%d", i, n)); err == nil {
+							answers <- string(v)
+						}
+						cancel()
+					}
+				})
+			}
+			running.Wait()
+			synctest.Wait() // a failed write returns before its last request has ended
+			store.SetFaults(nil, nil)
+			var first string
+			if v, err := all[0].Decide(t.Context(), "ballot:x", []byte("late")); err == nil {
+				first = string(v)
+			} else {
+				require.ErrorIs(t, err, quorum.ErrGroupUnavailable, "seed %d", seed)
+			}
+			close(answers)
+			for a := range answers {
+				require.Equal(t, first, a, "seed %d", seed)
+			}
+			// Each group in turn loses its disk, or is unreachable.
+			for g := range uint32(3) {
+				store.RemovePrefix(g+1, "ballot:")
+				v, err := all[1].Decide(t.Context(), "ballot:x", []byte("later"))
+				require.NoError(t, err)
+				require.Equal(t, first, string(v), "seed %d: group %d has lost its disk", seed, g+1)
+				// Decide once more, so that the group that lost its disk has a ballot again.
+				_, err = all[2].Decide(t.Context(), "ballot:x", []byte("later"))
+				require.NoError(t, err)
+			}
 		}
-		running.Wait()
-		store.SetFaults(nil, nil)
-		var first string
-		if v, err := all[0].Decide(t.Context(), "ballot:x", []byte("late")); err == nil {
-			first = string(v)
-		} else {
-			require.ErrorIs(t, err, quorum.ErrGroupUnavailable, "seed %d", seed)
-		}
-		close(answers)
-		for a := range answers {
-			require.Equal(t, first, a, "seed %d", seed)
-		}
-		// Each group in turn loses its disk, or is unreachable.
-		for g := range uint32(3) {
-			store.RemovePrefix(g+1, "ballot:")
-			v, err := all[1].Decide(t.Context(), "ballot:x", []byte("later"))
-			require.NoError(t, err)
-			require.Equal(t, first, string(v), "seed %d: group %d has lost its disk", seed, g+1)
-			// Decide once more, so that the group that lost its disk has a ballot again.
-			_, err = all[2].Decide(t.Context(), "ballot:x", []byte("later"))
-			require.NoError(t, err)
-		}
-	}
+	})
 }
 
 // A group with a new disk does not vote until the other groups have repeated the Paxos rounds whose ballots the
@@ -159,39 +163,42 @@ func TestDecisionOfOneGroup(t *testing.T) {
 // A ballot contains one group's promise and accepted value. Copying the newest ballot to other groups, as read
 // repair does with records, could overturn a decision.
 func TestRepairedBallotsDecideAnew(t *testing.T) {
-	for _, repaired := range []bool{false, true} {
-		store := kvtest.NewMem(1, 2, 3)
-		gs := proposers(t, store, 1)[0]
-		writes := func(lost func(group uint32, n int) bool) {
-			n := make(map[uint32]int)
-			store.SetFaults(func(g uint32, op, _ string) (before, after error) {
-				if op == "write" {
-					if n[g]++; lost(g, n[g]) {
-						return errors.New("lost"), nil
+	synctest.Test(t, func(t *testing.T) {
+		for _, repaired := range []bool{false, true} {
+			store := kvtest.NewMem(1, 2, 3)
+			gs := proposers(t, store, 1)[0]
+			writes := func(lost func(group uint32, n int) bool) {
+				n := make(map[uint32]int)
+				store.SetFaults(func(g uint32, op, _ string) (before, after error) {
+					if op == "write" {
+						if n[g]++; lost(g, n[g]) {
+							return errors.New("lost"), nil
+						}
 					}
-				}
-				return nil, nil
-			}, nil)
-		}
-		// Groups 1 and 2 accept a value, while group 3 has only made a promise.
-		writes(func(g uint32, n int) bool { return g == 3 && n > 1 })
-		v, err := gs.Decide(t.Context(), "ballot:x", []byte("a"))
-		require.NoError(t, err)
-		require.Equal(t, "a", string(v))
-		// The next proposal reaches only group 3.
-		store.SetDown(2, true)
-		writes(func(g uint32, _ int) bool { return g != 3 })
-		_, err = gs.Decide(t.Context(), "ballot:x", []byte("b"))
-		require.Error(t, err)
-		store.SetDown(2, false)
-		store.SetFaults(nil, nil)
-		if repaired {
-			for g := range uint32(2) {
-				store.Values[g+1]["ballot:x"] = store.Values[3]["ballot:x"]
+					return nil, nil
+				}, nil)
 			}
+			// Groups 1 and 2 accept a value, while group 3 has only made a promise.
+			writes(func(g uint32, n int) bool { return g == 3 && n > 1 })
+			v, err := gs.Decide(t.Context(), "ballot:x", []byte("a"))
+			require.NoError(t, err)
+			require.Equal(t, "a", string(v))
+			// The next proposal reaches only group 3.
+			store.SetDown(2, true)
+			writes(func(g uint32, _ int) bool { return g != 3 })
+			_, err = gs.Decide(t.Context(), "ballot:x", []byte("b"))
+			require.Error(t, err)
+			synctest.Wait() // Decide fails without waiting for group 3
+			store.SetDown(2, false)
+			store.SetFaults(nil, nil)
+			if repaired {
+				for g := range uint32(2) {
+					store.Values[g+1]["ballot:x"] = store.Values[3]["ballot:x"]
+				}
+			}
+			v, err = gs.Decide(t.Context(), "ballot:x", []byte("b"))
+			require.NoError(t, err)
+			require.Equal(t, !repaired, string(v) == "a")
 		}
-		v, err = gs.Decide(t.Context(), "ballot:x", []byte("b"))
-		require.NoError(t, err)
-		require.Equal(t, !repaired, string(v) == "a")
-	}
+	})
 }

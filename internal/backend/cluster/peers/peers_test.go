@@ -121,7 +121,9 @@ func TestCall(t *testing.T) {
 
 	// The server's refusal arrives before the client has sent any of the body.
 	body := &counted{Reader: bytes.NewReader(make([]byte, 64<<20))}
-	_, err = newClient(t, keys, 3).Call(ctx, address, "/", body)
+	refused := newClient(t, keys, 3)
+	refused.transport().ExpectContinueTimeout = time.Minute // The server may be slow on a busy machine.
+	_, err = refused.Call(ctx, address, "/", body)
 	require.EqualError(t, err, address+": belongs to another cluster [31m")
 	refusal := &ResponseError{}
 	require.ErrorAs(t, err, &refusal)

@@ -34,6 +34,10 @@ func (ms *machines) CheckRange(ctx context.Context, member uint64, first wire.ID
 	return wire.ErrNoRoute
 }
 
+// noBackgroundComparison keeps the members from comparing on their own. Such a comparison would replace the result of
+// a test's comparison, or stop a diverged member too early.
+var noBackgroundComparison = replicated.Config{CompareInterval: time.Hour}
+
 // compareAll compares all records of a member with the records of the other members, and returns the result.
 func compareAll(t *testing.T, s *replicated.KV, enforce bool) (pass replicated.Comparison) {
 	t.Helper()
@@ -59,7 +63,7 @@ func (ms *machines) writeOutsideLog(id uint64) *replicated.KV {
 // Writes, appends, and removals during a comparison of several ranges cause no false alarm.
 func TestCompareUnderLoad(t *testing.T) {
 	t.Parallel()
-	ms := newMachines(t, 3)
+	ms := newMachinesWith(t, 3, noBackgroundComparison)
 	stable := 5000
 	if testing.Short() {
 		stable = 200 // with the race detector, Pebble's own checks make each lookup take milliseconds
@@ -115,7 +119,7 @@ func TestCompareUnderLoad(t *testing.T) {
 
 func TestDivergedMemberStaysStopped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ms := newMachines(t, 3)
+		ms := newMachinesWith(t, 3, noBackgroundComparison)
 		v := ms.storeEverywhere(1, false)
 		wrong := ms.writeOutsideLog(3)
 
@@ -148,7 +152,7 @@ func TestDivergedMemberStaysStopped(t *testing.T) {
 
 func TestCompareInBackground(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ms := newMachines(t, 3)
+		ms := newMachinesWith(t, 3, noBackgroundComparison)
 		ms.storeEverywhere(1, false)
 		ms.writeOutsideLog(3)
 		ms.config.CompareInterval = time.Millisecond
@@ -162,7 +166,7 @@ func TestCompareInBackground(t *testing.T) {
 // missed different appends.
 func TestCompareFindsDifferentData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		ms := newMachines(t, 3)
+		ms := newMachinesWith(t, 3, noBackgroundComparison)
 		v, damaged := ms.storeEverywhere(1, false), ms.storeEverywhere(2, false)
 		ms.damage(2, damaged)
 		require.Empty(t, compareAll(t, ms.store(1), true).Differing, "damage is not divergence")

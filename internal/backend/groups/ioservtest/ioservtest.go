@@ -15,6 +15,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 )
 
 // Variable is the environment variable that holds the path of dnet_ioserv.
@@ -29,11 +31,11 @@ type Cluster struct {
 }
 
 type server struct {
-	dir   string
-	group uint32
-	port  int
-	cmd   *exec.Cmd     // nil while the server is stopped
-	ended chan struct{} // closed when the process has exited
+	dir     string
+	group   uint32
+	address string        // host:port
+	cmd     *exec.Cmd     // nil while the server is stopped
+	ended   chan struct{} // closed when the process has exited
 }
 
 // timeout limits the time for a server to start or stop.
@@ -51,7 +53,7 @@ func Start(t testing.TB, groups ...uint32) *Cluster {
 	c := &Cluster{t: t, program: program}
 	dir := t.TempDir()
 	for i, group := range groups {
-		s := &server{dir: filepath.Join(dir, fmt.Sprint("server-", i)), group: group, port: freePort(t)}
+		s := &server{dir: filepath.Join(dir, fmt.Sprint("server-", i)), group: group, address: porttest.Address(t)}
 		at, of := 0, 0
 		for j, g := range groups {
 			if g == group {
@@ -81,22 +83,11 @@ func Start(t testing.TB, groups ...uint32) *Cluster {
 	return c
 }
 
-// freePort returns a port that was free a moment ago.
-func freePort(t testing.TB) int {
-	t.Helper()
-	l, err := net.Listen("tcp", ":0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	return l.Addr().(*net.TCPAddr).Port
-}
-
 // Len returns the number of servers.
 func (c *Cluster) Len() int { return len(c.servers) }
 
 // Remote returns the address of server i, as `host:port:family`.
-func (c *Cluster) Remote(i int) string { return fmt.Sprintf("127.0.0.1:%d:2", c.servers[i].port) }
+func (c *Cluster) Remote(i int) string { return c.servers[i].address + ":2" }
 
 // Remotes returns the addresses of all servers, running or not.
 func (c *Cluster) Remotes() []string {
@@ -152,7 +143,7 @@ func (c *Cluster) Restart(i int) {
 		_ = cmd.Wait()
 	}()
 	for end := time.Now().Add(timeout); ; time.Sleep(10 * time.Millisecond) {
-		conn, err := net.Dial("tcp", fmt.Sprint("127.0.0.1:", s.port))
+		conn, err := net.Dial("tcp", s.address)
 		if err == nil {
 			conn.Close()
 			return
