@@ -383,7 +383,7 @@ func (c *capture) read(ctx context.Context, b *images.Blob, w io.Writer) error {
 func (c *capture) end(ctx context.Context) error {
 	var err error
 	if c.opt.Tokens != nil && len(c.opt.Repositories) == 0 {
-		err = c.opt.Tokens(ctx, func(stored []byte) error { return c.state.write(stateLine{Token: stored}) })
+		err = c.tokens(ctx)
 	}
 	if err == nil {
 		err = c.blocks(ctx)
@@ -397,9 +397,28 @@ func (c *capture) end(ctx context.Context) error {
 	return errors.Join(err, c.state.close())
 }
 
+// tokens writes the tokens to the state file. It reads all of them first, so that a retry writes no token twice.
+func (c *capture) tokens(ctx context.Context) error {
+	var all [][]byte
+	err := c.retry(ctx, func() error {
+		all = nil
+		return c.opt.Tokens(ctx, func(stored []byte) error { all = append(all, slices.Clone(stored)); return nil })
+	})
+	for _, stored := range all {
+		if err == nil {
+			err = c.state.write(stateLine{Token: stored})
+		}
+	}
+	return err
+}
+
 // blocks writes the list of blocked images to the state file.
 func (c *capture) blocks(ctx context.Context) error {
-	list, err := c.store.Blocks(ctx)
+	var list []images.Block
+	err := c.retry(ctx, func() (err error) {
+		list, err = c.store.Blocks(ctx)
+		return err
+	})
 	for _, b := range list {
 		kept := &stateBlock{Image: b.Image, Digest: b.Digest, Parts: b.Parts, Reason: b.Reason, By: b.By}
 		if err == nil && within(kept.repository(), c.opt.Repositories) {

@@ -8,8 +8,10 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -18,6 +20,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
@@ -391,7 +394,7 @@ func TestTransferThroughFaults(t *testing.T) {
 	want := contentsOf(t, s)
 	var requests atomic.Int64
 	faulty := func(uint32, string, string) (before, after error) {
-		if requests.Add(1)%97 == 0 {
+		if requests.Add(1)%97 == 60 { // the export takes about 90 requests
 			return errors.New("connection reset"), nil
 		}
 		return nil, nil
@@ -407,6 +410,31 @@ func TestTransferThroughFaults(t *testing.T) {
 	groups.SetFaults(nil, nil)
 	require.Equal(t, want, contentsOf(t, next))
 	require.Greater(t, requests.Load(), int64(500))
+}
+
+// An export reads the tokens and the blocked images last. A transient error at that point does not abort it.
+func TestExportRetriesLastReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		groups := kvtest.NewMem(1)
+		s := open(t, groups, images.Options{})
+		var failed sync.Map
+		groups.SetFaults(func(_ uint32, _, key string) (before, after error) {
+			if _, again := failed.LoadOrStore(key, true); !again && (key == db.BlocksList || key == "tokens:") {
+				return errors.New("connection reset"), nil
+			}
+			return nil, nil
+		}, nil)
+		attempts := 0
+		report := runExport(t, s, t.TempDir(), ExportOptions{Tokens: func(ctx context.Context, f func([]byte) error) error {
+			attempts++
+			require.NoError(t, f([]byte(`{"hash":"abc"}`)))
+			_, err := s.DB().Records().List(ctx, "tokens:")
+			return err
+		}})
+		require.Equal(t, 2, attempts)
+		restored := runImport(t, openSource(t, report.Path), registry(t), ImportOptions{Tokens: func(context.Context, []byte) (bool, error) { return true, nil }})
+		require.Equal(t, 1, restored.Tokens)
+	})
 }
 
 // zot serves only the manifests that index.json lists. That file must therefore list the children of indexes,
