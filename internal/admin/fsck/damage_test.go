@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
@@ -27,7 +28,7 @@ import (
 // onDisk starts an embedded node with one group on the directory dir, and calls the function in the parameter do.
 func onDisk(t *testing.T, dir string, do func(s *served, groups *groups.KV)) {
 	t.Helper()
-	p, err := config.ParseParameters(map[string]any{"embedded": dir, "chunksize": "64KiB", "sync": "none"})
+	p, err := config.ParseParameters(map[string]any{"embedded": dir, "chunksize": "64KiB", "sync": "none", "waittimeout": "1m"})
 	require.NoError(t, err)
 	s, err := backend.Open(t.Context(), p, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
@@ -151,7 +152,9 @@ func TestOneDamagedRecordOfOneGroup(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	layer := bytes.Repeat([]byte("layer"), 100_000)
 	var manifest, blob, config digest.Digest
-	onDisk(t, dir, func(s *served, _ *groups.KV) {
+	var trash string
+	onDisk(t, dir, func(s *served, groups *groups.KV) {
+		hour := format.TrashHour(s.records.Now())
 		gone, _ := s.push(t, "shop/app", "old", []byte("an old layer"))
 		manifest, blob = s.push(t, "shop/app", "1", layer)
 		config = digest.FromString("{}")
@@ -160,10 +163,13 @@ func TestOneDamagedRecordOfOneGroup(t *testing.T) {
 		require.NoError(t, err)
 		_, err = gc.New(s.Store, gc.Options{}).EmptyTrash(t.Context())
 		require.NoError(t, err)
+		if _, err := groups.Read(t.Context(), 1, format.TrashKey(hour), 0, 0); kv.IsNotFound(err) {
+			hour++ // the hour ended before the first entry was written
+		}
+		trash = format.TrashKey(hour)
 	})
-	hour := format.TrashHour(format.Timestamp(time.Now().UnixNano()))
 	for _, key := range []string{
-		format.CursorKey, format.TrashKey(hour), "catalog:", "tags:shop/app", "manifests:shop/app",
+		format.CursorKey, trash, "catalog:", "tags:shop/app", "manifests:shop/app",
 		"users:shop/app@" + string(blob), "users:shop/app@" + string(config), "users:shop/app@" + string(manifest), "users:@" + string(blob),
 	} {
 		t.Run(strings.ReplaceAll(key, "/", "-"), func(t *testing.T) {
@@ -215,7 +221,7 @@ func TestScrubAfterAGroupLostItsFiles(t *testing.T) {
 	}
 	for i := range nodes {
 		dirs[i] = t.TempDir()
-		start(i, "127.0.0.1:0", false)
+		start(i, porttest.Address(t), false)
 		defer func() { require.NoError(t, nodes[i].Close()) }()
 		remotes = append(remotes, nodes[i].Remote())
 	}

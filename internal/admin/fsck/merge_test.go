@@ -26,7 +26,9 @@ import (
 // openSoon is like openNodes, but its client discovers new nodes quickly.
 func openSoon(t *testing.T, nodes []string, groups, namespace string) target {
 	t.Helper()
-	p, err := config.ParseParameters(map[string]any{"nodes": nodes, "groups": groups, "namespace": namespace, "checktimeout": "50ms", "chunksize": "64KiB"})
+	p, err := config.ParseParameters(map[string]any{
+		"nodes": nodes, "groups": groups, "namespace": namespace, "checktimeout": "50ms", "waittimeout": "1m", "chunksize": "64KiB",
+	})
 	require.NoError(t, err)
 	s, err := backend.Open(t.Context(), p, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)
@@ -90,6 +92,7 @@ func TestMerge(t *testing.T) {
 	c.Restart(1)
 	c.Restart(2)
 	d.connected(t, 1, 3)
+	other.connected(t, 1, 3)
 	whole("three nodes")
 	_, err := d.fsck(t.Context(), Options{Offline: true})
 	require.ErrorContains(t, err, "cannot repair anything now")
@@ -328,7 +331,7 @@ func TestNodeLeavesDuringPushes(t *testing.T) {
 	d.connected(t, 1, 2)
 	busy.connected(t, 1, 2)
 	d.merge(t, Options{})
-	stop, pushed := make(chan struct{}), make(chan int)
+	started, stop, pushed := make(chan struct{}), make(chan struct{}), make(chan int)
 	go func() {
 		n := 0
 		defer func() { pushed <- n }()
@@ -337,10 +340,14 @@ func TestNodeLeavesDuringPushes(t *testing.T) {
 			case <-stop:
 				return
 			default:
+				if n == 0 {
+					close(started)
+				}
 				pushImage(t, busy, fmt.Sprint("repo", n%7), fmt.Sprint(n), fmt.Append(nil, "layer ", n))
 			}
 		}
 	}()
+	<-started
 	// Delay writes for longer than the time that all registries get to learn of a route change.
 	c.FailIf(1, 30, node.Fault{Delay: 250 * time.Millisecond}, func(h wire.Header) bool { return h.Command == wire.CmdWrite })
 	r := d.merge(t, Options{Leaving: []string{c.Remote(1)}})

@@ -60,7 +60,7 @@ func open(t *testing.T, c *ellipticstest.Cluster, groups string) target {
 
 func openNodes(t *testing.T, nodes []string, groups string) target {
 	t.Helper()
-	p, err := config.ParseParameters(map[string]any{"nodes": nodes, "groups": groups, "waittimeout": "5s", "chunksize": "64KiB"})
+	p, err := config.ParseParameters(map[string]any{"nodes": nodes, "groups": groups, "waittimeout": "1m", "chunksize": "64KiB"})
 	require.NoError(t, err)
 	s, err := backend.Open(t.Context(), p, slog.New(slog.DiscardHandler))
 	require.NoError(t, err)

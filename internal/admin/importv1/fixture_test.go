@@ -77,7 +77,7 @@ func startOn(t testing.TB, source, target reachable, groups ...uint32) *fixture 
 	t.Cleanup(cancel)
 	connect := func(c reachable) *elliptics.Client {
 		n, err := elliptics.New(elliptics.Config{
-			Remotes: c.Remotes(), WaitTimeout: 5 * time.Second, CheckTimeout: time.Second,
+			Remotes: c.Remotes(), WaitTimeout: time.Minute, CheckTimeout: time.Second,
 			Logger: slog.New(slog.NewTextHandler(t.Output(), nil)),
 		})
 		require.NoError(t, err)
@@ -106,7 +106,7 @@ func startOn(t testing.TB, source, target reachable, groups ...uint32) *fixture 
 // aim changes the namespace that the import writes to.
 func (f *fixture) aim(namespace string) {
 	f.Helper()
-	p := config.Driver{Groups: f.groups, Namespace: namespace, WaitTimeout: 5 * time.Second}
+	p := config.Driver{Groups: f.groups, Namespace: namespace, WaitTimeout: time.Minute}
 	records, err := store.New(groups.New(f.client, groups.OptionsFor(p)), store.Options{Logger: slog.New(slog.DiscardHandler)})
 	require.NoError(f, err)
 	f.Cleanup(func() { records.Close() })
