@@ -238,6 +238,8 @@ func TestBackupWhileClientsPush(t *testing.T) {
 		require.NoError(t, err)
 		require.Empty(t, report.Problems)
 		snapshots = append(snapshots, snapshot{report.Path, begun, time.Now()})
+		// A snapshot is named after its millisecond, and the export of an empty registry can take less than that.
+		time.Sleep(time.Until(report.Moment.Add(time.Millisecond)))
 	}
 
 	history := make(map[string][]tagWrite)

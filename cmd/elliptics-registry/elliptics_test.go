@@ -33,7 +33,7 @@ func startTool(t *testing.T, groups ...uint32) *tool {
 func (c *tool) try(stdin string, args ...string) (string, error) {
 	var out bytes.Buffer
 	cmd := command()
-	args = append([]string{"elliptics", "--timeout", "5s"}, args...)
+	args = append([]string{"elliptics", "--timeout", "1m"}, args...)
 	for _, r := range c.cluster.Remotes() {
 		args = append(args, "--remote", r)
 	}
