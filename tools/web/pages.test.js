@@ -25,6 +25,12 @@ before(async () => {
   await registry.push("shop/checkout", { subject: image, artifactType: "application/spdx+json", layers: [sbom] });
   await registry.push("shop/checkout", { tags: ["1.1", "latest"], layers: ["a newer layer"] });
   for (let i = 0; i < 60; i++) await registry.push(`team-${i % 7}/service-${i}`, { tags: ["1"] });
+  // These pages reload themselves until their lists have been read, which would abort a running check. A request for
+  // JSON waits for the lists.
+  for (const path of ["/ui/space", "/ui/deleted"]) {
+    const answer = await fetch(registry.url + path, { headers: { Accept: "application/json" } });
+    assert.ok((await answer.json()).read, path);
+  }
 });
 
 after(async () => {
@@ -52,6 +58,7 @@ async function open(t, path, options) {
 
 /** @param {import("playwright-core").Page} page */
 async function accessible(page) {
+  await page.waitForLoadState(); // a click returns before the next page has loaded
   await page.evaluate(axe); // a script tag would violate the page's Content Security Policy
   const found = await page.evaluate(() => /** @type {any} */ (window).axe.run());
   const violations = found.violations.map((/** @type {any} */ v) => `${v.id}: ${v.nodes.map((/** @type {any} */ n) => n.html).join(" ").slice(0, 300)}`);
@@ -95,9 +102,9 @@ test("search while typing", async (t) => {
   const page = await open(t, "/ui/");
   await page.keyboard.press("/");
   await page.keyboard.type("checkout");
+  await page.waitForURL(/q=checkout/); // a pause in the typing searches for a prefix first
   await page.getByText("1 repository").waitFor();
   assert.equal(await page.locator("tbody tr").count(), 1);
-  assert.match(page.url(), /q=checkout/);
   await page.getByRole("link", { name: "shop/checkout" }).click();
   await page.getByRole("heading", { name: "shop/checkout" }).waitFor();
 });
@@ -105,6 +112,7 @@ test("search while typing", async (t) => {
 test("search packages", async (t) => {
   const page = await open(t, "/ui/image/shop/checkout:1.0");
   await page.getByRole("link", { name: "Packages" }).click();
+  await page.waitForURL(/\/ui\/packages\//); // the script ignores text that is typed before it has loaded
   await page.getByRole("searchbox").fill("zlib 1.3");
   await page.getByText("1 package with").waitFor();
   assert.equal(await page.locator("tbody tr").count(), 1);
@@ -114,6 +122,7 @@ test("without scripts", async (t) => {
   const page = await open(t, "/ui/", { javaScriptEnabled: false });
   await page.getByRole("searchbox").fill("checkout");
   await page.getByRole("button", { name: "Search" }).click();
+  await page.waitForURL(/q=checkout/);
   assert.equal(await page.locator("tbody tr").count(), 1);
 });
 
@@ -129,6 +138,7 @@ test("delete two, and undo", async (t) => {
   await page.getByText("Deleted 2 images.").waitFor();
   await page.getByRole("button", { name: "Undo" }).click();
   await page.getByText("Restored.").waitFor();
+  await page.waitForLoadState();
   assert.equal(await page.locator("tbody tr").count(), 2);
 });
 
