@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
@@ -105,18 +106,19 @@ func TestBlockedImages(t *testing.T) {
 // although clients keep requesting it.
 func TestBlocksFromOtherProcesses(t *testing.T) {
 	t.Parallel()
-	hub := newOrigin(t)
-	hub.image(t, "team/app:1", []byte("1"))
-	s := newSeveral(t, named("docker.io", hub))
-	require.Equal(t, http.StatusOK, s.do("GET", "docker.io/team/app/manifests/1").StatusCode)
-	require.NoError(t, s.store.Block(t.Context(), images.Block{Image: "docker.io/team/app"}))
-	s.do("GET", "docker.io/team/app/manifests/1")
-	require.NoError(t, mirror.AwaitBlocks(t.Context()))
-	require.Equal(t, http.StatusForbidden, s.do("GET", "docker.io/team/app/manifests/1").StatusCode)
+	synctest.Test(t, func(t *testing.T) {
+		hub, s := virtualMirror(t, "docker.io")
+		hub.image(t, "team/app:1", []byte("1"))
+		require.Equal(t, http.StatusOK, s.do("GET", "docker.io/team/app/manifests/1").StatusCode)
+		require.NoError(t, s.store.Block(t.Context(), images.Block{Image: "docker.io/team/app"}))
+		s.do("GET", "docker.io/team/app/manifests/1")
+		require.NoError(t, mirror.AwaitBlocks(t.Context()))
+		require.Equal(t, http.StatusForbidden, s.do("GET", "docker.io/team/app/manifests/1").StatusCode)
 
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	require.ErrorIs(t, mirror.AwaitBlocks(ctx), context.Canceled)
+		ctx, cancel := context.WithCancel(t.Context())
+		cancel()
+		require.ErrorIs(t, mirror.AwaitBlocks(ctx), context.Canceled)
+	})
 }
 
 // A blocked layer stays stored while an index references it, but cannot be

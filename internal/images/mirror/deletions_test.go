@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -177,17 +178,17 @@ func TestCheckInterval(t *testing.T) {
 // used.
 func TestSlowComparison(t *testing.T) {
 	t.Parallel()
-	o := newOrigin(t)
-	m := newMirror(t, o.url)
-	first, _ := o.image(t, "app:v1", []byte("1"))
-	require.Equal(t, first.String(), m.do("GET", "app/manifests/v1").Header.Get("Docker-Content-Digest"))
-	second, _ := o.image(t, "app:v1", []byte("2"))
-	m.SetKnownTagTimeout(time.Millisecond)
-	answer := make(chan struct{})
-	o.setFault(func(http.ResponseWriter, *http.Request) bool { <-answer; return false })
-	require.Equal(t, first.String(), m.do("GET", "app/manifests/v1").Header.Get("Docker-Content-Digest"))
-	close(answer)
-	require.Eventually(t, func() bool {
-		return m.do("GET", "app/manifests/v1").Header.Get("Docker-Content-Digest") == second.String()
-	}, 20*time.Second, 10*time.Millisecond)
+	synctest.Test(t, func(t *testing.T) {
+		o, m := virtualProxy(t)
+		first, _ := o.image(t, "app:v1", []byte("1"))
+		require.Equal(t, first.String(), m.do("GET", "app/manifests/v1").Header.Get("Docker-Content-Digest"))
+		second, _ := o.image(t, "app:v1", []byte("2"))
+		answer := make(chan struct{})
+		o.setFault(func(http.ResponseWriter, *http.Request) bool { <-answer; return false })
+		require.Equal(t, first.String(), m.do("GET", "app/manifests/v1").Header.Get("Docker-Content-Digest"))
+		close(answer)
+		synctest.Wait()
+		o.setFault(dropsConnection)
+		require.Equal(t, second.String(), m.do("GET", "app/manifests/v1").Header.Get("Docker-Content-Digest"))
+	})
 }

@@ -100,8 +100,13 @@ func (m *Mirror) LimitDownloads(n int64) { m.downloadSlots = semaphore.NewWeight
 // ParseLimit parses a Docker Hub rate limit header.
 var ParseLimit = parseLimit
 
-// ReadBlocks discards the cached list of blocked images.
-func (m *Mirror) ReadBlocks() { m.blocks.last.Store(nil) }
+// ReadBlocks refreshes the cached list of blocked images.
+func (m *Mirror) ReadBlocks() {
+	m.blocks.reading.Lock() // otherwise a refresh in the background could store an older list afterwards
+	defer m.blocks.reading.Unlock()
+	fresh := &blocks{store: m.blocks.store, log: m.blocks.log}
+	m.blocks.last.Store(fresh.current(context.Background()))
+}
 
 func (n *expiringMap[T]) clear() {
 	n.mu.Lock()

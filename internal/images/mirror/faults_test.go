@@ -7,12 +7,13 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 )
 
 type fault = func(w http.ResponseWriter, r *http.Request) (done bool)
@@ -64,7 +65,6 @@ func TestFaults(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
-	shared := newOrigin(t)
 	flip := func(_ http.Header, body []byte) []byte {
 		if len(body) > 0 {
 			body[len(body)/2] ^= 1
@@ -133,23 +133,16 @@ func TestFaults(t *testing.T) {
 		{name: "GET with another digest", fault: func(o *origin) fault { return on("/manifests/", on("GET", changed(o, otherDigest))) },
 			respondsWith: "sent a manifest that does not match its digest", known: same, tag: 502, blob: 200},
 	} {
-		for section, cacheOf := range map[string]func(testing.TB, *origin) *cache{"proxy": asProxy, "mirror": asMirror} {
-			t.Run(section+"/"+c.name, func(t *testing.T) {
-				t.Parallel()
-				o := serve(t, shared.Store)
-				m := cacheOf(t, o)
-				limit := 10 * time.Second
-				if c.name == "silent" || c.name == "cut" { // the mirror keeps waiting for data
-					limit = time.Second
-				}
-				m.ShortenTimeouts(limit)
-				upstream := "r" + digest.FromString(section + c.name).Encoded()[:8]
-				repository := m.prefix + upstream
-				here, old := o.image(t, upstream+":here", []byte("1"))
+		for section, newCache := range map[string]func(testing.TB) (*origin, *cache){"proxy": asProxy, "mirror": asMirror} {
+			test := func(t *testing.T) {
+				o, m := newCache(t)
+				repository := m.prefix + "app"
+				here, old := o.image(t, "app:here", []byte("1"))
 				require.Equal(t, http.StatusOK, m.do("GET", repository+"/manifests/here").StatusCode)
 				m.gets(repository+"/blobs/"+old.Digest.String(), []byte("1"))
-				there, l := o.image(t, upstream+":here", []byte("layer"))
-				o.image(t, upstream+":new", []byte("layer"))
+				synctest.Wait() // signatures are fetched in the background
+				there, l := o.image(t, "app:here", []byte("layer"))
+				o.image(t, "app:new", []byte("layer"))
 				o.setFault(c.fault(o))
 
 				want := map[string]digest.Digest{same: here, moved: there}[c.known]
@@ -177,9 +170,13 @@ func TestFaults(t *testing.T) {
 					require.False(t, a.err == nil && a.StatusCode == http.StatusOK, string(a.body))
 				}
 				o.setFault(nil)
-				m.ClearBackoffs()
+				time.Sleep(2 * time.Hour) // all backoffs expire
 				require.Equal(t, there, digest.FromBytes(m.do("GET", repository+"/manifests/here").body), "all is well when the registry is")
 				m.gets(repository+"/blobs/"+l.Digest.String(), []byte("layer"))
+			}
+			t.Run(section+"/"+c.name, func(t *testing.T) {
+				t.Parallel()
+				synctest.Test(t, test)
 			})
 		}
 	}
@@ -192,20 +189,22 @@ type cache struct {
 	prefix string
 }
 
-func asProxy(t testing.TB, o *origin) *cache { return &cache{newMirror(t, o.url), ""} }
+func asProxy(t testing.TB) (*origin, *cache) {
+	o, m := virtualProxy(t)
+	return o, &cache{m, ""}
+}
 
-func asMirror(t testing.TB, o *origin) *cache {
-	s := newSeveral(t, named("quay.io", o, func(r *mirror.Registry) { r.CheckInterval = 0 }))
-	return &cache{s.testMirror, "quay.io/"}
+func asMirror(t testing.TB) (*origin, *cache) {
+	o, s := virtualMirror(t, "quay.io")
+	return o, &cache{s.testMirror, "quay.io/"}
 }
 
 // An unreachable upstream is reported as such.
 func TestUpstreamOutage(t *testing.T) {
 	t.Parallel()
-	down := httptest.NewServer(http.NotFoundHandler())
-	m := newMirror(t, down.URL)
-	down.Close()
+	down := porttest.Address(t)
+	m := newMirror(t, "http://"+down)
 	a := m.do("GET", "app/manifests/new")
 	require.Equal(t, http.StatusBadGateway, a.StatusCode)
-	require.Contains(t, string(a.body), "the upstream registry "+strings.TrimPrefix(down.URL, "http://")+" cannot be reached")
+	require.Contains(t, string(a.body), "the upstream registry "+down+" cannot be reached")
 }

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -41,10 +42,13 @@ func TestTokenServers(t *testing.T) {
 		for _, status := range []int{http.StatusTooManyRequests, http.StatusServiceUnavailable} {
 			withTokens(t, o, func(w http.ResponseWriter, r *http.Request) { respondsWith(status, "Retry-After", "17")(w, r) })
 			m := newMirror(t, o.url)
+			began := time.Now()
 			for _, path := range []string{"app/manifests/v1", "app/tags/list"} {
 				a := m.do("GET", path)
 				require.Equal(t, status, a.StatusCode, string(a.body))
-				require.Equal(t, "17", a.Header.Get("Retry-After"))
+				seconds, err := strconv.Atoi(a.Header.Get("Retry-After"))
+				require.NoError(t, err)
+				require.InDelta(t, 17, seconds, time.Since(began).Seconds(), "the mirror counts the time down")
 			}
 		}
 	})

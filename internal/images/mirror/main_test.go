@@ -10,6 +10,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 	"github.com/opencontainers/image-spec/specs-go"
@@ -127,6 +128,10 @@ func (o *origin) image(t testing.TB, name string, layer []byte, change ...func(*
 	return pushed.Digest, l
 }
 
+// patientTimeout replaces knownTagTimeout in tests that run in real time. Otherwise a mirror would serve outdated
+// tags on a busy machine. It must be less than newTagTimeout.
+const patientTimeout = 30 * time.Second
+
 // testMirror is a registry that mirrors an origin.
 type testMirror struct {
 	*mirror.Mirror
@@ -148,6 +153,7 @@ func newMirrorIn(t testing.TB, address string, in images.Options, change ...func
 	store, groups := newStore(t, in)
 	m, err := mirror.New(store, opt)
 	require.NoError(t, err)
+	m.SetKnownTagTimeout(patientTimeout)
 	server := httptest.NewServer(api.New(m, api.Options{ReadOnly: "this registry is a mirror", Secret: []byte("a secret of the test that is long")}))
 	t.Cleanup(func() {
 		server.Close()

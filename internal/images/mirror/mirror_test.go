@@ -204,13 +204,13 @@ func TestUpstreamTimeout(t *testing.T) {
 	layer := random(100, 1)
 	d, l := o.image(t, "app:v1", layer)
 	m := newMirror(t, o.url)
-	m.ShortenTimeouts(500 * time.Millisecond)
 	m.gets("app/blobs/"+l.Digest.String(), layer)
 	require.Equal(t, http.StatusOK, m.do("GET", "app/manifests/v1").StatusCode)
 	o.setFault(func(_ http.ResponseWriter, r *http.Request) bool {
 		<-r.Context().Done()
 		return true
 	})
+	m.SetKnownTagTimeout(10 * time.Millisecond)
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	now, err := m.Tagged(ctx, "app", "v1")
@@ -260,18 +260,25 @@ func TestNoMoreThanNeeded(t *testing.T) {
 	blob := "app/blobs/" + l.Digest.String()
 	require.Equal(t, int64(len(layer)), m.do("HEAD", blob).ContentLength)
 	require.Equal(t, []string{"HEAD " + blob}, o.takeRequests())
-	m.gets(blob, layer[19<<20:], "Range", "bytes="+strconv.Itoa(19<<20)+"-")
+	download := make(chan struct{})
 	o.setFault(func(_ http.ResponseWriter, r *http.Request) bool {
-		if part := r.Header.Get("Range"); part != "" { // the download may start only now
+		if part := r.Header.Get("Range"); part != "" {
 			asked = append(asked, part)
+		} else if r.Method == http.MethodGet { // hold the download back, so that the ranges stay far ahead of it
+			select {
+			case <-download:
+			case <-r.Context().Done():
+			}
 		}
 		return false
 	})
-	m.gets(blob, layer[18<<20:19<<20], "Range", fmt.Sprintf("bytes=%d-%d", 18<<20, 19<<20-1))
-	o.setFault(nil)
+	end, middle := fmt.Sprintf("bytes=%d-", 19<<20), fmt.Sprintf("bytes=%d-%d", 18<<20, 19<<20-1)
+	m.gets(blob, layer[19<<20:], "Range", end)
+	m.gets(blob, layer[18<<20:19<<20], "Range", middle)
+	close(download)
 	m.gets(blob, layer[:10], "Range", "bytes=0-9")
 	m.gets(blob, layer)
-	require.Equal(t, []string{fmt.Sprintf("bytes=%d-%d", 18<<20, 19<<20-1)}, asked)
+	require.Equal(t, []string{end, middle}, asked)
 	o.takeRequests()
 	m.gets("other/blobs/"+l.Digest.String(), layer)
 	require.Equal(t, []string{"HEAD other/blobs/" + l.Digest.String()}, o.takeRequests())

@@ -7,7 +7,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"net/netip"
 	"slices"
 	"sync"
 	"syscall"
@@ -32,6 +31,15 @@ type network struct {
 	mu          sync.Mutex
 	refuses     bool        // whether the server is down
 	refused     []time.Time // when connections were refused
+}
+
+// serveInMemory starts a server that is reachable through the returned network.
+func serveInMemory(t testing.TB, h http.Handler) *network {
+	n := &network{connections: make(chan net.Conn), closed: make(chan struct{})}
+	server := &http.Server{Handler: h}
+	go func() { _ = server.Serve(n) }()
+	t.Cleanup(func() { require.NoError(t, server.Close()) })
+	return n
 }
 
 func (n *network) Accept() (net.Conn, error) {
@@ -94,18 +102,13 @@ func TestADayWithoutUpstreams(t *testing.T) {
 		networks, origins := make(map[string]*network), make(map[string]*origin)
 		var list []mirror.Registry
 		for _, name := range names {
-			n := &network{connections: make(chan net.Conn), closed: make(chan struct{})}
 			store, _ := newStore(t, images.Options{})
 			o := newHandler(store)
-			server := &http.Server{Handler: o}
-			go func() { _ = server.Serve(n) }()
-			t.Cleanup(func() { require.NoError(t, server.Close()) })
+			n := serveInMemory(t, o)
 			networks[name], origins[name] = n, o
 			list = append(list, mirror.Registry{Options: mirror.Options{
 				Name: name, URL: "http://" + name + ".example", CheckInterval: time.Minute, Dial: n.dial,
-				Lookup: func(context.Context, string, string) ([]netip.Addr, error) {
-					return []netip.Addr{netip.MustParseAddr("192.0.2.1")}, nil
-				},
+				Lookup: lookupInMemory,
 			}})
 		}
 		_, r := newRegistries(t, list...)

@@ -1,12 +1,9 @@
 package mirror_test
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
-	"net"
 	"net/http"
-	"net/netip"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -75,9 +72,12 @@ func (s *several) has(repository string, d digest.Digest) bool {
 // The image can then be pulled while upstream is unreachable.
 func TestPull(t *testing.T) {
 	t.Parallel()
-	hub := newOrigin(t)
+	synctest.Test(t, testPull)
+}
+
+func testPull(t *testing.T) {
+	hub, s := virtualMirror(t, "docker.io")
 	digests := hub.platforms(t, "library/app:1", "linux/amd64", "linux/arm64", "linux/arm/v7")
-	s := newSeveral(t, named("docker.io", hub, func(r *mirror.Registry) { r.CheckInterval = 0 }))
 	pull := func(image string, platforms ...string) (mirror.Pulled, error) {
 		i, err := mirror.ParseImage(image)
 		require.NoError(t, err)
@@ -90,6 +90,7 @@ func TestPull(t *testing.T) {
 			here, all = n, of
 		}
 		done, err := s.registries.Pull(t.Context(), p)
+		synctest.Wait() // attachments are also fetched in the background
 		if err == nil {
 			require.Equal(t, done.Size, here)
 			require.Equal(t, done.Size, all)
@@ -146,18 +147,13 @@ func TestPrefetch(t *testing.T) {
 		var list []mirror.Registry
 		var origins []*origin
 		for _, name := range []string{"docker.io", "dead.example"} {
-			n := &network{connections: make(chan net.Conn), closed: make(chan struct{})}
 			store, _ := newStore(t, images.Options{})
 			o := newHandler(store)
-			server := &http.Server{Handler: o}
-			go func() { _ = server.Serve(n) }()
-			t.Cleanup(func() { require.NoError(t, server.Close()) })
+			n := serveInMemory(t, o)
 			origins = append(origins, o)
 			list = append(list, mirror.Registry{Options: mirror.Options{
 				Name: name, URL: "http://" + name + ".example", CheckInterval: time.Minute, Dial: n.dial,
-				Lookup: func(context.Context, string, string) ([]netip.Addr, error) {
-					return []netip.Addr{netip.MustParseAddr("192.0.2.1")}, nil
-				},
+				Lookup: lookupInMemory,
 			}})
 		}
 		store, r := newRegistries(t, list...)

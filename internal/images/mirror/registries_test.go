@@ -39,6 +39,9 @@ func newSeveral(t testing.TB, list ...mirror.Registry) *several {
 }
 
 func serveRegistries(t testing.TB, s *images.Store, r *mirror.Registries) *several {
+	for _, m := range r.Mirrors() {
+		m.SetKnownTagTimeout(patientTimeout)
+	}
 	server := httptest.NewServer(api.New(r, api.Options{Secret: []byte("a secret of the test that is long")}))
 	t.Cleanup(server.Close)
 	return &several{&testMirror{Mirror: r.Mirrors()[0], t: t, url: server.URL, client: server.Client()}, s, r}

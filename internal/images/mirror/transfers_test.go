@@ -11,6 +11,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -163,26 +164,27 @@ func TestFailuresDoNotPileUp(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			o := newOrigin(t)
-			blob := "app/blobs/" + o.blob(t, "app", content).Digest.String()
-			m := newMirror(t, o.url)
-			m.ShortenTimeouts(500 * time.Millisecond)
-			m.RestoreMismatchTTL()
-			o.setFault(func(w http.ResponseWriter, r *http.Request) bool {
-				if r.Method == http.MethodGet {
-					fault(w)
+			synctest.Test(t, func(t *testing.T) {
+				o, m := virtualProxy(t)
+				blob := "app/blobs/" + o.blob(t, "app", content).Digest.String()
+				m.ShortenTimeouts(500 * time.Millisecond)
+				m.RestoreMismatchTTL()
+				o.setFault(func(w http.ResponseWriter, r *http.Request) bool {
+					if r.Method == http.MethodGet {
+						fault(w)
+					}
+					return r.Method == http.MethodGet
+				})
+				for range 4 {
+					a := m.do("GET", blob)
+					require.False(t, a.err == nil && a.Response != nil && a.StatusCode == http.StatusOK, "%d bytes", len(a.body))
 				}
-				return r.Method == http.MethodGet
+				stored := 0
+				for _, v := range m.groups.Snapshot(1, "") {
+					stored += len(v)
+				}
+				require.Less(t, stored, 2*len(content))
 			})
-			for range 4 {
-				a := m.do("GET", blob)
-				require.False(t, a.err == nil && a.Response != nil && a.StatusCode == http.StatusOK, "%d bytes", len(a.body))
-			}
-			stored := 0
-			for _, v := range m.groups.Snapshot(1, "") {
-				stored += len(v)
-			}
-			require.Less(t, stored, 2*len(content))
 		})
 	}
 }
@@ -200,19 +202,25 @@ func TestParallelRanges(t *testing.T) {
 			o := newOrigin(t)
 			blob := "app/blobs/" + o.blob(t, "app", content).Digest.String()
 			m := newMirror(t, o.url)
-			m.Wait(time.Hour) // long enough for any machine
-			known := make(chan struct{}, parts+1)
+			m.Wait(1000 * time.Hour) // long enough for any machine
+			// The full download waits for the HEAD request of each client, and for the request for the small range.
+			// Otherwise it could overtake that range.
+			const awaited = parts + 2
+			var requests atomic.Int64
+			ready := make(chan struct{})
 			var ranges sync.Map
 			o.setFault(func(_ http.ResponseWriter, r *http.Request) bool {
-				switch wanted := r.Header.Get("Range"); {
-				case r.Method == http.MethodHead:
-					known <- struct{}{}
-				case wanted != "":
+				if wanted := r.Header.Get("Range"); wanted != "" {
 					ranges.Store(wanted, true)
-				default: // the full download, which is sent once all clients are waiting
-					for range parts + 1 {
-						<-known
+				} else if r.Method == http.MethodGet {
+					select {
+					case <-ready:
+					case <-r.Context().Done():
 					}
+					return false
+				}
+				if requests.Add(1) == awaited {
+					close(ready)
 				}
 				return false
 			})

@@ -1,15 +1,12 @@
 package mirror_test
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
 	"math/rand/v2"
-	"net"
 	"net/http"
 	"net/http/httptest"
-	"net/netip"
 	"slices"
 	"strings"
 	"testing"
@@ -45,10 +42,7 @@ const checkInterval = time.Minute
 func newMovingTag(t *testing.T, name string) *movingTag {
 	upstream, _ := newStore(t, images.Options{})
 	m := &movingTag{testMirror: &testMirror{t: t, url: "http://cache.example"}, upstream: newHandler(upstream), name: name}
-	m.network = &network{connections: make(chan net.Conn), closed: make(chan struct{})}
-	server := &http.Server{Handler: m.upstream}
-	go func() { _ = server.Serve(m.network) }()
-	t.Cleanup(func() { require.NoError(t, server.Close()) })
+	m.network = serveInMemory(t, m.upstream)
 	rules := &policy.Rules{Retention: []policy.Retention{{Name: "untagged", Repositories: policy.Patterns{"**"}, Untagged: time.Hour}}}
 	m.store, _ = newStore(t, images.Options{Rules: rules})
 	m.restart()
@@ -64,9 +58,7 @@ func (m *movingTag) restart() {
 	var err error
 	m.Mirror, err = mirror.New(m.store, mirror.Options{
 		Name: m.name, URL: "http://upstream.example", CheckInterval: checkInterval, Dial: m.network.dial, Space: m.space,
-		Lookup: func(context.Context, string, string) ([]netip.Addr, error) {
-			return []netip.Addr{netip.MustParseAddr("192.0.2.1")}, nil
-		},
+		Lookup: lookupInMemory,
 	})
 	require.NoError(m.t, err)
 	m.client = &http.Client{Transport: within{api.New(m.Mirror, api.Options{Secret: []byte("a secret of the test that is long")})}}
