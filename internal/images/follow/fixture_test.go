@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -51,7 +52,8 @@ type site struct {
 	clock    *clock
 	disk     *imagestest.MemStore
 	url      string
-	plain    bool // the registry lacks the extension endpoints, as other products do
+	dial     func(ctx context.Context, network, address string) (net.Conn, error) // nil in real time
+	plain    bool                                                                 // the registry lacks the extension endpoints, as other products do
 	handler  atomic.Pointer[api.Handler]
 	before   atomic.Pointer[middleware]
 	requests atomic.Int64
@@ -147,12 +149,12 @@ func (s *site) has(repository string, d digest.Digest) bool {
 
 // follow returns a follower of the source, which it names "hq". The follower also replicates deletions.
 func (s *site) follow(source *site, change ...func(*follow.Options)) *follow.Follower {
-	return newFollower(s.t, s.Store, source.url, change...)
+	return newFollower(s.t, s.Store, source, change...)
 }
 
-func newFollower(t testing.TB, s *images.Store, url string, change ...func(*follow.Options)) *follow.Follower {
+func newFollower(t testing.TB, s *images.Store, source *site, change ...func(*follow.Options)) *follow.Follower {
 	t.Helper()
-	opt := follow.Options{Name: "hq", Client: mirror.ClientOptions{URL: url}, Interval: time.Minute, Deletions: true, MaxChanged: 25}
+	opt := follow.Options{Name: "hq", Client: mirror.ClientOptions{URL: source.url, Dial: source.dial}, Interval: time.Minute, Deletions: true, MaxChanged: 25}
 	for _, f := range change {
 		f(&opt)
 	}

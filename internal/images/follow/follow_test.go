@@ -8,6 +8,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -461,19 +462,23 @@ func TestBrokenResponsesAreReported(t *testing.T) {
 }
 
 func TestOneProcessFollowsAndAnotherTakesOver(t *testing.T) {
-	source, local := twoSites(t)
+	t.Parallel()
+	inVirtualTime(t, false, testTakeover)
+}
+
+func testTakeover(t *testing.T, source, local *site, _ *follow.Follower) {
+	wait := func() { time.Sleep(2 * time.Minute); synctest.Wait() } // longer than the lease and the polling interval
 	var mu sync.Mutex
 	var writers []string
 	start := func(name string, disk interceptedDisk) (*follow.Follower, func()) {
-		f := newFollower(t, local.clock.open(t, disk), source.url, func(o *follow.Options) {
-			o.Interval = 5 * time.Millisecond
+		f := newFollower(t, local.clock.open(t, disk), source, func(o *follow.Options) {
 			o.Changed = func(string, string, digest.Digest) { mu.Lock(); writers = append(writers, name); mu.Unlock() }
 		})
 		return f, run(t, f)
 	}
 	pushAndWait := func(want ...string) {
 		source.push("app", fmt.Sprint("v", len(want)))
-		require.Eventually(t, func() bool { mu.Lock(); defer mu.Unlock(); return len(writers) == len(want) }, time.Minute, time.Millisecond)
+		wait()
 		require.Equal(t, want, writers)
 	}
 	var crashed atomic.Bool
@@ -485,12 +490,12 @@ func TestOneProcessFollowsAndAnotherTakesOver(t *testing.T) {
 	}})
 	pushAndWait("first")
 	second, stopSecond := start("second", interceptedDisk{local.disk, func(_ string, apply func() error) error { return apply() }})
-	require.Eventually(t, func() bool { return second.Status().State == follow.StateInSync }, time.Minute, time.Millisecond)
+	wait()
+	require.Equal(t, follow.StateInSync, second.Status().State)
 	pushAndWait("first", "first")
 
 	crashed.Store(true)
 	stopFirst()
-	local.clock.advance(time.Minute)
 	pushAndWait("first", "first", "second")
 	stopSecond()
 	status, err := follow.ReadStatus(t.Context(), local.Store, "hq")

@@ -169,7 +169,7 @@ func (s *simulation) startFollower() *process {
 		}
 		return err
 	}})
-	p.Follower = newFollower(s.t, store, s.source.url, func(o *follow.Options) { o.MaxChanged = 100 })
+	p.Follower = newFollower(s.t, store, s.source, func(o *follow.Options) { o.MaxChanged = 100 })
 	return p
 }
 

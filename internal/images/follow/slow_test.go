@@ -45,14 +45,17 @@ func inVirtualTime(t *testing.T, plain bool, test func(t *testing.T, source, loc
 		source, local := newOfflineSite(t, c, plain), newOfflineSite(t, c, false)
 		server := &http.Server{Handler: source, ReadHeaderTimeout: time.Hour}
 		go func() { _ = server.Serve(listener) }()
-		t.Cleanup(func() { require.NoError(t, server.Close()) })
-		test(t, source, local, newFollower(t, local.Store, "http://127.0.0.1:1", func(o *follow.Options) {
-			o.Client.Dial = func(context.Context, string, string) (net.Conn, error) {
-				near, far := net.Pipe()
-				listener <- far
-				return near, nil
-			}
-		}))
+		t.Cleanup(func() {
+			synctest.Wait() // a dial can outlast its request, and must not find the listener closed
+			require.NoError(t, server.Close())
+		})
+		source.url = "http://127.0.0.1:1"
+		source.dial = func(context.Context, string, string) (net.Conn, error) {
+			near, far := net.Pipe()
+			listener <- far
+			return near, nil
+		}
+		test(t, source, local, local.follow(source))
 	})
 }
 
