@@ -24,8 +24,7 @@ func TestImmutableTagStays(t *testing.T) {
 	imagestest.EachCluster(t, func(t *testing.T, groups *imagestest.MemStore) {
 		s := imagestest.NewStore(t, groups, db.Options{Rules: imagestest.Releases})
 		if groups.Down[2] { // setting an immutable tag needs all groups
-			groups.Down[2] = false
-			defer func() { groups.Down[2] = true }()
+			groups.Start(2)
 		}
 		first := imagestest.PutImage(t, s, "r", 1, "v1", "latest", "v1-dev")
 		other := imagestest.PutImage(t, s, "r", 2, "latest", "v1-dev")
