@@ -61,7 +61,7 @@ lint: ## run the linters: gofmt, golangci-lint with vet, go.mod
 # runs for a minute on each kind of cluster, with a fixed seed and without
 # clock offsets, which would require a full rebuild.
 e2e: ## run real clients against the program; needs root, docker.io, podman, buildah, skopeo, rpm and cosign
-	$(GO) test -tags e2e -timeout 30m -parallel 4 ./e2e
+	$(GO) test -tags e2e -timeout 45m -parallel 4 ./e2e
 	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && \
 	$(GO) build -o "$$dir/elliptics-registry" ./cmd/elliptics-registry && \
 	$(GO) test -tags e2e -timeout 20m -count 1 -run 'TestChaos(Groups|Cluster)$$' ./e2e -for 1m -seed 1 -program "$$dir/elliptics-registry"

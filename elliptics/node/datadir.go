@@ -257,6 +257,7 @@ func (l dirLocks) tryLock(exclusive bool) (bool, error) {
 
 func (l dirLocks) close() {
 	for _, f := range l {
+		unlock(f) // closing is not enough, because a child process shares the lock between fork and exec
 		f.Close()
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"syscall"
 	"testing"
 )
 
@@ -35,6 +36,9 @@ func reserve(address string) (lock net.PacketConn, err error) {
 	if lock, err = net.ListenPacket("udp4", address); err != nil {
 		return nil, err
 	}
+	// A child process that was forked during the check would keep the listener open until it called exec.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	l, err := net.Listen("tcp4", address)
 	if err != nil {
 		_ = lock.Close()
