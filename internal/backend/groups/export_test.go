@@ -8,3 +8,10 @@ func (s *KV) SetTimeouts(log, disconnect time.Duration) {
 		p.logSession, p.disconnectTimeout = p.session.WithTimeout(log), disconnect
 	}
 }
+
+// SetClock replaces the clock of the placements. The store must be idle.
+func (s *KV) SetClock(now func() time.Time) {
+	for _, p := range s.placements {
+		p.now = now
+	}
+}

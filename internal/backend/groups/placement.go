@@ -56,6 +56,7 @@ type placement struct {
 
 	started        bool      // whether the initial wait for known nodes is over
 	refreshedAt    time.Time // when the last read of all logs began
+	logsReadAt     time.Time // no log in nodeLogs was read before this time
 	moveLoggedAt   time.Time // when this process last wrote entryMoved
 	appendFailedAt time.Time // when appending view.pending to the log last failed
 	appendErr      error     // why appending view.pending to the log last failed
@@ -250,6 +251,9 @@ func (p *placement) buildView(ctx context.Context, all bool) *view {
 		if all || !slices.Contains(v.backends, ref) {
 			delete(p.nodeLogs, ref)
 		}
+	}
+	if len(p.nodeLogs) == 0 {
+		p.logsReadAt = now
 	}
 	v.readErr = p.readLogs(ctx, p.logSession, v.backends)
 	if !p.ringChangedAt.IsZero() {

@@ -128,7 +128,9 @@ func (p *placement) checkDisks(ctx context.Context, v *view) (_ *view, ok bool) 
 		case len(proof) > 0:
 			entries = p.wipeEntries(proof)
 		case !p.hasNewLossEntry() && p.hasNewDisks(ctx):
-			entries = []format.ListEntry{p.entry(entryLost, "")}
+			// Date the loss to the time of the evidence. Since then, another process may have recorded the same loss
+			// and marked the group as in sync, and a later entry would void that mark.
+			entries = []format.ListEntry{p.entryAt(p.logsReadAt, entryLost, "")}
 		}
 		if len(entries) > 0 {
 			// Discard the current view now, so that its outdated sync state is not used even if ctx is canceled.

@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -71,22 +72,47 @@ func TestDiskIsReplacedDuringWrites(t *testing.T) {
 // entries of the faster registry.
 func TestSlowRegistryKeepsGroupCount(t *testing.T) {
 	servers := ellipticstest.Start(t, 1, 2, 3)
-	open := func() *groups.KV {
-		client, err := elliptics.New(elliptics.Config{Remotes: servers.Remotes(), WaitTimeout: testTimeout})
-		require.NoError(t, err)
-		t.Cleanup(func() { require.NoError(t, client.Close()) })
-		require.NoError(t, client.Wait(t.Context(), 1, 2, 3))
-		return newStore(client, groups.Options{Groups: []uint32{1, 2, 3}, ContentRequests: 8, OtherRequests: 8})
-	}
-	first, late := open(), open()
+	first, late := openThreeGroups(t, servers), openThreeGroups(t, servers)
 	state, err := late.SyncState(t.Context(), 2)
 	require.NoError(t, err)
 	for _, of := range []int{0, 3} {
 		require.NoError(t, first.MarkInSync(t.Context(), 2, state.LostAt, of))
 	}
 	require.NoError(t, late.MarkInSync(t.Context(), 2, state.LostAt, 0))
-	state, err = open().SyncState(t.Context(), 2)
+	state, err = openThreeGroups(t, servers).SyncState(t.Context(), 2)
 	require.NoError(t, err)
 	require.True(t, state.InSync)
 	require.Equal(t, 3, state.GroupCount)
+}
+
+// Two registries find the same new group empty. If the slower one records that after the faster one has marked the
+// group as in sync, the group must stay in sync. Otherwise a new store could begin without a quorum.
+func TestSlowRegistryDoesNotRecordALoss(t *testing.T) {
+	servers := ellipticstest.Start(t, 1, 2, 3)
+	first, late := openThreeGroups(t, servers), openThreeGroups(t, servers)
+	// The faster registry overtakes the slower one, which has read the empty log and looked for records.
+	overtake := sync.OnceFunc(func() {
+		state, err := first.SyncState(t.Context(), 2)
+		require.NoError(t, err)
+		require.NoError(t, first.MarkInSync(t.Context(), 2, state.LostAt, 3))
+	})
+	late.SetClock(func() time.Time {
+		if servers.Requests(1, wire.CmdIterator) > 0 {
+			overtake()
+		}
+		return time.Now()
+	})
+	_, err := late.SyncState(t.Context(), 2)
+	require.NoError(t, err)
+	state, err := openThreeGroups(t, servers).SyncState(t.Context(), 2)
+	require.NoError(t, err)
+	require.True(t, state.InSync)
+}
+
+func openThreeGroups(t *testing.T, servers *ellipticstest.Cluster) *groups.KV {
+	client, err := elliptics.New(elliptics.Config{Remotes: servers.Remotes(), WaitTimeout: testTimeout})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, client.Close()) })
+	require.NoError(t, client.Wait(t.Context(), 1, 2, 3))
+	return newStore(client, groups.Options{Groups: []uint32{1, 2, 3}, ContentRequests: 8, OtherRequests: 8})
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
@@ -103,7 +104,12 @@ func parseIDEntry(name string) (id wire.ID, ok bool) {
 // entry returns a new log entry whose timestamp is later than that of all known entries, regardless of clock
 // differences. Called with p.lock held.
 func (p *placement) entry(name, note string) format.ListEntry {
-	e := format.Add(name, max(format.Timestamp(p.now().UnixNano()), p.log.newest()+1))
+	return p.entryAt(p.now(), name, note)
+}
+
+// entryAt is like entry, but uses the given time instead of the current time.
+func (p *placement) entryAt(at time.Time, name, note string) format.ListEntry {
+	e := format.Add(name, max(format.Timestamp(at.UnixNano()), p.log.newest()+1))
 	e.Value = []byte(note)
 	return e
 }
