@@ -84,7 +84,9 @@ func newProgress(name string, out, errOut io.Writer, quiet bool, every time.Dura
 				return nil
 			}
 			stat.AvailableWidth--
-			fmt.Fprint(w, " ")
+			if _, err := io.WriteString(w, " "); err != nil {
+				return err
+			}
 			at, _ := p.at()
 			if at.Total <= 0 {
 				stat.RequestedWidth = 1
