@@ -176,20 +176,22 @@ func TestLastMemberWaitsForTheOnlyIntactCopy(t *testing.T) {
 			store.Backfill()
 		}
 		for seed, answersAgain := range []bool{true, false} {
-			v := ms.storeEverywhere(byte(seed), true)
+			values := []stored{ms.storeEverywhere(byte(seed), true), ms.storeEverywhere(byte(seed+2), true)}
 			compare(false)
 			require.Eventually(t, store.InSync, time.Minute, 100*time.Millisecond)
-			ms.damage(1, v)
-			ms.damage(2, v)
+			for _, v := range values {
+				ms.damage(1, v)
+				ms.damage(2, v)
+			}
 			ms.hung.Store(3)
 			compare(true)
 			require.Never(t, store.InSync, 2*time.Minute, time.Second)
 			if answersAgain {
 				ms.hung.Store(0)
 			}
-			require.Eventually(t, store.InSync, 10*time.Minute, time.Second)
+			require.Eventually(t, store.InSync, 8*time.Minute, time.Second, "all chunks share one wait")
 			_, repaired := store.Repairs()
-			require.EqualValues(t, 1, repaired, "only the first chunk is repaired")
+			require.EqualValues(t, 2, repaired, "only the chunks of the first round are repaired")
 		}
 	})
 }

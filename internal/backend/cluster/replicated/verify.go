@@ -1,6 +1,7 @@
 package replicated
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"time"
@@ -35,7 +36,9 @@ func (s *KV) verify(interval time.Duration) {
 			return
 		}
 		first, last := boundsOf(slice)
-		if err := s.verifyRange(s.ctx, first, last, 0); err != nil && s.ctx.Err() == nil {
+		damaged, err := s.findDamage(s.ctx, first, last)
+		s.replaceDamaged(s.ctx, damaged, 0)
+		if err != nil && s.ctx.Err() == nil {
 			s.log.Error("cannot verify the data of this machine; check its disk", "error", err)
 		}
 	}
@@ -47,16 +50,25 @@ func (s *KV) verifyLastCopies(ctx context.Context) error {
 	b, last := &s.chunks.backfill, s.lastMember != nil && s.lastMember(ctx)
 	if last && !b.verified {
 		s.log.Info("checking all data on this machine, because it will have the only copy")
+		var damaged []wire.ID
 		for prefix := range uint16(256) { // in steps, because a scan keeps obsolete files of the index on disk
 			first, _ := boundsOf(prefix << 8)
 			_, end := boundsOf(prefix<<8 | 0xff)
-			if err := s.verifyRange(ctx, first, end, lastCopyRetry); err != nil {
+			found, err := s.findDamage(ctx, first, end)
+			if err != nil {
+				return err
+			}
+			damaged = append(damaged, found...)
+		}
+		// Without a quorum, the removal of the other members is only delayed, so their copies are still needed.
+		if gaveUp := s.replaceDamaged(ctx, damaged, lastCopyRetry); gaveUp {
+			if err := s.awaitQuorum(ctx); err != nil {
 				return err
 			}
 		}
 	}
 	b.verified = last
-	return nil
+	return ctx.Err()
 }
 
 // boundsOf returns the first and the last ID of a slice of the ID space. A slice contains all IDs that start with the
@@ -68,12 +80,9 @@ func boundsOf(slice uint16) (first, last wire.ID) {
 	return first, last
 }
 
-// verifyRange reads the records and chunks in a range of IDs, and replaces each unreadable value with another
-// member's copy. It retries for the given time while a member that may have a copy does not answer. It logs the values
-// that it cannot replace.
-func (s *KV) verifyRange(ctx context.Context, first, last wire.ID, retryFor time.Duration) error {
-	var damaged []wire.ID
-	scanErr := s.records.Scan(ctx, first, last, func(id wire.ID, r nodelink.Record, data func() ([]byte, error)) bool {
+// findDamage reads the records and chunks in a range of IDs, and returns the IDs of the unreadable ones.
+func (s *KV) findDamage(ctx context.Context, first, last wire.ID) (damaged []wire.ID, err error) {
+	err = s.records.Scan(ctx, first, last, func(id wire.ID, r nodelink.Record, data func() ([]byte, error)) bool {
 		if !r.Exists || r.UserFlags == format.FlagsRoutes || consensus.IsReserved((*consensus.Key)(&id)) {
 			return true // skip the record, because no other member has a copy of it
 		}
@@ -82,32 +91,29 @@ func (s *KV) verifyRange(ctx context.Context, first, last wire.ID, retryFor time
 		}
 		return true
 	})
-	deadline := time.Now().Add(retryFor)
-	for _, id := range damaged {
-		err := s.restoreBefore(ctx, id, deadline)
-		if err == nil || kv.IsNotFound(err) || ctx.Err() != nil {
-			continue
-		}
-		s.log.Error("cannot repair damaged data; run scrub on this machine when all other machines are reachable", "record", id.Short(), "error", err)
-		// Without a quorum, the removal of the other members is only delayed, so their copies are still needed.
-		if retryFor > 0 && !kv.IsLost(err) {
-			if err := s.awaitQuorum(ctx); err != nil {
-				return err
-			}
-		}
-	}
-	return scanErr
+	return damaged, err
 }
 
-// restoreBefore replaces a damaged value with another member's copy. It tries at least once, and retries until the
-// deadline unless every member has answered that it has no intact copy.
-func (s *KV) restoreBefore(ctx context.Context, id wire.ID, deadline time.Time) error {
-	for {
+// replaceDamaged replaces each damaged value with another member's copy, and logs the values that it cannot replace.
+// While a member that may have a copy does not answer, it retries, but at most for retryFor in total. It reports
+// whether it gave up on such a member.
+func (s *KV) replaceDamaged(ctx context.Context, damaged []wire.ID, retryFor time.Duration) (gaveUp bool) {
+	var deadline time.Time // set at the first failure
+	for i := 0; i < len(damaged) && ctx.Err() == nil; {
 		attempt, cancel := context.WithTimeout(ctx, chunkTimeout)
-		err := s.restore(attempt, id, true)
+		err := s.restore(attempt, damaged[i], true)
 		cancel()
-		if err == nil || kv.IsLost(err) || !time.Now().Before(deadline) || sleep.For(ctx, time.Second) != nil {
-			return err
+		if err != nil && !kv.IsLost(err) {
+			if deadline = cmp.Or(deadline, time.Now().Add(retryFor)); time.Now().Before(deadline) {
+				_ = sleep.For(ctx, time.Second)
+				continue
+			}
+			gaveUp = true
 		}
+		if err != nil && !kv.IsNotFound(err) && ctx.Err() == nil {
+			s.log.Error("cannot repair damaged data; run scrub on this machine when all other machines are reachable", "record", damaged[i].Short(), "error", err)
+		}
+		i++
 	}
+	return gaveUp
 }
