@@ -162,15 +162,17 @@ func (p *placement) recordPending(ctx context.Context) (*view, error) {
 	// In that case no change must be logged. An entryChanged entry would be newer than the entryLost entry that
 	// records the new disk, so it would stay in effect.
 	v := p.update(ctx, true)
-	if p.isUnconfirmed(v) {
+	readErr := v.readErr
+	if p.isUnconfirmed(v, readErr) {
 		// The write depends on the log, so wait for the log as long as for any other request.
-		if err := p.readLogs(ctx, p.session, v.backends); err == nil || len(p.nodeLogs) > 0 {
+		if readErr = p.readLogs(ctx, p.session, v.backends); readErr == nil || len(p.nodeLogs) > 0 {
 			v = p.update(ctx, false)
+			readErr = v.readErr
 		}
 	}
 	switch {
-	case p.isUnconfirmed(v):
-		return v, fmt.Errorf("could not read the topology log of the group: %w", v.readErr)
+	case p.isUnconfirmed(v, readErr):
+		return v, fmt.Errorf("could not read the topology log of the group: %w", readErr)
 	case len(v.pending) == 0:
 		return v, nil
 	}
@@ -180,8 +182,8 @@ func (p *placement) recordPending(ctx context.Context) (*view, error) {
 // isUnconfirmed reports whether v shows a ring change although no node's log could be read. Without the log, every
 // node appears to have just joined, and logging that would unbalance the group. A log on a failing disk may never
 // become readable, so the change is then taken as real. Called with p.lock held.
-func (p *placement) isUnconfirmed(v *view) bool {
-	return len(v.pending) > 0 && len(p.nodeLogs) == 0 && v.readErr != nil && !kv.IsDamage(v.readErr) && !errors.Is(v.readErr, wire.ErrIO)
+func (p *placement) isUnconfirmed(v *view, readErr error) bool {
+	return len(v.pending) > 0 && len(p.nodeLogs) == 0 && readErr != nil && !kv.IsDamage(readErr) && !errors.Is(readErr, wire.ErrIO)
 }
 
 // update builds and stores a new view. If its boolean argument is true, it rereads the topology log of every node,

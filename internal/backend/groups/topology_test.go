@@ -44,12 +44,16 @@ func TestUnreadLogIsNoRingChange(t *testing.T) {
 	}
 }
 
-// A group accepts writes even if its only topology log is on a bad sector.
+// A group accepts writes even if its only topology log is on a bad sector. The disk may take longer than
+// logTimeout to report the error.
 func TestWriteWithLogOnBadSector(t *testing.T) {
 	t.Parallel()
-	f := start(t, 1, 1)
-	f.cluster.Fail(0, wire.CmdRead, -1, node.Fault{Status: wire.ErrIO})
-	f.client, f.store = f.open()
-	f.await(1)
-	require.NoError(t, f.write("a", record("a", "text", 1)))
+	for _, logTimeout := range []time.Duration{testTimeout, time.Millisecond} {
+		f := start(t, 1, 1)
+		f.cluster.Fail(0, wire.CmdRead, -1, node.Fault{Delay: 20 * time.Millisecond, Status: wire.ErrIO})
+		f.client, f.store = f.open()
+		f.store.SetTimeouts(logTimeout, time.Second)
+		f.await(1)
+		require.NoError(t, f.write("a", record("a", "text", 1)))
+	}
 }
