@@ -74,6 +74,13 @@ func findHealth(ctx context.Context, flags *settingsFlags, settings *config.Sett
 	if listen != "" {
 		return askHealth(ctx, settings)
 	}
+	// If the directory is not in use, only an unrelated registry can answer at its last address or the configured one.
+	if dir := settings.Storage.Embedded; flags.given("data") && dir != "" && backend.InUse(settings.Storage) == nil {
+		if err := checkStore(settings.Storage); err != nil {
+			return nil, err
+		}
+		return nil, fmt.Errorf("health: no registry is running on %s; start it with serve", dir)
+	}
 	if running, ok := withRunningAddress(settings); ok {
 		if condition, err := askHealth(ctx, running); !isRefusedConnection(err) {
 			return condition, err
@@ -82,10 +89,6 @@ func findHealth(ctx context.Context, flags *settingsFlags, settings *config.Sett
 		if err := checkStore(settings.Storage); err != nil {
 			return nil, err
 		}
-	}
-	// If the directory is not in use, only an unrelated registry can answer at the configured address.
-	if dir := settings.Storage.Embedded; flags.given("data") && dir != "" && backend.InUse(settings.Storage) == nil {
-		return nil, fmt.Errorf("health: no registry is running on %s; start it with serve", dir)
 	}
 	condition, err := askHealth(ctx, settings)
 	if isRefusedConnection(err) {

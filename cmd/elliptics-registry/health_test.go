@@ -139,11 +139,13 @@ func TestHealthOfDirectory(t *testing.T) {
 		require.Contains(t, r.message(t), "no registry is running on "+dir)
 	}
 	requireStopped()
-	// A killed registry leaves registry.json behind.
-	require.NoError(t, os.WriteFile(filepath.Join(dir, "registry.json"), written, 0o600))
+	// A killed registry leaves registry.json behind, and another registry may take its address.
+	taken := `{"network": "tcp", "address": "` + other.Listener.Addr().String() + `"}`
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "registry.json"), []byte(taken), 0o600))
 	requireStopped()
 
-	// If the next registry cannot replace the file, the command uses the configured address.
+	// If the next registry on the directory cannot replace the file, the command uses the configured address.
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "registry.json"), written, 0o600))
 	onStore(t, dir, func(context.Context, *elliptics.Session) {
 		r = runCommand(t, "health", "--data", dir)
 		require.Zero(t, r.status, r.errOut)
