@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"runtime"
 	"syscall"
 	"testing"
 )
@@ -36,9 +37,12 @@ func reserve(address string) (lock net.PacketConn, err error) {
 	if lock, err = net.ListenPacket("udp4", address); err != nil {
 		return nil, err
 	}
-	// A child process that was forked during the check would keep the listener open until it called exec.
-	syscall.ForkLock.RLock()
-	defer syscall.ForkLock.RUnlock()
+	// A child process that was forked during the check would keep the listener open until it called exec. On macOS,
+	// net.Listen takes the same lock, so holding it could deadlock.
+	if runtime.GOOS == "linux" {
+		syscall.ForkLock.RLock()
+		defer syscall.ForkLock.RUnlock()
+	}
 	l, err := net.Listen("tcp4", address)
 	if err != nil {
 		_ = lock.Close()
