@@ -13,6 +13,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"time"
@@ -32,6 +33,7 @@ type chaosClient struct {
 	sent       int64   // the number of bytes sent
 	rate       float64 // the push rate limit, in bytes per second
 	tally      tally
+	succeeded  *sync.Map               // has the kinds of operation that have succeeded; may be read while the client runs
 	fault      *atomic.Pointer[string] // the active fault
 	marks      bool                    // whether blobs contain markers that can be found on disk
 }
@@ -56,6 +58,7 @@ func (c *chaosClient) count(what string, ok bool) {
 	for _, w := range []string{what, "during: " + *c.fault.Load()} {
 		if ok {
 			c.tally.count(w, 1, 0)
+			c.succeeded.Store(w, true)
 		} else {
 			c.tally.count(w, 0, 1)
 		}
@@ -79,6 +82,7 @@ func newChaosClient(number int, seed uint64, registries []string, rate float64, 
 		begun:      time.Now(),
 		rate:       rate,
 		tally:      make(tally),
+		succeeded:  new(sync.Map),
 		fault:      fault,
 	}
 }

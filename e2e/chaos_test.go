@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -52,10 +53,11 @@ func TestChaos(t *testing.T) {
 	}
 	for i := range clients {
 		clients[i] = newChaosClient(i, seed, c.listen[:], rate/float64(len(clients)), &c.fault)
+		clients[i].succeeded = &c.succeeded
 		go func() { done <- clients[i].run(c.stop) }()
 	}
 	c.breakFor(duration, rand.New(rand.NewPCG(seed, 0)), done, "node killed", "node frozen", "node full", "registry killed", "node and registry killed", "two nodes killed", replaced)
-	close(c.stop)
+	c.stopAfter(done, "push", "pull", "tag", "delete")
 	total := make(tally)
 	for range len(clients) + racers {
 		if err := <-done; err != nil {
@@ -76,10 +78,6 @@ func TestChaos(t *testing.T) {
 		t.Logf("%s: %v", what, total[what])
 	}
 	require.False(t, t.Failed(), "seed %d", seed)
-	for _, what := range []string{"push", "pull", "tag", "delete"} {
-		require.NotNil(t, total[what], what)
-		require.NotZero(t, total[what].ok, "no %s went through: this has shown nothing", what)
-	}
 
 	c.requireRecovered()
 	for _, client := range clients {
@@ -128,6 +126,8 @@ type chaos struct {
 	file    string // the configuration of both registries
 	faults  map[string]int
 	fault   atomic.Pointer[string] // the active fault
+
+	succeeded sync.Map // shared by the clients as chaosClient.succeeded
 }
 
 // replaced names the fault in which a node is replaced. It is the only fault that requires the registries to know
@@ -188,6 +188,25 @@ func (c *chaos) breakFor(duration time.Duration, plan *rand.Rand, done chan erro
 			done <- broken
 			return
 		default:
+		}
+	}
+}
+
+// stopAfter stops the clients when each of the given operations has succeeded at least once, or when a client has
+// failed. On a busy machine, the faults can prevent every attempt, so the clients continue without faults.
+func (c *chaos) stopAfter(done chan error, operations ...string) {
+	defer close(c.stop)
+	for end := time.Now().Add(2 * time.Minute); len(done) == 0; time.Sleep(100 * time.Millisecond) {
+		operations = slices.DeleteFunc(operations, func(what string) bool {
+			_, ok := c.succeeded.Load(what)
+			return ok
+		})
+		if len(operations) == 0 {
+			return
+		}
+		if time.Now().After(end) {
+			c.t.Errorf("these operations never succeeded: %v", operations)
+			return
 		}
 	}
 }

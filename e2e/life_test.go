@@ -9,7 +9,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
-	"sync/atomic"
 	"testing"
 	"time"
 
@@ -49,16 +48,11 @@ func TestLife(t *testing.T) {
 	plan := rand.New(rand.NewPCG(seed, 0))
 	clients := make([]*lifeClient, 4)
 	var shared []blobSource
-	var undeleted atomic.Bool
 	for i := range clients {
 		client := newChaosClient(i, seed, c.listen[:], rate/float64(len(clients)), &c.fault)
-		client.marks = true
+		client.marks, client.succeeded = true, &c.succeeded
 		clients[i] = &lifeClient{chaosClient: client, undelete: func(reference string) (string, error) {
-			out, err := command(t, env, hasty, "undelete", "--config", c.file, "--json", reference)
-			if err == nil {
-				undeleted.Store(true)
-			}
-			return out, err
+			return command(t, env, hasty, "undelete", "--config", c.file, "--json", reference)
 		}}
 		shared = append(shared, client.newBlob(100<<10), client.newBlob(1000))
 	}
@@ -71,11 +65,7 @@ func TestLife(t *testing.T) {
 		go func() { done <- client.run(c.stop) }()
 	}
 	c.breakFor(duration, plan, done, "node killed", "registry killed", "node and registry killed", "two nodes killed")
-	// On a busy machine, the faults can prevent every undelete. The clients then continue without faults.
-	for end := time.Now().Add(time.Minute); !undeleted.Load() && time.Now().Before(end); {
-		time.Sleep(100 * time.Millisecond)
-	}
-	close(c.stop)
+	c.stopAfter(done, "push", "mount", "tag", "attach", "delete", "undelete", "pull")
 	total := make(tally)
 	for range clients {
 		if err := <-done; err != nil {
@@ -92,10 +82,6 @@ func TestLife(t *testing.T) {
 		t.Logf("%s: %v", what, total[what])
 	}
 	require.False(t, t.Failed(), "seed %d", seed)
-	for _, what := range []string{"push", "mount", "tag", "attach", "delete", "undelete", "pull"} {
-		require.NotNil(t, total[what], what)
-		require.NotZero(t, total[what].ok, "no %s went through: this has shown nothing", what)
-	}
 
 	c.requireRecovered()
 	needed := make(map[string]bool)
