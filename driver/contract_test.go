@@ -238,12 +238,12 @@ func TestMoveCopiesNothing(t *testing.T) {
 	c := ellipticstest.Start(t)
 	d := open(t, c, smallChunks)
 	ctx := context.Background()
-	count := func() int { return c.Requests(0, wire.CmdRead) + c.Requests(0, wire.CmdWrite) }
-	requests := func(size int) int {
+	requests := func(size int) int64 {
 		require.NoError(t, d.PutContent(ctx, "/from", random(1, size)))
-		before := count()
+		counter := countRequests(c, wire.CmdRead, wire.CmdWrite)
 		require.NoError(t, d.Move(ctx, "/from", "/to"))
-		n := count() - before
+		n := counter.Load()
+		require.Positive(t, n)
 		require.NoError(t, d.Delete(ctx, "/to"))
 		return n
 	}

@@ -7,6 +7,8 @@ import (
 	"io"
 	"math/rand/v2"
 	"runtime/debug"
+	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -17,6 +19,8 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/driver"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 )
 
@@ -51,6 +55,20 @@ func openNodes(t testing.TB, remotes []string, parameters map[string]any) *drive
 	d := made.(*driver.Driver)
 	t.Cleanup(func() { require.NoError(t, d.Close()) })
 	return d
+}
+
+// countRequests returns a counter of the requests that node 0 receives from now on with one of the given commands. It
+// omits requests for the topology logs, because the driver rereads these logs periodically.
+func countRequests(c *ellipticstest.Cluster, commands ...wire.Command) *atomic.Int64 {
+	logs := []wire.ID{wire.HashID("DOCKER", "routes:"), wire.HashID("", "elliptics-registry:departures")}
+	n := new(atomic.Int64)
+	c.FailIf(0, -1, node.Fault{}, func(h wire.Header) bool {
+		if slices.Contains(commands, h.Command) && !slices.Contains(logs, h.ID) {
+			n.Add(1)
+		}
+		return false
+	})
+	return n
 }
 
 // put writes small files whose content is their path.

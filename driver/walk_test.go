@@ -216,9 +216,9 @@ func TestWalkRequests(t *testing.T) {
 		}
 	}
 	reads := func(f func()) int {
-		before := c.Requests(0, wire.CmdRead)
+		n := countRequests(c, wire.CmdRead)
 		f()
-		return c.Requests(0, wire.CmdRead) - before
+		return int(n.Load())
 	}
 	require.LessOrEqual(t, reads(func() {
 		got, err := walk(d, "/r", "", nil)
