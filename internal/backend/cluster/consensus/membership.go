@@ -4,6 +4,7 @@ import (
 	"errors"
 	"slices"
 
+	"go.etcd.io/raft/v3"
 	pb "go.etcd.io/raft/v3/raftpb"
 )
 
@@ -97,6 +98,24 @@ func (m *Member) Remove(id uint64) error {
 func (m *Member) TransferLeadership(to uint64) {
 	if m.IsLeader() {
 		m.do(func() error { m.raft.TransferLeader(to); return nil })
+	}
+}
+
+// handOver transfers the leadership to the active voter with the longest log, if there is one. It does nothing unless
+// this member is the leader and no transfer is in progress.
+func (m *Member) handOver() {
+	if !m.IsLeader() || m.raft.BasicStatus().LeadTransferee != raft.None {
+		return
+	}
+	voters, _ := m.Members()
+	var best Progress
+	for _, p := range m.progress() {
+		if p.ID != m.id && p.RecentlyActive && p.Match >= best.Match && slices.Contains(voters, p.ID) {
+			best = p
+		}
+	}
+	if best.ID != raft.None {
+		m.TransferLeadership(best.ID)
 	}
 }
 

@@ -81,6 +81,9 @@ const (
 	installStep = 256
 	// markTimeout bounds the wait for the sync of the record that Member.diverge writes.
 	markTimeout = 10 * time.Second
+	// handOverAfter is how long a leader waits for one sync before it transfers the leadership. Such a leader cannot
+	// apply entries, so it soon refuses proposals, but its heartbeats prevent an election.
+	handOverAfter = 10 * time.Second
 )
 
 // Run opens a member and runs it until Close is called or the member fails. For a member that has diverged, it returns
@@ -311,6 +314,9 @@ func (r *Runner) run() {
 			return
 		case <-ticks.C:
 			r.member.Tick()
+			if time.Duration(r.watchdog.syncing.Load())*tick >= handOverAfter {
+				r.member.handOver()
+			}
 		case w := <-r.written:
 			r.member.Written(w)
 		case f := <-r.events:

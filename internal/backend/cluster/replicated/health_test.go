@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/replicated"
 )
 
 // A member whose syncs hang reports the failure and refuses further work, until its disk answers again.
@@ -37,5 +38,22 @@ func TestHungDisk(t *testing.T) {
 		require.Eventually(t, func() bool {
 			return m.store.Failure() == nil && writeNumber(ctx, m.store, "file:number", 3) == nil
 		}, time.Minute, 10*time.Millisecond)
+	})
+}
+
+// A leader whose syncs hang still sends heartbeats, but cannot apply entries, so it soon accepts no more proposals. It
+// must hand over to another member.
+func TestLeaderWithHungDiskHandsOver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const capacity = 64
+		disks := fullDisks(t)
+		ms := newMachinesWith(t, 3, replicated.Config{LogCapacity: capacity}).awaitLeader()
+		leader := ms.store(1).Member().Status().Leader
+		hang := make(chan struct{})
+		defer close(hang)
+		disks[ms.all[leader].node].hang.Store(&hang)
+		for i := range 2 * capacity {
+			require.NoError(t, writeNumber(t.Context(), ms.store(leader%3+1), "file:number", i), i)
+		}
 	})
 }
