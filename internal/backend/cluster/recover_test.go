@@ -37,6 +37,10 @@ func TestRecover(t *testing.T) {
 	}
 	s.requireComplete(s.names...)
 	survivor := s.names[2]
+	// A write returns when a majority has stored it, so the third copy may still be in transit.
+	for i := range 5 {
+		require.Eventually(t, func() bool { return readImage(t.Context(), s.disk(survivor), i) == nil }, time.Minute, 10*time.Millisecond)
+	}
 	s.stop(survivor)
 	require.ErrorContains(t, s.recover(survivor), "can still be reached")
 	s.stop(s.names[0])
