@@ -189,10 +189,38 @@ func TestLastMemberWaitsForTheOnlyIntactCopy(t *testing.T) {
 			if answersAgain {
 				ms.hung.Store(0)
 			}
-			require.Eventually(t, store.InSync, 8*time.Minute, time.Second, "all chunks share one wait")
+			require.Eventually(t, store.InSync, 9*time.Minute, time.Second, "all chunks share one wait")
 			_, repaired := store.Repairs()
 			require.EqualValues(t, 2, repaired, "only the chunks of the first round are repaired")
 		}
+	})
+}
+
+// The other members are down for longer than the last member retries. When they return, it must still fetch their copy.
+func TestLastMemberAsksAgainWhenTheQuorumReturns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var last atomic.Bool
+		var dirs [2]string
+		ms := newMachines(t, 3)
+		ms.config.LastMember = func(context.Context) bool { return last.Load() }
+		store := ms.start(1, ms.stop(1)).store
+		ms.config.LastMember = nil
+		v := ms.storeEverywhere(1, true)
+		require.Eventually(t, store.InSync, time.Minute, 100*time.Millisecond)
+		ms.damage(1, v)
+		ms.damage(2, v)
+		ms.hung.Store(3)
+		last.Store(true)
+		store.Backfill()
+		time.Sleep(time.Second)
+		dirs[0], dirs[1] = ms.stop(2), ms.stop(3)
+		ms.hung.Store(0)
+		time.Sleep(6*time.Minute + 30*time.Second) // one attempt that times out, and five minutes of retries
+		ms.start(2, dirs[0])
+		ms.start(3, dirs[1])
+		require.Eventually(t, store.InSync, 10*time.Minute, time.Second)
+		_, repaired := store.Repairs()
+		require.EqualValues(t, 1, repaired)
 	})
 }
 

@@ -60,11 +60,13 @@ func (s *KV) verifyLastCopies(ctx context.Context) error {
 			}
 			damaged = append(damaged, found...)
 		}
-		// Without a quorum, the removal of the other members is only delayed, so their copies are still needed.
-		if gaveUp := s.replaceDamaged(ctx, damaged, lastCopyRetry); gaveUp {
+		// Without a quorum, the removal of the other members is only delayed, and they may return with their copies.
+		// The last attempt must therefore follow a read barrier.
+		if unanswered := s.replaceDamaged(ctx, damaged, lastCopyRetry); len(unanswered) > 0 {
 			if err := s.awaitQuorum(ctx); err != nil {
 				return err
 			}
+			s.replaceDamaged(ctx, unanswered, 0)
 		}
 	}
 	b.verified = last
@@ -95,9 +97,9 @@ func (s *KV) findDamage(ctx context.Context, first, last wire.ID) (damaged []wir
 }
 
 // replaceDamaged replaces each damaged value with another member's copy, and logs the values that it cannot replace.
-// While a member that may have a copy does not answer, it retries, but at most for retryFor in total. It reports
-// whether it gave up on such a member.
-func (s *KV) replaceDamaged(ctx context.Context, damaged []wire.ID, retryFor time.Duration) (gaveUp bool) {
+// While a member that may have a copy does not answer, it retries, but at most for retryFor in total. It returns
+// the values for which it gave up on such a member.
+func (s *KV) replaceDamaged(ctx context.Context, damaged []wire.ID, retryFor time.Duration) (unanswered []wire.ID) {
 	var deadline time.Time // set at the first failure
 	for i := 0; i < len(damaged) && ctx.Err() == nil; {
 		attempt, cancel := context.WithTimeout(ctx, chunkTimeout)
@@ -108,12 +110,12 @@ func (s *KV) replaceDamaged(ctx context.Context, damaged []wire.ID, retryFor tim
 				_ = sleep.For(ctx, time.Second)
 				continue
 			}
-			gaveUp = true
+			unanswered = append(unanswered, damaged[i])
 		}
 		if err != nil && !kv.IsNotFound(err) && ctx.Err() == nil {
 			s.log.Error("cannot repair damaged data; run scrub on this machine when all other machines are reachable", "record", damaged[i].Short(), "error", err)
 		}
 		i++
 	}
-	return gaveUp
+	return unanswered
 }
