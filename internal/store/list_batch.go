@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"slices"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
@@ -50,7 +51,7 @@ func (s *Records) Revisions(ctx context.Context, names ...string) ([]uint64, err
 }
 
 // readShortLists returns one group's replicas of lists. The result for a missing replica is an empty slice, and the
-// result for a long or damaged replica is nil.
+// result for a long, damaged, or unreadable replica is nil. It fails only if no read has succeeded.
 func (s *Records) readShortLists(ctx context.Context, group uint32, names []string) (logs [][]byte, err error) {
 	parts := make([]kv.Part, len(names))
 	for i, name := range names {
@@ -66,6 +67,9 @@ func (s *Records) readShortLists(ctx context.Context, group uint32, names []stri
 			err = p.Err
 		}
 		parts[i].Value.Release()
+	}
+	if slices.ContainsFunc(logs, func(log []byte) bool { return log != nil }) {
+		err = nil // ignore the error: the lists that could not be read are read again one by one
 	}
 	return logs, err
 }
