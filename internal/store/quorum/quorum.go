@@ -97,6 +97,7 @@ func askOnce[T any](ctx context.Context, gs *Groups, want int, first []int, read
 	for i := range errs {
 		errs[i] = errPending
 	}
+	good = make([]Answer[T], 0, len(gs.IDs))
 	var grace <-chan time.Time
 	for answers := 0; answers < len(gs.IDs); {
 		select {

@@ -98,9 +98,9 @@ func (gs *Groups) refreshQuorum(ctx context.Context) bool {
 
 // answersInSync applies EnoughInSync to the groups that have answered.
 func answersInSync[T any](gs *Groups, answers []Answer[T]) bool {
-	syncStates := make([]kv.SyncState, len(answers))
-	for i, a := range answers {
-		syncStates[i] = a.syncState
+	syncStates := make([]kv.SyncState, 0, 5) // a constant capacity keeps the slice on the stack
+	for _, a := range answers {
+		syncStates = append(syncStates, a.syncState)
 	}
 	return gs.EnoughInSync(syncStates)
 }
