@@ -5,6 +5,8 @@ import (
 	"regexp"
 
 	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
 // These are length limits, in bytes. According to the OCI distribution specification, many clients limit the host
@@ -15,10 +17,10 @@ const (
 )
 
 // The grammars come from "Pulling manifests" in the OCI distribution
-// specification.
+// specification. CheckTag checks the length separately, because a counted repetition makes a pattern slow.
 var (
 	repositoryPattern = regexp.MustCompile(`^[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*(/[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*)*$`)
-	tagPattern        = regexp.MustCompile(`^[a-zA-Z0-9_][a-zA-Z0-9._-]{0,127}$`)
+	tagPattern        = regexp.MustCompile(`^[a-zA-Z0-9_][a-zA-Z0-9._-]*$`)
 )
 
 // CheckRepository returns ErrNameInvalid for a name that the specification does
@@ -35,7 +37,7 @@ func CheckRepository(name string) error {
 
 // CheckTag returns ErrTagInvalid for a tag that the specification does not allow.
 func CheckTag(tag string) error {
-	if !tagPattern.MatchString(tag) {
+	if len(tag) > maxTag || !tagPattern.MatchString(tag) {
 		if len(tag) > maxTag {
 			tag = tag[:maxTag] + "…"
 		}
@@ -47,7 +49,7 @@ func CheckTag(tag string) error {
 // CheckDigest returns ErrDigestInvalid for a malformed digest or an unsupported
 // algorithm.
 func CheckDigest(d digest.Digest) error {
-	if err := d.Validate(); err != nil {
+	if err := db.ValidateDigest(d); err != nil {
 		return fmt.Errorf("%w: %q: %w", ErrDigestInvalid, string(d), err)
 	}
 	return nil

@@ -264,7 +264,7 @@ func unmarshal(content []byte, v any) error {
 }
 
 func checkDescriptor(d *v1.Descriptor) error {
-	if err := d.Digest.Validate(); err != nil {
+	if err := ValidateDigest(d.Digest); err != nil {
 		return fmt.Errorf("digest %q: %w", string(d.Digest), err)
 	}
 	if d.Size < 0 {

@@ -62,6 +62,15 @@ const SharedSecretKey = "secret:"
 // followed by the hash. This saves space, which matters because a base layer may have a million back-references.
 var algorithms = map[digest.Algorithm]byte{digest.SHA256: 2, digest.SHA384: 3, digest.SHA512: 5}
 
+// ValidateDigest returns the same result as d.Validate. It accepts a valid SHA-256 digest without that method's
+// regular expression, because nearly every operation validates several digests.
+func ValidateDigest(d digest.Digest) error {
+	if hash, ok := strings.CutPrefix(string(d), "sha256:"); ok && len(hash) == 64 && strings.TrimLeft(hash, "0123456789abcdef") == "" {
+		return nil
+	}
+	return d.Validate()
+}
+
 func PackDigest(d digest.Digest) string {
 	hash, err := hex.DecodeString(d.Encoded())
 	if code, ok := algorithms[d.Algorithm()]; ok && err == nil {
