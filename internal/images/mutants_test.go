@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // mutant wraps a store so that a registry on it behaves as if its own code had
@@ -315,6 +316,7 @@ func (m oneGroupWritten) Write(ctx context.Context, g uint32, key string, w kv.W
 // groups.TestConditionsWhileMisplaced and TestJoin show that a merge neither
 // overwrites newer data nor removes anything immediately.
 func TestModelFindsPlantedBugs(t *testing.T) {
+	kvtest.UseOneThread(t)
 	bugs := []struct {
 		name  string
 		first uint64 // a seed that once found the bug; the search starts there
@@ -327,15 +329,15 @@ func TestModelFindsPlantedBugs(t *testing.T) {
 		{"a manifest's tags are deleted with new timestamps", 1529, func(m *mutant) kv.Store { return newTombstones{m} }},
 		{"a manifest is deleted before its tags", 414, func(m *mutant) kv.Store { return deletedFirst{m} }},
 		{"a tag that has not changed is not written", 59, func(m *mutant) kv.Store { return noRepetition{m} }},
-		{"a revival has an old timestamp", 552, func(m *mutant) kv.Store { return oldRevival{m} }},
+		{"a revival has an old timestamp", 608, func(m *mutant) kv.Store { return oldRevival{m} }},
 		{"names are listed before the checks", 29, func(m *mutant) kv.Store { return linksFirst{m} }},
 		{"an upload's content is removed without asking the blob", 465, func(m *mutant) kv.Store { return noOwners{m} }},
 		{"a recent back-reference is ignored", 7966, func(m *mutant) kv.Store { return oldUses{m} }},
 		{"a link is written before its back-reference", 1860, func(m *mutant) kv.Store { return memberFirst{m} }},
 		{"condemning has a timestamp of now", 1524, func(m *mutant) kv.Store { return freshCondemned{m} }},
-		{"reviews are scheduled after the change", 835, func(m *mutant) kv.Store { return notesLate{m} }},
+		{"reviews are scheduled after the change", 1345, func(m *mutant) kv.Store { return notesLate{m} }},
 		{"a review schedules no further reviews", 9, func(m *mutant) kv.Store { return noNewNotes{m} }},
-		{"a review takes an unreachable group for an empty one", 3347, func(m *mutant) kv.Store { return unreachableIsEmpty{m} }},
+		{"a review takes an unreachable group for an empty one", 3364, func(m *mutant) kv.Store { return unreachableIsEmpty{m} }},
 		{"a review does not ask who has a blob", 62, func(m *mutant) kv.Store { return noMembers{m} }},
 		{"content is discarded because another writer has added a back-reference", 71, func(m *mutant) kv.Store { return announcedIsIn{m} }},
 		{"content is sent before the trash knows of it", 1018, func(m *mutant) kv.Store { return notSentYet{m} }},

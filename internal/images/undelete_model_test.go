@@ -290,12 +290,13 @@ func TestModelFindsBugsOfUndelete(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
+	kvtest.UseOneThread(t)
 	bugs := []struct {
 		name  string
 		first uint64
 		plant func(*mutant) kv.Store
 	}{
-		{"the bytes of a deleted manifest are not kept", 4, func(m *mutant) kv.Store { return noContent{m} }},
+		{"the bytes of a deleted manifest are not kept", 19, func(m *mutant) kv.Store { return noContent{m} }},
 		{"tags stay when their manifest goes", 15, func(m *mutant) kv.Store { return noTombstones{m} }},
 	}
 	for _, bug := range bugs {

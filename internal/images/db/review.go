@@ -52,7 +52,18 @@ const ReviewShards = 8
 // ReviewList returns the key of one shard of the reviews that are due in the given hour. Hours are
 // counted from the Unix epoch.
 func ReviewList(hour int64, shard int) string {
-	return "review:" + strconv.FormatInt(hour, 10) + ":" + strconv.Itoa(shard)
+	key := append(make([]byte, 0, 32), "review:"...) // one allocation, because a scan builds thousands of keys
+	key = append(strconv.AppendInt(key, hour, 10), ':')
+	return string(strconv.AppendInt(key, int64(shard), 10))
+}
+
+// ReviewLists returns the keys of all shards of the reviews that are due in the given hour.
+func ReviewLists(hour int64) []string {
+	lists := make([]string, ReviewShards)
+	for shard := range lists {
+		lists[shard] = ReviewList(hour, shard)
+	}
+	return lists
 }
 
 func (c *Review) Encode() string {

@@ -22,11 +22,11 @@ func (r *collection) removeOrphanedNames(ctx context.Context, from, to time.Time
 	since, until := format.Timestamp(from.UnixNano()), format.Timestamp(to.UnixNano())
 	seen := make(map[string]bool)
 	for hour := db.HourOf(from.Add(r.opt.Grace)) + 1; hour <= r.NextReviewHour(); hour++ {
-		for shard := range db.ReviewShards {
-			list, err := r.records.List(ctx, db.ReviewList(hour, shard))
-			if err != nil {
-				return err
-			}
+		lists, err := r.records.ListAll(ctx, db.ReviewLists(hour)...)
+		if err != nil {
+			return err
+		}
+		for _, list := range lists {
 			for e := range list.All() {
 				review, ok := db.ParseReview(e.Name)
 				if !ok || review.Kind != db.ReviewManifest || e.Timestamp < since || e.Timestamp >= until || seen[e.Name] {

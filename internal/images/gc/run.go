@@ -205,12 +205,7 @@ func (r *collection) writeCursor(ctx context.Context, c reviewCursor) error {
 // reviewHours yields the hours in a range that have reviews. The parameter groups is the number of groups that must
 // answer.
 func (c *Collector) reviewHours(ctx context.Context, groups int, from, to int64) iter.Seq2[int64, error] {
-	return c.records.Hours(ctx, groups, max(from, format.FirstHour(db.HourOf(c.opt.Now()))), to, func(hour int64) (lists []string) {
-		for shard := range db.ReviewShards {
-			lists = append(lists, db.ReviewList(hour, shard))
-		}
-		return lists
-	})
+	return c.records.Hours(ctx, groups, max(from, format.FirstHour(db.HourOf(c.opt.Now()))), to, db.ReviewLists)
 }
 
 // runHour executes the reviews of an hour. If the parameter final is true, it also removes their
