@@ -183,7 +183,7 @@ func TestUpstreamErrorMessages(t *testing.T) {
 func TestErrorPageIsNotStoredAsBlob(t *testing.T) {
 	t.Parallel()
 	o := newOrigin(t)
-	l := o.blob(t, "app", random(5<<20, 1))
+	l := o.blob(t, "app", random(2<<20, 1))
 	o.setFault(func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method == http.MethodGet {
 			w.WriteHeader(http.StatusServiceUnavailable)
@@ -252,7 +252,7 @@ func TestNoMoreThanNeeded(t *testing.T) {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
 	o := newOrigin(t)
-	layer := random(20<<20, 1)
+	layer := random(11<<20, 1) // the last two MiB are more than maxWaitAhead from the start
 	l := o.blob(t, "app", layer)
 	o.blob(t, "other", layer)
 	m := newMirror(t, o.url)
@@ -272,9 +272,9 @@ func TestNoMoreThanNeeded(t *testing.T) {
 		}
 		return false
 	})
-	end, middle := fmt.Sprintf("bytes=%d-", 19<<20), fmt.Sprintf("bytes=%d-%d", 18<<20, 19<<20-1)
-	m.gets(blob, layer[19<<20:], "Range", end)
-	m.gets(blob, layer[18<<20:19<<20], "Range", middle)
+	end, middle := fmt.Sprintf("bytes=%d-", 10<<20), fmt.Sprintf("bytes=%d-%d", 9<<20, 10<<20-1)
+	m.gets(blob, layer[10<<20:], "Range", end)
+	m.gets(blob, layer[9<<20:10<<20], "Range", middle)
 	close(download)
 	m.gets(blob, layer[:10], "Range", "bytes=0-9")
 	m.gets(blob, layer)
@@ -376,7 +376,7 @@ func TestReferrersUnderATag(t *testing.T) {
 // A mirror whose storage has failed proxies all requests to upstream.
 func TestWithoutStorage(t *testing.T) {
 	o := newOrigin(t)
-	layer := random(5<<20, 1)
+	layer := random(2<<20, 1)
 	_, l := o.image(t, "app:v1", layer)
 	for name, c := range map[string]struct {
 		change func(*mirror.Options)

@@ -1,6 +1,7 @@
 package mirror_test
 
 import (
+	"bytes"
 	"context"
 	"maps"
 	"math/rand/v2"
@@ -134,14 +135,12 @@ func TestADayWithoutUpstreams(t *testing.T) {
 				pulled{path: at + "manifests/" + string(signature), want: signature}, pulled{path: at + "blobs/" + string(s.Digest), want: s.Digest})
 		}
 		pull := func(p pulled) {
-			t.Helper()
-			a := m.do("GET", p.path)
-			require.NoError(t, a.err)
-			require.Equal(t, http.StatusOK, a.StatusCode, "%s: %s", p.path, a.body)
-			if p.want != "" {
-				require.Equal(t, p.want, digest.FromBytes(a.body), p.path)
+			switch a := m.do("GET", p.path); {
+			case a.err != nil:
+				t.Fatalf("%s: %v", p.path, a.err)
+			case a.StatusCode != http.StatusOK, p.want != "" && p.want != digest.FromBytes(a.body), !bytes.Contains(a.body, []byte(p.has)):
+				t.Fatalf("%+v: status %d: %s", p, a.StatusCode, a.body)
 			}
-			require.Contains(t, string(a.body), p.has)
 		}
 		for _, p := range all {
 			pull(p)

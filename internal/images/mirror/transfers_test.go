@@ -115,7 +115,7 @@ func transfer(t *testing.T, seed uint64) {
 func TestUpstreamRestartDuringDownload(t *testing.T) {
 	t.Parallel()
 	o := newOrigin(t)
-	content := random(12<<20, 1)
+	content := random(5<<20, 1)
 	blob := "app/blobs/" + o.blob(t, "app", content).Digest.String()
 	m := newMirror(t, o.url)
 	var down atomic.Int64 // Unix time in nanoseconds until which upstream is down
@@ -131,7 +131,7 @@ func TestUpstreamRestartDuringDownload(t *testing.T) {
 			return false
 		}
 		w.Header().Set("Content-Length", strconv.Itoa(len(content)))
-		n, _ := w.Write(content[:8<<20])
+		n, _ := w.Write(content[:3<<20])
 		sent.Store(int64(n))
 		_ = http.NewResponseController(w).Flush()
 		time.Sleep(100 * time.Millisecond)
@@ -196,11 +196,12 @@ func TestParallelRanges(t *testing.T) {
 	t.Parallel()
 	const part, parts = 5 << 20, 6
 	content := random(part*parts, 1)
+	upstream := newOrigin(t)
+	blob := "app/blobs/" + upstream.blob(t, "app", content).Digest.String()
 	for _, end := range []string{"open", "closed"} {
 		t.Run(end, func(t *testing.T) {
 			t.Parallel()
-			o := newOrigin(t)
-			blob := "app/blobs/" + o.blob(t, "app", content).Digest.String()
+			o := serve(t, upstream.Store)
 			m := newMirror(t, o.url)
 			m.Wait(1000 * time.Hour) // long enough for any machine
 			// The full download waits for the HEAD request of each client, and for the request for the small range.

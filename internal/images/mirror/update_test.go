@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
@@ -45,6 +46,7 @@ func newMovingTag(t *testing.T, name string) *movingTag {
 	m.network = serveInMemory(t, m.upstream)
 	rules := &policy.Rules{Retention: []policy.Retention{{Name: "untagged", Repositories: policy.Patterns{"**"}, Untagged: time.Hour}}}
 	m.store, _ = newStore(t, images.Options{Rules: rules})
+	imagestest.CollectedUntil(t, m.store.DB().Records(), time.Now())
 	m.restart()
 	t.Cleanup(func() { m.Close() })
 	return m
