@@ -30,7 +30,7 @@ func namesIn(t testing.TB, r *Records, name string) (names []string) {
 	require.Len(t, names, l.Len())
 	alone, more := l.Names("", 1<<20)
 	require.False(t, more)
-	require.ElementsMatch(t, names, alone)
+	require.True(t, slices.Equal(names, alone), "Page returns %v, and Names returns %v", names, alone)
 	return names
 }
 

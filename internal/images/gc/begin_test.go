@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
 // Readers of the trash skip the hours before a new store was initialized. If a store already has images when it is
@@ -21,7 +22,7 @@ import (
 func TestNewStoreHasNoOldTrash(t *testing.T) {
 	for _, isNew := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			now := func() time.Time { return images.ClockFloor.Add(100 * imagestest.Day) }
+			now := func() time.Time { return timescale.Epoch.Add(100 * imagestest.Day) }
 			groups := imagestest.NewMemStore(1)
 			var queries atomic.Int64
 			groups.Count = func(_, key string) {

@@ -2,6 +2,7 @@ package imagestest
 
 import (
 	"bytes"
+	"encoding/binary"
 	"encoding/json"
 	"io"
 	"math/rand/v2"
@@ -53,12 +54,11 @@ func NewStore(t testing.TB, groups kv.Store, opt db.Options) *images.Store {
 }
 
 func Random(n int, seed uint64) []byte {
-	b := make([]byte, n)
-	r := rand.NewPCG(seed, 1)
-	for i := range b {
-		b[i] = byte(r.Uint64() >> 32)
+	b := make([]byte, 0, n+8)
+	for r := rand.NewPCG(seed, 1); len(b) < n; {
+		b = binary.LittleEndian.AppendUint64(b, r.Uint64())
 	}
-	return b
+	return b[:n:n]
 }
 
 func PutBlob(t testing.TB, s *images.Store, repository string, content []byte) v1.Descriptor {

@@ -116,7 +116,7 @@ func (s *MemStore) Write(ctx context.Context, group uint32, key string, w kv.Wri
 		}
 		data := slices.Concat(w.Data...)
 		if w.Append {
-			data = append(slices.Clone(old.Data), data...)
+			data = slices.Concat(old.Data, data)
 		}
 		m[key] = MemValue{data, w.Timestamp}
 		return nil

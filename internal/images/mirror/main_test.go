@@ -30,7 +30,8 @@ func TestMain(m *testing.M) {
 	// A -parallel flag on the command line overrides this.
 	_ = flag.Set("test.parallel", "4")
 	debug.SetGCPercent(200)
-	goleak.VerifyTestMain(m)
+	kvtest.UseLargeStacks()
+	goleak.VerifyTestMain(m, goleak.IgnoreCurrent())
 }
 
 // origin is the upstream registry in tests: a real registry with injectable faults.
@@ -171,7 +172,9 @@ type answer struct {
 
 func (c *testMirror) do(method, path string, headers ...string) answer {
 	r, err := http.NewRequestWithContext(c.t.Context(), method, c.url+"/v2/"+path, http.NoBody)
-	require.NoError(c.t, err)
+	if err != nil {
+		c.t.Fatal(err)
+	}
 	for i := 0; i < len(headers); i += 2 {
 		r.Header.Add(headers[i], headers[i+1])
 	}

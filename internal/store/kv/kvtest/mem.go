@@ -26,6 +26,8 @@ type Mem struct {
 	down       map[uint32]bool
 	fault      func(group uint32, op, key string) (before, after error)
 	delay      func() time.Duration
+
+	ids sync.Map // caches the results of ID, because KeyOf needs the ID of every key
 }
 
 // ErrDown is the error of a group that is down.
@@ -141,7 +143,14 @@ func (s *Mem) Remove(ctx context.Context, group uint32, key string) error {
 }
 
 // ID implements kv.Scanner.
-func (s *Mem) ID(key string) wire.ID { return wire.HashID("", key) }
+func (s *Mem) ID(key string) wire.ID {
+	id, ok := s.ids.Load(key)
+	if !ok {
+		id = wire.HashID("", key)
+		s.ids.Store(key, id)
+	}
+	return id.(wire.ID)
+}
 
 // Scan implements kv.Scanner.
 func (s *Mem) Scan(ctx context.Context, group uint32, first, last wire.ID, f func(kv.RecordInfo) error) error {

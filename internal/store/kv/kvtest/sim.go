@@ -10,7 +10,6 @@ import (
 	"math/rand/v2"
 	"runtime"
 	"slices"
-	"sort"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -154,14 +153,14 @@ func (s *Sim) RunUntilBlocked() bool {
 	defer s.mu.Unlock()
 	// Goroutines that woke at the same time send their requests in an unpredictable order. Sort their requests, so
 	// that only the seed determines the schedule.
-	sort.SliceStable(s.arrived, func(i, j int) bool { return s.arrived[i].less(s.arrived[j]) })
+	slices.SortStableFunc(s.arrived, (*request).compare)
 	for _, r := range s.arrived {
 		s.number++
 		r.number = s.number
 	}
 	s.sortLate()
 	s.pending = append(s.pending, s.arrived...)
-	s.arrived = nil
+	s.arrived = s.arrived[:0]
 	return len(s.pending) > 0
 }
 
@@ -182,21 +181,21 @@ func (s *Sim) giveTurn() bool {
 // sortLate sorts s.late, the requests that their clients have abandoned. Sorting is needed because requests that
 // are abandoned at the same time are added in an unpredictable order. The caller must hold s.mu.
 func (s *Sim) sortLate() {
-	sort.SliceStable(s.late, func(i, j int) bool { return s.late[i].number < s.late[j].number })
+	slices.SortStableFunc(s.late, func(a, b *request) int { return cmp.Compare(a.number, b.number) })
 }
 
-func (r *request) less(o *request) bool {
+func (r *request) compare(o *request) int {
 	switch {
 	case r.who != o.who:
-		return r.who < o.who
+		return cmp.Compare(r.who, o.who)
 	case r.op != o.op:
-		return r.op < o.op
+		return cmp.Compare(r.op, o.op)
 	case r.key != o.key:
-		return r.key < o.key
+		return cmp.Compare(r.key, o.key)
 	case r.group != o.group:
-		return r.group < o.group
+		return cmp.Compare(r.group, o.group)
 	}
-	return bytes.Compare(r.data, o.data) < 0
+	return bytes.Compare(r.data, o.data)
 }
 
 // Wait lets time pass until a request arrives, or Signal is called.
