@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"runtime"
 	"runtime/debug"
+	"sync"
 
 	"github.com/spf13/cobra"
 )
@@ -12,13 +13,16 @@ import (
 // main.commit=0123456789ab".
 var version, commit string
 
+// buildInfo parses the program's build information only once, because every command needs it several times.
+var buildInfo = sync.OnceValues(debug.ReadBuildInfo)
+
 // programVersion returns the release, or the commit that the program was built
 // from.
 func programVersion() string {
 	if version != "" {
 		return version
 	}
-	info, ok := debug.ReadBuildInfo()
+	info, ok := buildInfo()
 	if !ok {
 		return "unknown"
 	}
@@ -37,7 +41,7 @@ func programCommit() string {
 	if commit != "" {
 		return commit
 	}
-	info, ok := debug.ReadBuildInfo()
+	info, ok := buildInfo()
 	if !ok {
 		return ""
 	}
