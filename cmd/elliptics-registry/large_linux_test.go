@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -88,10 +89,12 @@ func TestLargeRegistry(t *testing.T) {
 	require.Less(t, reads, 2000*largeDeleted)
 }
 
-// forLong returns a copy of cmd without the deadline that the function named program sets.
+// forLong returns a copy of cmd without the deadline that the function named program sets. It also omits
+// gcSetting, which would increase the memory use.
 func forLong(ctx context.Context, cmd *exec.Cmd) *exec.Cmd {
 	long := exec.CommandContext(ctx, cmd.Path, cmd.Args[1:]...)
-	long.Dir, long.Env = cmd.Dir, cmd.Env
+	long.Dir = cmd.Dir
+	long.Env = slices.DeleteFunc(slices.Clone(cmd.Env), func(v string) bool { return v == gcSetting })
 	return long
 }
 

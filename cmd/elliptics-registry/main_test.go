@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"flag"
+	"fmt"
 	"os"
 	"os/exec"
 	"runtime/debug"
@@ -17,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
@@ -28,6 +30,8 @@ func TestMain(m *testing.M) {
 	// On a store that garbage collection has never visited, commands look up the lists of every hour since the epoch.
 	// No store in these tests is older than the oldest archive in testdata/stores.
 	timescale.Epoch = time.Date(2026, 12, 19, 0, 0, 0, 0, time.UTC)
+	// No test needs running registries to notice a blocked image, which takes them seconds.
+	awaitBlocks = func(context.Context) error { return nil }
 	if os.Getenv(asProgram) != "" {
 		os.Exit(run(os.Args[1:]))
 	}
@@ -38,6 +42,7 @@ func TestMain(m *testing.M) {
 	_ = os.Setenv("GOMEMLIMIT", "off")
 	debug.SetGCPercent(400)
 	debug.SetMemoryLimit(512 << 20)
+	kvtest.UseLargeStacks()
 	os.Exit(m.Run())
 }
 
@@ -55,10 +60,14 @@ func program(t *testing.T, env []string, args ...string) *exec.Cmd {
 	return cmd
 }
 
+// gcSetting makes child processes collect their garbage as rarely as "serve" does. With the default setting, a
+// short command spends a fifth of its CPU time on that.
+var gcSetting = fmt.Sprint("GOGC=", garbagePercent)
+
 // environment returns the environment for a child process, including the test's
 // clock setting (see tools/clock).
 func environment(home string) []string {
-	env := []string{asProgram + "=1", "HOME=" + home, "PATH=" + os.Getenv("PATH"), "TMPDIR=" + os.TempDir(), "TERM=xterm"}
+	env := []string{asProgram + "=1", "HOME=" + home, "PATH=" + os.Getenv("PATH"), "TMPDIR=" + os.TempDir(), "TERM=xterm", gcSetting}
 	if offset, ok := os.LookupEnv("CLOCK_OFFSET"); ok {
 		env = append(env, "CLOCK_OFFSET="+offset)
 	}

@@ -15,6 +15,8 @@ import (
 
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 )
 
 // testMember is one process of a cluster on loopback addresses.
@@ -29,7 +31,7 @@ func startTestCluster(t *testing.T, n int) (members []*testMember, image digest.
 	t.Helper()
 	dir := t.TempDir()
 	secret := filepath.Join(dir, "secret")
-	require.NoError(t, os.WriteFile(secret, []byte(runProgram(t, nil, "cluster", "secret").out), 0o600))
+	require.NoError(t, os.WriteFile(secret, []byte(peers.NewSecret()), 0o600))
 	addresses := unusedAddresses(t, 2*n)
 	for i := range n {
 		m := &testMember{t: t, data: filepath.Join(dir, fmt.Sprint("reg", i+1)), base: "http://" + addresses[n+i]}
@@ -42,6 +44,12 @@ func startTestCluster(t *testing.T, n int) (members []*testMember, image digest.
 	for _, m := range members {
 		m.await("/readyz")
 	}
+	return members, pushTestImage(t, members)
+}
+
+// pushTestImage pushes the image app:latest, and waits until every member serves it.
+func pushTestImage(t *testing.T, members []*testMember) digest.Digest {
+	t.Helper()
 	c := &client{t: t, base: members[0].base}
 	config, layer := c.blob("app", "{}"), c.blob("app", strings.Repeat("layer", 50_000))
 	manifest := fmt.Sprintf(`{"schemaVersion":2,"mediaType":%q,"config":{"mediaType":"application/vnd.oci.image.config.v1+json","digest":%q,"size":%d},"layers":[{"mediaType":%q,"digest":%q,"size":%d}]}`,
@@ -51,7 +59,7 @@ func startTestCluster(t *testing.T, n int) (members []*testMember, image digest.
 		m.await("/v2/app/manifests/latest")
 		m.await("/v2/app/blobs/" + layer.Digest.String())
 	}
-	return members, digest.FromString(manifest)
+	return digest.FromString(manifest)
 }
 
 func (m *testMember) start() {
@@ -102,7 +110,7 @@ func TestCommandsOnStoppedMember(t *testing.T) {
 	m := members[2]
 	m.kill()
 	before := fileSums(t, m.data)
-	run := func(args ...string) result { return runProgram(t, nil, append(args, "--data", m.data)...) }
+	run := func(args ...string) result { return runCommand(t, append(args, "--data", m.data)...) }
 
 	rescued := filepath.Join(t.TempDir(), "rescued")
 	for _, args := range [][]string{

@@ -16,7 +16,6 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
@@ -39,7 +38,8 @@ func upstream(t *testing.T, push func(p *pusher)) (address string) {
 // registry is running.
 func TestMirror(t *testing.T) {
 	waits := 0
-	t.Cleanup(func() { awaitBlocks = mirror.AwaitBlocks })
+	before := awaitBlocks
+	t.Cleanup(func() { awaitBlocks = before })
 	awaitBlocks = func(context.Context) error { waits++; return nil }
 	var app digest.Digest
 	address := upstream(t, func(p *pusher) {

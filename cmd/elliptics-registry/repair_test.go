@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -17,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
 // Maintenance commands report invalid arguments and create no files.
@@ -101,6 +103,9 @@ func TestToolsNeedAStore(t *testing.T) {
 
 func TestToolsOnAnEmptyRegistry(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
+	// The store is new, so the commands need not look as far back as for the archived stores.
+	defer func(epoch time.Time) { timescale.Epoch = epoch }(timescale.Epoch)
+	timescale.Epoch = time.Now()
 	// Create a store that lacks even the garbage collection cursors that makeStore writes.
 	onStore(t, dir, func(context.Context, *elliptics.Session) {})
 	report := filepath.Join(t.TempDir(), "report.json")

@@ -72,7 +72,8 @@ func storeOf(t *testing.T, commit string) (dir string, contents storeContents) {
 			require.NoError(t, os.Mkdir(name, 0o700))
 			continue
 		}
-		content, err := io.ReadAll(archive)
+		content := make([]byte, h.Size)
+		_, err = io.ReadFull(archive, content)
 		require.NoError(t, err)
 		if filepath.Base(name) == "registry.yml" { // absolute paths, for commands that run in another directory
 			content = regexp.MustCompile(`(embedded|path|secret): `).ReplaceAll(content, []byte("${0}"+filepath.Dir(name)+"/"))
@@ -140,9 +141,10 @@ func askStoreAs(t *testing.T, password, method, url, body string, header ...stri
 	resp, err := (&http.Client{Timeout: storeTimeout}).Do(r)
 	require.NoError(t, err)
 	defer resp.Body.Close()
-	content, err := io.ReadAll(resp.Body)
+	content := bytes.NewBuffer(make([]byte, 0, max(resp.ContentLength, 0)+bytes.MinRead)) // allocated once, also for large blobs
+	_, err = content.ReadFrom(resp.Body)
 	require.NoError(t, err)
-	return resp, content
+	return resp, content.Bytes()
 }
 
 const (

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/assert"
@@ -24,7 +25,8 @@ import (
 // with a configuration that the function edit has changed.
 func startSurvivor(t *testing.T, edit func(string) string) (m *testMember, image digest.Digest, token string) {
 	t.Helper()
-	upstream, image := startTestCluster(t, 1)
+	upstream := startSite(t, "embedded", "")
+	image = pushTestImage(t, upstream)
 	members, _ := startTestCluster(t, 3)
 	m = members[2]
 	hash, err := bcrypt.GenerateFromPassword([]byte("secret"), bcrypt.MinCost)
@@ -85,23 +87,30 @@ func TestQuorumLossManual(t *testing.T) {
 	members[1].kill()
 
 	const noQuorum = "no quorum: 1 of 3 machines is reachable, 2 are needed"
-	status, _, warning := m.get("/v2/app/manifests/"+image.String(), "")
-	require.Equal(t, http.StatusOK, status)
-	require.NotEmpty(t, warning)
-	require.Contains(t, string(text), "Warning: "+warning)
+	const advice = "The cluster has no quorum"
 
 	// Commands that need a quorum fail with the same advice that "cluster status" gives. They wait for the
 	// quorum first, as do the requests below, so all of them run concurrently.
 	var commands sync.WaitGroup
 	defer commands.Wait() // also if the test fails
+	awaitAdvice := sync.OnceFunc(func() {
+		assert.Eventually(t, func() bool {
+			return strings.Contains(runProgram(t, nil, "cluster", "status", "--config", m.config).out, advice)
+		}, storeTimeout, 200*time.Millisecond)
+	})
 	for _, args := range [][]string{{"ls"}, {"rm", "app:latest"}, {"fsck"}, {"fsck", "--repair"}, {"scrub"}, {"token", "list"}} {
 		commands.Go(func() {
+			awaitAdvice()
 			r := runProgram(t, nil, append(args, "--config", m.config)...)
 			assert.Equal(t, 3, r.status, args)
-			assert.Contains(t, r.errOut, "The cluster has no quorum", args)
+			assert.Contains(t, r.errOut, advice, args)
 			assert.NotContains(t, r.errOut, "group", args)
 		})
 	}
+	status, _, warning := m.get("/v2/app/manifests/"+image.String(), "")
+	require.Equal(t, http.StatusOK, status)
+	require.NotEmpty(t, warning)
+	require.Contains(t, string(text), "Warning: "+warning)
 	for path, want := range map[string]int{
 		"/v2/app/manifests/latest":                               http.StatusServiceUnavailable,
 		"/v2/app/blobs/" + digest.FromString("missing").String(): http.StatusServiceUnavailable,
