@@ -20,7 +20,7 @@ func TestAuditBackward(t *testing.T) {
 	const records = 40_000
 	var text strings.Builder
 	for i := range records {
-		fmt.Fprintf(&text, `{"time":%q,"action":"push","user":"u%d","reason":%q}`+"\n", first.Add(time.Duration(i)*time.Minute).Format(time.RFC3339), i, strings.Repeat("x", i%700))
+		fmt.Fprintf(&text, `{"time":%q,"action":"push","user":"u%d","reason":"%s"}`+"\n", first.Add(time.Duration(i)*time.Minute).Format(time.RFC3339), i, strings.Repeat("x", i%700))
 	}
 	require.Greater(t, text.Len(), maxAuditRead)
 	require.NoError(t, os.WriteFile(path, []byte(text.String()+"no JSON\n"), 0o600))
@@ -30,7 +30,9 @@ func TestAuditBackward(t *testing.T) {
 		before := first.Add(time.Duration(end) * time.Minute)
 		next, n := min(end, records)-1, 0
 		require.NoError(t, a.Backward(before, func(r Record) bool {
-			require.Equal(t, fmt.Sprintf("u%d", next), r.User)
+			if want := fmt.Sprint("u", next); r.User != want {
+				t.Fatalf("got the record of %s, want that of %s", r.User, want)
+			}
 			next--
 			n++
 			return n < 5000

@@ -58,6 +58,8 @@ type throttle struct {
 	unknownUsers     attempts      // for unknown names; its perClient bucket counts all names
 	checks           chan struct{} // semaphore for bcrypt comparisons
 	lastProxyWarning atomic.Int64  // in Unix seconds
+
+	compare func(hash, password []byte) error // compares a password with its bcrypt hash
 }
 
 // attempts tracks wrong passwords.
@@ -70,7 +72,7 @@ type attempts struct {
 
 func newThrottle(log *slog.Logger) *throttle {
 	return &throttle{
-		log: log, accepted: newSecretCache[struct{}](),
+		log: log, compare: bcrypt.CompareHashAndPassword, accepted: newSecretCache[struct{}](),
 		users: attempts{wrong: newSecretCache[struct{}]()}, unknownUsers: attempts{wrong: newSecretCache[struct{}]()},
 		checks: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)), // leaves CPU for pulls and pushes
 	}
@@ -142,7 +144,7 @@ func (g *throttle) verify(from origin, a attempt) error {
 	wait := g.unknownUsers.counts.wait(all)
 	wrong := a.hash == nil
 	if !wrong && g.users.counts.wait(all) == 0 {
-		if bcrypt.CompareHashAndPassword(a.hash, []byte(a.password)) == nil {
+		if g.compare(a.hash, []byte(a.password)) == nil {
 			g.accepted.put(a.sum, struct{}{})
 			return nil
 		}

@@ -28,6 +28,18 @@ func behindProxy(o *Options) {
 	o.Forwarded = func(r *http.Request) string { return r.Header.Get("X-Forwarded-For") }
 }
 
+// memoize makes a throttle run bcrypt only once for each pair of a hash and a password. It is for tests in which
+// many users share a hash, because bcrypt is slow, especially with the race detector.
+func memoize(g *throttle) *throttle {
+	var results sync.Map
+	compare := g.compare
+	g.compare = func(hash, password []byte) error {
+		result, _ := results.LoadOrStore([2]string{string(hash), string(password)}, sync.OnceValue(func() error { return compare(hash, password) }))
+		return result.(func() error)()
+	}
+	return g
+}
+
 // try returns the status of a login from an address, optionally with an
 // X-Forwarded-For header.
 func (f *fixture) try(t testing.TB, login, address string, forwarded ...string) int {
@@ -141,6 +153,7 @@ func TestNonexistentUsers(t *testing.T) {
 func TestOnePasswordForManyUsers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, nil)
+		memoize(f.opt.Sources[0].(*Passwords).throttle)
 		var users strings.Builder
 		hash := hashed(t, "right")
 		for i := range 200 {
@@ -224,7 +237,7 @@ func TestRefusalsDoNotTellUsers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		random := rand.New(rand.NewPCG(1, 2))
 		log := slog.New(slog.DiscardHandler)
-		real, madeUp := newThrottle(log), newThrottle(log)
+		real, madeUp := memoize(newThrottle(log)), newThrottle(log)
 		hash := []byte(hashed(t, "right"))
 		ask := func(g *throttle, from origin, user, password string, hash []byte) string {
 			err := g.verify(from, attempt{user, password, hash, g.accepted.sum(user, password)})
