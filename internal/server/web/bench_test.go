@@ -19,7 +19,7 @@ func BenchmarkPages(b *testing.B) {
 	if testing.Short() {
 		b.Skip("it pushes for 20 seconds")
 	}
-	s := newSite(b)
+	s := newOldSite(b)
 	commands := slices.Repeat([]string{"COPY"}, *layers)
 	for i := range 10_000 {
 		s.ago.Store(int64(time.Duration(10_000-i) * 10 * time.Minute)) // pushed in the last ten weeks

@@ -60,16 +60,21 @@ func everything(name string) Viewer {
 	return Viewer{Name: name, May: func(string, string) bool { return true }, Admin: true}
 }
 
-// siteAge is the age of a site's storage. No test pushes at an earlier time.
-const siteAge = 91 * 24 * time.Hour
+func newSite(t testing.TB, change ...func(*Options)) *site { return newSiteOfAge(t, 0, change...) }
 
-func newSite(t testing.TB, change ...func(*Options)) *site {
+// newOldSite returns a site for tests that push in the past, as site.fill does. Some of its pages are slower, because
+// they look for reviews in every hour since the storage was created.
+func newOldSite(t testing.TB, change ...func(*Options)) *site {
+	return newSiteOfAge(t, 91*24*time.Hour, change...)
+}
+
+func newSiteOfAge(t testing.TB, age time.Duration, change ...func(*Options)) *site {
 	s := &site{t: t, people: &people{everything("alice")}, log: new(bytes.Buffer)}
 	now := func() time.Time { return time.Now().Add(-time.Duration(s.ago.Load())) }
 	records, err := store.New(kvtest.NewMem(1), store.Options{ChunkSize: 4 << 20, Now: now})
 	require.NoError(t, err)
 	t.Cleanup(func() { require.NoError(t, records.Close()) })
-	s.ago.Store(int64(siteAge))
+	s.ago.Store(int64(age))
 	imagestest.CollectedUntil(t, records, now())
 	s.ago.Store(0)
 	s.images, err = images.New(records, images.Options{Now: now})
@@ -194,15 +199,15 @@ var (
 )
 
 // fill pushes a typical team's images: signed two-platform services with SBOMs,
-// shared base images, charts, and a few deletions.
-func (s *site) fill(repositories int) {
+// shared base images, charts, and a few deletions. The base layer is the largest, and has baseSize bytes.
+func (s *site) fill(repositories, baseSize int) {
 	random, noise := rand.New(rand.NewPCG(1, 2)), rand.NewChaCha8([32]byte{})
 	bytesOf := func(n int) []byte {
 		b := make([]byte, n)
 		_, _ = noise.Read(b) // never fails
 		return b
 	}
-	base := bytesOf(280_000)
+	base := bytesOf(baseSize)
 	commands := []string{"/bin/sh -c #(nop) ADD file:5b1a in / ", "RUN /bin/sh -c apt-get update && apt-get install -y --no-install-recommends ca-certificates tini && rm -rf /var/lib/apt/lists/* # buildkit", "COPY /out/app /usr/bin/app # buildkit"}
 	teams := []string{"shop", "shop", "shop", "platform", "platform", "data", "mobile/android", "home/alice"}
 	services := []string{"checkout", "frontend", "search", "payments", "invoices", "stock", "images", "mail", "reports", "login", "gateway", "queue", "ingest", "scheduler"}
@@ -223,7 +228,7 @@ func (s *site) fill(repositories int) {
 		by := authors[i%len(authors)]
 		var children []v1.Descriptor
 		for _, platform := range []v1.Platform{amd64, arm64} {
-			children = append(children, s.image(repository, by, platform, commands, [][]byte{base, bytesOf(20_000 + random.IntN(90_000)), bytesOf(10_000 + random.IntN(60_000))}))
+			children = append(children, s.image(repository, by, platform, commands, [][]byte{base, bytesOf(baseSize/14 + random.IntN(baseSize/3)), bytesOf(baseSize/28 + random.IntN(baseSize/5))}))
 		}
 		if i%2 == 1 {
 			for _, image := range children {

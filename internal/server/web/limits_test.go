@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -102,7 +103,7 @@ func TestLongListsAreCutWithANotice(t *testing.T) {
 	for i := range maxRows + 1 {
 		m.Layers, m.Annotations[fmt.Sprint(i)] = append(m.Layers, layer), "x"
 	}
-	long := s.put("app", m, "ci", "long")
+	s.put("app", m, "ci", "long")
 	small := s.put("app", s.manifestWith("{}"), "ci", "small")
 	for _, list := range []string{"layers", "labels and annotations", "configuration fields"} {
 		s.requireNotice("/ui/image/app:long", "Only 1,000 of the 1,001 "+list)
@@ -110,10 +111,7 @@ func TestLongListsAreCutWithANotice(t *testing.T) {
 	s.requireNotice("/ui/compare?from=app:small&to=app:long", "Only 1,000 of the 1,001 differing layers")
 	s.requireNotice("/ui/compare?from=app:small&to=app:long", "Only 1,000 of the 1,002 configuration differences")
 
-	var children []v1.Descriptor
-	for range maxPlatforms {
-		children = append(children, long)
-	}
+	children := slices.Repeat([]v1.Descriptor{s.put("app", s.manifestWith("{}", layer), "ci")}, maxPlatforms)
 	small.Platform = &amd64
 	s.put("app", indexOf(append(children, small)...), "ci", "index")
 	var v Image

@@ -57,7 +57,7 @@ type apiClient struct {
 }
 
 func newAPIClient(t *testing.T, change ...func(*Options)) *apiClient {
-	c := &apiClient{site: newSite(t, change...), compiler: jsonschema.NewCompiler(), succeeded: make(map[string]bool)}
+	c := &apiClient{site: newOldSite(t, change...), compiler: jsonschema.NewCompiler(), succeeded: make(map[string]bool)}
 	status, text := c.get("/ui/openapi.yaml")
 	require.Equal(t, http.StatusOK, status)
 	require.NoError(t, yaml.Unmarshal([]byte(text), &c.file))
@@ -200,7 +200,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	c.images.SetRules(&policy.Rules{Quotas: []policy.Quota{{Name: "a", Prefix: "team", Bytes: 1 << 20}}})
 	c.call(200, "/ui/", "") // Empty lists must have the right type, too.
 	c.call(200, "/ui/deleted", "")
-	c.fill(5)
+	c.fill(5, 7000)
 	first := c.image("team/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("one")}, "1", "latest")
 	second := c.image("team/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("two")}, "2", "latest")
 	c.image("team/empty", "ci", amd64, nil, nil, "1")

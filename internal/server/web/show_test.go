@@ -22,7 +22,7 @@ func TestShow(t *testing.T) {
 	if *show == "" {
 		t.Skip("it is for people: see -show")
 	}
-	s := newSite(t, func(o *Options) {
+	s := newOldSite(t, func(o *Options) {
 		o.Cluster = func(context.Context) Cluster {
 			return Cluster{
 				Status: "ok", Needed: 2,
@@ -34,7 +34,7 @@ func TestShow(t *testing.T) {
 		}
 		o.Collector = expiring{o.Collector}
 	})
-	s.fill(200)
+	s.fill(200, 280_000)
 	mux := http.NewServeMux()
 	mux.Handle("/ui/", s.handler)
 	mux.Handle("/{$}", http.RedirectHandler("/ui/", http.StatusFound))

@@ -39,8 +39,8 @@ func (s *site) post(path string, form url.Values, header ...string) (status int,
 }
 
 func TestPages(t *testing.T) {
-	s := newSite(t)
-	s.fill(30)
+	s := newOldSite(t)
+	s.fill(30, 7000)
 	for _, path := range []string{
 		"/ui/", "/ui/?q=check", "/ui/?in=shop/&sort=size", "/ui/?page=99", "/ui/repository/shop/checkout", "/ui/repository/shop/checkout?sort=version&q=1.",
 		"/ui/image/shop/checkout:latest", "/ui/image/shop/checkout:latest?platform=linux/arm64", "/ui/deleted", "/ui/space", "/ui/login",
