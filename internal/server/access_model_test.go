@@ -1,11 +1,15 @@
 package server_test
 
 import (
+	"bufio"
+	"bytes"
+	"context"
 	"encoding/json"
 	"fmt"
 	"io"
 	"math/rand/v2"
 	"net/http"
+	"net/http/httptest"
 	"net/url"
 	"slices"
 	"strings"
@@ -51,6 +55,7 @@ var modelUsers = []string{"", "alice", "bob", "lead", "Bob", "*", "..", "a/b", "
 type accessModel struct {
 	t        *testing.T
 	url      string
+	registry *running
 	r        *rand.Rand
 	names    []string                   // the repository names
 	manifest map[string]string          // the digest of each repository's image
@@ -69,8 +74,9 @@ func TestAccessModel(t *testing.T) {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
 	more := fmt.Sprintf(modelRules, passwords(t, append(modelUsers[1:], "root")...))
+	registry := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t))
 	m := &accessModel{
-		t: t, url: run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: more}.load(t)).url, r: rand.New(rand.NewPCG(21, 10000)),
+		t: t, url: registry.url, registry: registry, r: rand.New(rand.NewPCG(21, 10000)),
 		names:    []string{"public/app", "shop/app", "shop/app/below", "home/alice/app", "home/bob/app", "home/shop", "local", "other", "publicity", "v2/public"},
 		manifest: make(map[string]string), layers: make(map[string]map[string]bool),
 	}
@@ -164,8 +170,7 @@ func (m *accessModel) request() {
 	if user != "" {
 		r.SetBasicAuth(user, user)
 	}
-	resp, err := http.DefaultTransport.RoundTrip(r) // follows no redirect
-	require.NoError(m.t, err)
+	resp := m.serve(r)
 	defer resp.Body.Close()
 	answer, err := io.ReadAll(resp.Body)
 	require.NoError(m.t, err)
@@ -193,6 +198,19 @@ func (m *accessModel) request() {
 	case method == "GET":
 		m.read(user, resp.Header.Get("Docker-Content-Digest"), string(answer), what)
 	}
+}
+
+// serve passes a request to the registry's handler, because a connection would cost more than the request itself.
+// The request is encoded and parsed again, so that the handler sees the same URL as on a connection.
+func (m *accessModel) serve(r *http.Request) *http.Response {
+	var encoded bytes.Buffer
+	require.NoError(m.t, r.Write(&encoded))
+	received, err := http.ReadRequest(bufio.NewReaderSize(&encoded, encoded.Len()))
+	require.NoError(m.t, err)
+	received.RemoteAddr = "127.0.0.1:1234"
+	w := httptest.NewRecorder()
+	m.registry.Handler().ServeHTTP(w, received.WithContext(context.WithValue(m.t.Context(), http.LocalAddrContextKey, m.registry.Addr())))
+	return w.Result()
 }
 
 // deleted finds the repository whose image was deleted, and restores the image.

@@ -87,7 +87,7 @@ func (l *load) pushBlob(b imageBlob) bool {
 const manifestType = "application/vnd.oci.image.manifest.v1+json"
 
 func (l *load) push(tag string) {
-	i := image{tag: tag, config: newBlob([]byte(`{"tag": "` + tag + `"}`)), layer: newBlob(random(70_000 + rand.IntN(200_000)))}
+	i := image{tag: tag, config: newBlob([]byte(`{"tag": "` + tag + `"}`)), layer: newBlob(random(70_000 + rand.IntN(70_000)))}
 	i.bytes = fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":%q,"config":{"mediaType":"application/vnd.oci.image.config.v1+json","digest":%q,"size":%d},`+
 		`"layers":[{"mediaType":"application/vnd.oci.image.layer.v1.tar","digest":%q,"size":%d}]}`,
 		manifestType, i.config.digest, len(i.config.content), i.layer.digest, len(i.layer.content))

@@ -62,14 +62,17 @@ type siege struct {
 	node   string
 	target map[string]wire.ID
 	blob   digest.Digest // a 32 MiB blob
+	upload int           // the number of bytes after which a hostile upload stops
 }
 
 const sparseSize = 1 << 40
 
-func newSiege(t testing.TB) *siege {
+// newSiege starts a registry that buffers up to writeMemory bytes of uploads. Together, 64 hostile uploads send 1.5
+// times as much.
+func newSiege(t testing.TB, writeMemory int) *siege {
 	node := porttest.Address(t)
-	r := run(t, configFile{elliptics: "embedded: " + t.TempDir() + "\nlisten: " + node}.load(t))
-	s := &siege{running: r, node: node, target: make(map[string]wire.ID)}
+	r := run(t, configFile{elliptics: fmt.Sprintf("embedded: %s\nlisten: %s\nwritememory: %d", t.TempDir(), node, writeMemory)}.load(t))
+	s := &siege{running: r, node: node, target: make(map[string]wire.ID), upload: writeMemory * 3 / 2 / 64}
 	c, err := elliptics.New(elliptics.Config{Remotes: []string{node + ":2"}, KnownOnly: true, WaitTimeout: waitTimeout})
 	require.NoError(t, err)
 	defer c.Close()
@@ -110,7 +113,7 @@ func (s *siege) hostiles() []hostile {
 			return silence(nc)
 		}
 	}
-	zeros := make([]byte, 3<<20)
+	zeros := make([]byte, max(1<<20, s.upload))
 	announce := func(size, sent int) func(net.Conn) error {
 		return func(nc net.Conn) error {
 			attr := wire.IOAttr{ID: s.target["large"], Size: uint64(size - wire.IOAttrSize)}
@@ -141,7 +144,7 @@ func (s *siege) hostiles() []hostile {
 		{"uploads that stop", true, func(nc net.Conn) error {
 			_, err := fmt.Fprintf(nc, "POST /v2/hello/blobs/uploads/?digest=%s HTTP/1.1\r\nHost: localhost\r\nContent-Length: 67108864\r\n\r\n", digest.FromString("x"))
 			if err == nil {
-				_, err = nc.Write(zeros)
+				_, err = nc.Write(zeros[:s.upload])
 			}
 			if err != nil {
 				return err
@@ -227,7 +230,7 @@ func TestHostileNeighbours(t *testing.T) {
 	if testing.Short() {
 		count, rounds = 16, 1
 	}
-	s := newSiege(t)
+	s := newSiege(t, 32<<20)
 	for _, h := range s.hostiles() {
 		t.Run(h.name, func(t *testing.T) {
 			stop := s.under(h, count)
@@ -243,7 +246,7 @@ func TestHostileNeighbours(t *testing.T) {
 // is the rate with these connections divided by the rate without them. The two rates are measured alternately, so
 // that other load affects both equally.
 func BenchmarkHostile(b *testing.B) {
-	s := newSiege(b)
+	s := newSiege(b, 128<<20) // the default
 	n := 0
 	rate := func(d time.Duration) float64 {
 		began, from := time.Now(), n

@@ -13,13 +13,13 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/driver"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/oidctest"
 )
@@ -118,10 +118,7 @@ func writeAsDistribution(t *testing.T, s *config.Settings, path string) {
 	require.NoError(t, err)
 	defer func() { require.NoError(t, st.Close()) }()
 	require.NoError(t, st.WaitForTool(t.Context()))
-	d, err := driver.New(t.Context(), st.Client, driver.Parameters(s.Storage.Driver), driver.Options{})
-	require.NoError(t, err)
-	defer func() { require.NoError(t, d.Close()) }()
-	require.NoError(t, d.PutContent(t.Context(), path, []byte("content")))
+	require.NoError(t, driverfs.New(st.Store()).Put(t.Context(), path, []byte("content")))
 }
 
 // Each route's response in each state of the registry and its storage matches

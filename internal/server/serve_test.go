@@ -23,11 +23,11 @@ import (
 	"github.com/sirupsen/logrus"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/driver"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/driverfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
@@ -172,16 +172,14 @@ func TestStorageOfDistributionOnCluster(t *testing.T) {
 	require.NoError(t, err)
 	defer func() { require.NoError(t, st.Close()) }()
 	require.NoError(t, st.WaitForTool(t.Context()))
-	d, err := driver.New(t.Context(), st.Client, driver.Parameters(s.Storage.Driver), driver.Options{})
-	require.NoError(t, err)
-	defer func() { require.NoError(t, d.Close()) }()
+	files := driverfs.New(st.Store())
 	const tag, image = "/docker/registry/v2/repositories/app/_manifests/tags/v1/current/link", "sha256:12"
-	require.NoError(t, d.PutContent(t.Context(), tag, []byte(image)))
+	require.NoError(t, files.Put(t.Context(), tag, []byte(image)))
 
 	_, err = server.New(t.Context(), s, log)
 	require.ErrorIs(t, err, upgrade.ErrNeeded)
 	require.ErrorContains(t, err, "elliptics-registry import")
-	b, err := d.GetContent(t.Context(), tag)
+	b, err := files.Get(t.Context(), tag)
 	require.NoError(t, err)
 	require.Equal(t, image, string(b))
 
