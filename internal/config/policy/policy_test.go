@@ -126,8 +126,11 @@ func FuzzExpire(f *testing.F) {
 		slices.Reverse(turned)
 		require.Equal(t, both, names([]*Retention{b, a}, turned))
 		if newest > 0 && days > 0 {
+			// The fuzzer stops any input after ten seconds, so this check must not be quadratic.
+			slices.Sort(one)
 			for _, name := range both {
-				require.Contains(t, one, name)
+				_, found := slices.BinarySearch(one, name)
+				require.True(t, found, "the additional rule expired %s", name)
 			}
 		}
 	})
