@@ -4,6 +4,7 @@ package e2e
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -11,6 +12,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -66,24 +68,14 @@ func newFormed(t *testing.T, name string, seed uint64) *testbed {
 // caller returns the machine that opened a connection, or -1 if that machine has exited. All machines share one IP
 // address, so the method asks the kernel which process owns the other end.
 func (w *testbed) caller(c net.Conn) int {
-	hex := func(a net.Addr) string {
-		ip := a.(*net.TCPAddr).IP.To4()
-		return fmt.Sprintf("%02X%02X%02X%02X:%04X", ip[3], ip[2], ip[1], ip[0], a.(*net.TCPAddr).Port)
-	}
-	table, _ := os.ReadFile("/proc/net/tcp")
-	_, line, _ := strings.Cut(string(table), " "+hex(c.RemoteAddr())+" "+hex(c.LocalAddr())+" ")
-	fields := strings.Fields(line)
-	if len(fields) < 7 {
+	inode, err := remoteInode(c)
+	if err != nil {
+		if !errors.Is(err, syscall.ENOENT) {
+			w.t.Errorf("looking up the socket at %s: %v", c.RemoteAddr(), err)
+		}
 		return -1
 	}
-	files, _ := filepath.Glob("/proc/[0-9]*/fd/*")
-	for _, file := range files {
-		if to, _ := os.Readlink(file); to == "socket:["+fields[6]+"]" {
-			command, _ := os.ReadFile(filepath.Join(filepath.Dir(filepath.Dir(file)), "cmdline"))
-			return slices.IndexFunc(w.registries[:], func(m *machine) bool { return strings.Contains(string(command), m.listen) })
-		}
-	}
-	return -1
+	return slices.IndexFunc(w.registries[:], func(m *machine) bool { return hasSocket(m.pid.Load(), inode) })
 }
 
 // member is a machine's entry in the output of "cluster status".

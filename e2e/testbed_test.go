@@ -59,6 +59,7 @@ type machine struct {
 	args   []string
 	data   string        // the data directory, or "" if it has none
 	skew   time.Duration // the clock offset
+	pid    atomic.Int64  // the ID of the latest process, for the goroutines of the simulated network
 }
 
 const (
@@ -162,6 +163,7 @@ func (w *testbed) begin(m *machine) {
 	cmd := exec.Command(program(w.t, w.program), m.args...)
 	cmd.Env = append(append(os.Environ(), "REGISTRY_LOG_LEVEL=info"), w.environment(m)...)
 	m.process = begin(w.t, ready, cmd)
+	m.pid.Store(int64(cmd.Process.Pid))
 }
 
 func (w *testbed) await(m *machine) {
