@@ -23,8 +23,10 @@ test-elliptics: ## test the client and the driver on three local groups, or on E
 
 # The race detector needs cgo. The build tag keeps Pebble from compiling
 # Zstandard in C, and GORACE shortens the one-second sleep at the exit of each
-# test binary.
-RACE = GORACE=atexit_sleep_ms=50 CGO_ENABLED=1 $(GO) test -race -tags pebblegozstd -timeout 30m
+# test binary. The arithmetic of TLS and bcrypt is not instrumented, because it
+# shares no memory and would take a fifth of the time.
+ARITHMETIC = $(addprefix crypto/internal/fips140/,bigmod edwards25519/... mlkem nistec/...) golang.org/x/crypto/blowfish
+RACE = GORACE=atexit_sleep_ms=50 CGO_ENABLED=1 $(GO) test -race $(ARITHMETIC:%=-gcflags=%=-race=false) -tags pebblegozstd -timeout 30m
 
 # Commands are mostly sequential, and their packages have their own tests, so
 # only the concurrent command tests run here. make soak runs them all.
@@ -61,25 +63,16 @@ lint: ## run the linters: gofmt, golangci-lint with vet, go.mod
 # runs for a minute on each kind of cluster, with a fixed seed and without
 # clock offsets, which would require a full rebuild.
 e2e: ## run real clients against the program; needs root, docker.io, podman, buildah, skopeo, rpm and cosign
-	$(GO) test -tags e2e -timeout 45m -parallel 4 ./e2e
+	$(GO) test -tags e2e -timeout 45m -count 1 -parallel 4 ./e2e
 	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && \
 	$(GO) build -o "$$dir/elliptics-registry" ./cmd/elliptics-registry && \
 	$(GO) test -tags e2e -timeout 20m -count 1 -run 'TestChaos(Groups|Cluster)$$' ./e2e -for 1m -seed 1 -program "$$dir/elliptics-registry"
 
 # FUZZTIME is a count, because with a duration a slow machine can time out in
-# the middle of an input and fail. Only this module is instrumented; `go test
-# -fuzz` would also recompile all dependencies.
+# the middle of an input and fail.
 FUZZTIME ?= 5000x
-fuzz: ## run each fuzz target for FUZZTIME
-	@dir=$$(mktemp -d) && trap 'rm -rf "$$dir"' EXIT && \
-	git grep -l '^func Fuzz' -- '*_test.go' | xargs -n 1 dirname | sort -u | while read -r package; do \
-		$(GO) test -c -gcflags="$$($(GO) list -m)/...=-d=libfuzzer" -o "$$dir/fuzz" "./$$package" || exit 1; \
-		found=$$($(GO) env GOCACHE)/fuzz/$$($(GO) list "./$$package"); \
-		for target in $$("$$dir/fuzz" -test.list '^Fuzz'); do \
-			echo "$$package $$target"; \
-			(cd "$$package" && "$$dir/fuzz" -test.run '^$$' -test.fuzz "^$$target\$$" -test.fuzztime $(FUZZTIME) -test.fuzzcachedir "$$found") || exit 1; \
-		done; \
-	done
+fuzz: ## run each fuzz target for FUZZTIME, with the random seed SEED
+	GO="$(GO)" tools/fuzz.sh $(FUZZTIME) $(SEED)
 
 # PROGRAM is the absolute path of a binary to test instead of building one.
 FOR ?= 5m
