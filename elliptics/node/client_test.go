@@ -88,6 +88,11 @@ func (noSync) SyncTo(int64) (bool, error) { return false, nil }
 
 func listening(cfg *Config) { cfg.Listen = "127.0.0.1:0" }
 
+// lowMaxBuffered replaces maxBuffered in tests that stream records. A record above this size still has several pieces.
+const lowMaxBuffered = 2 * pieceSize
+
+func streamingEarly(cfg *Config) { cfg.maxBuffered = lowMaxBuffered }
+
 // client is a minimal protocol client that sends raw packets.
 type client struct {
 	t     testing.TB

@@ -114,6 +114,7 @@ type Config struct {
 	// Tests use the following fields to override the constants of the same names.
 	receiveTimeout time.Duration
 	maxConnections int
+	maxBuffered    uint64
 	// engineOptions changes how a backend is stored, for tests of this package.
 	engineOptions func(Backend, *engine.Options)
 }
@@ -165,6 +166,9 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	if c.maxConnections == 0 {
 		c.maxConnections = maxConnections
+	}
+	if c.maxBuffered == 0 {
+		c.maxBuffered = maxBuffered
 	}
 	if _, err := parsePeers(c.Peers); err != nil {
 		return c, err

@@ -252,13 +252,20 @@ func TestManyInFlight(t *testing.T) {
 // TestLargeAndSmall moves records of many sizes both ways, with a few in
 // flight, and compares the bytes.
 func TestLargeAndSmall(t *testing.T) {
+	t.Parallel()
 	both(t, func(t *testing.T, transport func(*Config)) {
 		// Provide enough memory for all requests. Otherwise, on a slow machine, the node would reclaim the buffers
 		// of some requests.
-		n := startNode(t, transport, func(cfg *Config) { cfg.MaxPeerMemory = 512 << 20 })
-		sizes := []int{1, inlinePayload, inlinePayload + 1, readBuffer, 1 << 20, 4<<20 + 17, maxBuffered + 1}
+		n := startNode(t, transport, func(cfg *Config) {
+			cfg.MaxPeerMemory = 512 << 20
+			if cfg.Listen != "" || cfg.Socket != "" { // one transport is enough to test the default
+				cfg.maxBuffered = 5 << 20
+			}
+		})
+		limit := int(n.cfg.maxBuffered)
+		sizes := []int{1, inlinePayload, inlinePayload + 1, readBuffer, 1 << 20, 4<<20 + 17, limit + 1}
 		if n.listener == nil && n.socket == nil { // this size limit is the same for all transports
-			sizes = append(sizes, maxBuffered)
+			sizes = append(sizes, limit)
 		}
 		if testing.Short() { // large records are slow under the race detector
 			sizes = sizes[:5]
@@ -339,11 +346,11 @@ func TestReads(t *testing.T) {
 }
 
 func TestBulkRead(t *testing.T) {
-	c := dial(t, startNode(t))
+	c := dial(t, startNode(t, streamingEarly))
 	for _, name := range []string{"a", "b", "large"} {
 		data := name
 		if name == "large" {
-			data = strings.Repeat("x", maxBuffered+1)
+			data = strings.Repeat("x", lowMaxBuffered+1)
 		}
 		require.Equal(t, wire.OK, c.write(name, wire.IOAttr{UserFlags: 3}, data).Status)
 	}

@@ -111,7 +111,7 @@ func TestIterate(t *testing.T) {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
 	both(t, func(t *testing.T, transport func(*Config)) {
-		n := startNode(t, transport)
+		n := startNode(t, transport, streamingEarly)
 		c := dial(t, n)
 		data := make(map[wire.ID]string)
 		for i := range 50 {
@@ -124,7 +124,7 @@ func TestIterate(t *testing.T) {
 			r := c.write(name, wire.IOAttr{Flags: flags, Timestamp: wire.Time{Sec: uint64(i)}, UserFlags: uint64(i)}, data[key(name)])
 			require.Equal(t, wire.OK, r.Status)
 		}
-		data[key("large")] = strings.Repeat("L", maxBuffered+1)
+		data[key("large")] = strings.Repeat("L", lowMaxBuffered+1)
 		require.Equal(t, wire.OK, c.write("large", wire.IOAttr{Timestamp: wire.Time{Sec: 100}}, data[key("large")]).Status)
 		require.Equal(t, wire.OK, c.write("prepared", wire.IOAttr{Flags: prepare, Num: 5, Timestamp: wire.Time{Sec: 101}}, "ab").Status)
 		data[key("prepared")] = "ab"
@@ -376,12 +376,12 @@ func TestIterateDamaged(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
-	n := startNode(t)
+	n := startNode(t, streamingEarly)
 	c := dial(t, n)
 	for _, name := range []string{"a", "b", "large"} {
 		size := 100
 		if name == "large" {
-			size = maxBuffered + 1
+			size = lowMaxBuffered + 1
 		}
 		r := c.write(name, wire.IOAttr{}, strings.Repeat("x", size))
 		require.Equal(t, wire.OK, r.Status)
@@ -414,6 +414,7 @@ func TestIterateDamaged(t *testing.T) {
 
 // TestManyBatches crosses the boundary at which an iterator reopens the engine's iterator.
 func TestManyBatches(t *testing.T) {
+	t.Parallel()
 	n := startNode(t, func(cfg *Config) { cfg.Sync = SyncNone })
 	c := dial(t, n)
 	const records = 2*iteratorBatch + 1

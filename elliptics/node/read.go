@@ -16,7 +16,7 @@ const maxBuffered = 16 << 20
 // until the client has proved to be fast.
 func (c *conn) maxBuffered() uint64 {
 	if c.isFast() {
-		return maxBuffered
+		return c.node.cfg.maxBuffered
 	}
 	return externalPiece
 }

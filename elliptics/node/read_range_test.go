@@ -42,13 +42,13 @@ func TestReadRange(t *testing.T) {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
 	both(t, func(t *testing.T, transport func(*Config)) {
-		c := dial(t, startNode(t, transport))
+		c := dial(t, startNode(t, transport, streamingEarly))
 		contents := make(map[wire.ID]string)
 		var keys []wire.ID
 		for _, name := range []string{"a", "b", "c", "d", "e", "large"} {
 			data := strings.Repeat(name, 3)
 			if name == "large" {
-				data = strings.Repeat("x", maxBuffered+5)
+				data = strings.Repeat("x", lowMaxBuffered+5)
 			}
 			require.Equal(t, wire.OK, c.write(name, wire.IOAttr{UserFlags: 4, Timestamp: wire.Time{Sec: 9}}, data).Status)
 			keys = append(keys, key(name))

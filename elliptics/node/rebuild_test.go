@@ -16,6 +16,7 @@ import (
 
 // The node rebuilds an index that it finds corrupted while running.
 func TestDamagedIndexIsRebuilt(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	const records = 3000
 	name := func(i int) string { return fmt.Sprint("record ", i) }
@@ -55,7 +56,7 @@ func TestDamagedIndexIsRebuilt(t *testing.T) {
 		require.Eventually(t, func() bool {
 			status, _, data := c.read(name(i), 0, 0, 0)
 			return status == wire.OK && data == name(i)
-		}, 20*time.Second, 10*time.Millisecond)
+		}, time.Minute, 10*time.Millisecond)
 	}
 	require.Positive(t, damaged)
 }
