@@ -432,7 +432,7 @@ func TestManyKeysInParallel(t *testing.T) {
 		wg.Go(func() {
 			key := s.Key(strings.Repeat("k", i+1))
 			for j := range 10 {
-				want := bytes.Repeat([]byte{byte(i), byte(j)}, 1+1000*i)
+				want := bytes.Repeat([]byte{byte(i), byte(j)}, 1+16*i*i)
 				if _, err := s.WriteData(t.Context(), key, want); err != nil {
 					t.Error(err)
 				}

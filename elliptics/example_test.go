@@ -24,7 +24,7 @@ func exampleServer() (remote string, stop func()) {
 		panic(err)
 	}
 	n, err := node.OpenDir(dir, []uint32{1, 2, 3}, node.Config{
-		Listen: "127.0.0.1:0", Sync: node.SyncNone, Logger: slog.New(slog.DiscardHandler)})
+		Listen: "127.0.0.1:0", Sync: node.SyncNone, MinFree: 1, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		panic(err)
 	}

@@ -417,6 +417,7 @@ func interopBulk(t *testing.T, p *peer) {
 func interopLarge(t *testing.T, p *peer) {
 	data := make([]byte, 8<<20+12345)
 	_, _ = rand.Read(data)
+	sum := sha512.Sum512(data)
 	key, chunked := p.key("k"), p.key("chunked")
 	_, err := p.WriteData(t.Context(), key, data)
 	require.NoError(t, err)
@@ -429,17 +430,15 @@ func interopLarge(t *testing.T, p *peer) {
 			require.NoError(t, err)
 			require.True(t, bytes.Equal(data, r.Data))
 			r.Release()
-			var parts []byte
 			for off := 0; off < len(data); off += 1 << 20 {
 				r, err := s.Read(t.Context(), key, uint64(off), 1<<20)
 				require.NoError(t, err)
-				parts = append(parts, r.Data...)
+				require.True(t, bytes.Equal(data[off:min(off+1<<20, len(data))], r.Data), "at offset %d", off)
 				r.Release()
 			}
-			require.True(t, bytes.Equal(data, parts))
 			l, err := s.LookupChecksum(t.Context(), key)
 			require.NoError(t, err)
-			require.Equal(t, sha512.Sum512(data), l[0].Info.Checksum)
+			require.Equal(t, sum, l[0].Info.Checksum)
 		}
 	}
 }
