@@ -41,7 +41,7 @@ func TestCompactionOfDeletionsEnds(t *testing.T) {
 		"the newest stays": func(i int) bool { return i == records-1 },
 	} {
 		t.Run(name, func(t *testing.T) {
-			fs := vfs.NewMem()
+			fs := newMemFS()
 			opt := Options{FS: fs, SegmentSize: 64 << 10, Sync: SyncNone}
 			s := newStore(t, opt)
 			for i := range records {
@@ -83,7 +83,7 @@ func TestCompactionOfDeletionsEnds(t *testing.T) {
 // Compaction keeps a tombstone as long as an older segment contains its key. Otherwise the record would come back
 // if the index were lost.
 func TestCompactionKeepsTombstones(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := newMemFS()
 	opt := Options{FS: fs, SegmentSize: 32 << 10}
 	s := newStore(t, opt)
 	for i := range 6 { // fill the first segment, most of which stays live
@@ -197,7 +197,7 @@ func TestCompactionAndLostIndex(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			const records = 8
 			rng := rand.New(rand.NewPCG(uint64(seed), 3))
-			fs := vfs.NewMem()
+			fs := newMemFS()
 			opt := Options{FS: fs, SegmentSize: 32 << 10}
 			s := newStore(t, opt)
 			var model [records][]byte

@@ -26,7 +26,7 @@ func TestFlippedBytes(t *testing.T) {
 		content[i] = pattern(i, 1+i*i*2500)
 	}
 	rng := rand.New(rand.NewPCG(1, 2))
-	fs := vfs.NewMem()
+	fs := newMemFS()
 	s := newStore(t, Options{FS: fs})
 	for i := range records {
 		require.NoError(t, set(s, key(i), content[i]))
@@ -67,7 +67,7 @@ func TestFlippedBytes(t *testing.T) {
 // Corruption in the middle of the durable log is not mistaken for a crash, so later
 // frames are kept.
 func TestDamageIsNotACrash(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := newMemFS()
 	s := newStore(t, Options{FS: fs})
 	for i := range 10 {
 		require.NoError(t, set(s, key(i), pattern(i, 1000)))
@@ -88,7 +88,7 @@ func TestDamageIsNotACrash(t *testing.T) {
 func TestEndOfTheLogIsIncomplete(t *testing.T) {
 	for _, size := range []int{0, 10, 9000} {
 		for _, short := range []int64{0, 1, 100} {
-			fs := vfs.NewMem()
+			fs := newMemFS()
 			s := newStore(t, Options{FS: fs})
 			for i := range 5 {
 				require.NoError(t, set(s, key(i), pattern(i, size)))
@@ -133,7 +133,7 @@ func TestIndexIsRebuilt(t *testing.T) {
 	}
 	for name, damage := range damage {
 		t.Run(name, func(t *testing.T) {
-			fs := vfs.NewMem()
+			fs := newMemFS()
 			s := newStore(t, Options{FS: fs, SegmentSize: 1 << 20})
 			for i := range 200 {
 				require.NoError(t, set(s, key(i), pattern(i, 20_000)))
@@ -172,7 +172,7 @@ func TestIndexIsRebuilt(t *testing.T) {
 
 // Recovery does not accept frames that a client has stored in a record.
 func TestForgedFrames(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := newMemFS()
 	s := newStore(t, Options{FS: fs})
 	forged := frame{seq: 1 << 40, durable: 1 << 40, key: key(7), kind: kindPut, dataLen: 6, info: Info{Size: 6}}
 	sums := table{sums: make([]byte, headerSize)}
@@ -200,7 +200,7 @@ func TestForgedFrames(t *testing.T) {
 func TestNoGaps(t *testing.T) {
 	const records = 12
 	for lost := range records - 1 { // skip the last record, whose loss looks like a crash
-		fs := vfs.NewMem()
+		fs := newMemFS()
 		s := newStore(t, Options{FS: fs, SegmentSize: 4 << 10})
 		var file string
 		var at uint64

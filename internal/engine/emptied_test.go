@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 )
 
@@ -30,7 +29,7 @@ type crowd struct {
 const crowdDisk = 16 << 20
 
 func newCrowd(t *testing.T, seed uint64, size int) *crowd {
-	fs := newFaultFS(vfs.NewMem(), seed)
+	fs := newFaultFS(newMemFS(), seed)
 	fs.total = crowdDisk
 	fs.set(fault{full: true, err: syscall.ENOSPC, short: seed%2 == 0}, 0)
 	fs.free(crowdDisk)

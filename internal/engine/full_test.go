@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 )
 
@@ -17,7 +16,7 @@ const blockedFlush = 300 * time.Millisecond
 // fullStore returns a store on a completely full disk.
 func fullStore(t *testing.T) (*DB, *faultFS, Options) {
 	t.Helper()
-	fs := newFaultFS(vfs.NewMem(), 1)
+	fs := newFaultFS(newMemFS(), 1)
 	opt := Options{FS: fs, SegmentSize: 64 << 10, MinFree: 512 << 10, Logger: quiet, closeFlushTimeout: blockedFlush}
 	s := newStore(t, opt)
 	s.diskReserve.refill()
@@ -105,7 +104,7 @@ func TestFullDiskWithoutReserve(t *testing.T) {
 // Once a full disk has space again, the store recovers without a restart, even
 // if the index was blocked.
 func TestIndexWaitsForRoom(t *testing.T) {
-	fs := newFaultFS(vfs.NewMem(), 1)
+	fs := newFaultFS(newMemFS(), 1)
 	s := newStore(t, Options{FS: fs, SegmentSize: 64 << 10, Logger: quiet})
 	require.NoError(t, set(s, key(1), []byte("before")))
 	fs.set(fault{match: inIndex, ops: "create write", err: syscall.ENOSPC}, 0)
@@ -129,7 +128,7 @@ func TestIndexWaitsForRoom(t *testing.T) {
 // If the file system has no free inodes, the store does not panic, and reads, deletions, and restarts still work.
 func TestNoInodes(t *testing.T) {
 	t.Parallel()
-	fs := newFaultFS(vfs.NewMem(), 1)
+	fs := newFaultFS(newMemFS(), 1)
 	opt := Options{FS: fs, SegmentSize: 64 << 10, Logger: quiet}
 	s := newStore(t, opt)
 	for i := range 20 {
@@ -173,7 +172,7 @@ func TestIndexCannotBeWritten(t *testing.T) {
 		{name: "table synced", match: isTable, ops: "sync", err: syscall.EIO},
 	} {
 		t.Run(f.name, func(t *testing.T) {
-			fs := newFaultFS(vfs.NewMem(), 1)
+			fs := newFaultFS(newMemFS(), 1)
 			opt := Options{FS: fs, SegmentSize: 64 << 10, MinFree: 1, Logger: quiet}
 			s := newStore(t, opt)
 			fs.set(f, 0)
@@ -256,7 +255,7 @@ func TestFullDiskIsEmptiedAndFilledAgain(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
-	fs := newFaultFS(vfs.NewMem(), 1)
+	fs := newFaultFS(newMemFS(), 1)
 	fs.set(fault{full: true, err: syscall.ENOSPC, short: true}, 0)
 	fs.free(8 << 20)
 	opt := Options{FS: fs, SegmentSize: 512 << 10, MinFree: 512 << 10, Logger: quiet}

@@ -29,7 +29,7 @@ func lossContent(i int) []byte { return pattern(i, 5000) }
 // copied while the store is running, which simulates a killed process. Otherwise the store is closed cleanly.
 func threeSegments(t *testing.T, killed bool) vfs.FS {
 	t.Helper()
-	fs := vfs.FS(vfs.NewMem())
+	fs := newMemFS()
 	s := newStore(t, lossOptions(fs))
 	for i := range lossRecords {
 		require.NoError(t, set(s, key(i), lossContent(i)))
@@ -299,7 +299,7 @@ func TestIndexReplacementSurvivesCrash(t *testing.T) {
 
 // Files from an interrupted first start are not mistaken for data loss.
 func TestStoreThatWasNeverUsed(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := newMemFS()
 	for range 2 {
 		s := newStore(t, lossOptions(fs))
 		require.NoError(t, s.Close())
@@ -311,7 +311,7 @@ func TestStoreThatWasNeverUsed(t *testing.T) {
 
 // Only one process can open a store.
 func TestStoreIsLocked(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := newMemFS()
 	s := newStore(t, lossOptions(fs))
 	_, err := Open("store", lossOptions(fs))
 	require.ErrorContains(t, err, "lock")
@@ -322,7 +322,7 @@ func TestStoreIsLocked(t *testing.T) {
 // The empty file of a segment whose creation failed may reappear after a power loss. The store must still open and
 // keep its data.
 func TestEmptySegmentReturns(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := newMemFS()
 	s, err := Open("store", Options{FS: fs, MinFree: 1, Logger: quiet})
 	require.NoError(t, err)
 	require.NoError(t, set(s, key(1), []byte("data")))

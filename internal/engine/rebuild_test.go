@@ -90,7 +90,7 @@ func TestRebuildReadsHeaders(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
-	mem := vfs.NewMem()
+	mem := newMemFS()
 	names := withoutIndex(t, mem, false)
 	fs := newReadFS(mem)
 	s := newStore(t, lossOptions(fs))
@@ -105,7 +105,7 @@ func TestRebuildResumes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
-	mem := vfs.NewMem()
+	mem := newMemFS()
 	names := withoutIndex(t, mem, true)
 	for _, stop := range []int{3, 9, len(names) - 1} {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -186,7 +186,7 @@ func TestRebuildIsKilled(t *testing.T) {
 
 // A rebuild restarts from the beginning if the set of segments has changed.
 func TestRebuildAfterSegmentsChange(t *testing.T) {
-	mem := vfs.NewMem()
+	mem := newMemFS()
 	names := withoutIndex(t, mem, true)
 	ctx, cancel := context.WithCancel(t.Context())
 	fs := newReadFS(mem)
@@ -214,7 +214,7 @@ func TestRebuildAfterSegmentsChange(t *testing.T) {
 
 // A slow startup reports its progress.
 func TestProgress(t *testing.T) {
-	mem := vfs.NewMem()
+	mem := newMemFS()
 	withoutIndex(t, mem, true)
 	synctest.Test(t, func(t *testing.T) {
 		fs := newReadFS(mem)

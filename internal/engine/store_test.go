@@ -8,12 +8,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
 )
 
 func TestRecordSurvivesReopen(t *testing.T) {
-	fs := vfs.NewMem()
+	fs := newMemFS()
 	s := newStore(t, Options{FS: fs})
 	info := Info{Size: 5, Reserved: 7, Timestamp: Time{Sec: 1, Nsec: 2}, UserFlags: 3, Flags: 4}
 	require.NoError(t, update(s, key(1), func(*Snapshot) *Change {
@@ -210,7 +209,7 @@ func TestClosed(t *testing.T) {
 
 func TestSyncModes(t *testing.T) {
 	for _, mode := range []SyncMode{SyncAlways, SyncInterval, SyncNone} {
-		fs := vfs.NewMem()
+		fs := newMemFS()
 		s := newStore(t, Options{FS: fs, Sync: mode})
 		for i := range 50 {
 			require.NoError(t, set(s, key(i), pattern(i, 1000)))

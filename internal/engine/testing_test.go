@@ -22,7 +22,7 @@ var quiet = slog.New(slog.DiscardHandler)
 func newStore(t testing.TB, opt Options) *DB {
 	t.Helper()
 	if opt.FS == nil {
-		opt.FS = vfs.NewMem()
+		opt.FS = newMemFS()
 	}
 	if opt.Logger == nil {
 		opt.Logger = quiet
