@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
-	"runtime/debug"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -22,12 +21,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
+// TestMain leaves the garbage collector at its default setting. Distribution's suite keeps a buffer of 128 MiB, which
+// already makes collections rare, and a larger heap would only cause page faults.
 func TestMain(m *testing.M) {
+	imagestest.StartEpochNow()
 	fsync.SkipInTests()
-	debug.SetGCPercent(400)
-	debug.SetMemoryLimit(512 << 20)
 	// Most tests spend most of their time waiting, so run several in parallel. A -parallel flag on the command line
 	// overrides this.
 	_ = flag.Set("test.parallel", "8")

@@ -20,10 +20,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
 // The tests create much garbage and keep little, so the garbage collector can run less often.
 func TestMain(m *testing.M) {
+	timescale.Epoch = time.Now() // shortens the search for trash in a store without a cursor
 	debug.SetGCPercent(400)
 	goleak.VerifyTestMain(m)
 }
