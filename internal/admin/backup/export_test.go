@@ -35,8 +35,9 @@ func runExport(t testing.TB, s *images.Store, destination string, opt ExportOpti
 	return report
 }
 
-// fill pushes one object of every kind, and returns the manifests that cannot be reached from any tag.
-func fill(t testing.TB, s *images.Store) (untagged []v1.Descriptor) {
+// fill pushes one object of every kind, and returns the manifests that cannot be reached from any tag. The largest
+// layer has the given size, in bytes.
+func fill(t testing.TB, s *images.Store, size int) (untagged []v1.Descriptor) {
 	t.Helper()
 	app := pusher{t, s, "team/app"}
 	amd, arm := app.image("for amd64", nil, "1.0", "latest"), app.image("for arm64", nil)
@@ -44,14 +45,14 @@ func fill(t testing.TB, s *images.Store) (untagged []v1.Descriptor) {
 	app.image("a signature", &index)
 	alone := app.image("without a tag", nil)
 	pusher{t, s, "team/app/blobs"}.image("for amd64", nil, "1.0")
-	pusher{t, s, "other"}.image(strings.Repeat("large ", 500_000), nil, "1.0")
+	pusher{t, s, "other"}.image(strings.Repeat("large", size/5), nil, "1.0")
 	return []v1.Descriptor{alone}
 }
 
 // Repeated round trips through a directory and through a tar archive preserve the registry.
 func TestExportAndImport(t *testing.T) {
 	s := registry(t)
-	untagged := fill(t, s)
+	untagged := fill(t, s, 3_000_000)
 	want := contentsOf(t, s, untagged...)
 	for _, name := range []string{"images", "images.tar"} {
 		name = filepath.Join(t.TempDir(), name)
@@ -73,7 +74,7 @@ func TestExportAndImport(t *testing.T) {
 // Importing an incomplete backup reports what is missing, also in a dry run.
 func TestBackupWithLosses(t *testing.T) {
 	s := registry(t)
-	fill(t, s)
+	fill(t, s, 100_000)
 	pusher{t, s, "untagged"}.image("without a tag", nil)
 	for _, c := range []struct {
 		want string
@@ -107,7 +108,7 @@ func TestExportOfEmptyRegistry(t *testing.T) {
 // Identical blobs share one file across all layouts and snapshots.
 func TestSnapshots(t *testing.T) {
 	s := registry(t)
-	fill(t, s)
+	fill(t, s, 100_000)
 	dir := t.TempDir()
 	first := runExport(t, s, dir, ExportOptions{Snapshots: true})
 	pusher{t, s, "new"}.image("new", nil, "1.0")
@@ -192,7 +193,7 @@ func TestExportsDoNotOverlap(t *testing.T) {
 // An export to a tar archive removes the work directories of killed exports, but not those of running exports.
 func TestExportCleansUpAfterKilledExport(t *testing.T) {
 	s := registry(t)
-	fill(t, s)
+	fill(t, s, 100_000)
 	parent := t.TempDir()
 	name := filepath.Join(parent, "images.tar")
 	killed := filepath.Join(parent, workPrefix+"1")

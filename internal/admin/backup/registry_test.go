@@ -321,20 +321,21 @@ func TestImportDuringOutage(t *testing.T) {
 }
 
 func TestImportResumesLargeBlob(t *testing.T) {
-	layer := strings.Repeat("0123456789", 1<<20)
+	layer := strings.Repeat("01234567", 1<<20) // the smallest blob whose transfer can be resumed
 	request := "GET /v2/app/blobs/" + digest.FromString(layer).String()
+	var want contents // the same for every source
 	for name, test := range map[string]func(t *testing.T, source *remote, target *images.Store){
 		"after broken connections": func(t *testing.T, source *remote, target *images.Store) {
-			source.fail(request, source.cutAfter(2_500_000))
+			source.fail(request, source.cutAfter(2_000_000))
 			source.importTo(target, ImportOptions{})
 			require.Equal(t, []string{
-				request, request + " bytes=2500000-", request + " bytes=5000000-", request + " bytes=7500000-", request + " bytes=10000000-",
+				request, request + " bytes=2000000-", request + " bytes=4000000-", request + " bytes=6000000-", request + " bytes=8000000-",
 			}, source.takeRequests(request))
 		},
 		"in the next run": func(t *testing.T, source *remote, target *images.Store) {
 			ctx, interrupt := context.WithCancel(t.Context())
 			defer interrupt()
-			time.AfterFunc(7*time.Second, interrupt)
+			time.AfterFunc(6*time.Second, interrupt)
 			first := source.importer(Filter{}, target, ImportOptions{Rate: 1 << 20})
 			_, err := first.Run(ctx)
 			require.ErrorIs(t, err, context.Canceled, "the rate limit applies")
@@ -361,8 +362,11 @@ func TestImportResumesLargeBlob(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withRemote(t, func(t *testing.T, source *remote, target *images.Store) {
 				source.push("app").image(layer, nil, "1.0")
+				if want == nil {
+					want = contentsOf(t, source.Store)
+				}
 				test(t, source, target)
-				require.Equal(t, contentsOf(t, source.Store), contentsOf(t, target))
+				require.Equal(t, want, contentsOf(t, target))
 			})
 		})
 	}

@@ -53,6 +53,7 @@ func (t target) connected(tt *testing.T, group uint32, n int) {
 // A group grows from one node to three, and shrinks again. Nothing is lost, and
 // nothing is removed before all records have moved.
 func TestMerge(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
@@ -64,7 +65,7 @@ func TestMerge(t *testing.T) {
 	layers := make(map[string][]byte)
 	push := func(d target, n int) {
 		for i := range n {
-			layer := bytes.Repeat([]byte(fmt.Sprint(len(layers), ",", i, ";")), 40_000)
+			layer := bytes.Repeat([]byte(fmt.Sprint(len(layers), ",", i, ";")), 20_000)
 			_, blob := pushImage(t, d, fmt.Sprint("repo", i), "1", layer)
 			if d == other {
 				continue
@@ -136,6 +137,7 @@ func TestMerge(t *testing.T) {
 
 // A merge fails for an unreachable group, even in a dry run.
 func TestMergeWithoutAGroup(t *testing.T) {
+	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2)
 	d := openSoon(t, c.Remotes(), "[1, 2]", "MERGED")
 	d.merge(t, Options{DryRun: true})
@@ -147,6 +149,7 @@ func TestMergeWithoutAGroup(t *testing.T) {
 
 // A merge moves the records of other programs without changing them.
 func TestMergeOfOtherPrograms(t *testing.T) {
+	t.Parallel()
 	c := ellipticstest.Start(t, 1, 1)
 	c.Stop(1)
 	d := openSoon(t, c.Remotes(), "1", "MERGED")
@@ -175,6 +178,7 @@ func TestMergeOfOtherPrograms(t *testing.T) {
 // An interrupted merge resumes. If a node fails, the merge reports the records
 // that it could not move.
 func TestMergeResumes(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
@@ -203,6 +207,7 @@ func TestMergeResumes(t *testing.T) {
 
 // Records that fail to move are retried.
 func TestMergeTriesAgain(t *testing.T) {
+	t.Parallel()
 	c := ellipticstest.Start(t, 1, 1)
 	c.Stop(1)
 	d := openSoon(t, c.Remotes(), "1", "MERGED")
@@ -221,6 +226,7 @@ func TestMergeTriesAgain(t *testing.T) {
 
 // Scrub first moves misplaced records, and then makes the groups equal.
 func TestScrubMergesFirst(t *testing.T) {
+	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 1, 2)
 	c.Stop(2)
 	c.Stop(3)
@@ -246,6 +252,7 @@ func TestScrubMergesFirst(t *testing.T) {
 // fsck gives the same result just after a node has joined. A list whose parts are on different nodes is read like
 // any other list.
 func TestFsckBeforeMerge(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
@@ -282,6 +289,7 @@ func TestFsckBeforeMerge(t *testing.T) {
 // A node is never reported as safe to stop while it still stores data of any program. The findings name the command
 // that moves the data.
 func TestLeavingNodeHoldsData(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}

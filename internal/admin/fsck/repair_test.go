@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"flag"
 	"fmt"
 	"log/slog"
 	"os"
@@ -36,6 +37,9 @@ func TestMain(m *testing.M) {
 	imagestest.StartEpochNow()
 	fsync.SkipInTests()
 	debug.SetGCPercent(400)
+	// A merge waits for route changes to propagate, so let tests overlap. A -parallel flag on the command line
+	// overrides this.
+	_ = flag.Set("test.parallel", "3")
 	goleak.VerifyTestMain(m)
 }
 

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"math/rand/v2"
 	"path"
 	"slices"
@@ -46,6 +47,16 @@ type pushed struct {
 
 func newFormer(t *testing.T, groups ...uint32) *former {
 	return &former{Mem: kvtest.NewMem(groups...), t: t, tags: make(map[string]digest.Digest)}
+}
+
+// clone returns a copy of a store that is not in use.
+func (f *former) clone() *former {
+	c := *f
+	c.Mem = kvtest.NewMem(f.Groups()...)
+	for group, values := range f.Values {
+		maps.Copy(c.Values[group], values)
+	}
+	return &c
 }
 
 // open returns a new Store, as a restarted process would have.
@@ -108,17 +119,17 @@ func (f *former) image(fs *driverfs.FS, repository, tag string, size int, more s
 
 // fill pushes images of several kinds.
 func (f *former) fill(fs *driverfs.FS) {
-	f.image(fs, "app", "1", 300_000, "")
+	f.image(fs, "app", "1", 140_000, "")
 	f.image(fs, "app", "latest", 100, "")
 	f.image(fs, "app", "latest", 200, "")
-	f.image(fs, "app/below", "1", 300_000, "")
+	f.image(fs, "app/below", "1", 140_000, "")
 	f.blob(fs, "other", f.pushed[0].content) // a blob shared by two repositories
 	one, two := f.image(fs, "team/multi", "", 70_000, ""), f.image(fs, "team/multi", "", 10, "")
 	index := f.manifest(fs, "team/multi", "v1", fmt.Sprintf(`{"schemaVersion":2,"mediaType":%q,"manifests":[%s,%s]}`, typeIndex, one, two))
 	f.image(fs, "team/multi", "", 20, fmt.Sprintf(`,"subject":{"mediaType":%q,"digest":%q,"size":1}`, typeIndex, index))
 	// This manifest is large enough to be stored in chunks. A push would now reject it, because it has a duplicate
 	// key.
-	f.image(fs, "large", "1", 30, `,"annotations":{"a":"`+strings.Repeat("x", 150_000)+`"},"annotations":{}`)
+	f.image(fs, "large", "1", 30, `,"annotations":{"a":"`+strings.Repeat("x", 70_000)+`"},"annotations":{}`)
 	// Two repositories share that manifest, and two digests share a layer.
 	f.manifest(fs, "large/again", "1", f.pushed[len(f.pushed)-1].content)
 	shared := f.pushed[0]
@@ -444,12 +455,16 @@ func TestKilledConversion(t *testing.T) {
 	}
 	const kills = 100
 	r := rand.New(rand.NewPCG(1, 2))
+	filled := []*former{newFormer(t, 1), newFormer(t, 1, 2, 3)}
+	for _, f := range filled {
+		s := f.open()
+		f.fill(driverfs.New(s))
+		require.NoError(t, s.Close(), "the last group may still be receiving acknowledged writes")
+	}
 	for killed := 0; killed < kills; {
-		groups := [][]uint32{{1}, {1, 2, 3}}[killed%2]
-		f := newFormer(t, groups...)
-		f.fill(driverfs.New(f.open()))
+		f := filled[killed%2].clone()
 		for {
-			f.kill(r.IntN(150 * len(groups)))
+			f.kill(r.IntN(150 * len(f.Groups())))
 			s := f.open()
 			_, err := run(t, s)
 			require.NoError(t, s.Close()) // requests of the killed process must not arrive during the next run
@@ -533,7 +548,7 @@ func TestCollectionByOldVersion(t *testing.T) {
 	require.ErrorIs(t, err, errKilled)
 	f.SetFaults(nil, nil)
 	require.NoError(t, old.Delete(t.Context(), distpath.Blobs))
-	require.Equal(t, 6, f.collectAsFormerly(), "chunks of garbage, and of the first copy of the content that was pushed twice")
+	require.Equal(t, 4, f.collectAsFormerly(), "chunks of garbage, and of the first copy of the content that was pushed twice")
 	f.requireConverted(newImages(t, f.open()))
 
 	_, err = run(t, f.open())

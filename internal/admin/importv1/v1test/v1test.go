@@ -138,17 +138,17 @@ func (i *Image) Layer(t testing.TB) []byte {
 	plain := i.Tar(t)
 	var b bytes.Buffer
 	var w io.WriteCloser
+	var err error
 	switch i.Compression {
 	case Gzip:
-		w = gzip.NewWriter(&b)
+		w, err = gzip.NewWriterLevel(&b, gzip.BestSpeed)
 	case XZ:
-		var err error
-		w, err = xz.NewWriter(&b)
-		require.NoError(t, err)
+		w, err = xz.WriterConfig{DictCap: 64 << 10}.NewWriter(&b) // the default of 8 MiB is slow to set up
 	default:
 		return plain
 	}
-	_, err := w.Write(plain)
+	require.NoError(t, err)
+	_, err = w.Write(plain)
 	require.NoError(t, err)
 	require.NoError(t, w.Close())
 	return b.Bytes()
