@@ -22,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // TestMain leaves the garbage collector at its default setting. Distribution's suite keeps a buffer of 128 MiB, which
@@ -32,7 +33,8 @@ func TestMain(m *testing.M) {
 	// Most tests spend most of their time waiting, so run several in parallel. A -parallel flag on the command line
 	// overrides this.
 	_ = flag.Set("test.parallel", "8")
-	goleak.VerifyTestMain(m, goleak.IgnoreTopFunction("github.com/docker/go-events.(*Broadcaster).run")) // leaked by Distribution's app
+	kvtest.UseLargeStacks()
+	goleak.VerifyTestMain(m, goleak.IgnoreCurrent(), goleak.IgnoreTopFunction("github.com/docker/go-events.(*Broadcaster).run")) // leaked by Distribution's app
 }
 
 // waitTimeout is long because the machine may be busy. No test waits for it, since stopped nodes refuse connections

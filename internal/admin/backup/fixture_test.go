@@ -30,7 +30,8 @@ import (
 func TestMain(m *testing.M) {
 	fsync.SkipInTests()
 	debug.SetGCPercent(400)
-	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/docker/go-events.(*Broadcaster).run")) // Distribution never stops this goroutine
+	kvtest.UseLargeStacks()
+	goleak.VerifyTestMain(m, goleak.IgnoreCurrent(), goleak.IgnoreAnyFunction("github.com/docker/go-events.(*Broadcaster).run")) // Distribution never stops this goroutine
 }
 
 // open returns an image store on the given groups.

@@ -29,6 +29,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // The tests create much garbage and keep little, so the garbage collector can
@@ -40,7 +41,8 @@ func TestMain(m *testing.M) {
 	// A merge waits for route changes to propagate, so let tests overlap. A -parallel flag on the command line
 	// overrides this.
 	_ = flag.Set("test.parallel", "3")
-	goleak.VerifyTestMain(m)
+	kvtest.UseLargeStacks()
+	goleak.VerifyTestMain(m, goleak.IgnoreCurrent())
 }
 
 // target is the storage that the commands under test work on.

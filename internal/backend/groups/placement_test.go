@@ -20,12 +20,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400)
 	fsync.SkipInTests()
-	goleak.VerifyTestMain(m)
+	kvtest.UseLargeStacks()
+	goleak.VerifyTestMain(m, goleak.IgnoreCurrent())
 }
 
 const testTimeout = 20 * time.Second

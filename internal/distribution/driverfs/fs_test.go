@@ -27,7 +27,8 @@ import (
 func TestMain(m *testing.M) {
 	timescale.Epoch = time.Now() // shortens the search for trash in a store without a cursor
 	debug.SetGCPercent(400)
-	goleak.VerifyTestMain(m)
+	kvtest.UseLargeStacks()
+	goleak.VerifyTestMain(m, goleak.IgnoreCurrent())
 }
 
 var sizes = []int{0, 1, 100, format.InlineLimit, format.InlineLimit + 1, 128 << 10, 128<<10 + 1, 300_000, 128 << 12}
