@@ -186,19 +186,17 @@ func stored(t *testing.T, client *elliptics.Client, remote string) (bytes uint64
 // original nodes drop the keys that they no longer own.
 func TestGrowth(t *testing.T) {
 	t.Parallel()
-	t.Run("one group", func(t *testing.T) {
-		t.Parallel()
-		c := ellipticstest.Start(t, 1, 1, 1)
-		grow(t, c, []uint32{1}, c.Remotes())
-	})
-	t.Run("three groups", func(t *testing.T) {
-		t.Parallel()
-		if testing.Short() {
-			t.Skip("as one group, and takes minutes with the race detector")
-		}
-		c := ellipticstest.Start(t, 1, 2, 3, 1, 2, 3)
-		grow(t, c, []uint32{1, 2, 3}, c.Remotes())
-	})
+	c := ellipticstest.Start(t, 1, 1, 1)
+	grow(t, c, []uint32{1}, c.Remotes())
+}
+
+func TestGrowthOfThreeGroups(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("it takes minutes with the race detector, and TestGrowth runs the same code")
+	}
+	c := ellipticstest.Start(t, 1, 2, 3, 1, 2, 3)
+	grow(t, c, []uint32{1, 2, 3}, c.Remotes())
 }
 
 // TestGrowthOnServers repeats TestGrowth on real servers, which notify the

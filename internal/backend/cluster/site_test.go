@@ -6,6 +6,7 @@ package cluster
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -29,13 +30,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 func TestMain(m *testing.M) {
 	debug.SetGCPercent(400)
 	debug.SetMemoryLimit(768 << 20)
 	fsync.SkipInTests()
-	goleak.VerifyTestMain(m)
+	// Two tests use real sockets and mostly wait, so let the simulations run beside them. A -parallel flag on the
+	// command line overrides this.
+	_ = flag.Set("test.parallel", "4")
+	kvtest.UseLargeStacks()
+	goleak.VerifyTestMain(m, goleak.IgnoreCurrent())
 }
 
 // site is a set of machines in one process. Each runs the real member, Raft, TLS, and storage engine.
