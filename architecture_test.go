@@ -246,12 +246,13 @@ func TestDesignNamesFunctions(t *testing.T) {
 	}
 }
 
-// A program that skipped syncs would lose acknowledged writes in a power failure.
-func TestOnlyTestsSkipSyncs(t *testing.T) {
+// Functions such as fsync.SkipInTests turn off a safeguard for the whole process. A program that skipped syncs, for
+// example, would lose acknowledged writes in a power failure.
+func TestOnlyTestsTurnOffSafeguards(t *testing.T) {
 	sources(t, func(_, _ string, set *token.FileSet, parsed *ast.File) {
 		ast.Inspect(parsed, func(n ast.Node) bool {
-			if s, ok := n.(*ast.SelectorExpr); ok && s.Sel.Name == "SkipInTests" {
-				t.Errorf("%s: only TestMain may call fsync.SkipInTests", set.Position(n.Pos()))
+			if s, ok := n.(*ast.SelectorExpr); ok && strings.HasSuffix(s.Sel.Name, "InTests") {
+				t.Errorf("%s: only TestMain may call %s", set.Position(n.Pos()), s.Sel.Name)
 			}
 			return true
 		})

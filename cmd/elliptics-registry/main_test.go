@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
@@ -27,6 +28,7 @@ const asProgram = "ELLIPTICS_REGISTRY_TEST_AS_PROGRAM"
 
 func TestMain(m *testing.M) {
 	fsync.SkipInTests()
+	engine.LimitReserveInTests()
 	// On a store that garbage collection has never visited, commands look up the lists of every hour since the epoch.
 	// No store in these tests is older than the oldest archive in testdata/stores.
 	timescale.Epoch = time.Date(2026, 12, 19, 0, 0, 0, 0, time.UTC)

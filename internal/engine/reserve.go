@@ -61,6 +61,13 @@ const (
 	reserveSegments = 4    // size of the reserve, in segments
 )
 
+// maxDefaultReserve limits the default of Options.MinFree, in bytes.
+var maxDefaultReserve int64 = reserveSegments * maxSegment
+
+// LimitReserveInTests lowers the default of Options.MinFree to 8 MiB for the whole process. Without it, tests that run
+// dozens of nodes at once would reserve more than 10 GB of a large disk. Only TestMain may call it.
+func LimitReserveInTests() { maxDefaultReserve = 8 << 20 }
+
 // setSizes sets the default sizes. A segment is 1/2048 of the file system, between 32 and 256 MiB, and the reserve is
 // four segments. On a small file system, the reserve is at most 1/16 of the file system, and a segment is 1/8 of the
 // reserve.
@@ -73,7 +80,7 @@ func (o *Options) setSizes(dir string) {
 		segment = max(min(segment, total/maxReserveShare/reserveFiles), 256<<10)
 	}
 	if o.MinFree == 0 {
-		o.MinFree = reserve
+		o.MinFree = min(reserve, maxDefaultReserve)
 	}
 	if o.SegmentSize == 0 {
 		o.SegmentSize = segment

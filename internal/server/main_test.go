@@ -27,6 +27,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
@@ -35,6 +36,7 @@ import (
 func TestMain(m *testing.M) {
 	imagestest.StartEpochNow()
 	fsync.SkipInTests()
+	engine.LimitReserveInTests()
 	debug.SetGCPercent(400)
 	debug.SetMemoryLimit(512 << 20)
 	logrus.SetOutput(io.Discard)
