@@ -1,10 +1,8 @@
 package peers
 
 import (
-	"bytes"
 	"context"
 	"encoding/binary"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
@@ -170,19 +168,6 @@ func (n *Network) Call(ctx context.Context, id uint64, path string, body io.Read
 		return nil, errNoAddress
 	}
 	return n.calls.call(ctx, id, m.main.address, path, body)
-}
-
-// SendSnapshotPart implements consensus.Network.
-func (n *Network) SendSnapshotPart(ctx context.Context, to uint64, p consensus.SnapshotPart) error {
-	b, err := encodePart(p)
-	if err != nil {
-		return err
-	}
-	resp, err := n.Call(ctx, to, snapshotPartPath+"?"+contextParameter+"="+hex.EncodeToString(p.Context), bytes.NewReader(b))
-	if err != nil {
-		return err
-	}
-	return resp.Body.Close()
 }
 
 // Send implements consensus.Network. It drops the message if the recipient is unreachable or its queue is full.

@@ -2,7 +2,9 @@ package peers
 
 import (
 	"bytes"
+	"context"
 	"encoding/binary"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"hash/crc32"
@@ -26,6 +28,19 @@ var (
 	errMalformedPart = errors.New("malformed snapshot part")
 	castagnoli       = crc32.MakeTable(crc32.Castagnoli)
 )
+
+// SendSnapshotPart implements consensus.Network.
+func (n *Network) SendSnapshotPart(ctx context.Context, to uint64, p consensus.SnapshotPart) error {
+	b, err := encodePart(p)
+	if err != nil {
+		return err
+	}
+	resp, err := n.Call(ctx, to, snapshotPartPath+"?"+contextParameter+"="+hex.EncodeToString(p.Context), bytes.NewReader(b))
+	if err != nil {
+		return err
+	}
+	return resp.Body.Close()
+}
 
 func encodePart(p consensus.SnapshotPart) ([]byte, error) {
 	size := int64(partHeader)
