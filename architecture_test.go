@@ -223,8 +223,8 @@ func TestServeLinksNoDriver(t *testing.T) {
 	}
 }
 
-// An entry that outlives its package would allow too much to a later package of the
-// same name.
+// The lists of allowed imports name only packages that exist. Otherwise, a later package of the same name would
+// inherit the permissions of a deleted package.
 func TestListedPackagesExist(t *testing.T) {
 	for _, dir := range slices.Concat(slices.Collect(maps.Keys(libraries)), slices.Collect(maps.Keys(without))) {
 		files, err := filepath.Glob(dir + "/*.go")

@@ -208,7 +208,8 @@ func (c *conn) isStopping() bool {
 	return c.stopping
 }
 
-// setReadDeadline sets the read deadline of the connection. It fails if the reader must stop or release its memory.
+// setReadDeadline sets the read deadline of the connection. It fails if the reader has been interrupted, either to
+// stop or to release the buffer of a partly received request, because a new deadline would undo the interruption.
 func (c *conn) setReadDeadline(t time.Time) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()

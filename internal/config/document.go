@@ -91,7 +91,7 @@ func atLine(line int, format string, args ...any) error {
 func toUTF8(text []byte) ([]byte, error) {
 	text = credentials.ToUTF8(text)
 	if bytes.IndexByte(text, 0) >= 0 {
-		return nil, errors.New("the file has NUL bytes: it is not text, or UTF-16 without a byte-order mark; save it as UTF-8")
+		return nil, errors.New("the file has NUL bytes: it is either binary, or UTF-16 without a byte-order mark; save it as UTF-8")
 	}
 	for i := 0; i < len(text); {
 		r, size := utf8.DecodeRune(text[i:])

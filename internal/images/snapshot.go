@@ -133,7 +133,9 @@ func (r *RepositorySnapshot) Tags(ctx context.Context, f func(TagSnapshot) error
 	var one sync.Mutex
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(snapshotReads)
-	for e := range list.ByAge() { // read recently changed tags first, before their histories move past the snapshot
+	// Read recently changed tags first. A tag keeps a limited history, so further changes could drop the state that the
+	// snapshot needs.
+	for e := range list.ByAge() {
 		g.Go(func() error {
 			t, err := r.Tag(gctx, e.Name)
 			if err != nil || len(t.States) == 0 && t.Decided == "" {

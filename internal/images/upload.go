@@ -49,7 +49,7 @@ func uploadVersion(base *format.Record, ts format.Timestamp) format.Timestamp {
 const minIdle = timescale.Hour / 15
 
 // uploadRenewalInterval is how often the record of an upload is renewed while the upload receives data. It is a
-// third of the idle time after which an upload may be removed from a full disk.
+// third of gc.minUploadIdle, after which an idle upload may be removed from a full disk.
 const uploadRenewalInterval = timescale.Hour / 12
 
 // renewingReader reads the body of a request. While it receives data, however

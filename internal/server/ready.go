@@ -146,7 +146,7 @@ func (r *readiness) condition(ctx context.Context) Condition {
 			c.Reasons = append(c.Reasons, fmt.Sprintf("group %d %s", p.Group, reason))
 		}
 		if p.Outage.Nodes > 0 {
-			problem(groupPartial, "has a node that is unreachable or has a different disk")
+			problem(groupPartial, "has a node that is unreachable or whose disk was replaced")
 		}
 		if g.backfilling {
 			problem(groupBackfilling, "is not part of the quorum until it is backfilled")

@@ -88,8 +88,8 @@ type LocalReader struct {
 	group   uint32
 }
 
-// OpenLocalReader returns a reader for the member that runs on a data directory, together with the reason why that
-// member cannot serve linearizable reads. If the member can serve linearizable reads, the returned reader is nil.
+// OpenLocalReader asks the member that runs on a data directory whether it can serve linearizable reads. If it can,
+// the returned reader is nil. If it cannot, OpenLocalReader returns the reason, and a reader to use as a fallback.
 func OpenLocalReader(ctx context.Context, dir string, group uint32) (reader *LocalReader, reason string, err error) {
 	client, address, err := Control{Dir: dir}.connect()
 	if err != nil {

@@ -90,7 +90,7 @@ func (p *placement) checkReachable(v *view, id wire.ID) error {
 }
 
 // errOwnerMissing means that a missing node may have a key, or a newer version of it.
-var errOwnerMissing = fmt.Errorf("%w: the node that may have the record is unreachable or has a different disk", elliptics.ErrNoRoute)
+var errOwnerMissing = fmt.Errorf("%w: the node that may have the record is unreachable, or its disk was replaced", elliptics.ErrNoRoute)
 
 // missingOwner returns the address of a missing node that has owned the given key at some time since the group was
 // last balanced. It returns "" if there is no such node.

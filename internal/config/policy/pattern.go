@@ -67,10 +67,10 @@ func CheckRepositories(pattern string) error {
 	case strings.Trim(pattern, "/") != pattern || strings.Contains(pattern, "//"):
 		return fmt.Errorf("repository names neither begin nor end with a slash; write %s", strings.Join(strings.FieldsFunc(pattern, func(r rune) bool { return r == '/' }), "/"))
 	case strings.Contains("._-", pattern[:1]) || strings.Contains(pattern, "/."):
-		return errors.New("a component of a repository name cannot start with ., _, or -; * matches any component")
+		return errors.New("a component of a repository name cannot start with a dot, an underscore, or a hyphen; * matches any component")
 	}
 	if strings.Contains(pattern, "/-") || strings.Contains(pattern, "/_") {
-		return Doubt("a component of a repository name cannot start with ., _, or -; * matches any component")
+		return Doubt("a component of a repository name cannot start with a dot, an underscore, or a hyphen; * matches any component")
 	}
 	return checkCharacters(pattern, "repository", digits+letters+"._-/")
 }
@@ -85,7 +85,7 @@ func CheckTags(pattern string) error {
 		return fmt.Errorf("omit the repository; write %s", pattern[i+1:])
 	}
 	if strings.Contains(".-", pattern[:1]) {
-		return errors.New("a tag cannot start with . or -; * matches any characters")
+		return errors.New("a tag cannot start with a dot or a hyphen; * matches any characters")
 	}
 	return checkCharacters(pattern, "tag", digits+letters+strings.ToUpper(letters)+"._-")
 }

@@ -65,9 +65,8 @@ func (c *Cache) storePulls(ctx context.Context) error {
 	list, err := c.records.List(ctx, db.MirroredList)
 	entries := make([]format.ListEntry, 0, len(pulls))
 	for name, ts := range pulls {
+		// Skip manifests that are not in the mirror list. Such manifests were pushed, or have just been evicted.
 		if e, ok := list.Get(name); ok && !e.Dropped() && e.Timestamp < ts {
-			// Skip manifests that are not in the mirror list. Such manifests were pushed, or have just been
-			// evicted.
 			e.Timestamp = ts
 			entries = append(entries, e)
 		}

@@ -84,8 +84,8 @@ func TestReferrersOnAWebSite(t *testing.T) {
 	}
 }
 
-// An upstream may redirect all requests to regional registries. The referrers lists of these registries are
-// accepted, but each of the registries has its own rate limit.
+// An upstream may redirect all requests to regional registries. The mirror accepts a referrers list that comes from
+// such a registry. A rate limit reported by such a registry does not block all requests to the upstream.
 func TestARegistryThatRedirectsToOthers(t *testing.T) {
 	region := newOrigin(t)
 	image, _ := region.image(t, "team/app:1", []byte("app"))

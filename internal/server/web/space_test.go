@@ -38,7 +38,7 @@ func TestSpaceTellsNothingHidden(t *testing.T) {
 	require.Equal(t, before, after)
 }
 
-// However many hidden repositories have a layer, the visible ones are listed.
+// The visible repositories that share a layer are listed, even if many hidden repositories share it too.
 func TestSharingTellsNothingHidden(t *testing.T) {
 	s := newSite(t)
 	layers, run := [][]byte{[]byte("shared")}, []string{"RUN"}

@@ -42,9 +42,9 @@ const (
 const maxName = 1024
 
 // An entry is framed as the byte 0xE1, the length of the body (u16), the CRC-32C of the
-// body (u32), and the body. The body holds the type and the timestamp. LINK adds the
-// kind, size, and name; UNLINK adds the name; and UP adds the path if it is short enough.
-// Readers skip invalid bytes up to the next valid frame.
+// body (u32), and the body. The body holds the type and the timestamp. EntryLink adds the
+// kind, size, and name; EntryUnlink adds the name; and EntryUp adds the directory's path,
+// unless it is longer than maxName. Readers skip invalid bytes up to the next valid frame.
 const (
 	entryMagic  = 0xE1
 	entryHeader = 7

@@ -209,7 +209,8 @@ func (s *KV) repair(ctx context.Context, id wire.ID) error {
 			s.recordRepair("replaced a damaged record with the copy of another machine", id)
 			return nil
 		}
-		if !kv.IsDamage(a.err) { // A local failure does not mean that the peer's copy is damaged.
+		// Unless the peer has reported its copy as damaged, an intact copy may exist, and the record is not lost.
+		if !kv.IsDamage(a.err) {
 			failed = err
 		}
 	}

@@ -100,8 +100,7 @@ func (s *Source) Login(ctx context.Context, _, password string) (access.Identity
 		if ierr == nil {
 			return id, nil
 		}
-		// Replace only a refusal, never a temporary error. The entry that failed temporarily might accept the token
-		// later.
+		// Once an entry has failed temporarily, keep its error, because that entry might accept the token later.
 		if errors.Is(err, access.ErrRefused) {
 			err = ierr
 		}

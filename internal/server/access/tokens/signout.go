@@ -79,7 +79,7 @@ func parseSignOuts(user string, rec *format.Record) (o storedSignOuts, err error
 		err = json.Unmarshal(rec.Inline, &o)
 	}
 	if err != nil || o.Version > version {
-		return o, fmt.Errorf("%w: the ended sessions of %s are damaged, or from a later version of this program", errUnreadable, user)
+		return o, fmt.Errorf("%w: the record of the sign-outs of %s is damaged, or was written by a later version of this program", errUnreadable, user)
 	}
 	o.Version = version
 	if o.Sessions == nil {
