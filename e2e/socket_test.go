@@ -10,7 +10,9 @@ import (
 	"path/filepath"
 	"slices"
 	"syscall"
+	"testing"
 
+	"github.com/stretchr/testify/require"
 	"golang.org/x/sys/unix"
 )
 
@@ -72,6 +74,20 @@ func remoteInode(c net.Conn) (uint32, error) {
 		return 0, syscall.Errno(-reply.Errno)
 	}
 	return reply.Inode, nil
+}
+
+// requireSocketLookup fails the test if remoteInode does not work. A kernel without the module tcp_diag reports that
+// no socket exists, so the simulated network would refuse every connection without an explanation.
+func requireSocketLookup(t *testing.T) {
+	t.Helper()
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	require.NoError(t, err)
+	defer l.Close()
+	c, err := net.Dial("tcp", l.Addr().String())
+	require.NoError(t, err)
+	defer c.Close()
+	_, err = remoteInode(c)
+	require.NoError(t, err, "cannot look up a socket; load the kernel module tcp_diag")
 }
 
 // hasSocket reports whether a process has the socket with the given inode open.

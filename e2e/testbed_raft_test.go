@@ -38,6 +38,7 @@ func startFormed(t *testing.T, name string, seed uint64) *testbed {
 // newFormed is like startFormed, but does not start the machines.
 func newFormed(t *testing.T, name string, seed uint64) *testbed {
 	t.Helper()
+	requireSocketLookup(t)
 	w := newTestbed(t, name, seed)
 	// Limit each clock's offset, so that any two clocks differ by less than the minute that a cluster allows.
 	w.deck, w.skew = slices.Concat(deck, formedDeck), 25*time.Second

@@ -16,9 +16,13 @@ export dir
 # fuzz PACKAGE runs the targets of a package, and prints the output of the first one that fails.
 # Inputs are not minimized, because the attempts would count towards FUZZTIME and use most of it.
 fuzz() {
-  local binary=$dir/${1##*/}.test target output
+  local binary=$dir/${1##*/}.test targets target output
   cd "$1" || return
-  for target in $("$binary" -test.list '^Fuzz'); do
+  if ! targets=$("$binary" -test.list '^Fuzz') || [ -z "$targets" ]; then
+    echo "FAIL $1: the test binary lists no fuzz target"
+    return 1
+  fi
+  for target in $targets; do
     if ! output=$("$binary" -test.run '^$' -test.fuzz "^$target\$" -test.fuzztime "$fuzztime" \
       -test.fuzzminimizetime 0 -test.parallel 1 -test.fuzzcachedir "$binary.corpus" 2>&1); then
       printf 'FAIL %s %s\n%s\n' "$1" "$target" "$output"
@@ -29,7 +33,8 @@ fuzz() {
 }
 export -f fuzz
 
-mapfile -t packages < <(git grep -l '^func Fuzz' -- '*_test.go' | sed 's|^|./|; s|/[^/]*$||' | sort -u)
+list=$(git grep -l '^func Fuzz' -- '*_test.go' | sed 's|^|./|; s|/[^/]*$||' | sort -u)
+mapfile -t packages <<<"$list"
 # Only this module is instrumented. "go test -fuzz" would also recompile all dependencies.
 "$go" test -c -vet=off -gcflags="$("$go" list -m)/...=-d=libfuzzer" -o "$dir/" "${packages[@]}"
 # shellcheck disable=SC2016 # the child shell expands $1
