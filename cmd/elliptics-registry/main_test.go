@@ -32,7 +32,7 @@ func TestMain(m *testing.M) {
 	// On a store that garbage collection has never visited, commands look up the lists of every hour since the epoch.
 	// No store in these tests is older than the oldest archive in testdata/stores.
 	timescale.Epoch = time.Date(2026, 12, 19, 0, 0, 0, 0, time.UTC)
-	// No test needs running registries to notice a blocked image, which takes them seconds.
+	// "mirror block" waits several seconds for running registries to notice the block. No test depends on that wait.
 	awaitBlocks = func(context.Context) error { return nil }
 	if os.Getenv(asProgram) != "" {
 		os.Exit(run(os.Args[1:]))

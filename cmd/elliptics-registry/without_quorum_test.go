@@ -93,6 +93,7 @@ func TestQuorumLossManual(t *testing.T) {
 	// quorum first, as do the requests below, so all of them run concurrently.
 	var commands sync.WaitGroup
 	defer commands.Wait() // also if the test fails
+	// The commands start once "cluster status" has noticed that the quorum is lost.
 	awaitAdvice := sync.OnceFunc(func() {
 		assert.Eventually(t, func() bool {
 			return strings.Contains(runProgram(t, nil, "cluster", "status", "--config", m.config).out, advice)

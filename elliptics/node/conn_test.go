@@ -258,7 +258,8 @@ func TestLargeAndSmall(t *testing.T) {
 		// of some requests.
 		n := startNode(t, transport, func(cfg *Config) {
 			cfg.MaxPeerMemory = 512 << 20
-			if cfg.Listen != "" || cfg.Socket != "" { // one transport is enough to test the default
+			// Only the pipe transport keeps the default limit. Sockets use a lower limit, so that they move less data.
+			if cfg.Listen != "" || cfg.Socket != "" {
 				cfg.maxBuffered = 5 << 20
 			}
 		})

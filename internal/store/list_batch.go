@@ -51,7 +51,7 @@ func (s *Records) Revisions(ctx context.Context, names ...string) ([]uint64, err
 }
 
 // readShortLists returns one group's replicas of lists. The result for a missing replica is an empty slice, and the
-// result for a long, damaged, or unreadable replica is nil. It fails only if no read has succeeded.
+// result for a long, damaged, or unreadable replica is nil. It fails only if a read has failed and every result is nil.
 func (s *Records) readShortLists(ctx context.Context, group uint32, names []string) (logs [][]byte, err error) {
 	parts := make([]kv.Part, len(names))
 	for i, name := range names {
