@@ -42,7 +42,7 @@ func TestMain(m *testing.M) {
 	logrus.SetOutput(io.Discard)
 	// Most tests spend most of their time waiting, so run several in parallel. A -parallel flag on the command line
 	// overrides this.
-	_ = flag.Set("test.parallel", "12")
+	_ = flag.Set("test.parallel", "8")
 	http.DefaultTransport.(*http.Transport).RegisterProtocol("http", &transports)
 	kvtest.UseLargeStacks()
 	goleak.VerifyTestMain(m, goleak.IgnoreCurrent())

@@ -148,8 +148,17 @@ func TestRoutes(t *testing.T) {
 	in("serving", r)
 	list.add("unknown host", func(line string) string { return answer(t, r, prefix, "other.example.org", line) })
 	full := c.Fail(0, wire.CmdWrite, -1, node.Fault{Status: wire.ErrNoSpace})
+	// The registry learns that the storage is full from a failed write. None of routeRequests writes, and a background
+	// task may do so at any time, so cause the failure now.
+	resp, _ := request(t, "POST", r.url+prefix+"/v2/app/blobs/uploads/?digest="+digestOf([]byte("hello")), []byte("hello"))
+	require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
 	in("full", r)
 	full.Stop()
+	pushBlob(t, r.url+prefix, random(1000))
+	requireSoon(t, func() bool {
+		_, b, err := try("GET", r.url+"/readyz", nil)
+		return err == nil && strings.HasPrefix(string(b), `{"status":"ok"`)
+	}, "the storage is still reported as full")
 	require.NoError(t, os.WriteFile(failing, nil, 0o600))
 	becomes(r, http.StatusServiceUnavailable)
 	in("unhealthy", r)
