@@ -55,10 +55,7 @@ type indexEntry struct {
 
 // entriesOf returns the manifests that an index lists, or nil if m is not an index.
 func entriesOf(m *images.Manifest) []indexEntry {
-	var index v1.Index
-	if json.Unmarshal(m.Content, &index) != nil {
-		return nil
-	}
+	index := m.Document()
 	keys := make(map[string]platformKey, len(index.Manifests))
 	for _, d := range index.Manifests {
 		keys[string(d.Digest)] = keyOf(d.Platform)
@@ -66,7 +63,7 @@ func entriesOf(m *images.Manifest) []indexEntry {
 	var entries []indexEntry
 	for _, d := range index.Manifests {
 		// Skip the blobs that a BuildKit cache index lists, because blobsOf returns them.
-		if d.Digest.Validate() != nil || isBlobType(d.MediaType) {
+		if isBlobType(d.MediaType) {
 			continue
 		}
 		key := keyOf(d.Platform)
@@ -143,8 +140,8 @@ func (m *Mirror) hasBlobs(ctx context.Context, repository string, manifest *imag
 // configuredPlatform returns the platform of an image that is not part of an index. It reads the platform from the
 // image's cached configuration blob. The platform is needed when the next version of the tag is an index.
 func (m *Mirror) configuredPlatform(ctx context.Context, repository string, image *images.Manifest) platformKey {
-	var manifest v1.Manifest
-	if json.Unmarshal(image.Content, &manifest) != nil {
+	manifest := image.Document()
+	if manifest.Config == nil {
 		return ""
 	}
 	config, err := m.cache.blob(ctx, repository, manifest.Config.Digest)

@@ -1,7 +1,6 @@
 package api
 
 import (
-	"encoding/json"
 	"errors"
 	"net/http"
 	"strconv"
@@ -90,12 +89,8 @@ func (c *call) selectManifest() (*images.Manifest, error) {
 	if accepts(accept, m.MediaType) || accepts(accept, v1.MediaTypeImageIndex) || accepts(accept, typeManifestList) {
 		return m, nil
 	}
-	var index v1.Index
-	if json.Unmarshal(m.Content, &index) != nil {
-		return m, nil
-	}
-	for _, d := range index.Manifests {
-		if d.Platform == nil || d.Platform.OS != "linux" || d.Platform.Architecture != "amd64" || !accepts(accept, d.MediaType) || d.Digest.Validate() != nil {
+	for _, d := range m.Document().Manifests {
+		if d.Platform == nil || d.Platform.OS != "linux" || d.Platform.Architecture != "amd64" || !accepts(accept, d.MediaType) {
 			continue
 		}
 		child, err := c.h.store.Manifest(c.r.Context(), c.route.name, d.Digest)

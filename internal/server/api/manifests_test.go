@@ -351,3 +351,21 @@ func TestInUseErrorNamesReferrer(t *testing.T) {
 	require.Contains(t, detail["user"], d.String())
 	require.Equal(t, "GET, HEAD, OPTIONS", a.Header.Get("Allow"))
 }
+
+// A client that cannot read indexes receives an image from the list that the registry validated during the push.
+// The package encoding/json would prefer a second list whose name differs only in case.
+func TestIndexFallbackIgnoresMisspelledList(t *testing.T) {
+	g := newRegistry(t)
+	entry := func(tag string) (digest.Digest, string) {
+		image := g.image("a", func(m *v1.Manifest) { m.MediaType, m.Annotations = typeSchema2, map[string]string{"tag": tag} })
+		d := g.push("a", tag, image, typeSchema2)
+		return d, fmt.Sprintf(`{"mediaType":%q,"digest":%q,"size":%d,"platform":{"os":"linux","architecture":"amd64"}}`, typeSchema2, d, len(image))
+	}
+	listed, listedEntry := entry("listed")
+	_, hiddenEntry := entry("hidden")
+	index := fmt.Appendf(nil, `{"schemaVersion":2,"manifests":[%s],"Manifests":[%s]}`, listedEntry, hiddenEntry)
+	g.push("a", "index", index, v1.MediaTypeImageIndex)
+
+	got := g.do("GET", "/v2/a/manifests/index", nil, "Accept", typeSchema2)
+	require.Equal(t, listed.String(), got.Header.Get("Docker-Content-Digest"))
+}
