@@ -15,8 +15,8 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }} returns 503: too few groups are reachable and in sync."
-          description: "Run elliptics-registry health for the reasons, and restart the nodes that are down."
+          summary: "{{ $labels.instance }} is unavailable or has no quorum."
+          description: "Run elliptics-registry health, which lists the reasons. In a cluster, elliptics-registry cluster status names the next step."
       - alert: RegistryClusterWeak
         expr: elliptics_registry_cluster_may_fail < 1 and elliptics_registry_cluster_machines > 2
         for: 5m

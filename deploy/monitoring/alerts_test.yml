@@ -22,7 +22,7 @@ tests:
         alertname: RegistryNotReady
         exp_alerts:
           - exp_labels: {"instance": "a", "severity": "critical"}
-            exp_annotations: {"summary": "a returns 503: too few groups are reachable and in sync.", "description": "Run elliptics-registry health for the reasons, and restart the nodes that are down."}
+            exp_annotations: {"summary": "a is unavailable or has no quorum.", "description": "Run elliptics-registry health, which lists the reasons. In a cluster, elliptics-registry cluster status names the next step."}
   - name: RegistryClusterWeak
     interval: 1m
     input_series:

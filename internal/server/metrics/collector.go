@@ -40,7 +40,7 @@ func truth(b bool) float64 {
 }
 
 var (
-	readyDesc        = desc("ready", "1 if /readyz succeeds and the storage has a quorum, otherwise 0.")
+	readyDesc        = desc("ready", "0 if /readyz reports the status unavailable or the storage has no quorum, otherwise 1.")
 	degradedDesc     = desc("degraded", "Whether a component that requests can do without is unreachable or full: 1 or 0.")
 	groupUpDesc      = desc("group_up", "Whether a group replied to the last check: 1 or 0.", "group")
 	groupFull        = desc("group_full", "Whether a group has no space for writes: 1 or 0.", "group")
