@@ -3,10 +3,11 @@
 // empty target, and every image is pulled and verified afterwards. The result is a Markdown table on standard
 // output.
 //
-//	go build -o /tmp/bin/ ./cmd/elliptics-registry
-//	go -C benchmarks/http build -o /tmp/bin/ ./distribution
-//	go -C tools build -o /tmp/bin/ github.com/regclient/regclient/cmd/regsync
-//	PATH=/tmp/bin:$PATH go -C benchmarks/http run ./import
+//	programs=$(mktemp -d)
+//	go build -o $programs/ ./cmd/elliptics-registry
+//	go -C benchmarks/http build -o $programs/ ./distribution
+//	go -C tools build -o $programs/ github.com/regclient/regclient/cmd/regsync
+//	PATH=$programs:$PATH go -C benchmarks/http run ./import
 package main
 
 import (
