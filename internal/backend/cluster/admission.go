@@ -63,7 +63,7 @@ func (c *Cluster) admit(g peers.Greeting) error {
 // is a clone of a running member, or if every machine that answers refuses it. Unreachable machines do not prevent
 // the start.
 //
-// checkAdmitted also returns the highest log index that another machine knows this member to have stored. If the
+// checkAdmitted also returns the highest log index that another member knows this member to have stored. If the
 // local log ends before that index, the data directory was rolled back.
 func (c *Cluster) checkAdmitted(ctx context.Context) (witnessed uint64, refusal error) {
 	own := c.identity()
@@ -77,8 +77,8 @@ func (c *Cluster) checkAdmitted(ctx context.Context) (witnessed uint64, refusal 
 			return 0, fmt.Errorf("%s is a clone of the data directory of %s, which is running: stop that registry to move it here, or run \"cluster recover\" on a separate network to use the clone by itself", c.cfg.Dir, quote(a.address))
 		}
 	}
-	// Ignore a minority of machines from unrelated clusters, such as a replacement that was started with a wrong list.
-	// It would otherwise keep the majority from restarting.
+	// Ignore members of unrelated clusters, such as a replacement that was started with a wrong list, if they are a
+	// minority. They would otherwise keep the majority from restarting.
 	unrelated := func(a answer) bool {
 		return a.hello.Cluster != own.Cluster && a.hello.Predecessor != own.Cluster && (own.Predecessor == 0 || a.hello.Predecessor != own.Predecessor)
 	}

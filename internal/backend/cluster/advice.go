@@ -15,7 +15,7 @@ const (
 	ActionNone         Action = "none"          // the cluster is healthy
 	ActionWait         Action = "wait"          // the cluster is working on a change
 	ActionStart        Action = "start"         // start the machine, or replace it if it is gone permanently
-	ActionCheckNetwork Action = "check-network" // the machine is running, but cannot reach other machines
+	ActionCheckNetwork Action = "check-network" // the member is running, but cannot reach other members
 	ActionRepairDisk   Action = "repair-disk"
 	ActionFreeSpace    Action = "free-space"
 	ActionRejoin       Action = "rejoin"  // run "cluster rejoin --export" on the machine, and restart it
@@ -94,7 +94,7 @@ func (s *Status) nextStep() Step {
 		return step
 	}
 	for _, p := range s.problems() {
-		// A machine that is leaving needs no action from the operator, unless the quorum depends on it.
+		// A member that is leaving needs no action from the operator, unless the quorum depends on it.
 		names := s.names(func(m *State) bool { return p.affects(m) && (!m.Leaving || s.MayFail < 0 && m.Votes) })
 		if len(names) > 0 {
 			return Step{p.action, names[0], strings.NewReplacer("NAMES", quoteAll(names), "NAME", names[0]).Replace(p.text)}
@@ -128,7 +128,7 @@ type problem struct {
 func (s *Status) problems() []problem {
 	unreachable := "Restart NAMES, or check the network. If a machine is gone permanently, start a replacement with the same name and an empty data directory, or run elliptics-registry cluster remove NAME."
 	full := "Free space on NAMES: enlarge the disk, or delete images and run garbage-collect --now."
-	// Replacing a machine, removing a machine, and deleting data all need a quorum.
+	// Replacing a member, removing a member, and deleting data all need a quorum.
 	if s.MayFail < 0 {
 		unreachable = "Restart NAMES, or check the network. If the machines are gone permanently, see elliptics-registry cluster recover --help."
 		full = "Free space on NAMES: enlarge the disk, or remove other files from it."
@@ -170,7 +170,7 @@ func (s *Status) recoveryStep() (step Step, needed bool) {
 	if silent := s.names(func(m *State) bool { return m.Votes && m.isUnreachable() }); len(silent) > 0 {
 		return Step{ActionStart, silent[0], fmt.Sprintf("The quorum cannot return without cluster recover. First start %s, which may have the newest data. If that is impossible, see elliptics-registry cluster recover --help.", quoteAll(silent))}, true
 	}
-	// Choose the machine to recover. Prefer an intact history to a diverged history, and then a longer history to a
+	// Choose the member to recover. Prefer an intact history to a diverged history, and then a longer history to a
 	// shorter history.
 	best := slices.MaxFunc(s.Machines, func(a, b State) int {
 		return cmp.Or(compareBool(!a.Replaced, !b.Replaced), compareBool(!a.isLost(), !b.isLost()), cmp.Compare(a.Applied, b.Applied))

@@ -21,7 +21,7 @@ const (
 	commandTimeout = 30 * time.Second
 )
 
-// Remove requests the removal of the named machine. The leader removes the machine once the remaining members have
+// Remove requests the removal of the named member. The leader removes the member once the remaining members have
 // proved that they store every chunk.
 func (c *Cluster) Remove(ctx context.Context, name string) error {
 	return c.changeMember(ctx, name, func(m *State) bool { return !m.Leaving }, func(ms *membership, m *member) error {
@@ -33,7 +33,7 @@ func (c *Cluster) Remove(ctx context.Context, name string) error {
 	})
 }
 
-// CancelRemoval withdraws the request to remove a machine, if the removal has not finished yet.
+// CancelRemoval withdraws the request to remove a member, if the removal has not finished yet.
 func (c *Cluster) CancelRemoval(ctx context.Context, name string) error {
 	return c.changeMember(ctx, name, func(m *State) bool { return m.Leaving }, func(ms *membership, m *member) error {
 		switch {
@@ -47,7 +47,7 @@ func (c *Cluster) CancelRemoval(ctx context.Context, name string) error {
 	})
 }
 
-// changeMember changes the membership entry of the machine that an operator has named. If several members have that
+// changeMember changes the membership entry of the member that an operator has named. If several members have that
 // name, changeMember picks the one for which prefer returns true; see Status.lookup.
 func (c *Cluster) changeMember(ctx context.Context, name string, prefer func(*State) bool, change func(*membership, *member) error) error {
 	s := c.Status(ctx)

@@ -18,7 +18,7 @@ import (
 const (
 	// discoveryInterval is how often a member searches for other members that it cannot reach.
 	discoveryInterval = time.Second
-	// maxAnnounced is the number of addresses, announced by other machines, that a member remembers.
+	// maxAnnounced is the number of addresses, announced by other members, that a member remembers.
 	maxAnnounced = 16
 )
 
@@ -28,11 +28,11 @@ type discovered struct {
 	// addresses holds the discovered address of each member that is missing from the membership, or that does not
 	// answer at the address recorded there.
 	addresses map[ID]string
-	// announced contains the latest addresses that other machines have announced as their own. unprobed is true if
+	// announced contains the latest addresses that other members have announced as their own. unprobed is true if
 	// one of these addresses has not been probed yet.
 	announced []string
 	unprobed  bool
-	// These lists hold the running machines of related clusters; see Status.Predecessors.
+	// These lists hold the running members of related clusters; see Status.Predecessors.
 	predecessors, successors, siblings []string
 }
 
@@ -47,7 +47,7 @@ func (c *Cluster) addressOf(id ID) string {
 	return ""
 }
 
-// candidates returns every address at which a machine of this cluster might answer.
+// candidates returns every address at which a member of this cluster might answer.
 func (c *Cluster) candidates() []string {
 	own := c.identity()
 	c.mu.Lock()
@@ -86,13 +86,13 @@ func (c *Cluster) needsDiscovery() bool {
 	}
 	if own.Predecessor != 0 && slices.ContainsFunc(c.seeds, func(seed string) bool { return c.members.named(seed) == nil }) {
 		// This cluster was created by "cluster recover", and one of its seeds is not a member yet. Keep probing,
-		// because a machine of the old cluster may come back under that name.
+		// because a member of the old cluster may come back under that name.
 		return true
 	}
 	return slices.ContainsFunc(c.members.Members, func(m member) bool { return m.ID != own.Member && c.network.Err(uint64(m.ID)) != nil })
 }
 
-// discover probes every known address, and exchanges addresses and memberships with the machines that answer.
+// discover probes every known address, and exchanges addresses and memberships with the members that answer.
 func (c *Cluster) discover(ctx context.Context) {
 	c.mu.Lock()
 	c.found.unprobed = false
@@ -118,8 +118,8 @@ func (c *Cluster) discover(ctx context.Context) {
 }
 
 // recordAnswers updates c.found with the answers to the probes. It returns one address for each other member that has
-// answered. It also returns the addresses of the machines that belong to a cluster that "cluster recover" has
-// separated from this one.
+// answered. It also returns the addresses of the members of any cluster that "cluster recover" has separated from this
+// cluster.
 func (c *Cluster) recordAnswers(answers []answer) (members, relatives []string) {
 	own := c.identity()
 	var predecessors, successors, siblings []string
@@ -171,7 +171,7 @@ func (c *Cluster) recordPeerMembership(ms membership) {
 	}
 }
 
-// recordAnnouncement remembers an address that another machine has announced. If this member does not use the address
+// recordAnnouncement remembers an address that another member has announced. If this member does not use the address
 // yet, the next discovery round probes it.
 func (c *Cluster) recordAnnouncement(address string) {
 	c.mu.Lock()

@@ -1,4 +1,4 @@
-// Package cluster manages the membership of a Raft cluster whose machines are configured with nothing but a list of
+// Package cluster manages the membership of a Raft cluster whose members are configured with nothing but a list of
 // host names and a shared secret.
 //
 // Bootstrap (bootstrap.go): a new cluster forms only after every listed machine has answered. All of them then choose

@@ -44,7 +44,8 @@ func Recover(ctx context.Context, n *node.Node, dir string, group uint32) (Recov
 		return Recovery{}, err
 	}
 	next := identity{Member: newID(), Cluster: newID(), Bootstrap: true, Predecessor: id.Cluster, Address: id.Address, Secret: id.Secret, Name: id.Name}
-	if id.Predecessor != 0 && len(id.Others) == 0 { // keep the predecessor if no machine has joined since the last recovery
+	if id.Predecessor != 0 && len(id.Others) == 0 {
+		// Keep the predecessor if no member has joined since the last recovery.
 		next.Predecessor = id.Predecessor
 	}
 	id.Recovering = true

@@ -95,14 +95,14 @@ func (c *Cluster) rejoin(ctx context.Context) error {
 	return nil
 }
 
-// joinAgain asks the known machines in turn to accept this member's new ID, until one does.
+// joinAgain asks the known members in turn to accept this member's new ID, until one does.
 func (c *Cluster) joinAgain(ctx context.Context) (joinResponse, error) {
 	defer c.setWaiting("")
 	for {
 		own, answers := c.identity(), c.probeAll(ctx, c.candidates())
 		name := c.ownAddress(answers)
-		// If "cluster recover" has created a new cluster from this member's cluster, and a machine of the new cluster
-		// answers, ask only the new cluster. The remaining machines of the old cluster must not take this member
+		// If "cluster recover" has created a new cluster from this member's cluster, and a member of the new cluster
+		// answers, ask only the new cluster. The remaining members of the old cluster must not take this member
 		// back.
 		related := func(a answer) bool { return a.hello.Predecessor == own.Cluster }
 		if !slices.ContainsFunc(answers, related) {

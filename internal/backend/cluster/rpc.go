@@ -54,7 +54,7 @@ type joinResponse struct {
 	Membership  membership `json:"roster"`
 }
 
-// announcement tells another machine where the sender can be reached.
+// announcement tells another member, of this cluster or a related cluster, where the sender can be reached.
 type announcement struct {
 	Name string `json:"name"`
 }

@@ -123,7 +123,7 @@ func (s *State) isLost() bool { return s.Diverged || s.Replaced || s.Replaces !=
 // isUnreachable reports whether the member does not answer, or refuses the request.
 func (s *State) isUnreachable() bool { return s.Error != "" && !s.Failed && !s.Outdated && !s.isLost() }
 
-// disagreesWith reports whether the member's records differ from those of the named machine, and no majority could
+// disagreesWith reports whether the member's records differ from those of the named member, and no majority could
 // decide which of the two is right.
 func (s *State) disagreesWith(name string) bool {
 	return s.Comparison != nil && slices.Contains(s.Comparison.undecided(), name)

@@ -20,8 +20,8 @@ type Status struct {
 	// they refuse that member because it is a clone of a running member.
 	Removed bool `json:"removed,omitempty"`
 	Clone   bool `json:"clone,omitempty"`
-	// Predecessors are the running machines of the cluster from which this cluster was recovered. Successors are the
-	// running machines of a cluster that was recovered from this cluster. Siblings are the running machines of
+	// Predecessors are the running members of the cluster from which this cluster was recovered. Successors are the
+	// running members of a cluster that was recovered from this cluster. Siblings are the running members of
 	// another cluster that was recovered from the same predecessor. If any list is not empty, two separate registries
 	// are running under one name.
 	Predecessors []string `json:"predecessors,omitempty"`
@@ -188,7 +188,7 @@ func (s *Status) lookup(name string, prefer func(*State) bool) (*State, error) {
 // `"reg2" is not safe to stop: ...`.
 var ErrNotYet = errors.New("not safe to stop")
 
-// CheckStop returns nil if the cluster keeps its quorum and all images while the named machine is stopped.
+// CheckStop returns nil if the cluster keeps its quorum and all images while the named member is stopped.
 func (s *Status) CheckStop(name string) error {
 	m, err := s.lookup(name, func(m *State) bool { return !m.Leaving })
 	if err != nil {

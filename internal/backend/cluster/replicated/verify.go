@@ -20,7 +20,7 @@ import (
 const defaultVerifyInterval = 40 * time.Second
 
 // lastCopyRetry is how long the last member of a cluster waits for an unreachable member that may have the only
-// intact copy of a value. The wait is limited, because the operator may be removing a machine that is gone.
+// intact copy of a value. The wait is limited, because the operator may be removing a member that is gone.
 const lastCopyRetry = 5 * time.Minute
 
 // verify checks one slice of the ID space (see boundsOf) per interval, until the store is closed. It derives the
