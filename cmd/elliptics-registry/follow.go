@@ -32,6 +32,22 @@ type followChangeReport struct {
 	DryRun bool     `json:"dry_run"`
 	Source string   `json:"source"`
 	Names  []string `json:"names"` // repositories, or tags for follow confirm
+	// LocalOnly lists the repositories that follow failback has left unchanged because the source does not offer them.
+	LocalOnly []string `json:"local_only,omitempty"`
+}
+
+// print writes the report as text. Unless it describes a dry run, done precedes each changed name.
+func (r *followChangeReport) print(w io.Writer, done string) {
+	for _, name := range r.Names {
+		if r.DryRun {
+			fmt.Fprintln(w, name)
+		} else {
+			fmt.Fprintln(w, done, name)
+		}
+	}
+	for _, name := range r.LocalOnly {
+		fmt.Fprintf(w, "not following: %s, because the source does not offer it; if it was deleted there, delete it here too\n", name)
+	}
 }
 
 // followRequest holds the arguments of a follow command that changes something.
@@ -40,6 +56,7 @@ type followRequest struct {
 	source string
 	config *config.Config
 	store  *images.Store
+	report *followChangeReport
 }
 
 func followCommand() *cobra.Command {
@@ -80,13 +97,13 @@ The source need not be reachable, or still be in the configuration.`,
 		Long: `Make the repositories that the source offers follow it, although they have local images
 or were promoted. They refuse pushes from then on, and the source's tags replace theirs.
 If the source is also an elliptics-registry, tags that are newer here are held for
-confirmation.`,
+confirmation. Selected repositories that exist only here are listed, and stay unchanged.`,
 	}, "now following:", `the source %q offers no such repository that is not followed yet; run "follow promote" there first`, followBack)
 	cmd.AddCommand(followStatusCommand(), confirm, resume, promote, failback)
 	return cmd
 }
 
-func followBack(ctx context.Context, r followRequest) ([]string, error) {
+func followBack(ctx context.Context, r followRequest) (changed []string, err error) {
 	sources, err := server.FollowOptions(r.config, slog.Default())
 	if err != nil {
 		return nil, cli.UsageError{Err: err}
@@ -100,7 +117,8 @@ func followBack(ctx context.Context, r followRequest) ([]string, error) {
 		return nil, err
 	}
 	defer f.Close()
-	return f.Failback(ctx, r.Selection)
+	changed, r.report.LocalOnly, err = f.Failback(ctx, r.Selection)
+	return changed, err
 }
 
 // followChangeCommand completes a command that changes how a source is followed. done precedes
@@ -127,18 +145,14 @@ func followChangeCommand(cmd *cobra.Command, done, nothing string, change func(c
 		return withImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error {
 			result := followChangeReport{DryRun: dry, Source: args[0], Names: []string{}}
 			err := withAudit(settings, dry, &access.Record{Action: "follow " + cmd.Name(), Source: args[0]}, func() error {
-				names, err := change(cmd.Context(), followRequest{follow.Selection{Repositories: args[1:], DryRun: dry}, args[0], settings.Config, store})
+				names, err := change(cmd.Context(), followRequest{follow.Selection{Repositories: args[1:], DryRun: dry}, args[0], settings.Config, store, &result})
 				if result.Names = append(result.Names, names...); err == nil && len(names) == 0 {
 					return cli.ProblemsError{Err: fmt.Errorf(nothing, args[0])}
 				}
 				return err
 			})
-			for _, name := range result.Names {
-				if dry && !report.Quiet {
-					fmt.Fprintln(report.Text(cmd.OutOrStdout()), name)
-				} else if !report.Quiet {
-					fmt.Fprintln(report.Text(cmd.OutOrStdout()), done, name)
-				}
+			if !report.Quiet {
+				result.print(report.Text(cmd.OutOrStdout()), done)
 			}
 			return errors.Join(err, report.Write(cmd.OutOrStdout(), result))
 		})

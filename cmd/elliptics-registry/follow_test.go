@@ -207,7 +207,7 @@ func TestFollowManual(t *testing.T) {
 	hq.await("/v2/")
 	hq.awaitFollowStatus("dr: shop/app: it has local images")
 	run(1)
-	hq.awaitFollowStatus("shop/app:late: the source has lost it")
+	hq.awaitFollowStatus("shop/app:late: it was pushed here, and the push did not reach the source")
 	hq.await("/v2/shop/app/manifests/v2")
 	hq.pushTag("v3", http.StatusForbidden)
 	run(1)

@@ -28,6 +28,7 @@ const (
 	lostTag      = "the source has lost it"
 	newID        = "the source's registry ID has changed, as after a restore"
 	unreplicated = "the source does not have the image that was pushed here"
+	lostPush     = "it was pushed here, and the push did not reach the source"
 	withRollback = "the source has deleted it, and moved another tag back to an older image"
 )
 
@@ -53,6 +54,9 @@ func (c *comparison) suspect(ctx context.Context, local *db.Tag, remote images.T
 	case local.Undeleted && slices.ContainsFunc(local.History, func(h db.TagChange) bool { return h.By == c.actor }):
 		return "", nil // the tag was undeleted here, and an operator has since run "follow resume"
 	case extended && remote.Changed.Before(c.pushed[local.Name]):
+		if local.By != c.actor { // the tag was pushed here before a failback
+			return lostPush, nil
+		}
 		if moved {
 			return olderImage, nil
 		}

@@ -81,6 +81,10 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 		r.setResult(start, result{})
 		return nil
 	}
+	if f.failedOver && !r.followed.Load() {
+		r.setResult(time.Time{}, result{}) // the repository stays due, so that a failback of any repository includes it
+		return nil
+	}
 	if err := f.checkFollowable(ctx, r, &owner); err != nil {
 		r.changes = nil
 		return err
@@ -152,7 +156,7 @@ func (f *Follower) checkFollowable(ctx context.Context, r *repository, owner *im
 	switch err := images.CheckRepository(r.name); {
 	case err != nil:
 		return err
-	case f.opt.Mirrored != nil && f.opt.Mirrored(r.name):
+	case f.isMirrored(r.name):
 		return errors.New("the name belongs to a registry in mirror.registries; set into, or do not select it")
 	case r.followed.Load() && owner.Repository == r.offered.Name:
 		return nil
@@ -167,6 +171,8 @@ func (f *Follower) checkFollowable(ctx context.Context, r *repository, owner *im
 	}
 	return err
 }
+
+func (f *Follower) isMirrored(name string) bool { return f.opt.Mirrored != nil && f.opt.Mirrored(name) }
 
 // claim records that a repository follows this source (see images.Owner), or updates the source's details in that
 // record. The parameter start must be a time before the check for local images. A push that the check has missed

@@ -63,7 +63,11 @@ type Follower struct {
 	// repositories is keyed by local name. The map changes only at the start of a pass. Changes require mu, because
 	// background downloads read the map.
 	repositories map[string]*repository
-	downloads    atomic.Int64 // the number of running downloads
+	// failedOver is true if repositories of the source were promoted, and no repository still follows it. Clients then
+	// push to this registry, so the follower must not claim new repositories. The value changes only at the start of a
+	// pass.
+	failedOver bool
+	downloads  atomic.Int64 // the number of running downloads
 	// largeComparison admits one large repository at a time, because a comparison needs memory for every tag.
 	largeComparison *semaphore.Weighted
 

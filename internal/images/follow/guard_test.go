@@ -84,7 +84,7 @@ func TestFailbackHoldsPushThatSourceHasReplaced(t *testing.T) {
 	require.NoError(t, err)
 	second.pushMany("app", 2)
 	back := first.follow(second)
-	_, err = back.Failback(t.Context(), follow.Selection{})
+	_, _, err = back.Failback(t.Context(), follow.Selection{})
 	require.NoError(t, err)
 	require.Contains(t, told(back.Pass(t.Context())), "app:v1 the source does not have the image")
 	require.Equal(t, unreplicated.Digest, first.tags()["app:v1"])

@@ -4,7 +4,9 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
+	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -32,19 +34,52 @@ func Resume(ctx context.Context, s *images.Store, source string, selected Select
 // Failback makes repositories follow the source even if they have local images or were promoted. It changes only the
 // repositories that the source offers. The source does not offer the repositories that it is itself still following
 // from this registry.
-func (f *Follower) Failback(ctx context.Context, selected Selection) ([]string, error) {
+//
+// The result localOnly lists the selected local repositories that remain ordinary because the source does not offer
+// them. The follower never reports these, although the source may have deleted them after the failover.
+func (f *Follower) Failback(ctx context.Context, selected Selection) (changed, localOnly []string, err error) {
 	offered, err := f.offered(ctx)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return selected.update(ctx, f.store, slices.Sorted(maps.Keys(offered)), func(name string, o *images.Owner) bool {
-		if o.Followed() || images.CheckRepository(name) != nil || f.opt.Mirrored != nil && f.opt.Mirrored(name) {
+	if localOnly, err = f.localOnly(ctx, selected, offered); err != nil {
+		return nil, nil, err
+	}
+	changed, err = selected.update(ctx, f.store, slices.Sorted(maps.Keys(offered)), func(name string, o *images.Owner) bool {
+		if o.Followed() || images.CheckRepository(name) != nil || f.isMirrored(name) {
 			return false
 		}
 		f.assign(o, offered[name])
 		o.Since = f.store.DB().Records().Now().Time()
 		return true
 	})
+	return changed, localOnly, err
+}
+
+// localOnly returns the selected ordinary repositories that would follow the source if the source offered them.
+func (f *Follower) localOnly(ctx context.Context, selected Selection, offered map[string]images.RepositorySummary) (names []string, err error) {
+	catalog, _, err := f.store.Repositories(ctx, "", math.MaxInt)
+	if err != nil {
+		return nil, err
+	}
+	prefix := ""
+	if f.opt.Into != "" {
+		prefix = f.opt.Into + "/"
+	}
+	for _, name := range catalog {
+		remote, hasPrefix := strings.CutPrefix(name, prefix)
+		if _, ok := offered[name]; ok || !hasPrefix || !matches(f.opt.Repositories, remote) || !matches(selected.Repositories, name) || f.isMirrored(name) {
+			continue
+		}
+		owner, err := f.store.Owner(ctx, name)
+		if err != nil {
+			return nil, err
+		}
+		if !owner.Followed() {
+			names = append(names, name)
+		}
+	}
+	return names, nil
 }
 
 func (selected Selection) updateFollowed(ctx context.Context, s *images.Store, source string, change func(*images.Owner)) ([]string, error) {

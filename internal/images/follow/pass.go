@@ -186,7 +186,9 @@ func (f *Follower) plan(ctx context.Context, offered map[string]images.Repositor
 	if err := f.readOwners(ctx); err != nil {
 		return nil, err
 	}
+	promoted, followed := false, false
 	for name, r := range f.repositories {
+		promoted, followed = promoted || r.promoted, followed || r.followed.Load()
 		if _, ok := offered[name]; ok {
 			continue
 		}
@@ -200,6 +202,7 @@ func (f *Follower) plan(ctx context.Context, offered map[string]images.Repositor
 			f.mu.Unlock()
 		}
 	}
+	f.failedOver = promoted && !followed
 	var overdue []*repository
 	for name, summary := range offered {
 		r := f.repository(name)

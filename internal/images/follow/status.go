@@ -136,6 +136,7 @@ func (s Status) Advice() (advice []string) {
 	add(s.Held > 0, `Changes that wait for confirmation: %d. If the source is right, run "follow confirm %[2]s". `+
 		`If it has lost data, repair it or run "follow promote %[2]s".`, s.Held, s.Name)
 	add(s.Problems > 0, "Repositories with problems: %d.", s.Problems)
+	add(s.Promoted > 0 && s.Repositories == 0, "Since the failover, this registry copies nothing from the source, not even new repositories.")
 	add(s.Promoted > 0, `Repositories that were promoted, and are not compared with the source: %d. To follow them again, run "follow failback %s".`, s.Promoted, s.Name)
 	add(s.Paused > 0, `Tags that are paused because they were changed here: %d. To follow them again, run "follow resume %s".`, s.Paused, s.Name)
 	add(s.Kept > 0, "Tags that are kept although the source no longer has them, or they are not selected: %d.", s.Kept)
