@@ -119,7 +119,7 @@ func (s *sessions) publicPath(r *http.Request) string {
 
 // Viewer returns the user who is requesting a page.
 func (s *sessions) Viewer(r *http.Request) *web.Viewer {
-	v := &web.Viewer{Why: whyReadOnly(s.config)}
+	v := &web.Viewer{Why: whyReadOnly(s.config), DeletionDisabled: !s.config.Storage.Delete.Enabled}
 	if v.Why != "" {
 		v.Why = strings.ToUpper(v.Why[:1]) + v.Why[1:]
 	}
@@ -128,7 +128,7 @@ func (s *sessions) Viewer(r *http.Request) *web.Viewer {
 			v.Why = "Without authentication, changes can be made only on the registry's own machine"
 		}
 		v.Admin = true
-		v.May = func(action, _ string) bool { return action != web.Delete || s.config.Storage.Delete.Enabled }
+		v.May = func(action, _ string) bool { return action != web.Delete || !v.DeletionDisabled }
 		return v
 	}
 	v.Users = true
@@ -153,7 +153,7 @@ func (s *sessions) Viewer(r *http.Request) *web.Viewer {
 		exchangeOf(r).user = v.Name
 	}
 	v.May = func(action, repository string) bool {
-		if action == web.Delete && !s.config.Storage.Delete.Enabled {
+		if action == web.Delete && v.DeletionDisabled {
 			return false
 		}
 		_, ok := s.authorizer.May(id, repository, policy.Action(action))

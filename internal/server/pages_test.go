@@ -80,6 +80,17 @@ func TestPagesWithoutAuthentication(t *testing.T) {
 	}
 }
 
+func TestPagesSayThatDeletionIsDisabled(t *testing.T) {
+	t.Parallel()
+	settings := configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t)
+	settings.Config.Storage.Delete.Enabled = false
+	r := run(t, settings)
+	pushImage(t, r.url, "", "app", "1")
+	resp, b := request(t, "POST", r.url+"/ui/delete", []byte(`{"repository": "app", "tag": "1"}`), "Content-Type", "application/json")
+	require.Equal(t, http.StatusForbidden, resp.StatusCode)
+	require.Contains(t, string(b), "storage.delete.enabled")
+}
+
 // Users have the same permissions on the pages as with docker login, for as
 // long as their credentials are valid.
 func TestPeopleSignIn(t *testing.T) {

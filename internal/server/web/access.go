@@ -203,7 +203,7 @@ func (h *Handler) createToken(r *request) (*page, error) {
 	case Pull, Push:
 		t.Actions = []string{actions}
 	default:
-		return nil, &Problem{http.StatusBadRequest, "The token can be for pull or push, or for everything."}
+		return nil, &Problem{http.StatusBadRequest, `The parameter "actions" must be "pull" or "push". Omit it to give the token all permissions of its owner.`}
 	}
 	if days := r.PostForm.Get("days"); days != "" {
 		n, err := strconv.Atoi(days)

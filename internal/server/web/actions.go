@@ -110,10 +110,13 @@ func selection(r *request, form url.Values) (repository string, list []removal, 
 	return repository, list, nil
 }
 
+// forbidden explains why the viewer may not perform an action that needs the permission to delete.
 func forbidden(r *request, what string) error {
 	switch {
 	case r.viewer.Why != "":
 		return &Problem{http.StatusForbidden, r.viewer.Why}
+	case r.viewer.DeletionDisabled:
+		return &Problem{http.StatusForbidden, "Deletion is disabled in this registry. An administrator can enable it with storage.delete.enabled."}
 	case r.viewer.Name == "":
 		return &Problem{http.StatusForbidden, "Sign in to " + what + "."}
 	}

@@ -25,6 +25,8 @@ type Viewer struct {
 	// Why is a sentence that explains why the pages are read-only, or "" if they are
 	// not.
 	Why string
+	// DeletionDisabled is true if the configuration lets nobody delete or restore images.
+	DeletionDisabled bool
 	// Refused is the reason why the Authorization header was rejected, or "".
 	Refused string
 }
