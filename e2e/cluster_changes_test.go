@@ -129,7 +129,7 @@ func (r *runbook) form() {
 	for _, host := range threeHosts {
 		r.run(host, "elliptics-registry serve --cluster reg1,reg2,reg3 --secret cluster.secret")
 	}
-	r.run("reg1", "elliptics-registry cluster status --wait-to-stop reg1")
+	require.Contains(r.t, r.run("reg1", "elliptics-registry cluster status --wait-to-stop reg1"), "It is safe to stop")
 	require.NoError(r.t, r.push("reg1", "first"))
 }
 

@@ -63,7 +63,10 @@ func clusterStatusCommand() *cobra.Command {
 			if asJSON {
 				return json.NewEncoder(cmd.OutOrStdout()).Encode(s)
 			}
-			return printCluster(cmd.OutOrStdout(), &s)
+			if err = printCluster(cmd.OutOrStdout(), &s); err == nil && machine != "" {
+				_, err = fmt.Fprintf(cmd.OutOrStdout(), "It is safe to stop %q now.\n", machine)
+			}
+			return err
 		},
 	}
 	flags.add(cmd.Flags())

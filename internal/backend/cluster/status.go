@@ -199,7 +199,9 @@ func (s *Status) CheckStop(name string) error {
 	}
 	voters := s.names(func(o *State) bool { return o.Votes })
 	remaining := s.names(func(o *State) bool { return o.Votes && o != m && o.isReliable() })
-	if !s.Formed || s.MayFail < 0 || len(remaining) <= len(voters)/2 {
+	// A pending removal changes the voters, and can even leave the named member as the only voter.
+	othersLeave := len(s.names(func(o *State) bool { return o.Leaving && o != m })) > 0
+	if !s.Formed || s.MayFail < 0 || len(remaining) <= len(voters)/2 || othersLeave {
 		return fmt.Errorf("%s is %w: %s", quote(m.Name), ErrNotYet, s.Advice())
 	}
 	return nil

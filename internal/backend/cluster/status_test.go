@@ -111,6 +111,9 @@ func TestCheckStop(t *testing.T) {
 	require.ErrorIs(t, statusOf(3, inSync, inSync, unreachable).CheckStop("reg1"), ErrNotYet)
 	require.ErrorIs(t, statusOf(3, inSync, inSync, State{}).CheckStop("reg1"), ErrNotYet)
 	require.ErrorIs(t, statusOf(1, inSync, State{}, State{}).CheckStop("reg1"), ErrNotYet)
+	leaving := State{Complete: true, Leaving: true}
+	require.ErrorIs(t, statusOf(3, inSync, inSync, leaving).CheckStop("reg1"), ErrNotYet, "reg1 may be about to become the only voter")
+	require.NoError(t, statusOf(3, inSync, inSync, leaving).CheckStop("reg3"))
 	for name, want := range map[string]string{"reg1": "is the only voter", "reg9": "no machine named"} {
 		err := statusOf(1, inSync, inSync).CheckStop(name)
 		require.ErrorContains(t, err, want)
