@@ -17,17 +17,14 @@ func (e *NoQuorumError) Error() string {
 	if e.Reachable >= needed {
 		return "no quorum: the cluster has not elected a leader yet"
 	}
-	be := func(n int) string {
-		if n == 1 {
-			return "is"
-		}
-		return "are"
-	}
-	machines := "machines"
 	if e.Voters == 1 {
-		machines = "voting machine"
+		return "no quorum: the only voter is unreachable"
 	}
-	return fmt.Sprintf("no quorum: %d of %d %s %s reachable, %d %s needed", e.Reachable, e.Voters, machines, be(e.Reachable), needed, be(needed))
+	verb := "are"
+	if e.Reachable == 1 {
+		verb = "is"
+	}
+	return fmt.Sprintf("no quorum: %d of %d machines %s reachable, %d are needed", e.Reachable, e.Voters, verb, needed)
 }
 
 // StaleReads permits a member of a cluster to answer the reads of one operation from its local state when the
