@@ -175,7 +175,7 @@ func (c *Cluster) listen() error {
 	_, port, _ := net.SplitHostPort(c.seeds[0])
 	l, err := c.cfg.listen("tcp", cmp.Or(c.cfg.Listen, ":"+port))
 	if err != nil {
-		return fmt.Errorf("cannot listen for the other machines of the cluster: %w; free the port, or give all machines another port, as in reg1:5011,reg2:5011", err)
+		return fmt.Errorf("cannot listen for the other machines of the cluster: %w; free the port, give all machines another port, as in reg1:5011,reg2:5011, or set storage.elliptics.clusterlisten if several machines share a host", err)
 	}
 	err = c.updateIdentity(func(id *identity) {
 		id.Address, id.Secret = l.Addr().String(), absolute(c.cfg.Secret)
@@ -214,7 +214,7 @@ func (c *Cluster) start(ctx context.Context) error {
 		ID: uint64(id.Member), Bootstrap: id.Bootstrap, Peers: replicated.Transport{Network: c.network}, Logger: c.log,
 		OnlyMember: func() bool { return IsOnlyMember(c.cfg.Dir) }, Members: c.memberIDs, Rejoin: c.rejoinAfterRollback,
 		Recovered: func() bool { return c.identity().Predecessor != 0 }, Excluded: c.isExcluded, Reachable: c.isReachable,
-		LastMember: c.isLastMember, Rebuildable: []string{membershipKey},
+		Removal: c.pendingRemoval, Rebuildable: []string{membershipKey},
 	}
 	if id.Bootstrap {
 		cfg.Voters = []uint64{cfg.ID}

@@ -102,15 +102,16 @@ func (l *leadership) step(ctx context.Context) (idle bool, err error) {
 		_, err := l.store.AnnounceVoters(ctx, l.term, nil)
 		return ms.Formed && ms.staying() == len(ms.Members), err
 	}
-	for _, id := range p.remove {
-		// The leaving member is unreachable or has stopped, so it serves no clients and cannot provide any chunks.
-		// Remove it at once.
-		if states[id].Error != "" {
-			return false, l.do(ctx, func(m *consensus.Member) error { return m.Remove(uint64(id)) })
+	// A leaving learner that is unreachable or has stopped serves no clients, so it is removed without draining. It
+	// needs no proof either, unless a single member remains: that member must first check its copies for damage.
+	absent := slices.IndexFunc(p.remove, func(id ID) bool { return states[id].Error != "" })
+	if absent < 0 || ms.staying() == 1 {
+		if proven, err := l.proveChunks(ctx, p.voters, members, states); !proven {
+			return false, err
 		}
 	}
-	if proven, err := l.proveChunks(ctx, p.voters, members, states); !proven {
-		return false, err
+	if absent >= 0 {
+		return false, l.do(ctx, func(m *consensus.Member) error { return m.Remove(uint64(p.remove[absent])) })
 	}
 	if !keepVoters {
 		l.log.Info("changing the voters of the cluster", "voters", len(p.voters))

@@ -3,6 +3,7 @@ package cluster
 import (
 	"bytes"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -51,7 +52,7 @@ func TestShrinkingToOneMachineRepairsItsChunks(t *testing.T) {
 		s.write(last, 0)
 		s.requireComplete(s.names...)
 		s.stop(last)
-		require.True(t, s.flip(last, chunkData(0)))
+		s.damage(last, 0)
 		s.restart(last, s.names...)
 		s.requireComplete(s.names...)
 		for _, name := range s.names[1:] {
@@ -59,6 +60,78 @@ func TestShrinkingToOneMachineRepairsItsChunks(t *testing.T) {
 		}
 		s.requireComplete(last)
 		require.NoError(t, readImage(t.Context(), s.disk(last), 0))
+	})
+}
+
+// damage corrupts a machine's copy of an image's chunk.
+func (s *site) damage(name string, i int) {
+	s.t.Helper()
+	require.True(s.t, s.flip(name, chunkData(i)))
+}
+
+// awaitAdviceToStart waits until the status says that a leaving machine is needed for the data, and checks that the
+// removal waits for that machine.
+func (s *site) awaitAdviceToStart(at, leaving string) {
+	s.t.Helper()
+	advised := func(s *Status) bool {
+		return s.Next.Action == ActionStart && s.Next.Machine == displayName(leaving) && strings.Contains(s.Next.Text, "only intact copy")
+	}
+	s.await(at, "it advises starting "+leaving, advised)
+	time.Sleep(time.Minute)
+	status := s.at(at).Status(s.t.Context())
+	require.True(s.t, advised(&status), describe(&status))
+}
+
+// A learner that is rebooting during its removal may have the only intact copy of a chunk.
+func TestShrinkingWaitsForAStoppedLearner(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, s *site) {
+		s.form(s.names...)
+		voter, learner := s.withRole(RoleLeader)[0], s.withRole(RoleLearner)[0]
+		s.write(learner, 0)
+		s.requireComplete(s.names...)
+		s.stop(learner)
+		s.damage(voter, 0)
+		require.NoError(t, s.at(voter).Remove(t.Context(), learner))
+		s.awaitAdviceToStart(voter, learner)
+		s.restart(learner, s.names...)
+		s.requireComplete(voter)
+		require.NoError(t, readImage(t.Context(), s.disk(voter), 0))
+	})
+}
+
+// The disk check of a cancelled removal says nothing about the disk at the time of the next removal.
+func TestEachRemovalChecksTheLastDisk(t *testing.T) {
+	simulate(t, 2, func(t *testing.T, s *site) {
+		s.form(s.names...)
+		voter, learner := s.withRole(RoleLeader)[0], s.withRole(RoleLearner)[0]
+		s.write(learner, 0)
+		require.NoError(t, s.at(voter).Remove(t.Context(), learner))
+		s.await(learner, "it drains", func(s *Status) bool { return s.find(s.Self).Draining })
+		require.NoError(t, s.at(voter).CancelRemoval(t.Context(), learner))
+		time.Sleep(5 * time.Second)
+		s.damage(voter, 0)
+		require.NoError(t, s.at(voter).Remove(t.Context(), learner))
+		s.requireComplete(voter)
+		require.NoError(t, readImage(t.Context(), s.disk(voter), 0))
+	})
+}
+
+// One machine has missed a chunk, the second has a damaged copy, and the third is down when it is removed.
+func TestRemovalWaitsForTheOnlyIntactCopy(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *site) {
+		s.form(s.names...)
+		missing, damaged, intact := s.names[0], s.names[1], s.names[2]
+		s.stop(missing)
+		s.write(damaged, 0)
+		s.stop(intact)
+		s.damage(damaged, 0)
+		s.restart(missing, s.names...)
+		s.await(missing, "it finds no intact copy", func(s *Status) bool { return s.find(s.Self).LostChunks == 1 })
+		require.NoError(t, s.at(missing).Remove(t.Context(), intact))
+		s.awaitAdviceToStart(missing, intact)
+		s.restart(intact, s.names...)
+		s.requireComplete(missing, damaged)
+		require.NoError(t, readImage(t.Context(), s.disk(missing), 0))
 	})
 }
 

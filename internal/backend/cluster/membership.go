@@ -118,16 +118,18 @@ func (c *Cluster) memberIDs() (ids []uint64) {
 	return ids
 }
 
-// isLastMember implements replicated.Config.LastMember. It reads the record, because c.membership lags behind it.
-func (c *Cluster) isLastMember(ctx context.Context) bool {
+// pendingRemoval implements replicated.Config.Removal. It reads the record, because c.membership lags behind it.
+func (c *Cluster) pendingRemoval(ctx context.Context) replicated.Removal {
 	ms := c.membership()
 	if b, err := c.store.Metadata(ctx, membershipKey); err == nil {
 		if stored, err := parseMembership(b); err == nil {
 			ms = stored
 		}
 	}
-	own := ms.find(c.identity().Member)
-	return own != nil && !own.Leaving && ms.staying() == 1 && len(ms.Members) > 1
+	if own := ms.find(c.identity().Member); own == nil || own.Leaving || ms.staying() == len(ms.Members) {
+		return replicated.Removal{}
+	}
+	return replicated.Removal{Version: ms.Version, Remaining: ms.staying()}
 }
 
 // followMembership periodically reads the local membership record, and adopts newer versions. While the record is

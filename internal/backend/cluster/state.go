@@ -71,6 +71,7 @@ type State struct {
 	Left           float64   `json:"secondsLeft,omitempty"`
 	MissingChunks  uint64    `json:"missingChunks,omitempty"`
 	LostChunks     uint64    `json:"lostChunks,omitempty"`
+	AwaitedCopies  uint64    `json:"awaitedCopies,omitempty"`
 	Backfilled     uint64    `json:"backfilledBytes,omitempty"` // bytes fetched since the process started
 	ChunksCompared time.Time `json:"chunksCompared,omitzero"`
 	ComparedIndex  uint64    `json:"comparedIndex,omitempty"`
@@ -178,6 +179,8 @@ func (s *State) condition() string {
 		return "disk full"
 	case s.Complete:
 		return "in sync"
+	case s.AwaitedCopies > 0:
+		return "waiting for intact copies from an unreachable machine"
 	case s.Left > 0:
 		return fmt.Sprintf("catching up: %.0f%% compared, about %v left", 100*s.Done, time.Duration(s.Left)*time.Second)
 	}
@@ -217,7 +220,7 @@ func (c *Cluster) addRaftState(s *State) {
 	s.Term, s.Applied, s.Leads = status.Term, status.Applied, status.IsLeader
 	s.Votes = slices.Contains(status.Voters, uint64(s.ID))
 	s.Complete, s.Done, s.Left = progress.InSync, progress.Done, progress.Left.Round(time.Second).Seconds()
-	s.MissingChunks, s.LostChunks = progress.Missing, progress.Lost
+	s.MissingChunks, s.LostChunks, s.AwaitedCopies = progress.Missing, progress.Lost, progress.Awaited
 	s.Backfilled = progress.Fetched
 	s.ChunksCompared, s.ComparedIndex = progress.Compared, progress.ComparedIndex
 	if s.Comparison = c.LastComparison(); s.Comparison != nil && s.Comparison.coversAnother(len(status.Voters)+len(status.Learners)-1) {

@@ -41,10 +41,13 @@ type backfill struct {
 	position atomic.Uint64 // the first bytes of the chunk ID that the comparison has reached
 	began    atomic.Int64  // when the comparison began, in nanoseconds since 1970
 	missing  atomic.Int64  // chunks that were found on other members and are not stored here yet
+	awaited  atomic.Uint64 // see Progress.Awaited
 
 	fetched atomic.Uint64 // bytes fetched since the start of the process
 
-	verified bool // see KV.verifyLastCopies; only the goroutine of runBackfill uses it
+	// checkedVersion is the Removal.Version for which KV.rescueCopies has last finished. Only the goroutine of
+	// runBackfill uses it.
+	checkedVersion uint64
 }
 
 // comparisonResult describes a finished comparison.
@@ -93,6 +96,9 @@ type Progress struct {
 	Left time.Duration
 	// Missing is the number of missing chunks that the running comparison has found but has not fetched yet.
 	Missing uint64
+	// Awaited is the number of damaged or missing values for which a removal is waiting, because an unreachable
+	// member may have their only intact copy.
+	Awaited uint64
 	// Fetched is the number of bytes that were backfilled since the process started.
 	Fetched uint64
 
@@ -113,7 +119,7 @@ func (s *KV) Progress() Progress {
 	last := b.last
 	b.mu.Unlock()
 	p := Progress{
-		InSync: s.InSync(), Done: 1, Missing: uint64(b.missing.Load()), Fetched: b.fetched.Load(),
+		InSync: s.InSync(), Done: 1, Missing: uint64(b.missing.Load()), Awaited: b.awaited.Load(), Fetched: b.fetched.Load(),
 		Compared: last.ended, ComparedIndex: last.index, Lost: last.lost,
 	}
 	if !p.InSync {

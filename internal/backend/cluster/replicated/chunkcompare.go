@@ -6,7 +6,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"slices"
-	"sync/atomic"
+	"sync"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
@@ -48,13 +48,15 @@ func (s *KV) compareChunks(ctx context.Context) (result comparisonResult, err er
 	abandoned := func(c listedChunk) bool {
 		return isAbandoned(c.holders, lists, s.id(), len(status.Voters)) && (!recovered || !slices.ContainsFunc(c.holders, isLearner))
 	}
-	var lost atomic.Uint64
+	var lost []wire.ID
 	for more := true; more; {
 		var found []listedChunk
 		found, more = mergeLists(lists)
-		if err := s.reconcileChunks(ctx, found, abandoned, &lost); err != nil {
+		damaged, err := s.reconcileChunks(ctx, found, abandoned)
+		if err != nil {
 			return result, err
 		}
+		lost = append(lost, damaged...)
 		for _, l := range lists {
 			if len(l.ids) == 0 && !l.ended {
 				if err := l.nextPage(ctx, s); err != nil {
@@ -63,10 +65,10 @@ func (s *KV) compareChunks(ctx context.Context) (result comparisonResult, err er
 			}
 		}
 	}
-	if err := s.verifyLastCopies(ctx); err != nil {
+	if lost, err = s.rescueCopies(ctx, lost); err != nil {
 		return result, err
 	}
-	return comparisonResult{index: status.Applied, ended: time.Now(), lost: lost.Load()}, nil
+	return comparisonResult{index: status.Applied, ended: time.Now(), lost: uint64(len(lost))}, nil
 }
 
 // awaitQuorum waits for a read barrier, but at most for chunkTimeout.
@@ -179,9 +181,9 @@ func isAbandoned(holders []uint64, lists []*chunkList, self uint64, voters int) 
 	return lack > max(1, voters/2)
 }
 
-// reconcileChunks fetches the listed chunks that this member lacks, and discards old abandoned chunks. For each chunk
-// that has no intact copy, it increments the counter that the caller passes.
-func (s *KV) reconcileChunks(ctx context.Context, found []listedChunk, abandoned func(listedChunk) bool, lost *atomic.Uint64) error {
+// reconcileChunks fetches the listed chunks that this member lacks, and discards old abandoned chunks. It returns the
+// chunks for which all listed copies are damaged.
+func (s *KV) reconcileChunks(ctx context.Context, found []listedChunk, abandoned func(listedChunk) bool) (lost []wire.ID, err error) {
 	b := &s.chunks.backfill
 	var missing []listedChunk
 	for _, c := range found {
@@ -192,23 +194,26 @@ func (s *KV) reconcileChunks(ctx context.Context, found []listedChunk, abandoned
 		r, err := s.records.Get(ctx, c.id, false)
 		switch {
 		case err != nil:
-			return err
+			return nil, err
 		case here && age(r.Timestamp) > abandonedAfter:
 			if err := s.records.Erase(ctx, c.id); err != nil {
-				return err
+				return nil, err
 			}
 		case !r.Exists && r.Index == 0: // the chunk has not arrived since the listing, and has no tombstone
 			missing = append(missing, c)
 		}
 	}
 	b.missing.Store(int64(len(missing)))
+	var mu sync.Mutex // guards lost
 	fetches, ctx := newFetchWindow(ctx)
 	for _, c := range missing {
 		b.position.Store(binary.BigEndian.Uint64(c.id[:]))
 		fetches.start(func() error {
 			err := s.fetchListed(ctx, c, abandoned(c))
 			if kv.IsDamage(err) {
-				lost.Add(1)
+				mu.Lock()
+				lost = append(lost, c.id)
+				mu.Unlock()
 			} else if err != nil {
 				return err
 			}
@@ -217,12 +222,12 @@ func (s *KV) reconcileChunks(ctx context.Context, found []listedChunk, abandoned
 		})
 	}
 	if err := fetches.wait(); err != nil {
-		return err
+		return nil, err
 	}
 	if len(found) > 0 {
 		b.position.Store(binary.BigEndian.Uint64(found[len(found)-1].id[:]))
 	}
-	return nil
+	return lost, nil
 }
 
 // fetchListed fetches a chunk from a member that has it, and stores the chunk. It skips a chunk that is old and

@@ -163,16 +163,34 @@ func TestVerify(t *testing.T) {
 	})
 }
 
+// removalSwitch implements Config.Removal for a member that a test can make the last member.
+type removalSwitch struct {
+	last    atomic.Bool
+	version atomic.Uint64
+}
+
+func (r *removalSwitch) set(last bool) {
+	r.version.Add(1)
+	r.last.Store(last)
+}
+
+func (r *removalSwitch) get(context.Context) replicated.Removal {
+	if !r.last.Load() {
+		return replicated.Removal{}
+	}
+	return replicated.Removal{Remaining: 1, Version: r.version.Load()}
+}
+
 // The other members leave when the last member reports that it is in sync. It must not do so while a member that may
 // have the only intact copy is merely slow, but it must not wait forever for a member that is gone.
 func TestLastMemberWaitsForTheOnlyIntactCopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var last atomic.Bool
+		var removal removalSwitch
 		ms := newMachines(t, 3)
-		ms.config.LastMember = func(context.Context) bool { return last.Load() }
+		ms.config.Removal = removal.get
 		store := ms.start(1, ms.stop(1)).store
 		compare := func(isLast bool) {
-			last.Store(isLast)
+			removal.set(isLast)
 			store.Backfill()
 		}
 		for seed, answersAgain := range []bool{true, false} {
@@ -199,18 +217,18 @@ func TestLastMemberWaitsForTheOnlyIntactCopy(t *testing.T) {
 // The other members are down for longer than the last member retries. When they return, it must still fetch their copy.
 func TestLastMemberAsksAgainWhenTheQuorumReturns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var last atomic.Bool
+		var removal removalSwitch
 		var dirs [2]string
 		ms := newMachines(t, 3)
-		ms.config.LastMember = func(context.Context) bool { return last.Load() }
+		ms.config.Removal = removal.get
 		store := ms.start(1, ms.stop(1)).store
-		ms.config.LastMember = nil
+		ms.config.Removal = nil
 		v := ms.storeEverywhere(1, true)
 		require.Eventually(t, store.InSync, time.Minute, 100*time.Millisecond)
 		ms.damage(1, v)
 		ms.damage(2, v)
 		ms.hung.Store(3)
-		last.Store(true)
+		removal.set(true)
 		store.Backfill()
 		time.Sleep(time.Second)
 		dirs[0], dirs[1] = ms.stop(2), ms.stop(3)

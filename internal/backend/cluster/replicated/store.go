@@ -47,9 +47,8 @@ type Config struct {
 	// OnlyMember reports whether the cluster has no other member. The function must not depend on the log, which may
 	// be damaged. If OnlyMember is nil, other members are assumed to exist.
 	OnlyMember func() bool
-	// LastMember reports whether all other members are leaving the cluster, according to the applied membership.
-	// This field is optional.
-	LastMember func(context.Context) bool
+	// Removal describes the removal of other members, according to the applied membership. This field is optional.
+	Removal func(context.Context) Removal
 	// Rebuildable names the metadata records that the caller rewrites if KV.Metadata reports them as lost.
 	Rebuildable []string
 	// Members returns the IDs of all members according to the newest known membership, or nil if the membership is
@@ -87,7 +86,7 @@ type KV struct {
 
 	// These fields are copied from Config, which documents them.
 	onlyMember, excluded, recovered func() bool
-	lastMember                      func(context.Context) bool
+	removal                         func(context.Context) Removal
 	rebuildable                     []string
 	members                         func() []uint64
 	reachable                       func(id uint64) bool
@@ -123,7 +122,7 @@ func New(n *node.Node, group uint32, opts local.Options) (*KV, error) {
 func (s *KV) Start(cfg Config) error {
 	s.memberID.Store(cfg.ID)
 	s.peers, s.log, s.rejoin = cfg.Peers, cfg.Logger, cfg.Rejoin
-	s.recovered, s.lastMember, s.rebuildable = cfg.Recovered, cfg.LastMember, cfg.Rebuildable
+	s.recovered, s.removal, s.rebuildable = cfg.Recovered, cfg.Removal, cfg.Rebuildable
 	s.onlyMember, s.members, s.excluded, s.reachable = cfg.OnlyMember, cfg.Members, cfg.Excluded, cfg.Reachable
 	s.failFastAfter = cmp.Or(cfg.FailFastAfter, defaultFailFastAfter)
 	s.config = consensus.Config{ID: cfg.ID, Voters: cfg.Voters, LogCapacity: cfg.LogCapacity, Records: records{s.records, s.ctx, cfg.Bootstrap, s.repairLater}}

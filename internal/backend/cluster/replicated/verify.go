@@ -19,10 +19,6 @@ import (
 // At one slice every 40 seconds, a pass takes 30 days and reads 0.4 MB/s for each stored terabyte.
 const defaultVerifyInterval = 40 * time.Second
 
-// lastCopyRetry is how long the last member of a cluster waits for an unreachable member that may have the only
-// intact copy of a value. The wait is limited, because the operator may be removing a member that is gone.
-const lastCopyRetry = 5 * time.Minute
-
 // verify checks one slice of the ID space (see boundsOf) per interval, until the store is closed. It derives the
 // first slice from the clock, so no state needs to be stored. Slices that were due while the member was down are
 // checked in the next pass.
@@ -42,35 +38,6 @@ func (s *KV) verify(interval time.Duration) {
 			s.log.Error("cannot verify the data of this machine; check its disk", "error", err)
 		}
 	}
-}
-
-// verifyLastCopies checks the whole disk once if all other members are leaving. They wait for this member's chunk
-// comparison, so damaged data can still be replaced with their copies.
-func (s *KV) verifyLastCopies(ctx context.Context) error {
-	b, last := &s.chunks.backfill, s.lastMember != nil && s.lastMember(ctx)
-	if last && !b.verified {
-		s.log.Info("checking all data on this machine, because it will have the only copy")
-		var damaged []wire.ID
-		for prefix := range uint16(256) { // in steps, because a scan keeps obsolete files of the index on disk
-			first, _ := boundsOf(prefix << 8)
-			_, end := boundsOf(prefix<<8 | 0xff)
-			found, err := s.findDamage(ctx, first, end)
-			if err != nil {
-				return err
-			}
-			damaged = append(damaged, found...)
-		}
-		// Without a quorum, the removal of the other members is only delayed, and they may return with their copies.
-		// The last attempt must therefore follow a read barrier.
-		if unanswered := s.replaceDamaged(ctx, damaged, lastCopyRetry); len(unanswered) > 0 {
-			if err := s.awaitQuorum(ctx); err != nil {
-				return err
-			}
-			s.replaceDamaged(ctx, unanswered, 0)
-		}
-	}
-	b.verified = last
-	return ctx.Err()
 }
 
 // boundsOf returns the first and the last ID of a slice of the ID space. A slice contains all IDs that start with the
@@ -96,9 +63,9 @@ func (s *KV) findDamage(ctx context.Context, first, last wire.ID) (damaged []wir
 	return damaged, err
 }
 
-// replaceDamaged replaces each damaged value with another member's copy, and logs the values that it cannot replace.
-// While a member that may have a copy does not answer, it retries, but at most for retryFor in total. It returns
-// the values for which it gave up on such a member.
+// replaceDamaged replaces each damaged or missing value with another member's copy, and logs the values that it cannot
+// replace. While a member that may have a copy does not answer, it retries, but at most for retryFor in total. It
+// returns the values for which it gave up on such a member.
 func (s *KV) replaceDamaged(ctx context.Context, damaged []wire.ID, retryFor time.Duration) (unanswered []wire.ID) {
 	var deadline time.Time // set at the first failure
 	for i := 0; i < len(damaged) && ctx.Err() == nil; {
@@ -107,6 +74,9 @@ func (s *KV) replaceDamaged(ctx context.Context, damaged []wire.ID, retryFor tim
 		cancel()
 		if err != nil && !kv.IsLost(err) {
 			if deadline = cmp.Or(deadline, time.Now().Add(retryFor)); time.Now().Before(deadline) {
+				if s.chunks.backfill.awaited.Swap(uint64(len(damaged)-i)) == 0 {
+					s.log.Warn("an unreachable machine may have the only intact copy of some data; start it before the removal continues", "within", retryFor)
+				}
 				_ = sleep.For(ctx, time.Second)
 				continue
 			}

@@ -1,0 +1,77 @@
+package replicated
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+)
+
+// lastCopyRetry is how long a removal waits for an unreachable member that may have the only intact copy of a value.
+// The wait is limited, because the operator may be removing a member that is gone.
+const lastCopyRetry = 5 * time.Minute
+
+// Removal describes a pending removal of other members. It is the zero value if no member is leaving, or if this
+// member is leaving too.
+type Removal struct {
+	// Remaining is the number of members that are not leaving.
+	Remaining int
+	// Version is the version of the membership. It tells a cancelled removal from a later one.
+	Version uint64
+}
+
+// rescueCopies is the last step of a chunk comparison. Leaving members wait for that comparison, so this is the last
+// chance to fetch their copies. It tries again to fetch the given lost chunks, and returns those that are still
+// missing. If no other member will remain, it also checks the whole disk once, and replaces damaged values.
+func (s *KV) rescueCopies(ctx context.Context, lost []wire.ID) (stillLost []wire.ID, err error) {
+	var removal Removal
+	if s.removal != nil {
+		removal = s.removal(ctx)
+	}
+	if removal.Remaining == 0 {
+		return lost, nil
+	}
+	b := &s.chunks.backfill
+	defer b.awaited.Store(0)
+	var damaged []wire.ID
+	if removal.Remaining == 1 && removal.Version != b.checkedVersion {
+		s.log.Info("checking all data on this machine, because it will have the only copy")
+		if damaged, err = s.findAllDamage(ctx); err != nil {
+			return nil, err
+		}
+	}
+	// Without a quorum, the removal of the other members is only delayed, and they may return with their copies. The
+	// last attempt must therefore follow a read barrier.
+	if unanswered := s.replaceDamaged(ctx, slices.Concat(lost, damaged), lastCopyRetry); len(unanswered) > 0 {
+		if err := s.awaitQuorum(ctx); err != nil {
+			return nil, err
+		}
+		s.replaceDamaged(ctx, unanswered, 0)
+	}
+	for _, id := range lost {
+		r, err := s.records.Get(ctx, id, false)
+		if err != nil {
+			return nil, err
+		}
+		if !r.Exists && r.Index == 0 { // the chunk has neither arrived nor been removed
+			stillLost = append(stillLost, id)
+		}
+	}
+	b.checkedVersion = removal.Version
+	return stillLost, ctx.Err()
+}
+
+// findAllDamage reads all records and chunks, and returns the IDs of the unreadable ones.
+func (s *KV) findAllDamage(ctx context.Context) (damaged []wire.ID, err error) {
+	for prefix := range uint16(256) { // in steps, because a scan keeps obsolete files of the index on disk
+		first, _ := boundsOf(prefix << 8)
+		_, last := boundsOf(prefix<<8 | 0xff)
+		found, err := s.findDamage(ctx, first, last)
+		if err != nil {
+			return nil, err
+		}
+		damaged = append(damaged, found...)
+	}
+	return damaged, nil
+}
