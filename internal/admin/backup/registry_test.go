@@ -19,7 +19,9 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 const manifestUnknown = `{"errors":[{"code":"MANIFEST_UNKNOWN"}]}`
@@ -258,6 +260,27 @@ func TestImportSparseIndexFromRegistry(t *testing.T) {
 		require.Equal(t, 1, report.Total.Sparse)
 		source.fail("/manifests/"+arm.Digest.String(), nil)
 		source.importTo(target, ImportOptions{})
+		require.Equal(t, contentsOf(t, source.Store), contentsOf(t, target))
+	})
+}
+
+// A repeated import fetches a layer that the target has lost, and fails if the source cannot deliver that layer.
+func TestImportRestoresLostLayer(t *testing.T) {
+	withRemote(t, func(t *testing.T, source *remote, target *images.Store) {
+		app := source.push("app")
+		app.put(indexOf(app.image("a layer", nil)), "1.0")
+		source.importTo(target, ImportOptions{})
+		rec, err := target.DB().Records().Read(t.Context(), db.BlobKey(digest.FromString("a layer")))
+		require.NoError(t, err)
+		_, err = target.DB().SetState(t.Context(), rec, format.StateQuarantined, 1)
+		require.NoError(t, err)
+
+		source.fail("/blobs/", respond(404, `{"errors":[{"code":"BLOB_UNKNOWN"}]}`))
+		require.Contains(t, problems(source.importTo(target, ImportOptions{}))["app:1.0"], "is missing or damaged")
+		source.fail("/blobs/", nil)
+		for _, dryRun := range []bool{true, false} {
+			require.Equal(t, ImportedRepository{Unchanged: 1, Blobs: 1, Bytes: 7}, source.importTo(target, ImportOptions{DryRun: dryRun}).Total)
+		}
 		require.Equal(t, contentsOf(t, source.Store), contentsOf(t, target))
 	})
 }

@@ -183,7 +183,7 @@ func (a *audit) reportMissingReference(ctx context.Context, repository string, u
 	return nil
 }
 
-const remedyPushAgain = "push the image again, or delete this manifest"
+const remedyPushAgain = "push or import the image again, or delete this manifest"
 
 // reference returns the reference to d in the manifest whose digest is the parameter user. It returns
 // nil if that manifest does not require d.

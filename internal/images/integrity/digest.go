@@ -53,12 +53,12 @@ func (auditor *Auditor) CheckDigest(ctx context.Context, name string, rec *forma
 			if rerr != nil || !db.Visible(now) && (now == nil || now.State != format.StateQuarantined) {
 				return nil, rerr // the record was removed concurrently
 			}
-			return &check.Finding{Problem: "unreadable blob", Path: name, Detail: err.Error(), Remedy: "run scrub, then push the image again"}, ctx.Err()
+			return &check.Finding{Problem: "unreadable blob", Path: name, Detail: err.Error(), Remedy: "run scrub, then push or import the image again"}, ctx.Err()
 		}
 	}
 	got := digest.NewDigest(want.Algorithm(), sum)
 	if got == want {
 		return nil, nil
 	}
-	return &check.Finding{Problem: WrongDigest, Path: name, Detail: fmt.Sprintf("its content is %s", got), Remedy: "run fsck --repair to quarantine it, then push the image again"}, nil
+	return &check.Finding{Problem: WrongDigest, Path: name, Detail: fmt.Sprintf("its content is %s", got), Remedy: "run fsck --repair to quarantine it, then push or import the image again"}, nil
 }

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"slices"
 
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
@@ -21,7 +22,7 @@ const (
 
 // Copy stores a manifest with its blobs and its children, and the referrers of all these manifests. It sets no tag.
 // The parameter mediaType is a hint, and may be "". If the target already has the manifest, Copy only adds missing
-// children and new referrers. Use IsRefusal to classify the errors that it returns.
+// blobs, missing children, and new referrers. Use IsRefusal to classify the errors that it returns.
 func (r *Repository) Copy(ctx context.Context, d digest.Digest, mediaType string) error {
 	im := &image{Repository: r, visited: make(map[digest.Digest]error)}
 	if err := im.manifest(ctx, d, mediaType, 0); err != nil {
@@ -100,10 +101,13 @@ func (im *image) store(ctx context.Context, d digest.Digest, mediaType string, d
 	if err != nil {
 		return err
 	}
-	if isNew || opt.Verify {
-		if err := im.copyBlobs(ctx, d, references); err != nil {
-			return err
-		}
+	// A stored manifest does not prove that its blobs are still there, so look them up too. Skip the optional ones,
+	// because each run would otherwise ask the source again for those that it lacks.
+	if !isNew && !opt.Verify {
+		references = slices.DeleteFunc(references, func(ref images.Reference) bool { return ref.Optional && !ref.Manifest })
+	}
+	if err := im.copyBlobs(ctx, d, references); err != nil {
+		return err
 	}
 	absent, err := im.copyChildren(ctx, references, depth+1)
 	switch {
