@@ -78,8 +78,9 @@ back to an older state. "undelete" can revert each of them for a day.`,
 	})
 	resume := followChangeCommand(&cobra.Command{
 		Use:   "resume SOURCE [REPOSITORY ...]",
-		Short: "Follow tags again that were paused by an undelete",
-		Long:  `Let the next pass overwrite the tags that were changed here, as by "undelete".`,
+		Short: "Follow paused tags again, and fetch lost layers again",
+		Long: `Let the next pass overwrite the tags that were changed here, as by "undelete". That pass
+also fetches the layers and manifests again that "fsck" reports as missing.`,
 	}, "resumed", noneFollows, func(ctx context.Context, r followRequest) ([]string, error) {
 		return follow.Resume(ctx, r.store, r.source, r.Selection)
 	})

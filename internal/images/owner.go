@@ -27,6 +27,8 @@ type Owner struct {
 	Since time.Time `json:"since"`
 	// Promoted is set after a failover. The repository then accepts pushes.
 	Promoted bool `json:"promoted,omitempty"`
+	// Repair asks the follower to fetch lost layers and manifests again. The follower clears it when it has done so.
+	Repair bool `json:"repair,omitempty"`
 
 	record *format.Record
 }

@@ -233,6 +233,9 @@ func (c *comparison) run(ctx context.Context, inventory images.Inventory, start 
 	if err = runAll(ordinary); !errors.Is(err, mirror.ErrUnavailable) {
 		err = cmp.Or(err, runAll(attached))
 	}
+	if c.owner.Repair && !errors.Is(err, mirror.ErrUnavailable) {
+		err = cmp.Or(err, c.repair(ctx, local))
+	}
 	for i, t := range local {
 		if unfinished[i] && c.pending[t.Name] == nil {
 			c.next = t.Name

@@ -19,6 +19,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -97,6 +98,47 @@ func TestPrivateLayersAreNotMounted(t *testing.T) {
 	require.Equal(t, 1, local.follow(source).Pass(t.Context()).Problems)
 	_, err = local.Blob(t.Context(), "app", secret.Digest)
 	require.ErrorIs(t, err, images.ErrBlobUnknown)
+}
+
+// A followed repository refuses pushes and imports, so only the follower can restore what the storage has lost.
+func TestResumeFetchesLostContent(t *testing.T) {
+	eachSource(t, func(t *testing.T, source, local *site) {
+		ctx := t.Context()
+		child, lostChild, lostImage, deleted := source.push("app"), source.push("app"), source.push("app", "v2"), source.push("app", "old")
+		imagestest.PutIndex(t, source.Store, "app", "v1", child, lostChild)
+		keep := func(o *follow.Options) { o.Deletions = false }
+		pass(t, local.follow(source, keep))
+		require.NoError(t, source.DeleteManifest(ctx, "app", deleted.Digest, ""))
+		layer := child.Document().Layers[0].Digest
+		for _, key := range []string{
+			db.BlobKey(layer), db.BlobKey(deleted.Document().Layers[0].Digest),
+			db.ManifestKey("app", lostChild.Digest), db.ManifestKey("app", lostImage.Digest),
+		} {
+			local.disk.Lose(t, key)
+		}
+		local.mount(local.disk)
+		_, err := follow.Resume(ctx, local.Store, "hq", follow.Selection{})
+		require.NoError(t, err)
+
+		// The request survives a failed pass and a restart.
+		source.intercept(func(w http.ResponseWriter, r *http.Request, registry http.Handler) {
+			if strings.Contains(r.URL.Path, "/blobs/") {
+				http.NotFound(w, r)
+			} else {
+				registry.ServeHTTP(w, r)
+			}
+		})
+		require.Contains(t, told(local.follow(source, keep).Pass(ctx)), string(layer))
+		source.intercept(nil)
+		pass(t, local.follow(source, keep)) // an image that the source has deleted cannot be restored, and is no problem
+		_, err = local.Blob(ctx, "app", layer)
+		require.NoError(t, err)
+		require.True(t, local.has("app", lostChild.Digest))
+		require.True(t, local.has("app", lostImage.Digest))
+		owner, err := local.Owner(ctx, "app")
+		require.NoError(t, err)
+		require.False(t, owner.Repair, "later passes do not repeat the check")
+	})
 }
 
 func TestDeletionsAreOptIn(t *testing.T) {

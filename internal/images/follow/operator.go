@@ -26,9 +26,10 @@ func Promote(ctx context.Context, s *images.Store, source string, selected Selec
 	return selected.updateFollowed(ctx, s, source, func(o *images.Owner) { o.Promoted = true })
 }
 
-// Resume lets the follower overwrite all tags that have been changed locally up to this moment.
+// Resume lets the follower overwrite all tags that have been changed locally up to this moment. It also makes
+// the follower fetch lost layers and manifests again.
 func Resume(ctx context.Context, s *images.Store, source string, selected Selection) ([]string, error) {
-	return selected.updateFollowed(ctx, s, source, func(o *images.Owner) { o.Since = s.DB().Records().Now().Time() })
+	return selected.updateFollowed(ctx, s, source, func(o *images.Owner) { o.Since, o.Repair = s.DB().Records().Now().Time(), true })
 }
 
 // Failback makes repositories follow the source even if they have local images or were promoted. It changes only the

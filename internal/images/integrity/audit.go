@@ -285,7 +285,7 @@ func (a *audit) gatherManifest(ctx context.Context, repository string, d digest.
 		}
 	}
 	if db.Unreadable(rec) {
-		a.reportUnreadable(repository, d)
+		a.reportUnreadable(ctx, repository, d)
 	}
 	if !db.Visible(rec) {
 		return nil
@@ -300,7 +300,7 @@ func (a *audit) gatherManifest(ctx context.Context, repository string, d digest.
 		if now, err := a.records.Read(ctx, rec.Name); err != nil || a.laterPass || !db.Visible(now) && !db.Unreadable(now) {
 			return err
 		}
-		a.reportUnreadable(repository, d)
+		a.reportUnreadable(ctx, repository, d)
 		return nil
 	}
 	if err != nil {
@@ -319,8 +319,8 @@ func (a *audit) gatherManifest(ctx context.Context, repository string, d digest.
 	return nil
 }
 
-func (a *audit) reportUnreadable(repository string, d digest.Digest) {
-	a.report(check.Finding{Problem: "unreadable manifest", Path: repository + "@" + string(d), Detail: "no group has all of it", Remedy: remedyPushAgain}, nil)
+func (a *audit) reportUnreadable(ctx context.Context, repository string, d digest.Digest) {
+	a.report(check.Finding{Problem: "unreadable manifest", Path: repository + "@" + string(d), Detail: "no group has all of it", Remedy: a.remedy(ctx, repository, remedyPushAgain)}, nil)
 }
 
 func (a *audit) gatherTag(name string, rec *format.Record) error {

@@ -223,3 +223,16 @@ func TestAuditFindsDamage(t *testing.T) {
 		})
 	}
 }
+
+// A followed repository refuses pushes and deletions, so its findings need another remedy.
+func TestRemedyInFollowedRepository(t *testing.T) {
+	s := newStock(t)
+	owner, err := s.Owner(t.Context(), "r")
+	require.NoError(t, err)
+	owner.Source = "hq"
+	require.NoError(t, s.SetOwner(t.Context(), "r", owner))
+	s.Groups.Lose(t, db.BlobKey(s.layer.Digest))
+	found := s.Audit(false)
+	require.Len(t, found, 1)
+	require.Contains(t, found[0].Remedy, `"follow resume hq r"`)
+}

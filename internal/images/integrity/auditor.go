@@ -10,6 +10,7 @@ import (
 // Auditor finds and repairs inconsistencies in what a registry stores.
 type Auditor struct {
 	*db.DB
+	images    *images.Store
 	collector *gc.Collector // finds garbage
 	records   *store.Records
 	opt       *db.Options
@@ -18,5 +19,5 @@ type Auditor struct {
 // New returns an Auditor for a Store. It does no I/O.
 func New(s *images.Store) *Auditor {
 	d := s.DB()
-	return &Auditor{DB: d, collector: gc.New(s, gc.Options{}), records: d.Records(), opt: d.Options()}
+	return &Auditor{DB: d, images: s, collector: gc.New(s, gc.Options{}), records: d.Records(), opt: d.Options()}
 }

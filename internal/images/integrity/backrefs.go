@@ -2,6 +2,7 @@ package integrity
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/opencontainers/go-digest"
@@ -132,7 +133,7 @@ func (a *audit) reportDanglingTag(ctx context.Context, repository, tag string, d
 		return err
 	}
 	a.report(check.Finding{Problem: "tag without manifest", Path: repository + ":" + tag, Detail: "it points to " + string(d),
-		Remedy: "push the tag again, or delete it"}, nil)
+		Remedy: a.remedy(ctx, repository, "push the tag again, or delete it")}, nil)
 	return nil
 }
 
@@ -178,12 +179,21 @@ func (a *audit) reportMissingReference(ctx context.Context, repository string, u
 	if r.Child {
 		f.Problem = "missing manifest"
 	}
-	f.Remedy = remedyPushAgain
+	f.Remedy = a.remedy(ctx, repository, remedyPushAgain)
 	a.report(f, nil)
 	return nil
 }
 
 const remedyPushAgain = "push or import the image again, or delete this manifest"
+
+// remedy returns the advice for lost content in a repository. That is the given ordinary advice, unless the
+// repository follows another registry, and therefore refuses pushes, imports, and deletions.
+func (a *audit) remedy(ctx context.Context, repository, ordinary string) string {
+	if owner, err := a.images.Owner(ctx, repository); err == nil && owner.Followed() {
+		return fmt.Sprintf(`run "follow resume %s %s" to fetch it again; if the source no longer has it, run "follow promote", "rm", and "follow failback"`, owner.Source, repository)
+	}
+	return ordinary
+}
 
 // reference returns the reference to d in the manifest whose digest is the parameter user. It returns
 // nil if that manifest does not require d.
@@ -293,7 +303,7 @@ func (a *audit) reportLostBlob(ctx context.Context, repository string, d digest.
 			return err
 		}
 		if wrong {
-			a.report(check.Finding{Problem: "missing layer", Path: repository + "@" + string(user), Detail: "it refers to " + string(d) + ", whose content is lost", Remedy: remedyPushAgain}, nil)
+			a.report(check.Finding{Problem: "missing layer", Path: repository + "@" + string(user), Detail: "it refers to " + string(d) + ", whose content is lost", Remedy: a.remedy(ctx, repository, remedyPushAgain)}, nil)
 		}
 	}
 	return nil

@@ -18,6 +18,9 @@ import (
 // digest.
 const WrongDigest = "wrong digest"
 
+// remedyRestore covers both kinds of repositories, because a blob can belong to several repositories.
+const remedyRestore = `push or import the image again, or run "follow resume" if its repository follows another registry`
+
 // CheckDigest reads a blob or manifest and compares it with its digest. It returns nil if they match,
 // or if the record is of another kind. The function throttle is called after n bytes were read, and
 // may block.
@@ -53,12 +56,12 @@ func (auditor *Auditor) CheckDigest(ctx context.Context, name string, rec *forma
 			if rerr != nil || !db.Visible(now) && (now == nil || now.State != format.StateQuarantined) {
 				return nil, rerr // the record was removed concurrently
 			}
-			return &check.Finding{Problem: "unreadable blob", Path: name, Detail: err.Error(), Remedy: "run scrub, then push or import the image again"}, ctx.Err()
+			return &check.Finding{Problem: "unreadable blob", Path: name, Detail: err.Error(), Remedy: "run scrub, then " + remedyRestore}, ctx.Err()
 		}
 	}
 	got := digest.NewDigest(want.Algorithm(), sum)
 	if got == want {
 		return nil, nil
 	}
-	return &check.Finding{Problem: WrongDigest, Path: name, Detail: fmt.Sprintf("its content is %s", got), Remedy: "run fsck --repair to quarantine it, then push or import the image again"}, nil
+	return &check.Finding{Problem: WrongDigest, Path: name, Detail: fmt.Sprintf("its content is %s", got), Remedy: "run fsck --repair to quarantine it, then " + remedyRestore}, nil
 }
