@@ -349,8 +349,6 @@ func (c *comparison) syncTag(ctx context.Context, local *db.Tag) error {
 	switch {
 	case err != nil:
 		return err
-	case remote.Digest == "" && local.Digest == "":
-		return nil
 	case remote.Digest == "" && isListed: // either deleted just now, or the source is damaged
 		return errors.New("the source lists it, but does not serve it")
 	case remote.Digest == local.Digest && !c.source.extended && (c.search || c.now().Sub(local.Set) < searchInterval):

@@ -141,6 +141,21 @@ func TestResumeFetchesLostContent(t *testing.T) {
 	})
 }
 
+func TestListedTagThatIsNotServedIsReported(t *testing.T) {
+	t.Parallel()
+	c := new(clock)
+	source, local := newSite(t, c, true), newSite(t, c, false)
+	source.push("app", "v1")
+	source.intercept(rewrite("/tags/list", `"v1"`, `"v1","v2"`))
+	f := local.follow(source)
+	status := f.Pass(t.Context())
+	require.Contains(t, told(status), "tag v2: the source lists it, but does not serve it")
+	require.Zero(t, status.Synced)
+	require.Equal(t, source.tags(), local.tags())
+	source.intercept(nil) // as if the tag was deleted during the first pass
+	pass(t, f)
+}
+
 func TestDeletionsAreOptIn(t *testing.T) {
 	eachSource(t, func(t *testing.T, source, local *site) {
 		ctx := t.Context()
