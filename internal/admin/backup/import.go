@@ -64,6 +64,8 @@ type Importer struct {
 	// files, because the files may be the last copy of an image. It is not set for imports from a running registry,
 	// whose failures are usually temporary.
 	salvage bool
+	// fromFiles is true unless the source is a running registry.
+	fromFiles bool
 	// origins maps the mirrored manifests of a backup, as REPOSITORY@DIGEST, to their
 	// upstream registries.
 	origins  map[string]string
@@ -81,7 +83,7 @@ type Importer struct {
 func NewImporter(source Source, target *images.Store, opt ImportOptions) *Importer {
 	omitted := Base{}
 	im := newImporter(source, fileContent{source, omitted}, target, opt)
-	im.salvage, im.omitted = true, omitted
+	im.salvage, im.fromFiles, im.omitted = true, true, omitted
 	return im
 }
 
@@ -348,6 +350,10 @@ func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 		if now, err = r.currentTag(ctx, t.name); err != nil {
 			return err
 		}
+		if r.isUnusable(t, now.Digest) {
+			r.problem(Problem{Repository: r.name, Tag: t.name, Digest: t.digest, Reason: "the source has none of the images in this index; push the image to the source again"})
+			return nil
+		}
 		if now.Digest == t.digest {
 			r.count(func(done *ImportedRepository) { done.Unchanged++ })
 			return nil
@@ -379,6 +385,13 @@ func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 	defer r.mu.Unlock()
 	r.pulled = append(r.pulled, t.digest)
 	return nil
+}
+
+// isUnusable reports whether a tag must not be set, because all images of its index are missing. The parameter now is
+// the tag's digest in the target, or "". Files may be the last copy of a registry, so their tags are refused only if
+// they would replace another image. A fallback tag is never refused, because its index may list deleted referrers.
+func (r *repositoryImport) isUnusable(t tag, now digest.Digest) bool {
+	return r.copy.IsHollow(t.digest) && images.AttachedTo(t.name) == "" && (!r.fromFiles || now != "" && now != t.digest)
 }
 
 // currentTag returns a tag of the target, or the zero value if it does not exist.

@@ -136,6 +136,21 @@ func TestImportProblems(t *testing.T) {
 	require.Equal(t, map[string]digest.Digest{"good": good.Digest, "index": index.Digest}, contentsOf(t, target)["app"].Tags)
 }
 
+// Files may be the last copy of an index without images, so it is imported. However, it replaces no other image.
+func TestImportHollowIndexFromFiles(t *testing.T) {
+	target := registry(t)
+	pusher{t, target, "app"}.image("a layer", nil, "working")
+	dir := t.TempDir()
+	missing := v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: digest.FromString("nowhere"), Size: 7}
+	l := newLayout(t, filepath.Join(dir, "app"))
+	l.manifest(indexOf(l.manifest(indexOf(missing), digest.SHA256)), digest.SHA256, "working", "new")
+	for _, dryRun := range []bool{true, false} {
+		report := runImport(t, openSource(t, dir), target, ImportOptions{Overwrite: true, DryRun: dryRun})
+		require.Equal(t, []string{"app:working"}, keys(problems(report)))
+		require.Equal(t, 1, report.Total.Tags)
+	}
+}
+
 // Concurrent imports of the same images do not mistake each other's tags for tags that a client has pushed.
 func TestConcurrentImports(t *testing.T) {
 	dir := t.TempDir()

@@ -80,6 +80,17 @@ func TestImportReferrersFromFallbackTag(t *testing.T) {
 	})
 }
 
+func TestImportIgnoresReferrerThatWasJustDeleted(t *testing.T) {
+	withRemote(t, func(t *testing.T, source *remote, target *images.Store) {
+		source.push("app").image("a layer", nil, "1.0")
+		source.fail("/referrers/", func(w http.ResponseWriter, r *http.Request) {
+			source.fail("/referrers/", nil)
+			respond(200, encode(t, indexOf(v1.Descriptor{Digest: digest.FromString("deleted")})), "Content-Type", v1.MediaTypeImageIndex)(w, r)
+		})
+		require.Empty(t, source.importTo(target, ImportOptions{}).Problems)
+	})
+}
+
 func TestImportFilters(t *testing.T) {
 	withRemote(t, func(t *testing.T, source *remote, target *images.Store) {
 		app := source.push("shop/app")
@@ -191,6 +202,14 @@ func TestImportFromFaultyRegistry(t *testing.T) {
 		respond(200, `{"tags":[]}`, "Link", fmt.Sprintf(`<?last=%d>; rel="next"`, pages.Add(1)))(w, r)
 	}
 	loop := func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, r.URL.Path, http.StatusFound) }
+	lostReferrer := encode(t, indexOf(v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: digest.FromString("lost"), Size: 4}))
+	missingPage := func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.RawQuery == "" {
+			respond(200, encode(t, indexOf()), "Content-Type", v1.MediaTypeImageIndex, "Link", `<?last=a>; rel="next"`)(w, r)
+		} else {
+			respond(404, manifestUnknown)(w, r)
+		}
+	}
 	bomb := `{"schemaVersion":2,"manifests":[` + strings.Repeat("{},", 1<<20) + "{}]}"
 	for _, c := range []struct {
 		request, fault string
@@ -210,11 +229,17 @@ func TestImportFromFaultyRegistry(t *testing.T) {
 		{"child", "wrong content", respond(200, `{"schemaVersion":2}`), "does not match its digest"},
 		{"child", "endless", endless(200, strings.Repeat(" ", 1<<16), 0), "larger than"},
 		{"child", "trickle", endless(200, " ", 20*time.Second), "no complete response"},
+		{"child", "the only one is missing", respond(404, manifestUnknown), "none of the images"},
+		{"referrers", "listed but missing", respond(200, lostReferrer, "Content-Type", v1.MediaTypeImageIndex), "lists it, but does not serve it"},
+		{"referrers", "sent as plain JSON", respond(200, lostReferrer, "Content-Type", "application/json"), "lists it, but does not serve it"},
+		{"referrers", "missing page", missingPage, "page 2 of"},
 		{"referrers", "denied", respond(403, ""), "status 403"},
 		{"referrers", "too many values", respond(200, bomb, "Content-Type", v1.MediaTypeImageIndex), "too many entries"},
 		{"tag", "dangling", respond(404, manifestUnknown), "unknown manifest"},
 		{"tag", "a web page", respond(200, "<html>"), "a web page"},
 		{"tags", "endless pages", endlessPages, "more than 1000 pages"},
+		{"tags", "repeated link", respond(200, `{"tags":[]}`, "Link", `<?last=a>; rel="next"`), "page 2 of tags/list of app does not lead"},
+		{"tags", "link to another path", respond(200, `{"tags":[]}`, "Link", `</page2>; rel="next"`), "page 1 of tags/list of app does not lead"},
 		{"tags", "trickle", endless(200, " ", 20*time.Second), "no complete response"},
 		{"tags", "404 of a proxy", http.NotFound, "not from a registry"},
 		{"tags", "a path", respond(200, `{"tags":["../../other/manifests/1.0"]}`), "invalid tag"},

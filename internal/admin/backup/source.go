@@ -147,3 +147,8 @@ func (f fileContent) Size(ctx context.Context, repository string, blob images.Re
 func (fileContent) Referrers(context.Context, string, digest.Digest) ([]v1.Descriptor, error) {
 	return nil, nil
 }
+
+// CurrentReferrers returns nothing, like Referrers.
+func (fileContent) CurrentReferrers(context.Context, string, digest.Digest) ([]v1.Descriptor, error) {
+	return nil, nil
+}

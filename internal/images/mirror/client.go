@@ -122,18 +122,13 @@ func (c *Client) Tags(ctx context.Context, repository string) ([]string, error) 
 func (c *Client) list(ctx context.Context, repository, path string, parse func([]byte) ([]string, error)) (all []string, err error) {
 	err = c.call(ctx, listTimeout, func(ctx context.Context) error {
 		all = nil
-		pages := 0
-		err := c.up.pages(ctx, repository, path, func(_ http.Header, content []byte) error {
+		return c.up.pages(ctx, repository, path, func(_ http.Header, content []byte) error {
 			page, err := parse(content)
-			if all, pages = append(all, page...), pages+1; len(all) > maxNames {
+			if all = append(all, page...); len(all) > maxNames {
 				return jsonlimit.ErrTooManyValues
 			}
 			return err
 		})
-		if pages > 0 && errors.Is(err, errNotFound) {
-			return c.up.failed(fmt.Errorf("page %d of %s is missing", pages+1, path))
-		}
-		return err
 	})
 	if err != nil {
 		return nil, err
@@ -212,6 +207,18 @@ func (c *Client) Manifest(ctx context.Context, repository string, d digest.Diges
 func (c *Client) Referrers(ctx context.Context, repository string, d digest.Digest) (all []v1.Descriptor, err error) {
 	err = c.call(ctx, requestTimeout, func(ctx context.Context) (err error) {
 		all, err = c.up.referrers(ctx, repository, d)
+		return err
+	})
+	return all, c.unexplained(err)
+}
+
+// CurrentReferrers is like Referrers, but returns nothing if the registry lacks the referrers API. Clients maintain
+// the index under the fallback tag, so it may list referrers that were deleted.
+func (c *Client) CurrentReferrers(ctx context.Context, repository string, d digest.Digest) (all []v1.Descriptor, err error) {
+	err = c.call(ctx, requestTimeout, func(ctx context.Context) (err error) {
+		if all, err = c.up.referrersFromAPI(ctx, repository, d); len(all) == 0 && lacksReferrersAPI(err) {
+			return nil
+		}
 		return err
 	})
 	return all, c.unexplained(err)

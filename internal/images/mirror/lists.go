@@ -257,22 +257,7 @@ func pageAfter[T any](all []T, after string, n int, name func(T) string) (page [
 // referrers reads all referrers of a digest, ordered by digest, from the API or
 // the referrers tag.
 func (u *upstream) referrers(ctx context.Context, repository string, d digest.Digest) ([]v1.Descriptor, error) {
-	all := []v1.Descriptor{}
-	add := func(content []byte) error {
-		var page v1.Index
-		err := jsonlimit.Unmarshal(content, &page, maxValues)
-		if len(all)+len(page.Manifests) > maxListedReferrers {
-			return jsonlimit.ErrTooManyValues
-		}
-		all = append(all, page.Manifests...)
-		return err
-	}
-	err := u.pages(ctx, repository, "referrers/"+d.String(), func(h http.Header, content []byte) error {
-		if t, _, _ := mime.ParseMediaType(h.Get("Content-Type")); t != v1.MediaTypeImageIndex {
-			return errNoIndex
-		}
-		return add(content)
-	})
+	all, err := u.referrersFromAPI(ctx, repository, d)
 	// A 404 from a proxy means that upstream is down only if the request for the fallback tag fails in the same way.
 	down := errors.Is(err, errProxyNotFound)
 	if len(all) == 0 && lacksReferrersAPI(err) {
@@ -280,7 +265,7 @@ func (u *upstream) referrers(ctx context.Context, repository string, d digest.Di
 			if d.Algorithm().FromBytes(content) == d { // GitLab treats the tag as a digest, and sends the image itself.
 				return nil
 			}
-			return add(content)
+			return addReferrers(&all, content)
 		})
 	}
 	switch {
@@ -293,6 +278,40 @@ func (u *upstream) referrers(ctx context.Context, repository string, d digest.Di
 	return sortUnique(all), err
 }
 
+// referrersFromAPI reads the pages of the referrers API.
+func (u *upstream) referrersFromAPI(ctx context.Context, repository string, d digest.Digest) ([]v1.Descriptor, error) {
+	all := []v1.Descriptor{}
+	err := u.pages(ctx, repository, "referrers/"+d.String(), func(h http.Header, content []byte) error {
+		if t, _, _ := mime.ParseMediaType(h.Get("Content-Type")); t != v1.MediaTypeImageIndex && !isIndex(content) {
+			return errNoIndex
+		}
+		return addReferrers(&all, content)
+	})
+	return all, err
+}
+
+// isIndex reports whether content is an OCI image index. Some servers send an index with a generic Content-Type.
+func isIndex(content []byte) bool {
+	var index struct {
+		SchemaVersion int
+		MediaType     string
+		Manifests     json.RawMessage
+	}
+	return json.Unmarshal(content, &index) == nil && index.SchemaVersion == 2 && index.Manifests != nil &&
+		(index.MediaType == "" || index.MediaType == v1.MediaTypeImageIndex)
+}
+
+// addReferrers appends the entries of an index to a list.
+func addReferrers(all *[]v1.Descriptor, content []byte) error {
+	var page v1.Index
+	err := jsonlimit.Unmarshal(content, &page, maxValues)
+	if len(*all)+len(page.Manifests) > maxListedReferrers {
+		return jsonlimit.ErrTooManyValues
+	}
+	*all = append(*all, page.Manifests...)
+	return err
+}
+
 // nextPage finds the address of the next page in a Link header (RFC 8288).
 var nextPage = regexp.MustCompile(`<([^>]+)>\s*;[^,]*rel="?next"?`)
 
@@ -301,8 +320,11 @@ func (u *upstream) pages(ctx context.Context, repository, path string, add func(
 	name := u.name(repository)
 	target, left := u.url.JoinPath("v2", name, path), int64(maxList)
 	list := strings.TrimSuffix(path+" of "+repository, " of ")
-	for range maxPages {
+	for page := 1; page <= maxPages; page++ {
 		resp, err := u.send(ctx, http.MethodGet, name, target, http.Header{"Accept": append([]string{"application/json"}, manifestTypes...)})
+		if page > 1 && errors.Is(err, errNotFound) { // The caller must not conclude that the list does not exist.
+			return u.failed(fmt.Errorf("page %d of %s is missing", page, list))
+		}
 		if err != nil {
 			return err
 		}
@@ -332,7 +354,8 @@ func (u *upstream) pages(ctx context.Context, repository, path string, add func(
 		at := *target
 		at.RawQuery = link.RawQuery
 		if at == *target {
-			return nil
+			return &Error{Upstream: u.url.Host, sent: "an incomplete list", Err: fmt.Errorf(
+				"the Link header on page %d of %s does not lead to another page; check that no proxy removes the query from URLs", page, list)}
 		}
 		target = &at
 	}

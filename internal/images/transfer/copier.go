@@ -33,6 +33,8 @@ type Source interface {
 	Size(ctx context.Context, repository string, blob images.Reference) (int64, error)
 	// Referrers lists the manifests whose subject is d.
 	Referrers(ctx context.Context, repository string, d digest.Digest) ([]v1.Descriptor, error)
+	// CurrentReferrers is like Referrers, but ignores lists that may still name deleted referrers.
+	CurrentReferrers(ctx context.Context, repository string, d digest.Digest) ([]v1.Descriptor, error)
 }
 
 // ErrOmitted is returned by a Source for a blob that it leaves out on purpose, because it expects
@@ -116,6 +118,7 @@ type Repository struct {
 	storing  Locks   // locks the manifests that are being stored
 	blobs    results // blobs that need no further attempt
 	planned  results // manifests that a dry run has counted
+	hollow   results // see IsHollow
 
 	mu     sync.Mutex
 	counts Counts
@@ -146,6 +149,13 @@ func (r *Repository) Has(ctx context.Context, d digest.Digest) (bool, error) {
 	}
 	m, err := r.stored(ctx, d)
 	return m != nil, err
+}
+
+// IsHollow reports whether Copy has found that a manifest is an index whose images are all missing, so that no
+// client can pull it.
+func (r *Repository) IsHollow(d digest.Digest) bool {
+	hollow, _ := r.hollow.get(d)
+	return hollow
 }
 
 // SetTag points a tag to a stored manifest. It fails with images.ErrPrecondition unless the tag currently points to

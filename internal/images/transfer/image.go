@@ -33,13 +33,34 @@ func (r *Repository) Copy(ctx context.Context, d digest.Digest, mediaType string
 		if err != nil {
 			return fmt.Errorf("the referrers of %s %w: %w", im.subjects[i], errUnreadable, err)
 		}
+		missing := make(map[digest.Digest]bool)
 		for _, ref := range referrers {
-			err := im.manifest(ctx, ref.Digest, ref.MediaType, 0)
-			// Ignore a missing referrer, because the index under a fallback tag keeps listing
-			// referrers that were deleted.
-			if err != nil && !isMissing(err) {
+			if err := im.manifest(ctx, ref.Digest, ref.MediaType, 0); isMissing(err) {
+				missing[ref.Digest] = true
+			} else if err != nil {
 				return fmt.Errorf("referrer %s: %w", ref.Digest, err)
 			}
+		}
+		if err := r.checkDeleted(ctx, im.subjects[i], missing); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkDeleted fails if the source still claims to have one of the missing referrers of a manifest. Other missing
+// referrers were deleted, either during the copy, or earlier without an update of the index under the fallback tag.
+func (r *Repository) checkDeleted(ctx context.Context, subject digest.Digest, missing map[digest.Digest]bool) error {
+	if len(missing) == 0 {
+		return nil
+	}
+	referrers, err := r.copier.source.CurrentReferrers(ctx, r.from, subject)
+	if err != nil {
+		return fmt.Errorf("the referrers of %s %w: %w", subject, errUnreadable, err)
+	}
+	for _, ref := range referrers {
+		if missing[ref.Digest] {
+			return fmt.Errorf("referrer %s %w: the source lists it, but does not serve it; push it again or delete it there", ref.Digest, errUnreadable)
 		}
 	}
 	return nil
@@ -109,7 +130,7 @@ func (im *image) store(ctx context.Context, d digest.Digest, mediaType string, d
 	if err := im.copyBlobs(ctx, d, references); err != nil {
 		return err
 	}
-	absent, err := im.copyChildren(ctx, references, depth+1)
+	absent, err := im.copyChildren(ctx, d, references, depth+1)
 	switch {
 	case err != nil || !isNew:
 		return err
@@ -138,14 +159,17 @@ func (r *Repository) read(ctx context.Context, d digest.Digest, mediaType string
 	return &images.Manifest{Content: content, MediaType: cmp.Or(mediaType, stated)}, nil
 }
 
-// copyChildren copies the manifests in an index, and returns how many of them the source lacks.
-func (im *image) copyChildren(ctx context.Context, references []images.Reference, depth int) (absent int, err error) {
+// copyChildren copies the manifests in the index d, and returns how many of them the source lacks.
+func (im *image) copyChildren(ctx context.Context, d digest.Digest, references []images.Reference, depth int) (absent int, err error) {
+	hollow := len(references) > 0
 	for _, ref := range references {
 		if !ref.Manifest {
+			hollow = false
 			continue
 		}
 		switch err := im.manifest(ctx, ref.Digest, ref.MediaType, depth); {
 		case err == nil:
+			hollow = hollow && im.IsHollow(ref.Digest)
 		case isMissing(err) && im.copier.opt.Sparse:
 			absent++
 		case im.Salvage != nil && IsRefusal(err) && ctx.Err() == nil:
@@ -153,6 +177,9 @@ func (im *image) copyChildren(ctx context.Context, references []images.Reference
 		default:
 			return 0, fmt.Errorf("child %s: %w", ref.Digest, err)
 		}
+	}
+	if hollow && im.origin(d) == "" { // A mirror fetches the children when they are pulled.
+		im.hollow.add(d, nil)
 	}
 	return absent, nil
 }
