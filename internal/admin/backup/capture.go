@@ -312,7 +312,7 @@ func (c *capture) blobs(ctx context.Context, name string, f func(ctx context.Con
 			}
 			seen[ref.Digest] = true
 			g.Go(func() error {
-				if omitted, err := c.omit(ref.Digest); omitted {
+				if omitted, err := c.omit(ref); omitted {
 					return err
 				}
 				err := c.retry(gctx, func() error {

@@ -34,7 +34,7 @@ func (im *Importer) readState(ctx context.Context, names []string) error {
 			missing[t.Repository] = true
 		}
 		if o := l.Omitted; o != nil {
-			im.omitted[o.Digest] = o.Export
+			im.omitted[o.Digest] = baseBlob{o.Export, unknownSize}
 			im.salvage = false // Do not drop children whose blobs are missing: the earlier export still has them.
 		}
 		if l.End != nil {

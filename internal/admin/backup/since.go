@@ -11,6 +11,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/ocilayout"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 )
 
@@ -33,11 +34,29 @@ func (e exportName) explain() error {
 }
 
 // Base maps the blobs that an incremental export can leave out to the exports that have them.
-type Base map[digest.Digest]exportName
+type Base map[digest.Digest]baseBlob
+
+// baseBlob is a blob of an earlier export.
+type baseBlob struct {
+	exportName
+	size int64 // the size of its file, or unknownSize
+}
+
+// unknownSize is the size of a blob that the base has itself left out.
+const unknownSize = -1
+
+// isWhole reports whether the blob's file has the size that a manifest states. An empty file needs a check of its
+// own, because some old clients omitted the size.
+func (b baseBlob) isWhole(ref images.Reference) bool {
+	if b.size == 0 {
+		return ref.Digest == ref.Digest.Algorithm().FromBytes(nil)
+	}
+	return b.size == unknownSize || b.size == ref.Size
+}
 
 // ReadBase lists the blobs of an earlier export, on which an incremental export is to be based. If the earlier
 // export is incremental too, the result includes the blobs that it left out. ReadBase fails if the new export, at
-// the given destination, would replace the earlier export.
+// the given destination, would replace the earlier export, or an export that the earlier export needs.
 func ReadBase(ctx context.Context, name, destination string) (_ Base, err error) {
 	if name, err = filepath.Abs(Newest(name)); err != nil {
 		return nil, err
@@ -55,12 +74,14 @@ func ReadBase(ctx context.Context, name, destination string) (_ Base, err error)
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
 	base, self := Base{}, exportName{File: filepath.Base(target)}
+	replaced, isNeeded := momentOf(ctx, destination), false
 	err = readState(ctx, r, func(l stateLine) error {
 		if l.Moment != nil {
 			self.Moment = *l.Moment
 		}
 		if l.Omitted != nil {
-			base[l.Omitted.Digest] = l.Omitted.Export
+			base[l.Omitted.Digest] = baseBlob{l.Omitted.Export, unknownSize}
+			isNeeded = isNeeded || !replaced.IsZero() && replaced.Equal(l.Omitted.Export.Moment)
 		}
 		return nil
 	})
@@ -70,7 +91,39 @@ func ReadBase(ctx context.Context, name, destination string) (_ Base, err error)
 	if err != nil {
 		return nil, err
 	}
-	return base, r.Blobs(ctx, func(d digest.Digest) { base[d] = self })
+	if isNeeded {
+		return nil, fmt.Errorf("the new export would replace %s, whose blobs %s leaves out; choose another destination", destination, self.File)
+	}
+	return base, r.Blobs(ctx, func(d digest.Digest, size int64) {
+		// Each repository can have its own copy of a blob. Keep the shortest, because an import may read any of them.
+		if other, ok := base[d]; !ok || other.size == unknownSize || size < other.size {
+			base[d] = baseBlob{self, size}
+		}
+	})
+}
+
+// momentOf returns the moment of the export at a path, or the zero time if there is no readable export. Unlike the
+// file name, the moment identifies an export even after the export was renamed.
+func momentOf(ctx context.Context, name string) (moment time.Time) {
+	name, err := filepath.EvalSymlinks(filepath.Clean(name))
+	if err != nil {
+		return moment
+	}
+	if info, err := os.Stat(name); err != nil || !info.IsDir() && !info.Mode().IsRegular() { // opening a pipe would block
+		return moment
+	}
+	r, err := ocilayout.Open(ctx, name)
+	if err != nil {
+		return moment
+	}
+	defer func() { _ = r.Close() }()
+	_ = readState(ctx, r, func(l stateLine) error {
+		if l.Moment != nil {
+			moment = *l.Moment
+		}
+		return nil
+	})
+	return moment
 }
 
 // isSameFile reports whether two paths lead to the same existing file or directory.
@@ -81,9 +134,10 @@ func isSameFile(a, b string) bool {
 }
 
 // omit reports whether a blob is left out of the export, and records the omission in the state file.
-func (c *capture) omit(d digest.Digest) (bool, error) {
-	export, omitted := c.opt.Since[d]
-	if !omitted {
+func (c *capture) omit(ref images.Reference) (bool, error) {
+	d := ref.Digest
+	earlier, ok := c.opt.Since[d]
+	if !ok || !earlier.isWhole(ref) {
 		return false, nil
 	}
 	c.mu.Lock()
@@ -93,5 +147,5 @@ func (c *capture) omit(d digest.Digest) (bool, error) {
 	}
 	c.omitted[d] = true
 	c.count(func(n *ExportCounts) { n.Omitted++ })
-	return true, c.state.write(stateLine{Omitted: &stateOmitted{Digest: d, Export: export}})
+	return true, c.state.write(stateLine{Omitted: &stateOmitted{Digest: d, Export: earlier.exportName}})
 }

@@ -76,6 +76,40 @@ func TestExportKeepsItsBase(t *testing.T) {
 	}
 }
 
+func TestExportKeepsTheBasesOfItsBase(t *testing.T) {
+	t.Chdir(t.TempDir())
+	s := registry(t)
+	pusher{t, s, "app"}.image("a layer", nil, "1")
+	runExport(t, s, "week1.tar", ExportOptions{})
+	base, err := ReadBase(t.Context(), "week1.tar", "week2.tar")
+	require.NoError(t, err)
+	runExport(t, s, "week2.tar", ExportOptions{Since: base})
+	_, err = ReadBase(t.Context(), "week2.tar", "week1.tar")
+	require.ErrorContains(t, err, "would replace week1.tar")
+
+	require.NoError(t, os.Rename("week1.tar", "renamed.tar"))
+	_, err = ReadBase(t.Context(), "week2.tar", "renamed.tar")
+	require.ErrorContains(t, err, "would replace renamed.tar")
+	runExport(t, registry(t), "week1.tar", ExportOptions{})
+	_, err = ReadBase(t.Context(), "week2.tar", "week1.tar")
+	require.NoError(t, err, "an unrelated export may be replaced")
+}
+
+func TestExportSinceCopiesTruncatedBlob(t *testing.T) {
+	s := registry(t)
+	pusher{t, s, "app"}.image("a layer", nil, "1")
+	dir := runExport(t, s, t.TempDir(), ExportOptions{}).Path
+	file := filepath.Join(dir, "app", blobPath(digest.FromString("a layer")))
+	require.NoError(t, os.Chmod(file, 0o600))
+	for _, size := range []int64{3, 0} {
+		require.NoError(t, os.Truncate(file, size))
+		base, err := ReadBase(t.Context(), dir, "new.tar")
+		require.NoError(t, err)
+		report := runExport(t, s, "", ExportOptions{Since: base, DryRun: true})
+		require.Equal(t, []int{1, 1}, []int{report.Blobs, report.Omitted})
+	}
+}
+
 func TestImportOfOlderExportWarns(t *testing.T) {
 	s, target := registry(t), registry(t)
 	var weeks []Source

@@ -38,9 +38,16 @@ func (r *Reader) Verify(ctx context.Context, read io.Writer, damaged func(name s
 	})
 }
 
-// Blobs calls f at least once for each blob and manifest in the layouts.
-func (r *Reader) Blobs(ctx context.Context, f func(digest.Digest)) error {
-	return r.files.blobs(ctx, func(_ string, d digest.Digest) error { f(d); return nil })
+// Blobs calls f at least once for each blob and manifest in the layouts, with the size of its file.
+func (r *Reader) Blobs(ctx context.Context, f func(d digest.Digest, size int64)) error {
+	return r.files.blobs(ctx, func(name string, d digest.Digest) error {
+		content, size, err := r.files.open(name)
+		if err != nil {
+			return err
+		}
+		f(d, size)
+		return content.Close()
+	})
 }
 
 func (d directory) blobs(ctx context.Context, f func(name string, d digest.Digest) error) error {
