@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"path/filepath"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -112,6 +113,9 @@ func (f *importFlags) run(cmd *cobra.Command, name string, repositories []string
 	}
 	name = backup.Newest(name)
 	source, err := backup.Open(cmd.Context(), name)
+	if errors.Is(err, os.ErrNotExist) && !filepath.IsAbs(name) { // The name may be a host.
+		return cli.Usagef("%v; a running registry needs a URL, such as https://registry.example.com", err)
+	}
 	if err != nil {
 		return cli.UsageError{Err: explainPermission(err)}
 	}

@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"net/http"
 	"net/url"
 	"os"
 	"strings"
@@ -80,6 +81,9 @@ func (f *importFlags) importRegistry(cmd *cobra.Command, address string) error {
 		return cli.Usagef("%v; log in as a user who may list them, or name them: import %s team/app team/web", err, address)
 	case errors.As(err, &untrusted):
 		return fmt.Errorf("%w; if the source registry has a private CA, pass the CA's certificate with --ca", err)
+	case errors.Is(err, http.ErrSchemeMismatch):
+		_, rest, _ := strings.Cut(address, "://")
+		return fmt.Errorf("%w; if the source registry has no TLS, use http://%s", err, rest)
 	case errors.Is(err, mirror.ErrUnavailable):
 		return fmt.Errorf("%w; to continue, run the same command again later", err)
 	}
@@ -107,7 +111,7 @@ func (f *registryFlags) client(ctx context.Context, address string) (*mirror.Cli
 			return nil, fmt.Errorf("--exclude %q: %w", pattern, err)
 		}
 	}
-	opt := mirror.ClientOptions{URL: address, Attempts: importAttempts, LoginHint: "use docker login, or --username and --password-file"}
+	opt := mirror.ClientOptions{URL: address, Attempts: importAttempts, LoginHint: `no login was found; use "docker login", or --username and --password-file`}
 	if f.ca != "" {
 		if opt.RootCAs, err = x509.SystemCertPool(); err != nil {
 			opt.RootCAs = x509.NewCertPool()

@@ -72,6 +72,8 @@ func TestImportFromRunningRegistry(t *testing.T) {
 		"URL --exclude ci/":                        "--exclude",
 		"URL --tokens":                             "needs a backup",
 		"DIR --tags v*":                            "--tags needs a running registry",
+		"127.0.0.1:1":                              "a running registry needs a URL",
+		"URL --ca DIR/ca":                          `no login was found; use "docker login", or --username and --password-file`,
 		"oci://127.0.0.1:1":                        "not the URL of a registry",
 		"https://robot:secret@127.0.0.1:1":         "must not contain a login",
 		"https://robot:secret@127.0.0.1:port/path": "not the URL of a registry",
@@ -83,10 +85,18 @@ func TestImportFromRunningRegistry(t *testing.T) {
 	}
 	require.Contains(t, run("URL shop/app").message(t), "pass the CA's certificate with --ca")
 
-	r := run("URL shop/app --ca DIR/ca")
+	plain := httptest.NewServer(http.NotFoundHandler())
+	t.Cleanup(plain.Close)
+	r := run("https://" + plain.Listener.Addr().String())
+	require.Equal(t, 3, r.status)
+	require.Contains(t, r.message(t), "use "+plain.URL)
+	require.NotContains(t, run("URL"+robot).message(t), "no login")
+
+	r = run("URL shop/app --ca DIR/ca")
 	require.Equal(t, cli.StatusProblems, r.status)
 	require.Contains(t, r.out, "failed: shop/app: ")
 	require.Contains(t, r.out, "Unauthorized")
+	require.Contains(t, r.out, "no login was found")
 
 	r = run("URL shop/app --tags v*" + robot)
 	require.Zero(t, r.status, r.errOut)

@@ -55,7 +55,8 @@ var (
 type ClientOptions struct {
 	URL         string
 	Credentials func(ctx context.Context, refused bool) (user, password string, err error) // see Options
-	// LoginHint tells the user how to give a password, if the registry requires one.
+	// LoginHint tells the user how to give a password, if the registry requires one. If it is set, it is also
+	// added to the error for any other request that the registry refuses with status 401 for lack of a login.
 	LoginHint string
 	RootCAs   *x509.CertPool // nil selects the system's root CAs
 	Header    http.Header    // added to every request
@@ -71,6 +72,7 @@ type ClientOptions struct {
 type Client struct {
 	up       *upstream
 	attempts int
+	hint     string               // ClientOptions.LoginHint
 	harbor   atomic.Pointer[bool] // see isHarbor
 }
 
@@ -81,7 +83,7 @@ func NewClient(opt ClientOptions) (*Client, error) {
 		return nil, err
 	}
 	up.header, up.minProgress, up.loginHint = opt.Header, minClientProgress, cmp.Or(opt.LoginHint, up.loginHint)
-	return &Client{up: up, attempts: opt.Attempts}, nil
+	return &Client{up: up, attempts: opt.Attempts, hint: opt.LoginHint}, nil
 }
 
 // Close closes idle connections.
@@ -323,7 +325,9 @@ func (c *Client) call(ctx context.Context, timeout time.Duration, request func(c
 		case err != nil && ctx.Err() != nil:
 			return context.Cause(ctx)
 		case !errors.As(err, &failed) || failed.isFinal():
-			return err
+			return c.withLoginHint(err)
+		case errors.Is(err, http.ErrSchemeMismatch): // No retry and no other request can succeed.
+			return fmt.Errorf("%w: %w", ErrUnavailable, err)
 		}
 		var untrusted *tls.CertificateVerificationError
 		if errors.As(err, &untrusted) {
@@ -340,6 +344,16 @@ func (c *Client) call(ctx context.Context, timeout time.Duration, request func(c
 			return err
 		}
 	}
+}
+
+// withLoginHint adds ClientOptions.LoginHint to an error if the registry has refused a request without credentials.
+func (c *Client) withLoginHint(err error) error {
+	var refused *Error
+	if !errors.As(err, &refused) || refused.Status != http.StatusUnauthorized || errors.Is(err, errRedirectTarget) ||
+		c.hint == "" || strings.Contains(err.Error(), c.hint) || !c.up.isAnonymous() {
+		return err
+	}
+	return fmt.Errorf("%w; %s", err, c.hint)
 }
 
 // isDown reports whether a request for the root of the registry's API fails. That distinguishes an outage from the

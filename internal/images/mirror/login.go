@@ -50,6 +50,13 @@ func (u *upstream) authorized(ctx context.Context, refused bool) (*auth.Client, 
 	return u.client, nil
 }
 
+// isAnonymous reports whether requests are sent without credentials.
+func (u *upstream) isAnonymous() bool {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.login == auth.EmptyCredential
+}
+
 // refusedNetworks returns the networks in which the mirror refuses to contact a token server. Without this
 // restriction, upstream could make the mirror send requests to local services. Loopback is allowed if upstream
 // itself is on loopback.
