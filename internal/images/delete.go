@@ -23,18 +23,23 @@ import (
 // An interrupted deletion has no effect unless it has already deleted a tag, in which case garbage collection
 // completes it.
 func (s *Store) DeleteManifest(ctx context.Context, repository string, d digest.Digest, by string) error {
-	return s.deleteManifestWith(ctx, repository, d, by, func(tag string) error { return s.db.CheckDeletable(repository, tag) })
-}
-
-// deleteManifestWith is like DeleteManifest, but with a custom check. The callback in the parameter kept is called
-// for each tag that points to the manifest, and returns an error to prevent the deletion.
-func (s *Store) deleteManifestWith(ctx context.Context, repository string, d digest.Digest, by string, kept func(tag string) error) error {
 	if err := CheckDigest(d); err != nil {
 		return err
 	}
 	if err := s.CheckWriter(ctx, repository, by); err != nil {
 		return err
 	}
+	return s.DeleteManifestForPurge(ctx, repository, d, by)
+}
+
+// DeleteManifestForPurge is like DeleteManifest, but also works in a repository that follows another registry.
+func (s *Store) DeleteManifestForPurge(ctx context.Context, repository string, d digest.Digest, by string) error {
+	return s.deleteManifestWith(ctx, repository, d, by, func(tag string) error { return s.db.CheckDeletable(repository, tag) })
+}
+
+// deleteManifestWith deletes a manifest whose digest and writer the caller has checked. The callback in the parameter
+// kept is called for each tag that points to the manifest, and returns an error to prevent the deletion.
+func (s *Store) deleteManifestWith(ctx context.Context, repository string, d digest.Digest, by string, kept func(tag string) error) error {
 	client := ctx
 	ctx, cancel := s.db.DetachFreeing(ctx)
 	defer cancel()

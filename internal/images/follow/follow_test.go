@@ -175,6 +175,25 @@ func TestDeletionsAreOptIn(t *testing.T) {
 	})
 }
 
+// A leaked secret must be removable from the follower, even while the source still serves it.
+func TestPurgedImageIsNotCopiedAgain(t *testing.T) {
+	eachSource(t, func(t *testing.T, source, local *site) {
+		leaked := source.push("app", "leaked")
+		source.push("app", "clean")
+		f := local.follow(source)
+		pass(t, f)
+		_, err := gc.New(local.Store, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "app", Digest: leaked.Digest, By: "(purge)"})
+		require.NoError(t, err)
+		for _, f := range []*follow.Follower{f, local.follow(source)} {
+			pass(t, f)
+			require.False(t, local.has("app", leaked.Digest))
+		}
+		fixed := source.push("app", "leaked")
+		pass(t, f)
+		require.Equal(t, fixed.Digest, local.tags()["app:leaked"])
+	})
+}
+
 func TestUndeletePausesTag(t *testing.T) {
 	eachSource(t, func(t *testing.T, source, local *site) {
 		ctx := t.Context()

@@ -245,7 +245,7 @@ func (p *purge) checkDeletable(tag string) error {
 func (p *purge) delete(ctx context.Context) error {
 	repository, d := p.request.Repository, p.request.Digest
 	if !p.evicts {
-		return p.images.DeleteManifest(ctx, repository, d, p.request.By)
+		return p.images.DeleteManifestForPurge(ctx, repository, d, p.request.By)
 	}
 	ctx, cancel := p.Detach(ctx)
 	defer cancel()
