@@ -96,10 +96,10 @@ func (s *Status) nextStep() Step {
 	leaving := s.names(func(m *State) bool { return m.Leaving })
 	awaitsCopies := len(leaving) > 0 && slices.ContainsFunc(s.Machines, func(m State) bool { return m.AwaitedCopies > 0 })
 	if silent := s.names((*State).isUnreachable); awaitsCopies && len(silent) > 0 {
-		return Step{ActionStart, silent[0], fmt.Sprintf("Start %s, which may have the only intact copy of some data. The removal waits for five minutes; to gain time, cancel it with cluster remove --cancel.", quoteAll(silent))}
+		return Step{ActionStart, silent[0], fmt.Sprintf("Start %s, which may have the only intact copy of some data. The removal continues after five minutes. If you need more time, cancel it with cluster remove --cancel.", quoteAll(silent))}
 	}
 	for _, p := range s.problems() {
-		// Otherwise, a member that is leaving needs no action from the operator, unless the quorum depends on it.
+		// A leaving member whose data is not needed requires action only if the quorum depends on it.
 		names := s.names(func(m *State) bool { return p.affects(m) && (!m.Leaving || s.MayFail < 0 && m.Votes) })
 		if len(names) > 0 {
 			return Step{p.action, names[0], strings.NewReplacer("NAMES", quoteAll(names), "NAME", names[0]).Replace(p.text)}

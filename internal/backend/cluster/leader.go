@@ -102,8 +102,8 @@ func (l *leadership) step(ctx context.Context) (idle bool, err error) {
 		_, err := l.store.AnnounceVoters(ctx, l.term, nil)
 		return ms.Formed && ms.staying() == len(ms.Members), err
 	}
-	// A leaving learner that is unreachable or has stopped serves no clients, so it is removed without draining. It
-	// needs no proof either, unless a single member remains: that member must first check its copies for damage.
+	// A leaving learner that is unreachable or has stopped serves no clients, so it is removed without draining.
+	// proveChunks is skipped too, unless only one member will remain. That member must first check its disk.
 	absent := slices.IndexFunc(p.remove, func(id ID) bool { return states[id].Error != "" })
 	if absent < 0 || ms.staying() == 1 {
 		if proven, err := l.proveChunks(ctx, p.voters, members, states); !proven {
@@ -210,6 +210,7 @@ func (l *leadership) proveChunks(ctx context.Context, voters []ID, members []can
 		}
 		l.proof = &chunkProof{voters: voters, leaving: leaving, index: index, requested: map[ID]bool{}}
 	}
+	l.proof.leaving = leaving // forget cancelled removals, so that a repeated removal needs a new proof
 	var proofs []ID
 	proven = true
 	for _, m := range members {

@@ -116,6 +116,25 @@ func TestEachRemovalChecksTheLastDisk(t *testing.T) {
 	})
 }
 
+// With three machines, a cancellation leaves the future voters and one removal unchanged.
+func TestRepeatedRemovalChecksTheLastDisk(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *site) {
+		s.form(s.names...)
+		last, others := s.withRole(RoleLeader)[0], s.withRole(RoleVoter)
+		s.write(last, 0)
+		for _, name := range others {
+			require.NoError(t, s.at(last).Remove(t.Context(), name))
+		}
+		s.await(others[0], "it drains", func(s *Status) bool { return s.find(s.Self).Draining })
+		require.NoError(t, s.at(last).CancelRemoval(t.Context(), others[1]))
+		time.Sleep(5 * time.Second)
+		s.damage(last, 0)
+		require.NoError(t, s.at(last).Remove(t.Context(), others[1]))
+		s.requireComplete(last)
+		require.NoError(t, readImage(t.Context(), s.disk(last), 0))
+	})
+}
+
 // One machine has missed a chunk, the second has a damaged copy, and the third is down when it is removed.
 func TestRemovalWaitsForTheOnlyIntactCopy(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *site) {

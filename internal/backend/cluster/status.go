@@ -199,9 +199,11 @@ func (s *Status) CheckStop(name string) error {
 	}
 	voters := s.names(func(o *State) bool { return o.Votes })
 	remaining := s.names(func(o *State) bool { return o.Votes && o != m && o.isReliable() })
-	// A pending removal changes the voters, and can even leave the named member as the only voter.
-	othersLeave := len(s.names(func(o *State) bool { return o.Leaving && o != m })) > 0
-	if !s.Formed || s.MayFail < 0 || len(remaining) <= len(voters)/2 || othersLeave {
+	// A pending removal can leave the named member as the only voter. A broken member is exempt, because the removal
+	// may be waiting for its repair.
+	isBroken := !m.participates() || m.Full || m.diskFails()
+	mayBeNeeded := !isBroken && len(s.names(func(o *State) bool { return o.Leaving && o != m })) > 0
+	if !s.Formed || s.MayFail < 0 || len(remaining) <= len(voters)/2 || mayBeNeeded {
 		return fmt.Errorf("%s is %w: %s", quote(m.Name), ErrNotYet, s.Advice())
 	}
 	return nil

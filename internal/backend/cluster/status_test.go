@@ -114,6 +114,7 @@ func TestCheckStop(t *testing.T) {
 	leaving := State{Complete: true, Leaving: true}
 	require.ErrorIs(t, statusOf(3, inSync, inSync, leaving).CheckStop("reg1"), ErrNotYet, "reg1 may be about to become the only voter")
 	require.NoError(t, statusOf(3, inSync, inSync, leaving).CheckStop("reg3"))
+	require.NoError(t, statusOf(5, State{Full: true}, inSync, inSync, inSync, leaving).CheckStop("reg1"), "the removal waits for the repair of reg1")
 	for name, want := range map[string]string{"reg1": "is the only voter", "reg9": "no machine named"} {
 		err := statusOf(1, inSync, inSync).CheckStop(name)
 		require.ErrorContains(t, err, want)

@@ -17,7 +17,7 @@ const lastCopyRetry = 5 * time.Minute
 type Removal struct {
 	// Remaining is the number of members that are not leaving.
 	Remaining int
-	// Version is the version of the membership. It tells a cancelled removal from a later one.
+	// Version is the version of the membership. It distinguishes a new removal from an earlier, cancelled one.
 	Version uint64
 }
 
@@ -38,11 +38,14 @@ func (s *KV) rescueCopies(ctx context.Context, lost []wire.ID) (stillLost []wire
 	if removal.Remaining == 1 && removal.Version != b.checkedVersion {
 		s.log.Info("checking all data on this machine, because it will have the only copy")
 		if damaged, err = s.findAllDamage(ctx); err != nil {
+			if ctx.Err() == nil {
+				s.log.Error("cannot verify the data of this machine, so the other machines cannot leave; check its disk", "error", err)
+			}
 			return nil, err
 		}
 	}
-	// Without a quorum, the removal of the other members is only delayed, and they may return with their copies. The
-	// last attempt must therefore follow a read barrier.
+	// Without a quorum, the removal cannot proceed, and the unreachable members may still return. So wait for a quorum,
+	// and then try once more.
 	if unanswered := s.replaceDamaged(ctx, slices.Concat(lost, damaged), lastCopyRetry); len(unanswered) > 0 {
 		if err := s.awaitQuorum(ctx); err != nil {
 			return nil, err
