@@ -36,7 +36,7 @@ type followChangeReport struct {
 	LocalOnly []string `json:"local_only,omitempty"`
 }
 
-// print writes the report as text. Unless it describes a dry run, done precedes each changed name.
+// print writes the report as text. Except in a dry run, it prefixes each changed name with the parameter done.
 func (r *followChangeReport) print(w io.Writer, done string) {
 	for _, name := range r.Names {
 		if r.DryRun {
@@ -78,9 +78,9 @@ back to an older state. "undelete" can revert each of them for a day.`,
 	})
 	resume := followChangeCommand(&cobra.Command{
 		Use:   "resume SOURCE [REPOSITORY ...]",
-		Short: "Follow paused tags again, and fetch lost layers again",
+		Short: "Resume paused tags, and restore lost layers from the source",
 		Long: `Let the next pass overwrite the tags that were changed here, as by "undelete". That pass
-also fetches the layers and manifests again that "fsck" reports as missing.`,
+also restores the layers and manifests that "fsck" reports as missing.`,
 	}, "resumed", noneFollows, func(ctx context.Context, r followRequest) ([]string, error) {
 		return follow.Resume(ctx, r.store, r.source, r.Selection)
 	})

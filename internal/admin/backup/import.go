@@ -388,8 +388,9 @@ func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 }
 
 // isUnusable reports whether a tag must not be set, because all images of its index are missing. The parameter now is
-// the tag's digest in the target, or "". Files may be the last copy of a registry, so their tags are refused only if
-// they would replace another image. A fallback tag is never refused, because its index may list deleted referrers.
+// the tag's digest in the target, or "". An import from files may be restoring the last copy of a registry, so it
+// refuses such a tag only if the tag already points to another image. A fallback tag is never refused, because its
+// index may list deleted referrers.
 func (r *repositoryImport) isUnusable(t tag, now digest.Digest) bool {
 	return r.copy.IsHollow(t.digest) && images.AttachedTo(t.name) == "" && (!r.fromFiles || now != "" && now != t.digest)
 }

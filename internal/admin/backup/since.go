@@ -45,8 +45,8 @@ type baseBlob struct {
 // unknownSize is the size of a blob that the base has itself left out.
 const unknownSize = -1
 
-// isWhole reports whether the blob's file has the size that a manifest states. An empty file needs a check of its
-// own, because some old clients omitted the size.
+// isWhole reports whether the blob's file has the size that a manifest states. An empty file is checked by its
+// digest, because a manifest from an old client may omit the size, which then reads as 0.
 func (b baseBlob) isWhole(ref images.Reference) bool {
 	if b.size == 0 {
 		return ref.Digest == ref.Digest.Algorithm().FromBytes(nil)
@@ -92,7 +92,7 @@ func ReadBase(ctx context.Context, name, destination string) (_ Base, err error)
 		return nil, err
 	}
 	if isNeeded {
-		return nil, fmt.Errorf("the new export would replace %s, whose blobs %s leaves out; choose another destination", destination, self.File)
+		return nil, fmt.Errorf("the new export would replace %s, which %s depends on; choose another destination", destination, self.File)
 	}
 	return base, r.Blobs(ctx, func(d digest.Digest, size int64) {
 		// Each repository can have its own copy of a blob. Keep the shortest, because an import may read any of them.
@@ -102,8 +102,8 @@ func ReadBase(ctx context.Context, name, destination string) (_ Base, err error)
 	})
 }
 
-// momentOf returns the moment of the export at a path, or the zero time if there is no readable export. Unlike the
-// file name, the moment identifies an export even after the export was renamed.
+// momentOf returns the snapshot time of the export at a path, or the zero time if there is no readable export. Unlike
+// the file name, that time identifies an export even after the export was renamed.
 func momentOf(ctx context.Context, name string) (moment time.Time) {
 	name, err := filepath.EvalSymlinks(filepath.Clean(name))
 	if err != nil {

@@ -82,7 +82,8 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 		return nil
 	}
 	if f.failedOver && !r.followed.Load() {
-		r.setResult(time.Time{}, result{}) // the repository stays due, so that a failback of any repository includes it
+		// Keep the repository due, so that it is compared as soon as a failback ends the failover.
+		r.setResult(time.Time{}, result{})
 		return nil
 	}
 	if err := f.checkFollowable(ctx, r, &owner); err != nil {

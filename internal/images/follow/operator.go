@@ -37,7 +37,7 @@ func Resume(ctx context.Context, s *images.Store, source string, selected Select
 // from this registry.
 //
 // The result localOnly lists the selected local repositories that remain ordinary because the source does not offer
-// them. The follower never reports these, although the source may have deleted them after the failover.
+// them. The source may have deleted them after the failover, and the follower's status does not list them.
 func (f *Follower) Failback(ctx context.Context, selected Selection) (changed, localOnly []string, err error) {
 	offered, err := f.offered(ctx)
 	if err != nil {

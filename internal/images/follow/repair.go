@@ -20,7 +20,8 @@ func (c *comparison) repair(ctx context.Context, local []*db.Tag) error {
 	if err != nil {
 		return err
 	}
-	tagged := make(map[digest.Digest]bool) // has an entry for each manifest to check
+	// The keys are all manifests to check. A value is true if a tag points to the manifest.
+	tagged := make(map[digest.Digest]bool)
 	for e := range manifests.All() {
 		if d, err := db.UnpackDigest(e.Name); err == nil {
 			tagged[d] = false
@@ -44,7 +45,7 @@ func (c *comparison) repair(ctx context.Context, local []*db.Tag) error {
 		return err
 	}
 	owner, err := c.store.Owner(ctx, c.r.name)
-	if err != nil || !owner.Since.Equal(c.owner.Since) { // a newer request needs a check of its own
+	if err != nil || !owner.Since.Equal(c.owner.Since) { // Resume has run again, so leave Repair set for the next pass.
 		return err
 	}
 	owner.Repair = false
@@ -57,7 +58,8 @@ func (c *comparison) repairImage(ctx context.Context, d digest.Digest, tagged bo
 	if err == nil {
 		err = c.lookUpReferences(ctx, m)
 	} else if !tagged && errors.Is(err, images.ErrManifestUnknown) {
-		return nil // a crash can leave a list entry that has no record; a lost child is found through its index
+		// A crash can leave a list entry without a record. If this is a lost child, the repair of its index restores it.
+		return nil
 	}
 	if !errors.Is(err, images.ErrManifestUnknown) && !errors.Is(err, images.ErrBlobUnknown) {
 		return err
@@ -65,7 +67,7 @@ func (c *comparison) repairImage(ctx context.Context, d digest.Digest, tagged bo
 	switch deleted, err := c.source.isDeleted(ctx, c.r.offered.Name, string(d)); {
 	case err != nil:
 		return err
-	case deleted: // No later pass could succeed either, and fsck keeps reporting the image.
+	case deleted: // Do not fail, because no later pass could restore the image. fsck continues to report it.
 		c.opt.Logger.Warn("cannot repair an image, because the source no longer has it", "name", c.r.name+"@"+string(d))
 		return nil
 	}

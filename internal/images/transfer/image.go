@@ -48,8 +48,8 @@ func (r *Repository) Copy(ctx context.Context, d digest.Digest, mediaType string
 	return nil
 }
 
-// checkDeleted fails if the source still claims to have one of the missing referrers of a manifest. Other missing
-// referrers were deleted, either during the copy, or earlier without an update of the index under the fallback tag.
+// checkDeleted fails if the source's referrers API still lists a referrer that could not be fetched. Any other
+// missing referrer is assumed to have been deleted: the index under a fallback tag keeps listing deleted referrers.
 func (r *Repository) checkDeleted(ctx context.Context, subject digest.Digest, missing map[digest.Digest]bool) error {
 	if len(missing) == 0 {
 		return nil
@@ -60,7 +60,7 @@ func (r *Repository) checkDeleted(ctx context.Context, subject digest.Digest, mi
 	}
 	for _, ref := range referrers {
 		if missing[ref.Digest] {
-			return fmt.Errorf("referrer %s %w: the source lists it, but does not serve it; push it again or delete it there", ref.Digest, errUnreadable)
+			return fmt.Errorf("referrer %s %w: the source lists it, but does not serve it; push it to the source again, or delete it from the source", ref.Digest, errUnreadable)
 		}
 	}
 	return nil
@@ -122,8 +122,8 @@ func (im *image) store(ctx context.Context, d digest.Digest, mediaType string, d
 	if err != nil {
 		return err
 	}
-	// A stored manifest does not prove that its blobs are still there, so look them up too. Skip the optional ones,
-	// because each run would otherwise ask the source again for those that it lacks.
+	// Check the blobs of a stored manifest too, because they may have been lost. Skip optional blobs, so that those
+	// missing from the source are not requested in every run.
 	if !isNew && !opt.Verify {
 		references = slices.DeleteFunc(references, func(ref images.Reference) bool { return ref.Optional && !ref.Manifest })
 	}
