@@ -164,6 +164,9 @@ func newCluster(ctx context.Context, n *node.Node, cfg Config) (c *Cluster, err 
 	if c.store, err = replicated.New(n, cfg.Group, cfg.Local); err != nil {
 		return nil, err
 	}
+	if err := id.checkOwns(ID(c.store.LogOwner()), cfg.Dir); err != nil {
+		return nil, err
+	}
 	if id.Cluster == 0 || id.Bootstrap {
 		c.hadImages, err = hasImages(ctx, n, cfg.Group)
 	}
@@ -260,6 +263,10 @@ func (c *Cluster) enter(ctx context.Context) (witnessed uint64, err error) {
 	case id.Cluster == 0:
 		return 0, c.bootstrap(ctx)
 	case id.Replaces != 0, rejoinRequested(c.cfg.Dir) && len(id.Others) > 0:
+		return 0, c.rejoin(ctx)
+	case len(id.Others) > 0 && !c.store.HasLog():
+		// The member has forgotten its votes and entries, and no running member may be able to tell.
+		c.log.Warn("the data directory has lost its Raft log, so this machine rejoins the cluster as a new member")
 		return 0, c.rejoin(ctx)
 	}
 	return c.checkAdmitted(ctx)

@@ -54,42 +54,6 @@ func (s *site) standalone(name string, f func(*local.KV)) {
 	require.NoError(s.t, n.Close())
 }
 
-// When a standalone registry grows into a cluster, it serves requests as soon as the new machines have joined,
-// however long they take to catch up.
-func TestGrowServesWhileLearnersCatchUp(t *testing.T) {
-	simulate(t, 3, func(t *testing.T, s *site) {
-		first, slow := s.names[0], s.names[2]
-		s.standalone(first, func(store *local.KV) {
-			for i := range 5 {
-				require.NoError(t, writeChunk(t.Context(), store, i))
-				require.NoError(t, writeRecord(t.Context(), store, i))
-			}
-		})
-		started := make(chan error)
-		for _, name := range s.names {
-			go func() { started <- s.start(t.Context(), name, s.names...) }()
-		}
-		for !Belongs(s.dirs[slow]) {
-			time.Sleep(time.Millisecond)
-		}
-		s.isolate(slow)
-		for s.at(first) == nil {
-			require.Less(t, time.Since(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)), time.Minute, "the registry does not start")
-			time.Sleep(100 * time.Millisecond)
-		}
-		s.write(first, 5)
-		s.requireWritten(first, 6)
-		s.net.heal()
-		for range s.names {
-			require.NoError(t, <-started)
-		}
-		s.requireComplete(s.names...)
-		for i := range 6 {
-			require.NoError(t, readImage(t.Context(), s.disk(slow), i))
-		}
-	})
-}
-
 // In a cluster of two machines, the learner stores every acknowledged write as long as the learner is responsive.
 func TestTwoMachines(t *testing.T) {
 	simulate(t, 2, func(t *testing.T, s *site) {

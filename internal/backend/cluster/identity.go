@@ -63,7 +63,10 @@ type identity struct {
 	Others []string `json:"others,omitempty"`
 }
 
-const identityFile = "cluster.json"
+const (
+	identityFile   = "cluster.json"
+	identityAdvice = "restore the file from a backup of this machine; otherwise, export the images, move the data directory aside, and join as a new machine"
+)
 
 // loadIdentity reads the identity of a data directory. It returns a new identity if the directory has none.
 func loadIdentity(dir string) (id identity, err error) {
@@ -78,9 +81,18 @@ func loadIdentity(dir string) (id identity, err error) {
 		err = errors.New("the file names no member")
 	}
 	if err != nil {
-		return id, fmt.Errorf("%s is unreadable (%w); restore the file from a backup of this machine; otherwise, export the images, move the data directory aside, and join as a new machine", filepath.Join(dir, identityFile), err)
+		return id, fmt.Errorf("%s is unreadable (%w); %s", filepath.Join(dir, identityFile), err, identityAdvice)
 	}
 	return id, nil
+}
+
+// checkOwns returns an error if the identity was copied into the data directory of another member. The owner of that
+// directory's Raft log is 0 if it is unknown.
+func (id *identity) checkOwns(owner ID, dir string) error {
+	if id.Cluster == 0 || owner == 0 || owner == id.Member || owner == id.Replaces {
+		return nil
+	}
+	return fmt.Errorf("%s belongs to another machine (it names the member %s, but the data is that of %s); %s", filepath.Join(dir, identityFile), id.Member, owner, identityAdvice)
 }
 
 // Belongs reports whether a data directory is known to belong to a cluster.

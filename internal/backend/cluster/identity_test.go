@@ -1,9 +1,10 @@
 package cluster
 
 import (
-	"bytes"
+	"context"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -41,6 +42,58 @@ func TestDirectoriesMove(t *testing.T) {
 				})
 				require.Equal(t, id, s.at(names[0]).Self().ID)
 				s.requireWritten(names[0], 1)
+			})
+		})
+	}
+}
+
+// An operator copies cluster.json from a stopped peer. The machine must not run its own log under the peer's ID.
+func TestIdentityOfAnotherMachineIsRefused(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *site) {
+		s.form(s.names...)
+		s.write(s.names[0], 0)
+		for i, name := range s.names {
+			peer, file := s.names[(i+1)%3], filepath.Join(s.dirs[name], identityFile)
+			s.stop(name)
+			s.stop(peer)
+			require.NoError(t, os.Rename(file, file+".backup"))
+			copied, err := loadIdentity(s.dirs[peer])
+			require.NoError(t, err)
+			require.NoError(t, copied.save(s.dirs[name]))
+			require.ErrorContains(t, s.start(t.Context(), name, s.names...), "cluster.json belongs to another machine")
+			s.restart(peer, s.names...)
+			require.NoError(t, os.Rename(file+".backup", file))
+			s.restart(name, s.names...)
+			s.requireComplete(s.names...)
+		}
+	})
+}
+
+// A member acknowledges a push, and then loses its store, but not cluster.json. No running machine knows of the push.
+// The member must not form a majority with the machine that has missed the push, because the push would be lost.
+func TestMemberWithoutItsLogDoesNotVote(t *testing.T) {
+	for name, bootstrap := range map[string]bool{"the bootstrap member": true, "another member": false} {
+		t.Run(name, func(t *testing.T) {
+			simulate(t, 3, func(t *testing.T, s *site) {
+				s.form(s.names...)
+				wiped := s.names[slices.IndexFunc(s.names, func(name string) bool { return s.at(name).identity().Bootstrap == bootstrap })]
+				intact, behind := without(s.names, wiped)[0], without(s.names, wiped)[1]
+				s.stop(behind)
+				s.write(intact, 0)
+				s.stop(intact)
+				s.stop(wiped)
+				s.wipeStore(wiped)
+				s.restart(behind, s.names...)
+				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+				defer cancel()
+				started := make(chan error, 1)
+				go func() { started <- s.start(ctx, wiped, s.names...) }()
+				time.Sleep(30 * time.Second)
+				require.Error(t, writeRecord(t.Context(), s.at(behind).Store(), 1))
+				s.restart(intact, s.names...)
+				require.NoError(t, <-started)
+				s.requireComplete(s.names...)
+				s.requireWritten(wiped, 1)
 			})
 		})
 	}
@@ -170,23 +223,6 @@ func TestLearnerFindsMovedVoter(t *testing.T) {
 			s.requireComplete(voter, learner)
 		}
 	})
-}
-
-// flip damages the segment files of a stopped machine: it changes one byte in the last occurrence of the given text.
-// It returns false if the text does not occur.
-func (s *site) flip(name, text string) bool {
-	segments, err := filepath.Glob(filepath.Join(s.dirs[name], "group-1", "*.seg"))
-	require.NoError(s.t, err)
-	for i := len(segments) - 1; i >= 0; i-- {
-		b, err := os.ReadFile(segments[i])
-		require.NoError(s.t, err)
-		if at := bytes.LastIndex(b, []byte(text)); at >= 0 {
-			b[at+1] ^= 0x20
-			require.NoError(s.t, os.WriteFile(segments[i], b, 0o600))
-			return true
-		}
-	}
-	return false
 }
 
 func TestDamagedMembershipIsRepaired(t *testing.T) {

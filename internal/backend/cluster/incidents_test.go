@@ -1,11 +1,16 @@
 package cluster
 
 import (
+	"crypto/sha512"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // incident is something that happens to the cluster of TestSimulation. The cluster is healthy when an incident
@@ -28,6 +33,30 @@ var incidents = []incident{
 	{"a machine is recovered beside the majority", (*world).recoverBesideMajority},
 	{"the cluster migrates", (*world).migrate},
 	{"bytes flip", (*world).flipBytes},
+	{"a member stops at a damaged record", (*world).stopAtDamagedRecord},
+	{"the log of the only machine is damaged", (*world).damageOnlyLog},
+	{"a third machine fails while it joins", (*world).failThirdMachine},
+	{"the leader is far away", (*world).delayLeader},
+}
+
+// growFromStandalone forms the cluster from a standalone registry with images. One new machine is cut off as soon as
+// it has joined, so it cannot catch up. The registry must accept pushes nevertheless.
+func (w *world) growFromStandalone() {
+	pair := w.pick(2, w.inventory)
+	first, slow := pair[0], pair[1]
+	w.standalone(first, func(store *local.KV) {
+		for range 5 {
+			require.NoError(w.t, w.push(store))
+		}
+	})
+	for _, name := range w.inventory {
+		w.beginStart(name)
+	}
+	require.Eventually(w.t, func() bool { return Belongs(w.dirs[slow]) }, time.Minute, minDelay, "%s does not join", slow)
+	w.isolate(slow)
+	require.Eventually(w.t, func() bool { return w.at(first) != nil }, time.Minute, 100*time.Millisecond, "the registry waits for the backfill")
+	require.NoError(w.t, w.push(w.at(first).Store()))
+	w.followAdvice()
 }
 
 func (w *world) crash() {
@@ -79,6 +108,15 @@ func (w *world) atLeast(n int) {
 	}
 }
 
+// resize adds or removes machines until the cluster has n, and waits until it is healthy.
+func (w *world) resize(n int) {
+	w.growTo(n)
+	for _, name := range w.pick(len(w.inventory)-n, w.inventory) {
+		w.remove(name)
+	}
+	w.followAdvice()
+}
+
 // remove requests the removal of a machine, and repeats the request until a quorum accepts it.
 func (w *world) remove(name string) {
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Second) {
@@ -90,10 +128,14 @@ func (w *world) remove(name string) {
 	}
 }
 
-// destroy simulates the permanent loss of a machine and its disk.
+// destroy simulates the permanent loss of a machine's data. Sometimes the machine keeps its identity file.
 func (w *world) destroy(name string) {
 	w.halt(name)
-	w.dirs[name] = w.newDir()
+	if w.rng.IntN(3) == 0 {
+		w.wipeStore(name)
+	} else {
+		w.dirs[name] = w.newDir()
+	}
 }
 
 // loseWriterAndShrink cuts the link between two machines, so that the second machine misses the chunks that the first
@@ -262,13 +304,7 @@ func (w *world) recoverBesideMajority() {
 		// Send each push entirely to one of the two clusters. There are no guarantees for a push whose chunk and
 		// record go to different clusters.
 		for _, side := range w.pick(2, w.inventory) {
-			i := w.beginPush()
-			store := w.at(side).Store()
-			if writeChunk(w.t.Context(), store, i) == nil && writeRecord(w.t.Context(), store, i) == nil {
-				w.pushes.Lock()
-				w.promised[i] = true
-				w.pushes.Unlock()
-			}
+			_ = w.push(w.at(side).Store()) // A refused push promises nothing.
 		}
 		time.Sleep(5 * time.Second)
 		w.followAdvice()
@@ -290,4 +326,80 @@ func (w *world) flipBytes() {
 	for _, i := range images {
 		require.NoError(w.t, readImage(w.t.Context(), w.at(name).Store(), i))
 	}
+}
+
+// writeMarker writes a record that belongs to no image, and waits until the machine has applied it. It returns the
+// record's key, which is also its content. The content occurs twice on the disk: in the log, and then in the record.
+func (w *world) writeMarker(name string) (key string) {
+	key = fmt.Sprintf("<marker %d>", w.rng.Uint64())
+	require.NoError(w.t, w.at(name).Store().Write(w.t.Context(), 1, key, kv.Write{Data: [][]byte{[]byte(key)}, Flags: format.FlagsFile, Timestamp: timestamp()}))
+	return key
+}
+
+// stopAtDamagedRecord damages a record on one machine, and sends a conditional write of that record. The member cannot
+// evaluate the condition, so it stops until it has repaired the record. Pulls through that member may fail meanwhile,
+// but must not report an image as lost.
+func (w *world) stopAtDamagedRecord() {
+	w.atLeast(3)
+	pair := w.pick(2, w.inventory)
+	writer, damaged := w.at(pair[0]).Store(), w.at(pair[1]).Store()
+	require.NoError(w.t, w.push(damaged))
+	image := w.acknowledged()[0]
+	marker := w.writeMarker(pair[1])
+	require.True(w.t, w.flip(pair[1], marker))
+	member, written := damaged.Member(), make(chan error, 1)
+	go func() {
+		written <- writer.Write(w.t.Context(), 1, marker, kv.Write{Data: [][]byte{{1}}, Flags: format.FlagsFile, Timestamp: timestamp(), IfSum: new(sha512.Sum512([]byte(marker)))})
+	}()
+	for deadline := time.Now().Add(time.Minute); damaged.Member() == member; time.Sleep(minDelay) {
+		require.True(w.t, time.Now().Before(deadline), "the member does not restart")
+		err := readImage(w.t.Context(), damaged, image)
+		require.False(w.t, kv.IsLost(err), "an intact image is reported as lost: %v", err)
+	}
+	w.t.Logf("the conditional write returns: %v", <-written)
+}
+
+// damageOnlyLog shrinks the cluster to one machine, and damages a record and its log entry there. No image may be
+// lost, and the cluster must be able to grow again.
+func (w *world) damageOnlyLog() {
+	w.resize(1)
+	name := w.inventory[0]
+	marker := w.writeMarker(name)
+	w.sleep(10 * time.Second)
+	w.halt(name)
+	require.True(w.t, w.flip(name, marker) && w.flip(name, marker))
+	w.followAdvice()
+	w.growTo(1 + w.rng.IntN(3))
+}
+
+// failThirdMachine adds a third machine to a pair, and kills it before it has caught up. A pair tolerates the loss of
+// its learner, and must still do so.
+func (w *world) failThirdMachine() {
+	w.resize(2)
+	voter, learner := w.withRole(RoleLeader)[0], w.withRole(RoleLearner)[0]
+	w.growTo(3)
+	w.halt(w.inventory[2])
+	w.sleep(time.Minute)
+	w.halt(learner)
+	require.NoError(w.t, w.push(w.at(voter).Store()))
+}
+
+// delayLeader adds a round trip of 100 ms to the links of the leader. A nearer machine must take over, and must keep
+// the leadership.
+func (w *world) delayLeader() {
+	w.atLeast(3)
+	far := w.withRole(RoleLeader)[0]
+	w.net.change(func() {
+		for _, near := range hosts(without(w.inventory, far)) {
+			w.net.delay[link{displayName(far), near}], w.net.delay[link{near, displayName(far)}] = 50*time.Millisecond, 50*time.Millisecond
+		}
+	})
+	defer w.net.change(func() { clear(w.net.delay) })
+	w.await(far, "a near machine leads", func(s *Status) bool {
+		return slices.ContainsFunc(s.Machines, func(m State) bool { return m.Leads && m.ID != s.Self })
+	})
+	time.Sleep(time.Second) // The distant machine learns of the new term with a delay.
+	term := w.at(far).Self().Term
+	time.Sleep(3 * transferInterval)
+	require.Equal(w.t, term, w.at(far).Self().Term, "the leadership has moved again")
 }

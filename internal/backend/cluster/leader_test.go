@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"bytes"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,7 +18,8 @@ func TestRemove(t *testing.T) {
 		require.ErrorContains(t, s.at(removed).Remove(t.Context(), "reg9"), `the cluster has no machine named "reg9"`)
 		require.NoError(t, s.at(rest[0]).Remove(t.Context(), "reg3"))
 		s.requireComplete(rest...)
-		s.await(removed, "it knows of its removal", func(s *Status) bool { return s.Removed })
+		status := s.await(removed, "it knows of its removal", func(s *Status) bool { return s.Removed })
+		require.Equal(t, "removed from the cluster", status.find(status.Self).String())
 		s.write(rest[1], 1)
 		s.stop(removed)
 		require.ErrorContains(t, s.start(t.Context(), removed, s.names...), "has removed this machine from its cluster")
@@ -220,19 +220,6 @@ func TestMigrateToNewMachines(t *testing.T) {
 	}
 }
 
-// In a cluster of two machines, the learner becomes a voter only when the third machine can become a voter too.
-func TestThirdMachineDoesNotWeakenAPair(t *testing.T) {
-	simulate(t, 3, func(t *testing.T, s *site) {
-		s.form(s.names[:2]...)
-		voter, learner, third := s.withRole(RoleLeader)[0], s.withRole(RoleLearner)[0], s.names[2]
-		s.restart(third, s.names...)
-		s.kill(third)
-		time.Sleep(time.Minute)
-		s.kill(learner)
-		s.write(voter, 0)
-	})
-}
-
 func TestSpareTakesOverTheVoteOfAFailedMachine(t *testing.T) {
 	simulate(t, 4, func(t *testing.T, s *site) {
 		s.form(s.names...)
@@ -241,25 +228,6 @@ func TestSpareTakesOverTheVoteOfAFailedMachine(t *testing.T) {
 		time.Sleep(takeoverAfter / 2)
 		require.False(t, s.at(spare).Self().Votes, "a reboot changes nothing")
 		s.await(spare, "one more failure is tolerated", func(s *Status) bool { return s.MayFail == 1 })
-	})
-}
-
-func TestDistantLeaderHandsOver(t *testing.T) {
-	simulate(t, 3, func(t *testing.T, s *site) {
-		s.form(s.names...)
-		far := s.withRole(RoleLeader)[0]
-		s.net.change(func() {
-			for _, near := range hosts(without(s.names, far)) {
-				s.net.delay[link{displayName(far), near}], s.net.delay[link{near, displayName(far)}] = 50*time.Millisecond, 50*time.Millisecond
-			}
-		})
-		s.await(far, "a near machine leads", func(s *Status) bool {
-			return slices.ContainsFunc(s.Machines, func(m State) bool { return m.Leads && m.ID != s.Self })
-		})
-		time.Sleep(time.Second) // The distant machine learns of the new term with a delay.
-		term := s.at(far).Self().Term
-		time.Sleep(2 * time.Minute)
-		require.Equal(t, term, s.at(far).Self().Term, "the leadership stays there")
 	})
 }
 

@@ -58,6 +58,24 @@ var plantedBugs = []struct {
 	{"a damaged membership is not repaired", "bytes flip", []edit{
 		{"discovery.go", "c.needsDiscovery() {", "!BUG && OLD"},
 	}},
+	{"a stopped member passes on the status of its damaged record", "a member stops at a damaged record", []edit{
+		{"replicated/store.go", "status := wire.ErrNoRoute", "if BUG { return reason }; OLD"},
+	}},
+	{"the only member refuses to start with a damaged log", "the log of the only machine is damaged", []edit{
+		{"replicated/recover.go", "s.onlyMember == nil || !s.onlyMember() {", "BUG || OLD"},
+	}},
+	{"a record without an intact copy blocks the snapshot", "the log of the only machine is damaged", []edit{
+		{"replicated/recover.go", "state, failed := s.records.Get(ctx, id, true)", "if BUG { return err }; OLD"},
+	}},
+	{"a growing registry waits for the backfill", "machines crash", []edit{
+		{"leader.go", "l.hadImages ||", "!BUG && OLD"},
+	}},
+	{"the learner of a pair votes as soon as a third machine is listed", "a third machine fails while it joins", []edit{
+		{"plan.go", "p := plan{voters: idsOf(next)}", "if BUG && staying == 3 && len(pool) == 2 { next = pool }; OLD"},
+	}},
+	{"a distant leader keeps the leadership", "the leader is far away", []edit{
+		{"plan.go", "best.quorumRTT > 0 && leader.quorumRTT >", "!BUG && OLD"},
+	}},
 }
 
 // plantedSources returns the source files with all planted bugs, by their paths. The environment variable PLANTED_BUG

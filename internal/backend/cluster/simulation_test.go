@@ -25,17 +25,19 @@ var (
 
 // TestSimulation runs real members, with their TLS connections and storage engines, while clients push and an
 // operator adds, removes, moves, and restores machines. After each incident, a script that only follows the status's
-// next step must restore a healthy cluster. The test checks four properties:
+// next step must restore a healthy cluster. The test checks five properties:
 //
 //  1. The members of a healthy cluster agree, and each of them has every chunk on its own disk.
 //  2. An acknowledged push is served. After a rollback, it is served or exported as long as one member has it.
 //  3. The status is true: if it says that N failures are tolerated, the cluster works with N voters killed.
 //  4. The advice works, and never destroys the last copy of a push.
+//  5. A pending membership change causes no outage, and does not lower the fault tolerance.
 //
 // The seed determines the incidents. It does not determine the scheduling of goroutines.
 func TestSimulation(t *testing.T) {
 	incidents := slices.DeleteFunc(slices.Clone(incidents), func(i incident) bool { return *simOnly != "" && i.name != *simOnly })
 	require.NotEmpty(t, incidents, "no incident is named %q", *simOnly)
+	require.Positive(t, *simFirst, "-sim.first")
 	seeds := *simSeeds
 	if testing.Short() {
 		seeds = min(seeds, 2)
@@ -52,12 +54,13 @@ func TestSimulation(t *testing.T) {
 				}
 				w := newWorld(s, rng)
 				defer w.end()
-				for round := range incidentsPerSeed {
-					// Consecutive seeds begin with different incidents, so that a short run covers all of them.
-					incident := incidents[rng.IntN(len(incidents))]
-					if round < 2 {
-						incident = incidents[(2*seed+round)%len(incidents)]
-					}
+				if seed%4 == 0 {
+					w.growFromStandalone()
+				} else {
+					w.form(w.inventory...)
+				}
+				w.startClients()
+				for _, incident := range deal(incidents, seed) {
 					t.Logf("=== %s: %s", time.Now().Format(time.TimeOnly), incident.name)
 					incident.happen(w)
 					w.followAdvice()
@@ -70,6 +73,16 @@ func TestSimulation(t *testing.T) {
 
 const incidentsPerSeed = 3
 
+// deal returns the incidents of a seed, which must be positive. Consecutive seeds draw from one shuffled deck until it
+// is empty, so that a short run covers all incidents, and a long run covers many orders.
+func deal(incidents []incident, seed int) (hand []incident) {
+	for card := (seed - 1) * incidentsPerSeed; len(hand) < incidentsPerSeed; card++ {
+		deck := rand.New(rand.NewPCG(uint64(card/len(incidents)), 1)).Perm(len(incidents))
+		hand = append(hand, incidents[deck[card%len(incidents)]])
+	}
+	return hand
+}
+
 // world is a simulated set of machines (a site), together with clients that push images and an operator.
 type world struct {
 	*site
@@ -77,8 +90,8 @@ type world struct {
 	// inventory names the machines that the operator wants to be running.
 	inventory []string
 	// starting has a cancel function for each machine whose start is still waiting for other machines.
-	starting map[string]func()
-	stopAll  func()
+	starting    map[string]func()
+	stopClients func()
 
 	pushes sync.Mutex
 	next   int
@@ -91,20 +104,21 @@ type world struct {
 }
 
 func newWorld(s *site, rng *rand.Rand) *world {
-	s.form(s.names...)
-	w := &world{site: s, rng: rng, inventory: slices.Clone(s.names), starting: map[string]func(){}, promised: map[int]bool{}}
-	ctx, cancel := context.WithCancel(s.t.Context())
+	return &world{site: s, rng: rng, inventory: slices.Clone(s.names), starting: map[string]func(){}, stopClients: func() {}, promised: map[int]bool{}}
+}
+
+func (w *world) startClients() {
+	ctx, cancel := context.WithCancel(w.t.Context())
 	var clients sync.WaitGroup
 	for _, uploadTime := range []time.Duration{0, 20 * time.Second} {
-		rng := rand.New(rand.NewPCG(rng.Uint64(), 0))
+		rng := rand.New(rand.NewPCG(w.rng.Uint64(), 0))
 		clients.Go(func() { w.runClient(ctx, rng, uploadTime) })
 	}
-	w.stopAll = func() { cancel(); clients.Wait() }
-	return w
+	w.stopClients = func() { cancel(); clients.Wait() }
 }
 
 func (w *world) end() {
-	w.stopAll()
+	w.stopClients()
 	for name := range w.starting {
 		w.halt(name)
 	}
@@ -168,6 +182,19 @@ func (w *world) finishPush(i int, write func() error) {
 	w.promised[i] = err == nil
 }
 
+// push writes a new image to a store, and returns an error unless the push is acknowledged.
+func (w *world) push(store kv.Store) error {
+	i := w.beginPush()
+	err := writeChunk(w.t.Context(), store, i)
+	if err == nil {
+		err = writeRecord(w.t.Context(), store, i)
+	}
+	w.pushes.Lock()
+	defer w.pushes.Unlock()
+	w.promised[i] = err == nil
+	return err
+}
+
 // withoutClients aborts the pushes in progress, and calls f. No push is acknowledged while f runs. This is needed
 // because there is no guarantee for a chunk that a rollback destroys in the middle of an upload.
 func (w *world) withoutClients(f func()) {
@@ -221,6 +248,14 @@ func (w *world) launch(name string) {
 	if w.at(name) != nil {
 		return
 	}
+	select {
+	case <-w.beginStart(name):
+	case <-time.After(10 * time.Second):
+	}
+}
+
+// beginStart starts a machine in the background. The channel is closed once the start has succeeded or failed.
+func (w *world) beginStart(name string) <-chan struct{} {
 	w.halt(name)
 	ctx, cancel := context.WithCancel(w.t.Context())
 	done := make(chan struct{})
@@ -232,10 +267,7 @@ func (w *world) launch(name string) {
 		}
 	}()
 	w.starting[name] = func() { cancel(); <-done }
-	select {
-	case <-done:
-	case <-time.After(10 * time.Second):
-	}
+	return done
 }
 
 // halt kills a machine, even if it is still starting.

@@ -5,7 +5,9 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"log/slog"
@@ -125,6 +127,11 @@ func (s *site) copyDir(name string) string {
 	dir := s.newDir()
 	require.NoError(s.t, os.CopyFS(dir, os.DirFS(s.dirs[name])))
 	return dir
+}
+
+// wipeStore deletes the log, the records, and the chunks of a stopped machine, but keeps its identity.
+func (s *site) wipeStore(name string) {
+	require.NoError(s.t, os.RemoveAll(filepath.Join(s.dirs[name], "group-1")))
 }
 
 // noReserve is the smallest value for node.Config.MinFree. It keeps the tests from reserving at least 128 MiB in each
@@ -255,6 +262,27 @@ func hosts(names []string) (list []string) {
 
 func without(names []string, drop ...string) []string {
 	return slices.DeleteFunc(slices.Clone(names), func(name string) bool { return slices.Contains(drop, name) })
+}
+
+// flip damages the segment files of a machine: it changes one byte in the last occurrence of the given text. It
+// returns false if the text does not occur. The machine may be running.
+func (s *site) flip(name, text string) bool {
+	segments, err := filepath.Glob(filepath.Join(s.dirs[name], "group-1", "*.seg"))
+	require.NoError(s.t, err)
+	for _, segment := range slices.Backward(segments) {
+		b, err := os.ReadFile(segment)
+		require.NoError(s.t, err)
+		at := bytes.LastIndex(b, []byte(text))
+		if at < 0 {
+			continue
+		}
+		f, err := os.OpenFile(segment, os.O_WRONLY, 0)
+		require.NoError(s.t, err)
+		_, err = f.WriteAt([]byte{b[at+1] ^ 0x20}, int64(at+1))
+		require.NoError(s.t, errors.Join(err, f.Close()))
+		return true
+	}
+	return false
 }
 
 // An image in these tests consists of one chunk and one record. The record is written after the chunk.

@@ -90,6 +90,7 @@ type State struct {
 
 	Leaving  bool `json:"leaving,omitempty"`  // the member's removal was requested
 	Draining bool `json:"draining,omitempty"` // the member is about to be removed, and its health check fails
+	Removed  bool `json:"removed,omitempty"`  // the removal has finished; only the member's own status still lists it
 
 	Clock    string            `json:"clock,omitempty"`    // the offset of the member's clock, if it exceeds maxSkew
 	Secrets  int               `json:"secrets,omitempty"`  // number of cluster secrets that the member has loaded
@@ -137,6 +138,9 @@ func (s *State) isReliable() bool {
 
 // String describes the state in words.
 func (s *State) String() string {
+	if s.Removed {
+		return "removed from the cluster"
+	}
 	parts := []string{s.condition()}
 	add := func(applies bool, format string, args ...any) {
 		if applies {

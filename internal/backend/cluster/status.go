@@ -72,6 +72,7 @@ func (s *Status) evaluate(voters, outgoing []uint64) {
 	for i := range s.Machines {
 		m := &s.Machines[i]
 		m.Votes = slices.Contains(voters, uint64(m.ID))
+		m.Removed = s.Removed && m.ID == s.Self
 		m.setRole()
 		if m.Error == "" {
 			m.Lag = newest - min(newest, m.Applied)

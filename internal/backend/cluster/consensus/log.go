@@ -79,6 +79,7 @@ var (
 	stateKey    = reservedKey(math.MaxUint64)
 	historyKey  = reservedKey(math.MaxUint64 - 1)
 	divergedKey = reservedKey(math.MaxUint64 - 2)
+	ownerKey    = reservedKey(math.MaxUint64 - 3)
 )
 
 // bootstrapIndex is the index at which the log of a new group starts. No entry has this index.

@@ -98,6 +98,8 @@ func Open(cfg Config) (*Member, error) {
 	if err != nil {
 		return nil, err
 	}
+	// Ignore the error, so that a member can start on a full or read-only disk. The next start tries again.
+	_ = claimLog(cfg.Records, cfg.ID)
 	mark, err := cfg.Records.Get(divergedKey)
 	if err != nil {
 		return nil, err

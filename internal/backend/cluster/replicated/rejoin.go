@@ -9,6 +9,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 )
 
+// HasLog reports whether the disk holds a Raft log.
+func (s *KV) HasLog() bool { return consensus.HasLog(records{all: s.records, ctx: s.ctx}) }
+
+// LogOwner returns the ID of the member to which the Raft log on the disk belongs, or 0 if that is unknown.
+func (s *KV) LogOwner() uint64 { return consensus.Owner(records{all: s.records, ctx: s.ctx}) }
+
 // eraseBatch is the maximum number of keys that EraseRecords holds in memory.
 const eraseBatch = 4096
 

@@ -118,7 +118,8 @@ func New(n *node.Node, group uint32, opts local.Options) (*KV, error) {
 	return s, nil
 }
 
-// Start starts the Raft member and the background work. Only Close and EraseRecords may be called earlier.
+// Start starts the Raft member and the background work. Only Close, HasLog, LogOwner, and EraseRecords may be
+// called earlier.
 func (s *KV) Start(cfg Config) error {
 	s.memberID.Store(cfg.ID)
 	s.peers, s.log, s.rejoin = cfg.Peers, cfg.Logger, cfg.Rejoin
