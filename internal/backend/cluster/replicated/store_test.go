@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/sha512"
+	"flag"
 	"fmt"
 	"io"
 	"log/slog"
@@ -39,6 +40,9 @@ func TestMain(m *testing.M) {
 	debug.SetGCPercent(400)
 	debug.SetMemoryLimit(256 << 20) // reusing memory is cheaper than faulting in new pages
 	fsync.SkipInTests()
+	// Several tests use real time and mostly wait, so let them overlap. A -parallel flag on the command line overrides
+	// this.
+	_ = flag.Set("test.parallel", "6")
 	goleak.VerifyTestMain(m)
 }
 
