@@ -134,6 +134,17 @@ func TestCommandsOnStoppedMember(t *testing.T) {
 		}
 	}
 	require.Equal(t, before, fileSums(t, m.data))
+
+	// If the machine has lost its store, every command gives the same advice, and the advice works.
+	require.NoError(t, os.RemoveAll(filepath.Join(m.data, "group-1")))
+	for _, args := range [][]string{{"serve"}, {"export", rescued + "3"}, {"cluster", "rejoin", "--export", rescued + "4"}, {"cluster", "recover"}} {
+		r := runProgram(t, nil, append(args, "--config", m.config)...)
+		require.Contains(t, r.errOut, `run "cluster rejoin --accept-loss" here`, args)
+	}
+	r := run("cluster", "rejoin", "--accept-loss")
+	require.Zero(t, r.status, r.errOut)
+	m.start()
+	m.await("/v2/app/manifests/latest")
 }
 
 // If the header of a frame in a segment file is damaged, it is unknown which record the frame changed. A member that

@@ -49,6 +49,16 @@ func readGroups(dir string) (h groupList, err error) {
 	return h, nil
 }
 
+// MissingGroupError is the error of OpenDir for a group whose directory existed before and is missing now.
+type MissingGroupError struct {
+	Dir   string // the data directory
+	Group uint32
+}
+
+func (e *MissingGroupError) Error() string {
+	return fmt.Sprintf("node: data directory %s: group %d is missing: its directory %s%d existed before. Restore it, or start once with --accept-loss", e.Dir, e.Group, groupDir, e.Group)
+}
+
 // check returns an error if a requested group would start empty by mistake. That is the case if the group existed
 // before and its directory is missing, or if the data directory contains only other groups.
 func (h groupList) check(dir string, asked []uint32, acceptLoss bool, log *slog.Logger) error {
@@ -66,25 +76,25 @@ func (h groupList) check(dir string, asked []uint32, acceptLoss bool, log *slog.
 		if isHere(group) {
 			continue
 		}
-		var what string
+		var err error
 		switch {
 		case slices.Contains(h.listed, group):
-			what = fmt.Sprintf("group %d is missing: its directory %s%d existed before. Restore it", group, groupDir, group)
+			err = &MissingGroupError{Dir: dir, Group: group}
 		case len(others) > 0 && !slices.ContainsFunc(asked, isHere):
-			what = fmt.Sprintf("it has group %s, not group %d, which would start empty. Use an existing group", numbers(others), group)
+			err = fmt.Errorf("node: data directory %s: it has group %s, not group %d, which would start empty. Use an existing group, or start once with --accept-loss", dir, numbers(others), group)
 		default:
 			continue
 		}
 		if !acceptLoss {
-			return fmt.Errorf("node: data directory %s: %s, or start once with --accept-loss", dir, what)
+			return err
 		}
-		log.Warn("a group starts empty, as accepted with --accept-loss", "directory", dir, "group", group, "there are", numbers(h.existing))
+		log.Warn("a group starts empty, as accepted with --accept-loss", "directory", dir, "group", group, "existing", numbers(h.existing))
 		if err := moveAside(filepath.Join(dir, groupDir+strconv.FormatUint(uint64(group), 10)), log); err != nil {
 			return fmt.Errorf("node: data directory: %w", err)
 		}
 	}
 	if len(others) > 0 {
-		log.Warn("the data directory has other groups, which are not used", "directory", dir, "groups", numbers(others), "asked for", numbers(asked))
+		log.Warn("the data directory has other groups, which are not used", "directory", dir, "groups", numbers(others), "requested", numbers(asked))
 	}
 	return nil
 }

@@ -55,6 +55,17 @@ func openForWriting(ctx context.Context, p config.Parameters, allowReadOnly bool
 	return n, err
 }
 
+// adviseMember replaces the advice in the error for a missing group, if the data directory belongs to a member with
+// peers. Such a member refuses --accept-loss, and has nothing left to export or recover.
+func adviseMember(err error) error {
+	missing, ok := errors.AsType[*node.MissingGroupError](err)
+	if !ok || !cluster.Belongs(missing.Dir) || cluster.IsOnlyMember(missing.Dir) {
+		return err
+	}
+	return fmt.Errorf("the directory of group %d is missing from %s; restore it, or run \"cluster rejoin --accept-loss\" here to fetch the data from the other machines; "+
+		"if they have no quorum without this machine, first run \"cluster recover\" on one of them", missing.Group, missing.Dir)
+}
+
 // salvage lets the only member of a cluster continue after damage, as a standalone registry would. Raft log entries
 // may be among the lost data, so salvage also starts a new Raft log.
 func salvage(ctx context.Context, p config.Parameters, logger *slog.Logger) (err error) {

@@ -128,7 +128,8 @@ func openNode(ctx context.Context, p config.Parameters, logger *slog.Logger, adj
 	}
 	cfg.Starting = ctx
 	adjust(&cfg)
-	return node.OpenDir(p.Embedded, p.Groups, cfg)
+	n, err := node.OpenDir(p.Embedded, p.Groups, cfg)
+	return n, adviseMember(err)
 }
 
 func nodeConfig(p config.Parameters, logger *slog.Logger) (cfg node.Config, err error) {

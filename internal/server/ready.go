@@ -198,7 +198,7 @@ func (r *readiness) condition(ctx context.Context) Condition {
 	if r.cluster != nil {
 		if self := r.cluster.Self(); !self.Votes && !self.Complete {
 			c.Status = statusCopying
-			c.Reasons = append(c.Reasons, "this machine does not have everything yet")
+			c.Reasons = append(c.Reasons, "this machine is not in sync with the cluster")
 		}
 	}
 	if !canRead {

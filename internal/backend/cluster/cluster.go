@@ -164,7 +164,7 @@ func newCluster(ctx context.Context, n *node.Node, cfg Config) (c *Cluster, err 
 	if c.store, err = replicated.New(n, cfg.Group, cfg.Local); err != nil {
 		return nil, err
 	}
-	if err := id.checkOwns(ID(c.store.LogOwner()), cfg.Dir); err != nil {
+	if err := c.checkLog(); err != nil {
 		return nil, err
 	}
 	if id.Cluster == 0 || id.Bootstrap {
@@ -266,7 +266,7 @@ func (c *Cluster) enter(ctx context.Context) (witnessed uint64, err error) {
 		return 0, c.rejoin(ctx)
 	case len(id.Others) > 0 && !c.store.HasLog():
 		// The member has forgotten its votes and entries, and no running member may be able to tell.
-		c.log.Warn("the data directory has lost its Raft log, so this machine rejoins the cluster as a new member")
+		c.log.Warn("the data directory has no Raft log, so this machine rejoins the cluster as a new member")
 		return 0, c.rejoin(ctx)
 	}
 	return c.checkAdmitted(ctx)

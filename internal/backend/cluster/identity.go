@@ -63,10 +63,7 @@ type identity struct {
 	Others []string `json:"others,omitempty"`
 }
 
-const (
-	identityFile   = "cluster.json"
-	identityAdvice = "restore the file from a backup of this machine; otherwise, export the images, move the data directory aside, and join as a new machine"
-)
+const identityFile = "cluster.json"
 
 // loadIdentity reads the identity of a data directory. It returns a new identity if the directory has none.
 func loadIdentity(dir string) (id identity, err error) {
@@ -81,18 +78,25 @@ func loadIdentity(dir string) (id identity, err error) {
 		err = errors.New("the file names no member")
 	}
 	if err != nil {
-		return id, fmt.Errorf("%s is unreadable (%w); %s", filepath.Join(dir, identityFile), err, identityAdvice)
+		return id, fmt.Errorf("%s is unreadable (%w); restore the file from a backup of this machine; otherwise, export the images, move the data directory aside, and join as a new machine", filepath.Join(dir, identityFile), err)
 	}
 	return id, nil
 }
 
-// checkOwns returns an error if the identity was copied into the data directory of another member. The owner of that
-// directory's Raft log is 0 if it is unknown.
-func (id *identity) checkOwns(owner ID, dir string) error {
-	if id.Cluster == 0 || owner == 0 || owner == id.Member || owner == id.Replaces {
+// checkLog returns an error if the identity and the Raft log in the data directory do not belong together, unless a
+// rejoin will resolve that.
+func (c *Cluster) checkLog() error {
+	id, owner, file := c.identity(), ID(c.store.LogOwner()), filepath.Join(c.cfg.Dir, identityFile)
+	switch {
+	case IsOnlyMember(c.cfg.Dir) && !c.store.HasLog():
+		return fmt.Errorf("%s has lost its data, and its cluster has no other machine; restore the directory from a backup, or delete %s to start an empty registry", c.cfg.Dir, file)
+	case id.Cluster == 0, owner == 0, owner == id.Member, owner == id.Replaces:
 		return nil
+	case rejoinRequested(c.cfg.Dir) && len(id.Others) > 0:
+		// The rejoin must replace the owner of the log. The member that the file names may be an intact peer.
+		return c.updateIdentity(func(id *identity) { id.Member, id.Replaces = owner, 0 })
 	}
-	return fmt.Errorf("%s belongs to another machine (it names the member %s, but the data is that of %s); %s", filepath.Join(dir, identityFile), id.Member, owner, identityAdvice)
+	return fmt.Errorf("%s belongs to another machine, or dates from before a rejoin; restore this machine's current file, or run \"cluster rejoin --export DIRECTORY\"", file)
 }
 
 // Belongs reports whether a data directory is known to belong to a cluster.

@@ -62,10 +62,28 @@ func TestIdentityOfAnotherMachineIsRefused(t *testing.T) {
 			require.NoError(t, copied.save(s.dirs[name]))
 			require.ErrorContains(t, s.start(t.Context(), name, s.names...), "cluster.json belongs to another machine")
 			s.restart(peer, s.names...)
-			require.NoError(t, os.Rename(file+".backup", file))
+			if i%2 == 0 {
+				require.NoError(t, os.Rename(file+".backup", file))
+			} else {
+				require.NoError(t, Control{Dir: s.dirs[name]}.RequestRejoin())
+			}
 			s.restart(name, s.names...)
 			s.requireComplete(s.names...)
+			require.Equal(t, copied.Member, s.at(peer).Self().ID, "the peer must keep its place")
+			s.requireWritten(name, 1)
 		}
+	})
+}
+
+func TestOnlyMemberWithoutItsLogIsRefused(t *testing.T) {
+	simulate(t, 1, func(t *testing.T, s *site) {
+		name := s.names[0]
+		s.form(name)
+		s.stop(name)
+		s.wipeStore(name)
+		require.ErrorContains(t, s.start(t.Context(), name, name), "has lost its data")
+		require.NoError(t, os.Remove(filepath.Join(s.dirs[name], identityFile)))
+		s.form(name)
 	})
 }
 

@@ -91,7 +91,7 @@ func (c *Cluster) rejoin(ctx context.Context) error {
 	if err := c.adopt(joined); err != nil {
 		return err
 	}
-	c.log.Info("this machine has rejoined the cluster with its chunks, and is catching up")
+	c.log.Info("this machine has rejoined the cluster, and is catching up")
 	return nil
 }
 

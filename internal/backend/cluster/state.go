@@ -171,6 +171,8 @@ func (s *State) condition() string {
 		return "outdated: " + s.Error
 	case s.isLost():
 		return s.Error
+	case strings.HasPrefix(s.Error, removedReason):
+		return removedReason // The advice in the error is for the removed machine, not for this peer.
 	case s.Error != "":
 		return "unreachable: " + s.Error
 	case s.Waits != "":
