@@ -367,7 +367,8 @@ func (w *world) damageOnlyLog() {
 	marker := w.writeMarker(name)
 	w.sleep(10 * time.Second)
 	w.halt(name)
-	require.True(w.t, w.flip(name, marker) && w.flip(name, marker))
+	require.True(w.t, w.flip(name, marker), "the record")
+	require.True(w.t, w.flip(name, marker), "the log entry")
 	w.followAdvice()
 	w.growTo(1 + w.rng.IntN(3))
 }
