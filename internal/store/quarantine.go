@@ -18,24 +18,29 @@ import (
 // quarantine marks a file as quarantined after a read found a part of its content missing or
 // damaged in every group. A node that stores the part may have been unreachable only for a moment.
 // So quarantine first verifies that the groups are healthy (see CheckHealthy), and reads the part
-// again.
-func (s *Records) quarantine(rec *format.Record, part span, why error) {
+// again. It reports whether the part is missing only because the record was evicted during the
+// read.
+func (s *Records) quarantine(rec *format.Record, part span, why error) (evicted bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), s.opt.Timeout)
 	defer cancel()
+	if s.WasEvicted(ctx, rec) {
+		return true
+	}
 	if err := s.groups.CheckHealthy(ctx); err != nil {
 		s.groups.Warn("quarantine "+rec.Name, "part of a file is missing in every group; not quarantining it, because the groups may need rebalancing", "path", rec.Name, "error", why, "reason", err)
-		return
+		return false
 	}
 	v, _, _, err := s.groups.ReadBlocks(ctx, part.extent.ID, part.chunk, part.size, part.from, part.to, nil)
 	v.Release()
 	if !quorum.LostEverywhere(err) {
-		return
+		return false
 	}
 	if _, err := s.groups.SetState(ctx, rec, format.StateQuarantined); err != nil {
 		s.opt.Logger.Error("a file is damaged in every group, and could not be quarantined", "path", rec.Name, "error", why, "reason", err)
-		return
+		return false
 	}
 	s.groups.Quarantined()
 	s.opt.Logger.Error("a file is quarantined because no group has an intact copy; it reads as missing until it is pushed again or scrub finds a good copy",
 		"path", rec.Name, "error", why)
+	return false
 }

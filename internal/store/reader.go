@@ -328,6 +328,11 @@ func (r *Reader) advance() error {
 	if r.err != nil {
 		return r.err
 	}
+	if r.rec.Evicted != nil {
+		_ = r.Close()
+		r.err = pathError("read", r.rec.Name, ErrEvicted)
+		return r.err
+	}
 	r.mu.Lock()
 	r.finishWindow()
 	r.delivered = time.Time{}
@@ -357,8 +362,8 @@ func (r *Reader) advance() error {
 		r.cur = f
 		_ = r.Close()
 		r.err = pathError("read", r.rec.Name, err)
-		if quorum.LostEverywhere(err) && r.rec.State == format.StateLive {
-			r.store.quarantine(r.rec, f.lost, err)
+		if quorum.LostEverywhere(err) && r.rec.State == format.StateLive && r.store.quarantine(r.rec, f.lost, err) {
+			r.err = pathError("read", r.rec.Name, ErrEvicted)
 		}
 		return r.err
 	}

@@ -43,8 +43,8 @@ func openFrame(magic string, b []byte) (*fields, error) {
 	if string(b[:3]) != magic {
 		return nil, fmt.Errorf("%w: unexpected kind of record", ErrDamaged)
 	}
-	if b[3] != formatVersion {
-		return nil, fmt.Errorf("record has format version %d, but this program supports only version %d; upgrade the program", b[3], formatVersion)
+	if b[3] != formatVersion && (magic != fileMagic || b[3] != evictedVersion) {
+		return nil, fmt.Errorf("record has format version %d, which this program does not support; upgrade the program", b[3])
 	}
 	return &fields{b: b[frameHeader:]}, nil
 }

@@ -43,6 +43,7 @@ const (
 //	content  id, extents {id, chunk size, size}
 //	bytes    inline: the content that follows the extents
 //	count    attributes {bytes name, bytes value}
+//	evicted  uvarint size, bytes object; only in version 2, which only evicted records have
 type Record struct {
 	State     State
 	Timestamp Timestamp // version; the newest record wins
@@ -51,10 +52,28 @@ type Record struct {
 	Content   Content
 	Inline    []byte // the tail of the content, which follows the extents
 	Attrs     map[string][]byte
+	// Evicted is set if the content is only in the bucket. Content and Inline are empty then.
+	Evicted *Evicted
 }
 
+// Evicted describes content that has left the store.
+type Evicted struct {
+	Size   int64  // in bytes
+	Object string // the ID of the object that had the content at the time of the eviction
+}
+
+// evictedVersion is the version of an evicted record. A program that cannot read from the bucket
+// refuses this version. It would serve an empty blob if the record only had a new attribute, and
+// its repair commands would discard a record with a new state.
+const evictedVersion = 2
+
 // Size returns the length of the content, in bytes.
-func (r *Record) Size() int64 { return int64(r.Content.Size()) + int64(len(r.Inline)) }
+func (r *Record) Size() int64 {
+	if r.Evicted != nil {
+		return r.Evicted.Size
+	}
+	return int64(r.Content.Size()) + int64(len(r.Inline))
+}
 
 // Encode returns the record as it is stored. The same record always has the same bytes.
 func (r *Record) Encode() []byte {
@@ -74,6 +93,10 @@ func (r *Record) Encode() []byte {
 	for _, name := range names {
 		b = appendBytes(b, name)
 		b = appendBytes(b, r.Attrs[name])
+	}
+	if r.Evicted != nil {
+		b[3] = evictedVersion
+		b = appendBytes(binary.AppendUvarint(b, uint64(r.Evicted.Size)), r.Evicted.Object)
 	}
 	return endFrame(b)
 }
@@ -104,6 +127,10 @@ func DecodeRecord(name string, b []byte) (*Record, error) {
 			r.Attrs = make(map[string][]byte)
 		}
 		r.Attrs[attr] = value
+	}
+	if b[3] == evictedVersion {
+		r.Evicted = &Evicted{Size: int64(f.uint()), Object: string(f.bytes())}
+		f.bad = f.bad || r.Evicted.Size <= 0 || !r.Content.Empty() || len(r.Inline) > 0
 	}
 	if err := f.err(); err != nil {
 		return nil, err

@@ -1,0 +1,79 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// ErrEvicted means that the content of a record is only in the bucket.
+var ErrEvicted = errors.New("the content is only in the bucket; add the bucket section to the configuration")
+
+// Evict replaces a live record with one that names an object instead of chunks, and removes the
+// chunks. It fails with kv.ErrStale if the record has changed. Running reads fail with ErrEvicted.
+func (s *Records) Evict(ctx context.Context, rec *format.Record, object string) error {
+	ctx = kv.Reclaim(ctx)
+	// If this process stops after the replacement, the trash still leads to the chunks.
+	if !rec.Content.Empty() {
+		if err := s.Discard(ctx, rec.Content, rec.Name); err != nil {
+			return err
+		}
+	}
+	next := *rec
+	next.Content, next.Inline, next.Evicted = format.Content{}, nil, &format.Evicted{Size: rec.Size(), Object: object}
+	if err := s.Replace(ctx, &next, rec); err != nil || rec.Content.Empty() {
+		return err
+	}
+	_, err := s.Destroy(ctx, rec.Content, rec.Name)
+	return err
+}
+
+// WasEvicted reports whether an eviction explains why chunks of a record's version are missing. The
+// content may already have returned from the bucket, in other chunks.
+func (s *Records) WasEvicted(ctx context.Context, rec *format.Record) bool {
+	now, err := s.Read(ctx, rec.Name)
+	return err == nil && now.Exists() && now.Timestamp > rec.Timestamp.After() && !now.Content.Equal(&rec.Content) && strings.HasPrefix(rec.Name, "blob:")
+}
+
+// Each calls f for each record outside the directory tree that the first group has, in no
+// particular order. It skips damaged records, which package check reports.
+func (s *Records) Each(ctx context.Context, f func(*format.Record) error) error {
+	stored, group := s.groups.Store, s.groups.IDs[0]
+	const scans = 16
+	for i := range scans { // Short scans do not hold the storage's iterator while f runs.
+		r := kv.Range{Last: MaxID}
+		r.First[0], r.Last[0] = byte(i*256/scans), byte((i+1)*256/scans-1)
+		var ids []wire.ID
+		err := stored.Scan(ctx, group, r, kv.RequireAllNodes, func(info kv.RecordInfo) error {
+			if info.Kind() == format.RecordUnlisted {
+				ids = append(ids, info.ID)
+			}
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+		ctx := kv.AsOf(ctx, time.Now())
+		for _, id := range ids {
+			var rec *format.Record
+			err := ReadID(ctx, stored, group, id, 0, func(b []byte) (err error) {
+				rec, err = format.DecodeRecord("", b)
+				return err
+			})
+			if err == nil && stored.ID(format.RecordKey(rec.Name)) == id {
+				err = f(rec)
+			} else if kv.IsLost(err) {
+				err = nil
+			}
+			if err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
