@@ -1,0 +1,171 @@
+// Package blobcache serves evicted blobs through a bounded cache of plain files. A blob is fetched
+// in parallel ranges, and is served while it arrives. Concurrent readers share one fetch.
+//
+// A read that reaches the end of a blob from its start never completes with wrong bytes: the last
+// block waits for the check of the digest, and each block of a file is checked against a CRC. The
+// cache keeps those CRCs in memory, so it starts empty.
+package blobcache
+
+import (
+	"container/list"
+	"context"
+	"errors"
+	"io"
+	"os"
+	"sync"
+
+	"github.com/opencontainers/go-digest"
+	"golang.org/x/sync/semaphore"
+)
+
+// ErrDamaged means that an object has the wrong size or content.
+var ErrDamaged = errors.New("the object does not match its digest")
+
+// Source is the object of a blob.
+type Source interface {
+	// Open opens a range of the object. It is called concurrently.
+	Open(ctx context.Context, offset, length int64) (io.ReadCloser, error)
+	// Failed is called once if a download fails, and returns the error for its readers.
+	Failed(ctx context.Context, err error) error
+}
+
+const (
+	blockSize = 256 << 10
+	// rangeSize and parallelRanges apply to one fetch, and maxRanges applies to all fetches.
+	rangeSize      = 16 << 20
+	parallelRanges = 8
+	maxRanges      = 256
+)
+
+// Cache is safe for concurrent use.
+type Cache struct {
+	dir      string
+	limit    int64
+	requests *semaphore.Weighted
+	fetches  sync.WaitGroup
+
+	mu      sync.Mutex
+	entries map[digest.Digest]*entry
+	idle    list.List // the complete entries without readers, least recently used first
+	bytes   int64     // the total size of the files, including those that are still growing
+}
+
+// New returns a cache that keeps at most limit bytes in a directory, and deletes the directory's
+// earlier content.
+func New(dir string, limit int64) (*Cache, error) {
+	if err := os.RemoveAll(dir); err != nil {
+		return nil, err
+	}
+	if limit == 0 {
+		return None(), nil
+	}
+	c := &Cache{dir: dir, limit: limit, requests: semaphore.NewWeighted(maxRanges), entries: make(map[digest.Digest]*entry)}
+	return c, os.MkdirAll(dir, 0o700)
+}
+
+// None returns a cache that keeps nothing, and streams each blob from its source.
+func None() *Cache { return &Cache{} }
+
+// Open returns a reader for length bytes from offset, which must lie within the blob's size. The
+// caller must close it. A part of a blob is verified only if the whole blob is in the cache.
+func (c *Cache) Open(ctx context.Context, d digest.Digest, size int64, source Source, offset, length int64) *Reader {
+	return &Reader{
+		ctx: ctx, cache: c, digest: d, size: size, source: source, whole: length == size, offset: offset, end: offset + length,
+		entry: c.acquire(ctx, d, size, source, offset, length),
+	}
+}
+
+// acquire returns the entry for a read, or nil if the read should bypass the cache.
+func (c *Cache) acquire(ctx context.Context, d digest.Digest, size int64, source Source, offset, length int64) *entry {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e := c.entries[d]
+	if e != nil && offset > e.available()+rangeSize {
+		return nil // The fetch would keep this reader waiting.
+	}
+	if e == nil {
+		if length < size || !c.makeRoom(size) {
+			return nil
+		}
+		file, err := os.CreateTemp(c.dir, d.Encoded()[:12]+"-*")
+		if err != nil {
+			return nil // The disk may be full, and a stream needs no space.
+		}
+		fetchCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+		e = newEntry(d, size, file, cancel)
+		c.entries[d], c.bytes = e, c.bytes+size
+		c.fetches.Go(func() {
+			e.fetch(fetchCtx, source, c.requests)
+			c.release(e)
+		})
+	}
+	if e.idle != nil {
+		c.idle.Remove(e.idle)
+		e.idle = nil
+	}
+	e.users++
+	return e
+}
+
+// makeRoom removes idle entries until size more bytes fit, and reports whether they do.
+func (c *Cache) makeRoom(size int64) bool {
+	for size <= c.limit && c.bytes+size > c.limit && c.idle.Len() > 0 {
+		c.remove(c.idle.Remove(c.idle.Front()).(*entry))
+	}
+	return c.bytes+size <= c.limit
+}
+
+// release ends the use of an entry by a reader or by its fetch.
+func (c *Cache) release(e *entry) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	e.users--
+	done, err := e.result()
+	// A fetch without readers stops, so that abandoned pulls cannot fill the cache.
+	if (err != nil || !done && e.users == 1) && c.entries[e.digest] == e {
+		delete(c.entries, e.digest)
+		e.cancel()
+	}
+	switch {
+	case e.users > 0:
+	case c.entries[e.digest] == e:
+		e.idle = c.idle.PushBack(e)
+	default:
+		c.remove(e)
+	}
+}
+
+func (c *Cache) remove(e *entry) {
+	if c.entries[e.digest] == e {
+		delete(c.entries, e.digest)
+	}
+	c.bytes -= e.size
+	e.cancel()
+	_ = e.file.Close()
+	_ = os.Remove(e.file.Name()) // The next start removes any file that is left.
+}
+
+// Bytes returns the total size of the cached blobs.
+func (c *Cache) Bytes() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.bytes
+}
+
+// Shrink removes the entries that have no readers.
+func (c *Cache) Shrink() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.makeRoom(c.limit)
+}
+
+// Close stops all fetches, and removes the files that have no readers.
+func (c *Cache) Close() {
+	c.mu.Lock()
+	for _, e := range c.entries {
+		e.cancel()
+	}
+	c.mu.Unlock()
+	c.fetches.Wait()
+	c.Shrink()
+}

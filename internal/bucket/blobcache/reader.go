@@ -1,0 +1,149 @@
+package blobcache
+
+import (
+	"context"
+	"errors"
+	"hash/crc32"
+	"io"
+
+	"github.com/opencontainers/go-digest"
+)
+
+// Reader reads a range of a blob. It never returns a premature io.EOF, and it is not safe for
+// concurrent use.
+type Reader struct {
+	ctx    context.Context //nolint:containedctx // Read has no context.
+	cache  *Cache
+	digest digest.Digest
+	size   int64
+	source Source
+	whole  bool // the range is the whole blob
+
+	offset, end int64
+	buffer      *[blockSize]byte
+	rest        []byte // the bytes at offset that have been read from the entry or the body
+	err         error
+
+	entry *entry // nil if the reader bypasses the cache
+
+	body     io.ReadCloser
+	verifier digest.Verifier // set if the body is the whole blob
+}
+
+// Read implements io.Reader.
+func (r *Reader) Read(p []byte) (int, error) {
+	if err := r.fill(); err != nil {
+		return 0, err
+	}
+	n := copy(p, r.rest)
+	r.rest, r.offset = r.rest[n:], r.offset+int64(n)
+	return n, nil
+}
+
+// WriteTo implements io.WriterTo.
+func (r *Reader) WriteTo(w io.Writer) (total int64, err error) {
+	for r.fill() == nil {
+		n, err := w.Write(r.rest)
+		r.rest, r.offset, total = r.rest[n:], r.offset+int64(n), total+int64(n)
+		if err != nil {
+			return total, err
+		}
+	}
+	if errors.Is(r.err, io.EOF) {
+		return total, nil
+	}
+	return total, r.err
+}
+
+// fill makes sure that rest is not empty.
+func (r *Reader) fill() error {
+	switch {
+	case r.err != nil || len(r.rest) > 0:
+		return r.err
+	case r.offset == r.end:
+		r.err = io.EOF
+		return r.err
+	case r.buffer == nil:
+		r.buffer = blocks.Get().(*[blockSize]byte)
+	}
+	var served []uint32
+	if e := r.entry; e != nil {
+		if r.rest, r.err = r.readEntry(); !errors.Is(r.err, errFile) {
+			return r.err
+		}
+		served, r.entry = e.sums[:r.offset/blockSize], nil
+		r.cache.release(e)
+	}
+	if r.rest, r.err = r.readBody(served); r.err != nil && r.ctx.Err() == nil {
+		r.err = r.source.Failed(r.ctx, r.err)
+	}
+	return r.err
+}
+
+func (r *Reader) readEntry() ([]byte, error) {
+	e, i := r.entry, int(r.offset/blockSize)
+	if err := e.await(r.ctx, func() bool { return e.hashed > i }); err != nil {
+		return nil, err
+	}
+	block, err := e.readBlock(i, r.buffer)
+	if err != nil {
+		e.update(func() { e.err = err })
+		return nil, err
+	}
+	block = block[r.offset%blockSize:]
+	return block[:min(int64(len(block)), r.end-r.offset)], nil
+}
+
+// readBody reads the next block from the source. If the first blocks of the whole blob came from
+// the cache, it downloads them again, so that the digest also covers them.
+func (r *Reader) readBody(served []uint32) (_ []byte, err error) {
+	if r.body == nil {
+		from := r.offset
+		if r.whole {
+			from, r.verifier = 0, r.digest.Verifier()
+		}
+		if r.body, err = r.source.Open(r.ctx, from, r.end-from); err != nil {
+			return nil, err
+		}
+		for i := 0; r.whole && i < len(served); i++ {
+			if _, err := io.ReadFull(io.TeeReader(r.body, r.verifier), r.buffer[:]); err != nil {
+				return nil, unexpected(err)
+			}
+			if crc32.Checksum(r.buffer[:], castagnoli) != served[i] {
+				return nil, errors.New("two downloads of the object differ")
+			}
+		}
+	}
+	block := r.buffer[:min(blockSize, r.end-r.offset)]
+	if _, err := io.ReadFull(r.body, block); err != nil {
+		return nil, unexpected(err)
+	}
+	if r.whole {
+		if _, _ = r.verifier.Write(block); r.offset+int64(len(block)) == r.size && !r.verifier.Verified() {
+			return nil, ErrDamaged
+		}
+	}
+	return block, nil
+}
+
+func unexpected(err error) error {
+	if errors.Is(err, io.EOF) {
+		return io.ErrUnexpectedEOF
+	}
+	return err
+}
+
+// Close releases the reader's resources. Read returns io.ErrClosedPipe afterwards.
+func (r *Reader) Close() error {
+	if r.entry != nil {
+		r.cache.release(r.entry)
+	}
+	if r.body != nil {
+		_ = r.body.Close() // Closing a response tells nothing about its content.
+	}
+	if r.buffer != nil {
+		blocks.Put(r.buffer)
+	}
+	*r = Reader{err: io.ErrClosedPipe}
+	return nil
+}
