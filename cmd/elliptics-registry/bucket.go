@@ -34,6 +34,16 @@ func bucketCommand() *cobra.Command {
 	return cmd
 }
 
+// attachBucket lets a command read evicted blobs. Most commands never do, so they need no
+// credentials. Without them, such a read fails, and names the missing section.
+func attachBucket(settings *config.Settings, store *images.Store) {
+	if b, err := options.Bucket(settings); err == nil && b != nil {
+		if objects := bucket.Attach(store, b, nil); settings.Config.Bucket.Local > 0 {
+			objects.RecordUse()
+		}
+	}
+}
+
 // bucketTool is a command's access to a registry and its bucket.
 type bucketTool struct {
 	cmd      *cobra.Command
@@ -102,16 +112,18 @@ func (t *bucketTool) open() (b *layout.Bucket, err error) {
 	return b, nil
 }
 
-// backup returns a backup that deletes nothing by itself, because the command may not have the
-// registry's bucket.history.
+// backup returns a backup that neither deletes nor moves anything by itself, because the command
+// may not have the registry's bucket.history and bucket.local.
 func (t *bucketTool) backup() (*bucket.Backup, error) {
 	b, err := t.open()
 	if err != nil {
 		return nil, err
 	}
 	limitMemory(memoryLimit)
+	bucket.Attach(t.store, b, nil)
 	return bucket.New(t.store, b, bucket.Options{
-		Tokens: tokens.New(t.store.DB().Records(), tokens.Options{}).Save, Exclusive: t.isAlone(), Logger: slog.Default(),
+		KeepInPlace: true,
+		Tokens:      tokens.New(t.store.DB().Records(), tokens.Options{}).Save, Exclusive: t.isAlone(), Logger: slog.Default(),
 	}), nil
 }
 
@@ -183,6 +195,11 @@ func printBucketStatus(w io.Writer, s bucket.Status) {
 		row("stored", "%s, %s", cli.Plural(s.Blobs, "blob"), cli.Size(s.Bytes))
 		row("pending", "%s, %s", cli.Plural(s.PendingBlobs, "blob"), cli.Size(s.PendingBytes))
 	}
+	if s.Evicts {
+		row("evicted", "%s, %s; a downgrade is unsafe", cli.Plural(s.EvictedBlobs, "blob"), cli.Size(s.EvictedBytes))
+	} else {
+		row("evicted", "nothing; the disk has all layers, so a downgrade is safe")
+	}
 	for _, line := range s.Advice() {
 		fmt.Fprintln(w, line)
 	}
@@ -246,7 +263,7 @@ snapshots of the superseded branches stay until "bucket drop" deletes them.`,
 			_, err := b.Claim(t.cmd.Context(), takeOver)
 			return err
 		})
-		if errors.Is(err, bucket.ErrForeign) {
+		if errors.Is(err, bucket.ErrForeign) || errors.Is(err, bucket.ErrNoEvicted) {
 			return cli.ProblemsError{Err: err}
 		} else if err != nil {
 			return err

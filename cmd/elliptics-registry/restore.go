@@ -33,6 +33,8 @@ If the newest images had not been uploaded completely, their tags go back to the
 complete image. Each such tag is listed, and makes the exit status 1, but the result can
 be served. After an interruption, run the same command again to continue.
 
+With bucket.local in --config, layers above 1 MiB stay in the bucket, and are not verified.
+
 The endpoint and the credentials come from the bucket section of --config, or from the
 AWS_* environment variables.` + cli.ExitHelp
 
@@ -124,6 +126,9 @@ func (f *restoreFlags) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return cli.UsageError{Err: err}
 	}
+	if settings.Config.Bucket.Local > 0 {
+		f.options.CopyUpTo = bucket.MaxResident
+	}
 	// A cluster is restored as one server, and policies must not refuse images that they once
 	// accepted.
 	settings.Storage.Cluster, settings.Storage.Secret, settings.Policy, settings.Config.Bucket.URL = nil, "", nil, args[0]
@@ -138,6 +143,7 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 		return cli.Usagef("a registry is running on %s; restore into an empty directory that no registry uses", t.settings.Storage.Embedded)
 	}
 	limitMemory(memoryLimit)
+	t.store.SetBucket(nil) // The restore has listed the objects itself, and has no branch to check yet.
 	if f.tokens {
 		f.options.Tokens = tokens.New(t.store.DB().Records(), tokens.Options{}).Restore
 	}

@@ -203,7 +203,11 @@ func openImages(ctx context.Context, settings *config.Settings, records *store.R
 	if err != nil {
 		return nil, cli.UsageError{Err: err}
 	}
-	return images.New(records, opt)
+	all, err := images.New(records, opt)
+	if err == nil {
+		attachBucket(settings, all)
+	}
+	return all, err
 }
 
 // withStorage runs a tool on the storage of a registry, which may be running.

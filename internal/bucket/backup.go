@@ -19,6 +19,16 @@ import (
 type Options struct {
 	// History is how far back a restore can go. If it is 0, nothing expires or is swept.
 	History time.Duration
+	// Local is how many bytes of blobs above MaxResident stay on the disk. If it is 0, all blobs
+	// stay, and evicted blobs return. The store must read from the bucket in either case; see
+	// Attach.
+	Local int64
+	// KeepInPlace turns off both eviction and the return of blobs.
+	KeepInPlace bool
+	// Shortage returns how many bytes must leave the disk regardless of Local. Default: none.
+	Shortage func() int64
+	// MayEvict returns the reason why the first eviction must wait, or nil. Default: always nil.
+	MayEvict func() error
 	// Tokens calls f with the stored form of each token. If it is nil, tokens are left out.
 	Tokens func(ctx context.Context, f func(stored []byte) error) error
 	// Exclusive says that no other process serves the storage, so that the lease of a crashed
@@ -44,6 +54,9 @@ const (
 	leaseDuration = 20 * time.Second
 	// sweepRetry is the minimum time between two sweeps of one process.
 	sweepRetry = time.Hour
+	// evictInterval is the time between two passes of the evictor, and the minimum time between two
+	// rounds that it asks for.
+	evictInterval = time.Second
 
 	smallUploads = 32
 	largeUploads = 2
@@ -60,6 +73,7 @@ type Backup struct {
 	// Tests lower these sizes: the bytes in a part of an upload, and the entries in a part of the
 	// catalog.
 	partSize    int64
+	maxResident int64
 	catalogPart int
 }
 
@@ -70,7 +84,13 @@ func New(store *images.Store, bucket *layout.Bucket, opt Options) *Backup {
 	if opt.Now == nil {
 		opt.Now = time.Now
 	}
-	b := &Backup{store: store, bucket: bucket, opt: opt, holder: bucket.NewID(), partSize: defaultPartSize}
+	if opt.Shortage == nil {
+		opt.Shortage = func() int64 { return 0 }
+	}
+	if opt.MayEvict == nil {
+		opt.MayEvict = func() error { return nil }
+	}
+	b := &Backup{store: store, bucket: bucket, opt: opt, holder: bucket.NewID(), partSize: defaultPartSize, maxResident: MaxResident}
 	b.status.Store(&Status{URL: bucket.String(), State: StateStopped})
 	return b
 }
@@ -139,10 +159,11 @@ func (b *Backup) writeReport(ctx context.Context, next report, acquire bool) err
 type leader struct {
 	*publisher
 	rounds, sweeps *task.Task
+	evictor        *evictor
 
 	mu                 sync.Mutex
 	report             report
-	sweepErr           error
+	sweepErr, evictErr error
 	changed, needSweep chan struct{}
 }
 
@@ -150,7 +171,11 @@ type leader struct {
 func (l *leader) run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	l.changed, l.needSweep = make(chan struct{}, 1), make(chan struct{})
+	l.evictor = newEvictor(l.publisher)
 	var wg sync.WaitGroup
+	if !l.opt.KeepInPlace {
+		wg.Go(func() { l.evictLoop(ctx) })
+	}
 	wg.Go(func() { l.publishLoop(ctx) })
 	wg.Go(func() { l.sweepLoop(ctx) })
 	for range smallUploads {
@@ -178,6 +203,9 @@ func (l *leader) renewLoop(ctx context.Context) {
 	for {
 		l.mu.Lock()
 		r := l.report
+		if l.evictErr != nil {
+			r.EvictionError = l.evictErr.Error()
+		}
 		l.mu.Unlock()
 		l.uploads.describe(&r)
 		err := l.writeReport(ctx, r, false)
@@ -205,6 +233,10 @@ func (l *leader) publishLoop(ctx context.Context) {
 		}
 		capture := time.Since(captured) >= interval || request.value != l.report.Request ||
 			failed == nil && request.value != l.request && !l.isServing()
+		if failed == nil && time.Since(captured) >= evictInterval && len(l.evictor.impatient) > 0 {
+			<-l.evictor.impatient
+			capture = true
+		}
 		uploaded := false
 		select {
 		case <-l.uploads.finished:
@@ -262,5 +294,26 @@ func (l *leader) sweepLoop(ctx context.Context) {
 		l.mu.Unlock()
 		// The next hourly snapshot also shows the publisher that the sweep is no longer due.
 		_ = sleep.For(ctx, sweepRetry+5*interval)
+	}
+}
+
+func (l *leader) evictLoop(ctx context.Context) {
+	passes := l.opt.Tasks.Task("eviction")
+	defer passes.Skip()
+	for pause := time.Duration(0); sleep.For(ctx, pause) == nil; {
+		err := l.evictor.run(ctx)
+		l.mu.Lock()
+		l.evictErr = err
+		l.mu.Unlock()
+		if err != nil {
+			pause = min(max(2*pause, evictInterval), interval)
+		} else {
+			pause = evictInterval
+		}
+		if err != nil || l.opt.Local > 0 {
+			passes.Report(ctx, err)
+		} else {
+			passes.Skip()
+		}
 	}
 }

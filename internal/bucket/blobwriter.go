@@ -49,7 +49,7 @@ func newBlobWriter(store *images.Store, bucket *layout.Bucket, partSize int64) *
 
 // write stores the content of a blob's record under a new key.
 func (w *blobWriter) write(ctx context.Context, d digest.Digest, rec *format.Record) error {
-	r := w.store.DB().Records().Reader(ctx, rec, 0, -1)
+	r := w.store.ReadRecord(ctx, d, rec, 0, -1)
 	defer r.Close()
 	if rec.Size() > w.partSize {
 		return w.writeLarge(ctx, d, r, rec.Size())
@@ -84,7 +84,7 @@ func (w *blobWriter) writeLarge(ctx context.Context, d digest.Digest, r io.Reade
 		if err := w.bucket.FinishUpload(ctx, u, etags); err != nil {
 			return err
 		}
-	case errors.Is(err, errMismatch), images.IsLost(err):
+	case errors.Is(err, errMismatch), images.IsLost(err), errors.Is(err, images.ErrBlobUnknown):
 		_ = w.bucket.AbortUpload(ctx, u) // If this fails, a sweep aborts the upload.
 	default:
 		return err

@@ -14,9 +14,15 @@ func (b *Backup) SetSizes(uploadPart int64, catalogPart int) {
 }
 
 // Process lets a test take the steps of Backup.Run one by one. It ignores the lease.
-type Process struct{ p *publisher }
+type Process struct {
+	p *publisher
+	e *evictor
+}
 
-func NewProcess(b *Backup) *Process { return &Process{newPublisher(b)} }
+func NewProcess(b *Backup) *Process {
+	p := newPublisher(b)
+	return &Process{p, newEvictor(p)}
+}
 
 // Round runs a round, and returns the status that it leads to.
 func (p *Process) Round(ctx context.Context, capture bool) (Status, error) {
@@ -55,3 +61,15 @@ func RequestSync(ctx context.Context, store *images.Store) (uint64, error) {
 }
 
 func (s Status) Answers(request uint64) (bool, error) { return s.answers(request) }
+
+// SetMaxResident lowers MaxResident.
+func (b *Backup) SetMaxResident(size int64) { b.maxResident = size }
+
+// RecordUseNow is like RecordUse, but lowers MaxResident, and writes before Used returns.
+func (o *Objects) RecordUseNow(maxResident int64) {
+	o.RecordUse()
+	o.maxResident, o.background = maxResident, func(f func(context.Context)) { f(context.Background()) }
+}
+
+// Evict runs a pass of the evictor.
+func (p *Process) Evict(ctx context.Context) error { return p.e.run(ctx) }

@@ -12,6 +12,9 @@ import (
 // ErrForeign means that the bucket holds the backup of a different registry.
 var ErrForeign = errors.New("holds the backup of another registry")
 
+// ErrNoEvicted means that the registry has evicted blobs, but that its bucket is empty.
+var ErrNoEvicted = errors.New("does not have this registry's evicted layers")
+
 // identify returns the ID under which a registry with the given state may write to the bucket, and
 // whether registry.json already has that ID. It changes nothing.
 func identify(ctx context.Context, b *layout.Bucket, s *state) (id string, written bool, err error) {
@@ -25,10 +28,14 @@ func identify(ctx context.Context, b *layout.Bucket, s *state) (id string, writt
 	case id != "" && len(h.Entries) > 0:
 		return id, true, fmt.Errorf(`%s %w; choose another prefix, or run "restore %[1]s" with an empty data directory. `+
 			`To replace that registry with this one, run "bucket claim --take-over"`, b, ErrForeign)
+	case id == "" && len(h.Of(s.Branch)) > 0:
+		return s.ID, false, nil // Only registry.json was deleted.
+	case s.Evicts && len(h.Entries) == 0:
+		// Using this bucket would quarantine every evicted blob.
+		return cmp.Or(id, s.ID), id != "", fmt.Errorf(`%s %w, which are in %s; correct bucket.url, or copy all objects to the new location. `+
+			`To give up those layers, run "bucket claim --take-over"`, b, ErrNoEvicted, s.URL)
 	case id != "":
 		return id, true, nil // The first start of a registry was interrupted.
-	case len(h.Of(s.Branch)) > 0:
-		return s.ID, false, nil // Only registry.json was deleted.
 	case len(h.Entries) > 0:
 		return b.NewID(), false, fmt.Errorf(`%s %w, without its registry.json; choose another prefix. `+
 			`To replace that registry with this one, run "bucket claim --take-over"`, b, ErrForeign)

@@ -3,6 +3,7 @@ package bucket
 import (
 	"context"
 	"errors"
+	"math"
 	"slices"
 	"time"
 
@@ -53,7 +54,11 @@ const (
 var errAgain = errors.New("the bucket keeps changing; check that no other process writes to its prefix")
 
 func newPublisher(b *Backup) *publisher {
-	return &publisher{Backup: b, uploads: newUploader(newBlobWriter(b.store, b.bucket, b.partSize))}
+	evictAbove := b.maxResident
+	if b.opt.Local == 0 {
+		evictAbove = math.MaxInt64
+	}
+	return &publisher{Backup: b, uploads: newUploader(newBlobWriter(b.store, b.bucket, b.partSize), evictAbove)}
 }
 
 // forget makes the next round list the bucket and read the whole registry.
@@ -99,6 +104,12 @@ func (p *publisher) round(ctx context.Context, request uint64, capture bool) err
 	}
 	if err := p.advance(ctx); err != nil {
 		return err
+	}
+	if s := &p.state.value; p.opt.Local > 0 && !s.Evicts && p.opt.MayEvict() == nil {
+		s.Evicts = true
+		if err := p.save(ctx); err != nil {
+			return err
+		}
 	}
 	p.cleanupErr = p.expire(ctx)
 	return nil
@@ -238,6 +249,7 @@ func (p *publisher) capture(ctx context.Context) error {
 			return err
 		}
 	}
+	p.uploads.setPublished(p.state.value.Branch, scan)
 	next := pending{checkpoint{p.head, began, p.request, slices.Clone(problems[:min(len(problems), maxProblems)]), len(problems)}, scan}
 	if last := len(p.waiting) - 1; last >= 0 && (p.waiting[last].Snapshot == p.head || last == maxWaiting) {
 		p.waiting = p.waiting[:last]

@@ -98,7 +98,17 @@ func (b *Backup) destroy(ctx context.Context, keys []string) error {
 	if _, err := requestSync(ctx, b.store); err != nil {
 		return err
 	}
-	return b.bucket.DeleteAll(ctx, keys)
+	// That content may also have been evicted before the condemnation.
+	for _, key := range keys {
+		kept, err := hasBlob(ctx, b.store, layout.BlobDigest(key))
+		if err == nil && !kept {
+			err = b.bucket.Delete(ctx, key)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // snapshotsWith returns the snapshots that have a matching manifest. It calls match serially.

@@ -52,10 +52,11 @@ func (b *Backup) Restoring(ctx context.Context) (layout.Name, error) {
 	return layout.Name{}, err
 }
 
-// BeginRestore marks the store as incomplete, until FinishRestore is called.
-func (b *Backup) BeginRestore(ctx context.Context, snapshot layout.Name) error {
+// BeginRestore marks the store as incomplete, until FinishRestore is called. With evicts, the
+// restore may add evicted blobs.
+func (b *Backup) BeginRestore(ctx context.Context, snapshot layout.Name, evicts bool) error {
 	_, err := update(ctx, b.store, stateRecord, func(s *state) error {
-		*s = state{URL: b.bucket.String(), Restore: &restoreState{snapshot}}
+		*s = state{URL: b.bucket.String(), Restore: &restoreState{snapshot}, Evicts: s.Evicts || evicts}
 		return nil
 	})
 	return err

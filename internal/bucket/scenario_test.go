@@ -50,11 +50,11 @@ type hookedClient struct {
 
 func (h hookedClient) String() string { return h.url }
 
-func (h hookedClient) Get(ctx context.Context, key string, offset int64) (io.ReadCloser, int64, error) {
+func (h hookedClient) Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, int64, error) {
 	if err := h.before("GET " + key); err != nil {
 		return nil, 0, err
 	}
-	return h.Client.Get(ctx, key, offset)
+	return h.Client.Get(ctx, key, offset, length)
 }
 
 func (h hookedClient) Put(ctx context.Context, key string, content []byte) error {

@@ -126,17 +126,21 @@ func (c simClient) Put(ctx context.Context, key string, content []byte) error {
 	})
 }
 
-func (c simClient) Get(ctx context.Context, key string, offset int64) (io.ReadCloser, int64, error) {
+func (c simClient) Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, int64, error) {
 	var content []byte
+	var size int64
 	err := c.send(ctx, "GET "+key, 0, func() error {
 		o, ok := c.bucket.objects[key]
-		if !ok {
+		if !ok || c.registry != nil && operationOf(ctx).wrongBucket {
 			return s3.ErrNotFound
 		}
-		content = o.content[offset:]
+		size = int64(len(o.content))
+		if content = o.content[min(offset, size):]; length >= 0 {
+			content = content[:min(length, int64(len(content)))]
+		}
 		return nil
 	})
-	return io.NopCloser(bytes.NewReader(content)), int64(len(content)), err
+	return io.NopCloser(bytes.NewReader(content)), size, err
 }
 
 func (c simClient) Delete(ctx context.Context, key string) error {
@@ -156,6 +160,9 @@ func (c simClient) List(ctx context.Context, prefix string, f func(s3.Object) er
 		more := false
 		err := c.send(ctx, "LIST "+prefix, 0, func() error {
 			keys := c.bucket.below(prefix)
+			if c.registry != nil && operationOf(ctx).wrongBucket {
+				keys = nil
+			}
 			from, _ := slices.BinarySearch(keys, after+"\x00")
 			more = len(keys)-from > pageSize
 			for _, key := range keys[from:min(len(keys), from+pageSize)] {

@@ -45,6 +45,7 @@ func (s *sim) store(writer *simRegistry, key string, o simObject) {
 // delete removes an object, and checks that every complete snapshot stays complete.
 func (s *sim) delete(op *operation, key string) {
 	s.bucket.remove(key)
+	s.checkEvictedSurvive(op, layout.BlobDigest(key))
 	if op.kind == "purge" {
 		s.destroyed[layout.BlobDigest(key)] = true
 	}
@@ -128,7 +129,7 @@ func (s *sim) prove(r *simRegistry, status bucket.Status) {
 		return
 	}
 	r.proved = claim
-	if status.ProblemCount > 0 && len(r.lost) == 0 {
+	if status.ProblemCount > 0 && len(r.lost) == 0 && (!s.evicts || len(s.destroyed) == 0) {
 		s.failf("%s reports problems without damage: %v", r, status.Problems)
 	}
 	since := r.log[s.readings[status.Synced.UnixNano()]:]
@@ -186,8 +187,9 @@ func (s *sim) compare(r *simRegistry, name layout.Name, states []contents, probl
 				if err != nil {
 					s.failf("%s offers %s without %s", name, d, needed)
 				}
-				content, _ := io.ReadAll(body)
-				require.Equal(s.t, needed, digest.FromBytes(content))
+				if content, _ := io.ReadAll(body); !s.destroyed[needed] {
+					require.Equal(s.t, needed, digest.FromBytes(content))
+				}
 			}
 			return nil
 		}))
@@ -223,6 +225,12 @@ func (s *sim) checkPulls(opened *images.Store, c contents) {
 			b, err := opened.Blob(s.t.Context(), repository, blob)
 			if err != nil {
 				s.failf("the restored image %s lacks a blob: %v", key, err)
+			}
+			if b.Evicted() {
+				if !s.hasObject(blob) {
+					s.failf("the restored image %s lacks the object of %s", key, blob)
+				}
+				continue
 			}
 			got, err := digest.FromReader(b.Reader(s.t.Context(), 0, -1))
 			require.NoError(s.t, err)

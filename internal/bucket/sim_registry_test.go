@@ -91,6 +91,10 @@ type simRegistry struct {
 	skew      time.Duration // of the clock of the backup processes
 	changing  bool          // a client's request is running
 	readOnly  bool
+	local     int64 // see bucket.Options.Local
+	// overtaken holds the evicted blobs that another registry has deleted while this one was
+	// running.
+	overtaken map[digest.Digest]bool
 	proved    string // the last claim that was proved
 }
 
@@ -103,6 +107,7 @@ type simProcess struct {
 	ctx               context.Context
 	kill              context.CancelFunc
 	swept             int  // counts the sweeps
+	evicts            bool // a pass of the evictor is running
 	publishes, sweeps bool // a round or a sweep is running
 }
 
@@ -147,7 +152,10 @@ func (s *sim) newDisk() simDisk {
 // start starts a registry on a disk.
 func (s *sim) start(disk simDisk) *simRegistry {
 	s.started++
-	r := &simRegistry{simDisk: disk, name: fmt.Sprint("reg", s.started)}
+	r := &simRegistry{simDisk: disk, name: fmt.Sprint("reg", s.started), overtaken: make(map[digest.Digest]bool)}
+	if s.evicts {
+		r.local = simLocal
+	}
 	r.clients = s.openStore(hookedStore{Store: disk.MemStore, write: func() {
 		// A push has written the tag's list entry, but not yet the tag.
 		if s.interleave && s.hook.TryLock() {
@@ -157,6 +165,8 @@ func (s *sim) start(disk simDisk) *simRegistry {
 			}
 		}
 	}})
+	s.attach(r.clients, s.layout(r))
+	s.noteMissingObjects(r)
 	for i := range r.processes {
 		s.restart(r, i)
 	}
@@ -180,13 +190,15 @@ func (s *sim) restart(r *simRegistry, i int) {
 			}
 		}
 	}})
-	p := &simProcess{registry: r, backup: bucket.New(opened, s.layout(r), bucket.Options{History: simHistory, Now: func() time.Time {
+	s.attach(opened, s.layout(r))
+	p := &simProcess{registry: r, backup: bucket.New(opened, s.layout(r), bucket.Options{History: simHistory, Local: r.local, Now: func() time.Time {
 		s.advance(time.Microsecond)
 		reading := s.now.Add(r.skew)
 		s.readings[reading.UnixNano()] = len(r.log) - 1
 		return reading
 	}})}
 	p.backup.SetSizes(simUploadPart, 3)
+	p.backup.SetMaxResident(simMaxResident)
 	p.Process = bucket.NewProcess(p.backup)
 	p.ctx, p.kill = context.WithCancel(s.t.Context())
 	r.processes[i] = p
@@ -212,7 +224,7 @@ func (s *sim) request(r *simRegistry, description string, run func(ctx context.C
 		return
 	}
 	r.changing = true
-	err := run(s.t.Context())
+	err := run(s.clientContext(r))
 	r.changing = false
 	s.logf("%s: %s: %v", r, description, err)
 	r.log = append(r.log, s.read(r.clients))
@@ -240,13 +252,26 @@ func (s *sim) push(r *simRegistry, repository string, im *simImage, tags ...stri
 	for _, child := range im.children {
 		s.push(r, repository, child)
 	}
+	s.upload(r, repository, im, s.evicts && s.chance(70), tags...)
+}
+
+// upload pushes one manifest. With mount, it sends only the blobs that the registry says it lacks.
+func (s *sim) upload(r *simRegistry, repository string, im *simImage, mount bool, tags ...string) {
 	s.request(r, fmt.Sprint("push ", repository, tags, im.Digest[:15]), func(ctx context.Context) error {
 		for _, blob := range im.blobs {
+			if mount {
+				if _, err := r.clients.Mount(ctx, repository, "", digest.FromBytes(blob), ""); err == nil {
+					continue
+				}
+			}
 			if _, err := r.clients.PutBlob(ctx, repository, bytes.NewReader(blob), digest.FromBytes(blob), ""); err != nil {
 				return err
 			}
 		}
 		_, err := r.clients.PutManifest(ctx, repository, images.PutManifest{Content: im.content, Tags: tags})
+		if err == nil {
+			s.checkAcknowledged(r, im)
+		}
 		return err
 	})
 }
@@ -305,7 +330,7 @@ func (s *sim) collect(r *simRegistry) {
 func (s *sim) damage(r *simRegistry, d digest.Digest) {
 	records := r.clients.DB().Records()
 	rec, err := records.Read(s.t.Context(), db.BlobKey(d))
-	if require.NoError(s.t, err); !db.Visible(rec) {
+	if require.NoError(s.t, err); !db.Visible(rec) || rec.Evicted != nil {
 		return
 	}
 	s.logf("%s: damages %s", r, d[:15])

@@ -62,6 +62,8 @@ type sim struct {
 	started    int       // counts the registries that were started, and the claims
 	copies     []simDisk // old copies of disks
 
+	evicts             bool // the registries have bucket.local
+	evictions          int
 	faulty, interleave bool
 	depth              int        // the number of paused requests
 	hook               sync.Mutex // held while a storage request is paused
@@ -107,6 +109,7 @@ func newSim(t *testing.T, seed int) *sim {
 		bucket:   simBucket{objects: map[string]simObject{}, uploads: map[string]*simUpload{}, ever: map[string][]byte{}},
 		readings: map[int64]int{}, snapshots: map[string]*simSnapshot{}, destroyed: map[digest.Digest]bool{}, dropped: map[string]bool{},
 	}
+	s.evicts = seed%4 != 0
 	s.checker = s.layout(nil)
 	s.makeImages()
 	return s
@@ -156,6 +159,8 @@ type operation struct {
 	registry *simRegistry
 	history  *layout.History // at the start; nil while there has been only one registry
 	starts   int             // sim.started at the start
+	// wrongBucket makes all requests go to an empty bucket.
+	wrongBucket bool
 }
 
 type operationKey struct{}
@@ -175,7 +180,7 @@ func operationOf(ctx context.Context) *operation { return ctx.Value(operationKey
 func (s *sim) pause(ctx context.Context, request string) {
 	op, percent := operationOf(ctx), 0
 	switch {
-	case !s.interleave || s.depth >= 2 || !s.hook.TryLock():
+	case op.kind == "client" || !s.interleave || s.depth >= 2 || !s.hook.TryLock():
 		return
 	case op.kind == "sweep" && request == "LIST sweeps/" && len(s.bucket.late) > 0,
 		strings.HasPrefix(request, "PUT sweeps/"), strings.HasPrefix(request, "DELETE blobs/"):
@@ -203,6 +208,10 @@ func (s *sim) pause(ctx context.Context, request string) {
 		if request != "LIST sweeps/" {
 			s.work(r, r.processes[0])
 		}
+		if _ = s.evict(r, r.processes[0]); s.evicts && s.chance(40) {
+			s.deleteAll(r)
+			s.hours(r, r.processes[0], 50)
+		}
 	case s.chance(15):
 		s.deleteAll(r)
 		s.days(r, r.processes[s.rand.IntN(2)])
@@ -217,6 +226,9 @@ func (s *sim) step() {
 	s.advance(time.Duration(s.rand.Int64N(int64(20 * time.Minute))))
 	r, i := pick(s, s.registries), s.rand.IntN(10)/9
 	p := r.processes[i]
+	if s.evicts && s.chance(50) {
+		s.evictionStep(r, p)
+	}
 	switch n := s.rand.IntN(100); {
 	case n < 30:
 		s.change(r)
@@ -341,6 +353,17 @@ func (s *sim) work(r *simRegistry, p *simProcess) bucket.Status {
 	return s.round(r, p, false)
 }
 
+// hours runs a registry for a time, without garbage collection.
+func (s *sim) hours(r *simRegistry, p *simProcess, n int) {
+	interleave := s.interleave
+	s.interleave = false
+	for range n {
+		s.advance(time.Hour)
+		s.work(r, p)
+	}
+	s.interleave = interleave
+}
+
 // days runs a registry until its present snapshots have expired, and their objects may be swept.
 func (s *sim) days(r *simRegistry, p *simProcess) {
 	if p.publishes || r.changing {
@@ -411,7 +434,9 @@ func (s *sim) isOvertaken(r *simRegistry, h *layout.History, branch string) bool
 func (s *sim) restoreInto(opt restore.Options) (simDisk, *restore.Report) {
 	disk, ctx := s.newDisk(), s.t.Context()
 	opened := s.openStore(disk.MemStore)
-	opt.TempDir = s.dir
+	if opt.TempDir = s.dir; s.evicts && s.chance(50) {
+		opt.CopyUpTo = simMaxResident
+	}
 	if s.chance(20) {
 		interrupted, cancel := context.WithCancel(ctx)
 		defer cancel()
@@ -491,6 +516,7 @@ func (s *sim) deleteAdvised(advice string) {
 // followAdvice syncs a registry, and does what the status says. It reports whether all was well.
 func (s *sim) followAdvice(r *simRegistry) bool {
 	status, err := s.sync(r)
+	_ = s.evict(r, r.processes[0]) // A push may be waiting for the survey.
 	advice := strings.Join(status.Advice(), "\n")
 	switch {
 	case strings.Contains(advice, `"bucket claim --take-over"`):
@@ -546,6 +572,7 @@ func (s *sim) heal() {
 		}
 	}
 	s.advance(deleteDelay)
+	s.removeCorrupt()
 	s.bucket.skew = max(s.bucket.skew, 30*24*time.Hour) // A sweep needs a clock that does not go back.
 	for i := 0; !s.followAdvice(r); i++ {
 		if i == 40 {
@@ -563,6 +590,9 @@ func (s *sim) heal() {
 	status, _ := s.sync(r)
 	require.Equal(s.t, bucket.StateInSync, status.State)
 	r.lost = lost // The disk may still have damaged blobs, of which the bucket has intact copies.
+	if s.evicts {
+		s.checkWayBack(r)
+	}
 	s.checkSyncReplacesObject(r)
 
 	s.deleteAll(r)

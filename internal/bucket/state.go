@@ -21,6 +21,7 @@ const (
 	reportRecord  = "bucket:report"  // report
 	requestRecord = "bucket:request" // the number of the last call of Sync
 	uploadsRecord = "bucket:uploads" // the unfinished multipart uploads
+	surveyRecord  = "bucket:survey"  // survey
 )
 
 // state is the registry's relation to its bucket. It is copied and rolled back with the images.
@@ -41,6 +42,9 @@ type state struct {
 	// snapshot without problems. Neither expires.
 	Synced   checkpoint  `json:"synced,omitzero"`
 	Complete layout.Name `json:"complete,omitzero"`
+
+	// Evicts is set before the first eviction, and cleared when no evicted record is left.
+	Evicts bool `json:"evicts,omitempty"`
 
 	// Drill marks a restored copy that must never write to the bucket.
 	Drill bool `json:"drill,omitempty"`

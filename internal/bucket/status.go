@@ -53,6 +53,15 @@ type Status struct {
 	Bytes        int64 `json:"bytes"`
 	PendingBlobs int   `json:"pending_blobs"`
 	PendingBytes int64 `json:"pending_bytes"`
+	// Evicts reports whether some blobs may be only in the bucket. While it is true, the registry
+	// needs its bucket, and must not be downgraded to a version without eviction.
+	Evicts bool `json:"evicts"`
+	// EvictedBlobs and EvictedBytes count those blobs. They can include blobs that were removed or
+	// pushed again during the last day.
+	EvictedBlobs int   `json:"evicted_blobs"`
+	EvictedBytes int64 `json:"evicted_bytes"`
+	// EvictionError is the reason why blobs do not leave the disk, or do not return to it.
+	EvictionError string `json:"eviction_error,omitempty"`
 	// Error is the reason why the backup makes no progress.
 	Error string `json:"error,omitempty"`
 	// CleanupError is the reason why old snapshots and objects are not deleted.
@@ -78,15 +87,16 @@ type report struct {
 	// Request is the number of the last call of Sync before the last round.
 	Request uint64 `json:"request,omitempty"`
 	// Checked is true once the holder has finished a round.
-	Checked      bool     `json:"checked,omitempty"`
-	Error        string   `json:"error,omitempty"`
-	CleanupError string   `json:"cleanup_error,omitempty"`
-	Blobs        int      `json:"blobs"`
-	Bytes        int64    `json:"bytes"`
-	PendingBlobs int      `json:"pending_blobs"`
-	PendingBytes int64    `json:"pending_bytes"`
-	Open         []string `json:"open,omitempty"`
-	Superseded   []string `json:"superseded,omitempty"`
+	Checked       bool     `json:"checked,omitempty"`
+	Error         string   `json:"error,omitempty"`
+	CleanupError  string   `json:"cleanup_error,omitempty"`
+	EvictionError string   `json:"eviction_error,omitempty"`
+	Blobs         int      `json:"blobs"`
+	Bytes         int64    `json:"bytes"`
+	PendingBlobs  int      `json:"pending_blobs"`
+	PendingBytes  int64    `json:"pending_bytes"`
+	Open          []string `json:"open,omitempty"`
+	Superseded    []string `json:"superseded,omitempty"`
 }
 
 // isLeased also distrusts a renewal in the future, which a wrong clock would make last too long.
@@ -157,6 +167,13 @@ func readStatus(ctx context.Context, store *images.Store, now time.Time) (Status
 		Blobs: r.Blobs, Bytes: r.Bytes, PendingBlobs: r.PendingBlobs, PendingBytes: r.PendingBytes,
 		Error: r.Error, CleanupError: r.CleanupError, OpenBranches: r.Open, SupersededBranches: r.Superseded,
 	}
+	if s.Evicts, s.EvictionError = st.Evicts, r.EvictionError; st.Evicts {
+		surveyed, err := load[survey](ctx, store, surveyRecord)
+		if err != nil {
+			return Status{}, err
+		}
+		s.EvictedBlobs, s.EvictedBytes = surveyed.value.Blobs, surveyed.value.Bytes
+	}
 	if s.URL != st.URL { // The state describes the previous bucket.
 		s.Synced, s.Snapshot = time.Time{}, ""
 	}
@@ -171,7 +188,7 @@ func readStatus(ctx context.Context, store *images.Store, now time.Time) (Status
 		s.State = StateStopped
 	case s.Error != "":
 		s.State = StateFailing
-	case s.ProblemCount > 0 || len(s.OpenBranches) > 0 || s.CleanupError != "":
+	case s.ProblemCount > 0 || len(s.OpenBranches) > 0 || s.CleanupError != "" || s.EvictionError != "":
 		s.State = StateAttention
 	case !r.Checked || s.Synced.IsZero() || now.Sub(s.Synced).Abs() > maxLag:
 		s.State = StateCatchingUp
@@ -201,6 +218,9 @@ func (s Status) Advice() (lines []string) {
 	}
 	if n := s.ProblemCount - len(s.Problems); n > 0 {
 		lines = append(lines, fmt.Sprintf("%d more items cannot be backed up; fsck lists them", n))
+	}
+	if s.EvictionError != "" {
+		lines = append(lines, "layers are not moving between the disk and the bucket: "+s.EvictionError)
 	}
 	if s.CleanupError != "" {
 		lines = append(lines, "old backups are not being deleted: "+s.CleanupError)

@@ -77,6 +77,15 @@ func (b *Backup) sweep(ctx context.Context) error {
 	if err := s.keepNeeded(ctx, slices.DeleteFunc(now.Entries, func(e layout.Entry) bool { return h.Has(e.Name) })); err != nil {
 		return err
 	}
+	// A push may have brought a blob back, and the blob may have been evicted before the
+	// condemnation.
+	for _, d := range slices.Sorted(maps.Keys(s.blobs)) {
+		if kept, err := hasBlob(ctx, s.store, d); err != nil {
+			return err
+		} else if kept {
+			s.keep(d)
+		}
+	}
 	for _, o := range earlier {
 		s.garbage[o.Key] = true
 	}
@@ -125,6 +134,14 @@ func hasBlob(ctx context.Context, store *images.Store, d digest.Digest) (bool, e
 	return rec != nil && rec.State != format.StateTombstone, err
 }
 
+// keep removes the objects of a blob from the candidates.
+func (s *sweep) keep(d digest.Digest) {
+	for _, key := range s.blobs[d] {
+		delete(s.garbage, key)
+	}
+	delete(s.blobs, d)
+}
+
 // keepNeeded removes the objects that the given snapshots need from the candidates.
 func (s *sweep) keepNeeded(ctx context.Context, snapshots []layout.Entry) error {
 	var mu sync.Mutex
@@ -135,10 +152,7 @@ func (s *sweep) keepNeeded(ctx context.Context, snapshots []layout.Entry) error 
 		mu.Lock()
 		defer mu.Unlock()
 		for _, d := range l.Manifest.Blobs {
-			for _, key := range s.blobs[d] {
-				delete(s.garbage, key)
-			}
-			delete(s.blobs, d)
+			s.keep(d)
 		}
 	}
 	if len(s.blobs) == 0 {

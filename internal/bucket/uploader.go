@@ -27,9 +27,16 @@ type uploader struct {
 	*blobWriter
 	// finished is signaled when all uploads of a scan have finished, or when an upload has failed.
 	finished chan struct{}
+	// evictAbove is the size in bytes above which a blob can be evicted.
+	evictAbove int64
 
 	mu        sync.Mutex
 	inventory *inventory // nil while uploads are suspended
+	// named holds, for each evictable blob, the first scan that needed it since the inventory was
+	// listed. The snapshot of the scan "published" was the last to be written, on the given branch.
+	named     map[string]uint64
+	published uint64
+	branch    string
 	pending   map[digest.Digest]*upload
 	bytes     int64 // the total size of the pending blobs
 	queues    [2][]*upload
@@ -51,9 +58,9 @@ type upload struct {
 	err    error
 }
 
-func newUploader(w *blobWriter) *uploader {
+func newUploader(w *blobWriter, evictAbove int64) *uploader {
 	return &uploader{
-		blobWriter: w, finished: make(chan struct{}, 1), changed: make(chan struct{}), retry: make(chan struct{}),
+		blobWriter: w, evictAbove: evictAbove, finished: make(chan struct{}, 1), changed: make(chan struct{}), retry: make(chan struct{}),
 		pending: make(map[digest.Digest]*upload), byScan: make(map[uint64]int), corrupt: make(map[digest.Digest]format.Timestamp),
 	}
 }
@@ -76,7 +83,7 @@ func signal(c chan struct{}) {
 func (u *uploader) use(inv *inventory) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.inventory, u.failed = inv, nil
+	u.inventory, u.failed, u.named, u.branch = inv, nil, make(map[string]uint64), ""
 	broadcast(&u.changed)
 	broadcast(&u.retry)
 }
@@ -101,6 +108,9 @@ func (u *uploader) beginScan() uint64 {
 func (u *uploader) need(ctx context.Context, d digest.Digest, statedSize int64) error {
 	u.mu.Lock()
 	known := u.inventory.has(d, statedSize) || u.pending[d] != nil
+	if name := db.PackDigest(d); statedSize > u.evictAbove && u.named[name] == 0 {
+		u.named[name] = u.scan
+	}
 	u.mu.Unlock()
 	if known {
 		return nil
@@ -266,7 +276,7 @@ func (u *uploader) attempt(ctx context.Context, up *upload, inv *inventory) erro
 	switch {
 	case err == nil:
 		inv.set(up.digest, up.size, time.Time{})
-	case errors.Is(err, errMismatch), images.IsLost(err):
+	case errors.Is(err, errMismatch), images.IsLost(err), errors.Is(err, images.ErrBlobUnknown):
 		u.corrupt[up.digest] = rec.Timestamp
 		return catalog.ErrLost
 	}

@@ -19,16 +19,24 @@ type Bucket struct {
 	Credentials string `is:"path"`
 	// History is how far back a restore can go. Default: DefaultHistory.
 	History time.Duration
+	// Local is how much of the layers each disk keeps. If it is 0, the disks keep everything.
+	Local Size
 }
 
 // DefaultHistory is the default of Bucket.History.
 const DefaultHistory = 7 * 24 * time.Hour
+
+// minLocal catches a size that lacks its unit.
+const minLocal = 16 << 20
 
 // checkBucket checks the bucket section. The URL may still come from a flag, so package options
 // checks it.
 func (d *decoder) checkBucket(c *Config) {
 	if d.given("bucket.history") && c.Bucket.History < 24*time.Hour {
 		d.refuse("bucket.history", "must be at least 1d, because hourly snapshots are kept for a day")
+	}
+	if d.given("bucket.local") && c.Bucket.Local < minLocal {
+		d.refuse("bucket.local", "must be at least 16MiB; to keep all layers on the disk, remove the key")
 	}
 	d.noEffect(c.Proxy.RemoteURL != "", "in a pull-through cache, because mirrored images are not backed up", "bucket.", "url")
 	if c.Bucket.URL != "" && c.Storage.Maintenance.ReadOnly.Enabled {

@@ -230,6 +230,9 @@ func (p *put) findBlob(ctx context.Context, r db.Reference, link, blob *format.R
 	if !there(link) || !there(blob) {
 		return false, nil
 	}
+	if err := s.checkEvicted(ctx, blob); err != nil {
+		return false, err
+	}
 	p.countBlob(r.Digest, link, blob)
 	return true, p.checkSize(r, blob)
 }

@@ -45,8 +45,11 @@ func (b *Blob) Reader(ctx context.Context, offset, length int64) BlobReader {
 	if b.open != nil {
 		return b.open(ctx, offset, length)
 	}
-	return b.store.records.Reader(ctx, b.record, offset, length)
+	return b.store.ReadRecord(ctx, b.Digest, b.record, offset, length)
 }
+
+// Evicted reports whether the content is only in the bucket.
+func (b *Blob) Evicted() bool { return b.record != nil && b.record.Evicted != nil }
 
 func (s *Store) blob(d digest.Digest, rec *format.Record) *Blob {
 	return &Blob{Digest: d, Size: rec.Size(), store: s, record: rec}
@@ -124,7 +127,9 @@ func (s *Store) commitBlob(
 	if err != nil { // keep the quota claim, because the write may have succeeded despite the error
 		return nil, false, fmt.Errorf("%s: %w", d, err)
 	}
-	s.links.set(db.LinkKey(repository, d), true)
+	if s.links.set(db.LinkKey(repository, d), true); s.bucket != nil {
+		s.bucket.Used(d, now.Size(), true)
+	}
 	err = claim.Confirm(ctx, func(*db.QuotaItem) format.Timestamp { return linked.Timestamp })
 	return s.blob(d, now), now.Content.Equal(&content), err
 }

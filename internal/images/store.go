@@ -38,6 +38,8 @@ type Store struct {
 	records *store.Records
 	watcher func(context.Context, Change) // see Watch; may be nil
 
+	bucket Bucket // see SetBucket; may be nil
+
 	originKnown atomic.Bool
 	legacy      atomic.Pointer[LegacyUpstream]
 	pulls       pulls

@@ -49,11 +49,11 @@ func (s *Store) MarkPulled(ctx context.Context, repository string, manifests ...
 // IsLost reports whether an error means that no group has an intact copy of the content.
 func IsLost(err error) bool { return quorum.LostEverywhere(err) }
 
-// IsUnavailable reports whether an error means that too few groups answered or accepted a write. A
-// retry may help.
+// IsUnavailable reports whether an error means that too few groups answered or accepted a write, or
+// that the bucket is unavailable. A retry may help.
 func IsUnavailable(err error) bool {
 	var q *quorum.Error
-	return errors.As(err, &q) && !IsLost(err)
+	return errors.As(err, &q) && !IsLost(err) || errors.Is(err, ErrBucketUnavailable)
 }
 
 // AddHistory adds the history that an imported tag had in its source, newest first. All added

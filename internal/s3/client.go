@@ -12,6 +12,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"strconv"
 	"strings"
 	"time"
 
@@ -127,23 +128,32 @@ func (c *client) Put(ctx context.Context, key string, content []byte) error {
 	})
 }
 
-func (c *client) Get(ctx context.Context, key string, offset int64) (io.ReadCloser, int64, error) {
+func (c *client) Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, int64, error) {
 	var opt minio.GetObjectOptions
-	if offset > 0 {
+	if length >= 0 {
+		opt.Set("Range", fmt.Sprintf("bytes=%d-%d", offset, offset+length-1))
+	} else if offset > 0 {
 		opt.Set("Range", fmt.Sprintf("bytes=%d-", offset))
 	}
 	watched, progress, stop := watchdog(ctx)
 	body, info, header, err := c.core.GetObject(watched, c.location.Bucket, c.location.key(key), opt)
 	if err != nil {
-		stop()
+		if stop(); minio.ToErrorResponse(err).Code == "InvalidRange" { // The object ends before the offset.
+			return http.NoBody, 0, nil
+		}
 		return nil, 0, c.explain(ctx, "s3:GetObject", key, err)
 	}
 	b := &watchedBody{body, progress, stop}
-	if info.Size < 0 || offset > 0 && header.Get("Content-Range") == "" {
+	size := info.Size
+	if offset > 0 || length >= 0 {
+		_, total, _ := strings.Cut(header.Get("Content-Range"), "/")
+		size, err = strconv.ParseInt(total, 10, 64)
+	}
+	if size < 0 || err != nil {
 		_ = b.Close()
 		return nil, 0, &requestError{text: c.endpoint + " sent no length, or ignored a range; check the proxies in front of it"}
 	}
-	return b, info.Size, nil
+	return b, size, nil
 }
 
 type watchedBody struct {

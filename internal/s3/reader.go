@@ -14,29 +14,38 @@ const maxReopens = 3
 // continues with a ranged request, so the object must not change. The reader is also an io.Seeker
 // for offsets from the start.
 func Open(ctx context.Context, c Client, key string) (io.ReadCloser, int64, error) {
-	body, size, err := c.Get(ctx, key, 0)
+	return OpenRange(ctx, c, key, 0, -1)
+}
+
+// OpenRange is like Open for the arguments of Client.Get.
+func OpenRange(ctx context.Context, c Client, key string, offset, length int64) (io.ReadCloser, int64, error) {
+	body, size, err := c.Get(ctx, key, offset, length)
 	if err != nil {
 		return nil, 0, err
 	}
-	return &reader{ctx: ctx, client: c, key: key, size: size, body: body}, size, nil
+	r := &reader{ctx: ctx, client: c, key: key, offset: offset, end: size, body: body}
+	if length >= 0 {
+		r.end = min(size, offset+length)
+	}
+	return r, size, nil
 }
 
 type reader struct {
-	ctx          context.Context //nolint:containedctx // Read has no context.
-	client       Client
-	key          string
-	offset, size int64
-	body         io.ReadCloser // nil if the next read needs a new request
+	ctx         context.Context //nolint:containedctx // Read has no context.
+	client      Client
+	key         string
+	offset, end int64
+	body        io.ReadCloser // nil if the next read needs a new request
 }
 
 func (r *reader) Read(b []byte) (n int, err error) {
-	if r.offset >= r.size {
+	if r.offset >= r.end {
 		return 0, io.EOF
 	}
-	b = b[:min(int64(len(b)), r.size-r.offset)]
+	b = b[:min(int64(len(b)), r.end-r.offset)]
 	for range maxReopens {
 		if r.body == nil {
-			if r.body, _, err = r.client.Get(r.ctx, r.key, r.offset); err != nil {
+			if r.body, _, err = r.client.Get(r.ctx, r.key, r.offset, r.end-r.offset); err != nil {
 				return 0, err
 			}
 		}

@@ -20,8 +20,9 @@ import (
 type Client interface {
 	// Put stores an object.
 	Put(ctx context.Context, key string, content []byte) error
-	// Get opens an object at an offset, and returns the number of remaining bytes.
-	Get(ctx context.Context, key string, offset int64) (io.ReadCloser, int64, error)
+	// Get opens at most length bytes of an object, and returns the size of the whole object. A
+	// negative length reads to the end.
+	Get(ctx context.Context, key string, offset, length int64) (io.ReadCloser, int64, error)
 	// Delete removes an object. It succeeds if the object does not exist.
 	Delete(ctx context.Context, key string) error
 	// List calls f for each object whose key begins with prefix, in the order of the keys.

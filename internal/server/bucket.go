@@ -4,16 +4,47 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/blobcache"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
 // ownerTimeout limits how long the first start of an empty registry waits for its bucket. After
 // that, the registry starts, and the status of the backup shows any conflict.
 const ownerTimeout = 3 * time.Second
+
+// attachBucket lets the host read evicted blobs from a bucket, which may be nil.
+func (h *host) attachBucket(s *config.Settings, b *layout.Bucket) error {
+	if b == nil {
+		return nil
+	}
+	_, limit := options.BucketLocal(s.Config)
+	cache, err := blobcache.New(filepath.Join(s.Storage.Embedded, "bucket-cache"), limit)
+	if err != nil {
+		return fmt.Errorf("bucket.local: %w", err)
+	}
+	h.closers = append(h.closers, cache.Close)
+	if objects := bucket.Attach(h.store, b, cache); limit > 0 && !options.ReadOnly(s.Config) {
+		objects.RecordUse()
+	}
+	return nil
+}
+
+// unavailable returns the reason why a request should be retried, or "" if the error has another
+// cause.
+func unavailable(err error) string {
+	if errors.Is(err, images.ErrBucketUnavailable) {
+		return `a layer is only in the bucket, which is unavailable; "bucket status" and the log say why`
+	}
+	return backend.Reason(err)
+}
 
 // newBackup creates the backup to a bucket, which may be nil. It does not start the backup. It
 // fails if the store must not be served.
@@ -24,6 +55,9 @@ func (s *Server) newBackup(ctx context.Context, b *layout.Bucket) error {
 		if errors.Is(err, bucket.ErrUnfinished) {
 			return err
 		}
+		if b == nil && status.Evicts {
+			return fmt.Errorf(`some layers are only in the bucket; start the registry with "--bucket %s", or with its bucket section`, status.URL)
+		}
 		if b == nil && status.State == bucket.StateDrill {
 			h.drill = status.ReadOnly
 		}
@@ -31,7 +65,9 @@ func (s *Server) newBackup(ctx context.Context, b *layout.Bucket) error {
 	if b == nil {
 		return nil
 	}
+	resident, _ := options.BucketLocal(s.config)
 	h.backup = bucket.New(h.store, b, bucket.Options{
+		Local: resident, Shortage: s.storage.Shortage, MayEvict: s.storage.CheckEvictedRecords,
 		History: options.BucketHistory(s.config), Tokens: h.tokens.Save, Exclusive: standalone, Tasks: h.records.Tasks(), Logger: s.log,
 	})
 	ctx, cancel := context.WithTimeout(ctx, ownerTimeout)

@@ -116,6 +116,9 @@ func newHost(ctx context.Context, s *config.Settings, parts hostParts, opened *b
 	if h.store, err = images.New(h.records, parts.images); err != nil {
 		return nil, err
 	}
+	if err := h.attachBucket(s, parts.bucket); err != nil {
+		return nil, err
+	}
 	if h.notifier = webhook.New(s.Config, parts.url, h.records.Tasks(), log); h.notifier != nil {
 		h.store.Watch(h.notifyOfChange)
 	}
@@ -203,7 +206,7 @@ func (h *host) apiOptions(s *config.Settings, parts hostParts, log *slog.Logger)
 		CheckUpload:       h.checkUpload(c),
 		CheckPull:         checkPull(h.pullRules, h.authorizer, log),
 		Host:              parts.url,
-		Unavailable:       backend.Reason,
+		Unavailable:       unavailable,
 		Logger:            log,
 		DeletedTags:       h.audit != nil,
 		Event:             h.onEvent,

@@ -18,6 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // ImportOptions configure an import.
@@ -43,6 +44,8 @@ type ImportOptions struct {
 	Jobs int
 	// Rate limits reads from the source, in bytes per second; 0 means no limit.
 	Rate int64
+	// Evicted is as in transfer.Options.
+	Evicted func(d digest.Digest, size int64) *format.Evicted
 	// Tokens restores one token from a backup, and reports whether it was new. If it is nil, tokens
 	// are skipped.
 	Tokens func(ctx context.Context, stored []byte) (restored bool, err error)
@@ -121,7 +124,7 @@ func newImporter(source catalog, content transfer.Source, target *images.Store, 
 	}
 	im.coverage = im.selection.Coverage()
 	im.copier = transfer.NewCopier(content, target, transfer.Options{
-		By: by, Jobs: opt.Jobs, Rate: opt.Rate, DryRun: opt.DryRun, Verify: opt.Verify, Purged: purged,
+		By: by, Jobs: opt.Jobs, Rate: opt.Rate, DryRun: opt.DryRun, Verify: opt.Verify, Purged: purged, Evicted: opt.Evicted,
 		Origin: func(repository string, d digest.Digest) string { return im.origins[repository+"@"+string(d)] },
 	})
 	return im

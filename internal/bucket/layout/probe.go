@@ -63,7 +63,7 @@ func (b *Bucket) probeReads(ctx context.Context, prefix string, keys []string, c
 	}
 	for _, key := range keys {
 		const offset = 3
-		body, _, err := b.Get(ctx, key, offset)
+		body, _, err := b.Get(ctx, key, offset, int64(len(content))-offset)
 		if err != nil {
 			return err
 		}

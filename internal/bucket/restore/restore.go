@@ -10,10 +10,13 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // Options configure a Restore.
@@ -22,6 +25,9 @@ type Options struct {
 	// Claim makes the restored registry the owner of the bucket; see bucket.Backup.Claim.
 	// Otherwise, the result is read-only, and nothing is written to the bucket.
 	Claim bool
+	// CopyUpTo is the size in bytes above which a blob stays in the bucket, as if it had been
+	// evicted. If it is 0, all blobs are copied.
+	CopyUpTo int64
 	// Jobs, Rate, and Tokens are as in backup.ImportOptions.
 	Jobs   int
 	Rate   int64
@@ -56,7 +62,8 @@ func New(store *images.Store, b *layout.Bucket, opt Options) *Restore {
 }
 
 // Progress returns the progress of the copy, and the total size of the snapshot's blobs in bytes.
-// Both are zero while the catalog is being read. It is safe to call during Run.
+// Both are zero while the catalog is being read, and the size is zero with Options.CopyUpTo. It is
+// safe to call during Run.
 func (r *Restore) Progress() (_ backup.Progress, bytes int64) {
 	if im := r.importer.Load(); im != nil {
 		return im.Progress(), r.bytes.Load()
@@ -74,15 +81,20 @@ func (r *Restore) Run(ctx context.Context) (_ *Report, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, source.Close()) }()
-	if err := b.BeginRestore(ctx, source.Snapshot); err != nil {
+	if err := b.BeginRestore(ctx, source.Snapshot, r.opt.CopyUpTo > 0); err != nil {
 		return nil, err
 	}
 	// An interrupted run may have marked repositories as followed, which would refuse the import.
 	if err := r.setOwners(ctx, source.followed, true); err != nil {
 		return nil, err
 	}
-	im := backup.NewBucketImporter(source, source.Skipped, r.store, backup.ImportOptions{Jobs: r.opt.Jobs, Rate: r.opt.Rate, Tokens: r.opt.Tokens})
-	r.bytes.Store(source.Bytes)
+	opt := backup.ImportOptions{Jobs: r.opt.Jobs, Rate: r.opt.Rate, Tokens: r.opt.Tokens}
+	if r.opt.CopyUpTo > 0 {
+		opt.Evicted = func(d digest.Digest, size int64) *format.Evicted { return source.evicted(d, size, r.opt.CopyUpTo) }
+	} else {
+		r.bytes.Store(source.Bytes)
+	}
+	im := backup.NewBucketImporter(source, source.Skipped, r.store, opt)
 	r.importer.Store(im)
 	report := &Report{Snapshot: source.Snapshot, Time: source.Time, BackupTokens: source.tokens}
 	if report.ImportReport, err = im.Run(ctx); err == nil {

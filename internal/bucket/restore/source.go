@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // Source is a snapshot as a backup.Source. It offers only complete images, whose blobs are all in
@@ -162,6 +163,14 @@ func (s *Source) Open(ctx context.Context, repository string, d digest.Digest) (
 		}
 	}
 	return nil, 0, fs.ErrNotExist
+}
+
+// evicted describes the newest object of a blob if it has the stated size, and is above a limit.
+func (s *Source) evicted(d digest.Digest, statedSize, limit int64) *format.Evicted {
+	if objects := s.objects[db.PackDigest(d)]; len(objects) > 0 && objects[0].size == statedSize && statedSize > limit {
+		return &format.Evicted{Size: statedSize, Object: objects[0].id}
+	}
+	return nil
 }
 
 // File returns the tag histories, blocks, and tokens as the file _registry.jsonl of an export.

@@ -145,11 +145,12 @@ func (db *DB) StoreAndLink(
 	return blob, link, db.records.WriteAll(ctx, changed)
 }
 
-// blobVersion returns the record for a pushed blob, and whether it still has to be written.
+// blobVersion returns the record for a pushed blob, and whether it still has to be written. A push
+// of an evicted blob keeps its bytes, because the object may be damaged.
 func (db *DB) blobVersion(
 	ctx context.Context, d digest.Digest, old *format.Record, content format.Content, inline []byte,
 ) (rec *format.Record, isNew bool, err error) {
-	if old, err = db.KeepBlob(ctx, old); err != nil || Visible(old) {
+	if old, err = db.KeepBlob(ctx, old); err != nil || Visible(old) && old.Evicted == nil {
 		return old, false, err
 	}
 	if err := db.DiscardContent(ctx, old); err != nil {

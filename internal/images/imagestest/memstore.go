@@ -1,6 +1,7 @@
 package imagestest
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha512"
 	"errors"
@@ -43,6 +44,9 @@ type MemStore struct {
 	Records map[uint32]map[string]MemValue
 	Down    map[uint32]bool
 	Count   func(op, key string)
+
+	ids  map[string]wire.ID
+	keys map[wire.ID]string
 }
 
 type MemValue struct {
@@ -54,6 +58,7 @@ var ErrDown = errors.New("connection refused")
 
 func NewMemStore(groups ...uint32) *MemStore {
 	s := &MemStore{Order: groups, Records: make(map[uint32]map[string]MemValue), Down: make(map[uint32]bool)}
+	s.ids, s.keys = make(map[string]wire.ID), make(map[wire.ID]string)
 	for _, g := range groups {
 		s.Records[g] = make(map[string]MemValue)
 	}
@@ -170,4 +175,44 @@ func (s *MemStore) RemoveListEntries(list, name string) {
 		})
 		group[list] = MemValue{kept, group[list].Ts}
 	}
+}
+
+// Scan implements kv.Store. It lists only the records of package format, and omits logs and chunks.
+func (s *MemStore) Scan(ctx context.Context, group uint32, r kv.Range, _ kv.MissingNodes, f func(kv.RecordInfo) error) error {
+	var found []kv.RecordInfo
+	err := s.do(ctx, group, "scan", "", func(m map[string]MemValue) error {
+		for key, v := range m {
+			name, isRecord := strings.CutPrefix(key, format.RecordKey(""))
+			if !isRecord {
+				continue
+			}
+			if id := s.idOf(key); bytes.Compare(r.First[:], id[:]) <= 0 && bytes.Compare(id[:], r.Last[:]) <= 0 {
+				found = append(found, kv.RecordInfo{ID: id, Timestamp: v.Ts, Flags: format.RecordFlags(name), Size: uint64(len(v.Data))})
+			}
+		}
+		return nil
+	})
+	slices.SortFunc(found, func(a, b kv.RecordInfo) int { return bytes.Compare(a.ID[:], b.ID[:]) })
+	for i := 0; i < len(found) && err == nil; i++ {
+		err = f(found[i])
+	}
+	return err
+}
+
+// idOf is like ID, but remembers the key for ReadID. The caller must hold s.Mu.
+func (s *MemStore) idOf(key string) wire.ID {
+	id, known := s.ids[key]
+	if !known {
+		id = s.ID(key)
+		s.ids[key], s.keys[id] = id, key
+	}
+	return id
+}
+
+// ReadID implements kv.Store for the IDs that Scan has returned.
+func (s *MemStore) ReadID(ctx context.Context, group uint32, id wire.ID, offset, size uint64) (kv.Value, error) {
+	s.Mu.Lock()
+	key := s.keys[id]
+	s.Mu.Unlock()
+	return s.Read(ctx, group, key, offset, size)
 }

@@ -69,7 +69,7 @@ func (c *call) sendSpan(b *images.Blob, s span, status int, open bool) error {
 		return nil
 	}
 	c.w.first = status
-	if open {
+	if open && !b.Evicted() { // An object can be verified only if it is read in one piece.
 		return c.copyOpen(b, s)
 	}
 	return c.copy(b, s)

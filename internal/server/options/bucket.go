@@ -51,3 +51,10 @@ func BucketAt(c *config.Config, url string) (*layout.Bucket, error) {
 func BucketHistory(c *config.Config) time.Duration {
 	return cmp.Or(c.Bucket.History, config.DefaultHistory)
 }
+
+// BucketLocal divides bucket.local into the bytes for blobs that were not evicted, and the bytes
+// for the cache of evicted blobs.
+func BucketLocal(c *config.Config) (resident, cache int64) {
+	cache = int64(c.Bucket.Local) / 4
+	return int64(c.Bucket.Local) - cache, cache
+}

@@ -15,8 +15,10 @@ const (
 	FormatInitial Format = 1
 	// FormatLargeMessages raises the message size limit, so that a message can hold any log entry.
 	FormatLargeMessages Format = 2
+	// FormatEvictedRecords understands the records of blobs that are only in the bucket.
+	FormatEvictedRecords Format = 3
 	// CurrentFormat is the newest format that this version understands.
-	CurrentFormat = FormatLargeMessages
+	CurrentFormat = FormatEvictedRecords
 )
 
 // Greeting identifies the sending process in every request and response. Later versions may add

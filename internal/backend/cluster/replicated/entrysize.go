@@ -3,6 +3,7 @@ package replicated
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
@@ -48,4 +49,9 @@ func (s *KV) checkReceivable(size int64) error {
 		}
 	}
 	return nil
+}
+
+// Understands reports whether every member has advertised at least the given format.
+func (s *KV) Understands(format peers.Format) bool {
+	return !slices.ContainsFunc(s.others(), func(member uint64) bool { return s.peers.Format(member) < format })
 }

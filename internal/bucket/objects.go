@@ -1,0 +1,183 @@
+package bucket
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/blobcache"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/s3"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// checkTimeout limits how long a push waits for the check of the branch.
+const checkTimeout = 5 * time.Second
+
+// Objects lets a process read evicted blobs. It implements images.Bucket.
+type Objects struct {
+	*usage
+	bucket  *layout.Bucket
+	cache   *blobcache.Cache
+	checked atomic.Value // the branch that this process has found to be its own
+	loss    sync.Mutex   // serializes the handling of lost objects, which many readers can find at once
+}
+
+// Attach makes a store read its evicted blobs from a bucket. If cache is nil, nothing is cached. It
+// does no I/O.
+func Attach(store *images.Store, b *layout.Bucket, cache *blobcache.Cache) *Objects {
+	if cache == nil {
+		cache = blobcache.None()
+	}
+	o := &Objects{usage: newUsage(store), bucket: b, cache: cache}
+	store.SetBucket(o)
+	return o
+}
+
+// Open implements images.Bucket.
+func (o *Objects) Open(ctx context.Context, d digest.Digest, rec *format.Record, offset, length int64) images.BlobReader {
+	return o.cache.Open(ctx, d, rec.Size(), object{o, d, rec}, offset, length)
+}
+
+// Check implements images.Bucket. A disk that was rolled back may name objects that have been swept
+// since. Its branch then has snapshots that it does not know, so it starts a new branch.
+func (o *Objects) Check(ctx context.Context) error {
+	s, err := load[state](ctx, o.store, stateRecord)
+	if err != nil {
+		return err
+	}
+	surveyed, err := load[survey](ctx, o.store, surveyRecord)
+	if err != nil {
+		return err
+	}
+	branch := s.value.Branch
+	errUnchecked := fmt.Errorf(`%w: the evicted layers are being compared with %s; "bucket status" shows any obstacle`, images.ErrBucketUnavailable, o.bucket)
+	if surveyed.value.Branch != branch {
+		return errUnchecked
+	}
+	if o.checked.Load() == branch {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	h, err := o.bucket.History(ctx)
+	if err != nil {
+		return fmt.Errorf("%w: %w", images.ErrBucketUnavailable, err)
+	}
+	// A name is reserved before its snapshot is written, so this state knows each listed snapshot.
+	if s, err = load[state](kv.AsOf(ctx, time.Now()), o.store, stateRecord); err != nil {
+		return err
+	}
+	if s.value.Branch != branch || len(h.Of(branch)) == 0 || s.value.isShared(h) || h.SupersededBy(branch) != "" {
+		return errUnchecked
+	}
+	o.checked.Store(branch)
+	return nil
+}
+
+// object is the object that one version of an evicted record names. It implements blobcache.Source.
+type object struct {
+	*Objects
+	digest digest.Digest
+	rec    *format.Record
+}
+
+func (o object) key() string { return layout.BlobKey(o.digest, o.rec.Evicted.Object) }
+
+func (o object) Open(ctx context.Context, offset, length int64) (io.ReadCloser, error) {
+	body, size, err := s3.OpenRange(ctx, o.bucket, o.key(), offset, length)
+	if err == nil && size != o.rec.Size() {
+		_ = body.Close()
+		return nil, blobcache.ErrDamaged
+	}
+	return body, err
+}
+
+// Failed returns an error that matches images.ErrBlobUnknown only if it has quarantined the blob.
+func (o object) Failed(ctx context.Context, cause error) error {
+	damaged := errors.Is(cause, blobcache.ErrDamaged)
+	if !damaged && !errors.Is(cause, s3.ErrNotFound) {
+		return fmt.Errorf("%w: %w", images.ErrBucketUnavailable, cause)
+	}
+	if o.loss.TryLock() {
+		defer o.loss.Unlock()
+		if err := o.giveUp(ctx, damaged); errors.Is(err, store.ErrEvicted) || errors.Is(err, images.ErrBlobUnknown) {
+			return err
+		} else if err != nil {
+			cause = err
+		}
+	}
+	// The cause is not wrapped, because callers take s3.ErrNotFound for a missing blob.
+	return fmt.Errorf("%w: cannot read %s/%s: %s", images.ErrBucketUnavailable, o.bucket, o.key(), cause.Error())
+}
+
+// giveUp moves the record to another object, and then fails with store.ErrEvicted. If there is no
+// other object, it quarantines the blob, and fails with images.ErrBlobUnknown.
+func (o object) giveUp(ctx context.Context, damaged bool) error {
+	s, err := load[state](ctx, o.store, stateRecord)
+	if err != nil {
+		return err
+	}
+	// A server answers in the same way for a wrong prefix as for a missing object.
+	if id, err := o.bucket.ID(ctx); err != nil {
+		return err
+	} else if id == "" || id != s.value.ID {
+		return fmt.Errorf("this is not the registry's bucket; set bucket.url to %s", s.value.URL)
+	}
+	sweeps, condemned, err := o.bucket.Condemned(ctx)
+	if err != nil {
+		return err
+	}
+	if damaged && !condemned[o.key()] {
+		// Unless the object is condemned, the backup would rely on it again after the next push.
+		if s.value.checkWriter() != nil || s.value.SupersededBy != "" {
+			return blobcache.ErrDamaged
+		}
+		if err := o.bucket.Condemn(ctx, sweeps, []string{o.key()}); err != nil {
+			return err
+		}
+	}
+	condemned[o.key()] = true
+	other, err := usableObject(ctx, o.bucket, o.digest, o.rec.Size(), condemned)
+	if err != nil {
+		return err
+	}
+	next := *o.rec
+	if other != "" {
+		next.Evicted = &format.Evicted{Size: o.rec.Size(), Object: other}
+	} else {
+		next.State = format.StateQuarantined
+	}
+	switch err := o.store.DB().Records().Replace(kv.UseReserve(ctx), &next, o.rec); {
+	case errors.Is(err, kv.ErrStale), err == nil && other != "":
+		return store.ErrEvicted
+	case err != nil:
+		return err
+	}
+	o.store.DB().Options().Logger.Error("an evicted blob is quarantined, because its object is missing or damaged; push its image again", "object", o.key())
+	_, err = requestSync(ctx, o.store) // The backup still counts on the object.
+	return errors.Join(fmt.Errorf("%s: %w: its object in the bucket is missing or damaged", o.digest, images.ErrBlobUnknown), err)
+}
+
+// usableObject returns the ID of the newest object of a blob that has the right size and is not
+// condemned, or "" if there is none.
+func usableObject(ctx context.Context, b *layout.Bucket, d digest.Digest, size int64, condemned map[string]bool) (id string, err error) {
+	objects, err := b.ObjectsOf(ctx, d)
+	var newest time.Time
+	for _, o := range objects {
+		if o.Size == size && !condemned[o.Key] && !o.Modified.Before(newest) {
+			id, newest = path.Base(o.Key), o.Modified
+		}
+	}
+	return id, err
+}

@@ -1,0 +1,188 @@
+package images
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// Bucket holds the content of evicted blobs. Package bucket implements it.
+type Bucket interface {
+	// Open returns a reader for a range of an evicted blob. A negative length reads to the end.
+	Open(ctx context.Context, d digest.Digest, rec *format.Record, offset, length int64) BlobReader
+	// Used notes a push or a read of a blob that is on the disk. It must not block.
+	Used(d digest.Digest, size int64, pushed bool)
+	// Check fails with ErrBucketUnavailable unless the evicted blobs are known to have their
+	// objects.
+	Check(ctx context.Context) error
+}
+
+// ErrBucketUnavailable means that a request needs an evicted blob, and that the bucket cannot
+// provide it at the moment. It says nothing about the blob.
+var ErrBucketUnavailable = errors.New("the bucket is unavailable")
+
+// SetBucket lets the Store read evicted blobs. It must be called before the first request.
+func (s *Store) SetBucket(b Bucket) { s.bucket = b }
+
+// checkEvicted returns an error if a new manifest must not rely on a blob yet.
+func (s *Store) checkEvicted(ctx context.Context, blob *format.Record) error {
+	if blob.Evicted == nil || s.bucket == nil {
+		return nil
+	}
+	if err := s.bucket.Check(ctx); err != nil {
+		return err
+	}
+	// The check may have succeeded only because the blob has just been quarantined.
+	now, err := s.records.Read(ctx, blob.Name)
+	if err == nil && db.Unreadable(now) {
+		err = db.ErrConflict
+	}
+	return err
+}
+
+// ReadRecord returns a reader for a range of a blob's record, wherever its content is.
+func (s *Store) ReadRecord(ctx context.Context, d digest.Digest, rec *format.Record, offset, length int64) BlobReader {
+	if s.bucket == nil {
+		return s.records.Reader(ctx, rec, offset, length)
+	}
+	if length < 0 || length > rec.Size()-offset {
+		length = max(0, rec.Size()-offset)
+	}
+	r := &movingReader{store: s, ctx: ctx, digest: d, start: offset, offset: offset, end: offset + length}
+	r.open(rec, offset)
+	return r
+}
+
+// movingReader continues from the bucket if its blob is evicted during the read.
+type movingReader struct {
+	BlobReader
+	store              *Store
+	ctx                context.Context //nolint:containedctx // Read has no context.
+	digest             digest.Digest
+	start, offset, end int64
+	evicted            bool // the embedded reader reads from the bucket
+	moves              int
+}
+
+// maxMoves limits how often a blob may move between the disk and the bucket during one read.
+const maxMoves = 4
+
+func (r *movingReader) open(rec *format.Record, offset int64) {
+	if r.evicted = rec.Evicted != nil; r.evicted {
+		r.BlobReader = r.store.bucket.Open(r.ctx, r.digest, rec, offset, r.end-offset)
+		return
+	}
+	r.store.bucket.Used(r.digest, rec.Size(), false)
+	r.BlobReader = r.store.records.Reader(r.ctx, rec, offset, r.end-offset)
+}
+
+// reopen replaces a reader that has failed because its record has changed. Otherwise, it returns
+// the error.
+func (r *movingReader) reopen(failure error) error {
+	if !errors.Is(failure, store.ErrEvicted) {
+		return failure
+	}
+	// Bytes that came from an object are unverified, so that no other source may complete them.
+	if r.moves++; r.moves > maxMoves || r.evicted && r.offset > r.start {
+		return fmt.Errorf("%w: the object of %s was replaced during the download", ErrBucketUnavailable, r.digest)
+	}
+	rec, err := r.store.records.Read(kv.AsOf(r.ctx, time.Now()), db.BlobKey(r.digest))
+	if err != nil {
+		return err
+	}
+	if !db.Visible(rec) && !db.Revivable(rec) {
+		return fmt.Errorf("%s: %w", r.digest, ErrBlobUnknown)
+	}
+	_ = r.Close() // It has already failed.
+	// Read from the start again, because only a whole object can be verified.
+	r.open(rec, r.start)
+	_, err = io.CopyN(io.Discard, r.BlobReader, r.offset-r.start)
+	return r.reopen(err)
+}
+
+func (r *movingReader) Read(p []byte) (int, error) {
+	for {
+		n, err := r.BlobReader.Read(p)
+		if r.offset += int64(n); n > 0 || err == nil {
+			return n, err
+		}
+		if err := r.reopen(err); err != nil {
+			return 0, err
+		}
+	}
+}
+
+func (r *movingReader) WriteTo(w io.Writer) (total int64, err error) {
+	for {
+		n, err := r.BlobReader.WriteTo(w)
+		if r.offset, total = r.offset+n, total+n; err == nil {
+			return total, nil
+		}
+		if err := r.reopen(err); err != nil {
+			return total, err
+		}
+	}
+}
+
+// AddEvicted adds a blob whose content is only in the bucket to a repository.
+func (s *Store) AddEvicted(ctx context.Context, repository string, d digest.Digest, e format.Evicted, actor string) error {
+	if err := errors.Join(CheckRepository(repository), CheckDigest(d)); err != nil {
+		return err
+	}
+	ts := s.records.Now()
+	if err := s.db.Announce(ctx, ts, repository, d, format.ContentID{}, ""); err != nil {
+		return err
+	}
+	link, old, err := s.db.ReadBlob(ctx, repository, d)
+	if err == nil && !db.Visible(old) {
+		err = s.records.Replace(ctx, &format.Record{State: format.StateLive, Mtime: ts, Name: db.BlobKey(d), Evicted: &e}, old)
+	}
+	if err == nil {
+		_, err = s.db.Link(ctx, repository, d, link, actor)
+	}
+	return err
+}
+
+// Reload copies the content of a blob back to the disk if it is evicted, and returns its size.
+func (s *Store) Reload(ctx context.Context, d digest.Digest) (size int64, err error) {
+	rec, err := s.records.Read(ctx, db.BlobKey(d))
+	if err != nil || !rec.Exists() || rec.Evicted == nil {
+		return 0, err
+	}
+	r, w := s.ReadRecord(ctx, d, rec, 0, -1), s.records.NewWriter(ctx, rec.Name)
+	defer func() {
+		if _ = r.Close(); err != nil {
+			w.Abandon()
+		}
+	}()
+	if _, err := w.ReadFrom(r); err != nil { // The reader verifies the digest.
+		return 0, err
+	}
+	next := *rec
+	if next.Content, next.Inline, err = w.Flush(ctx); err != nil {
+		return 0, err
+	}
+	next.Evicted = nil
+	return rec.Size(), s.records.Replace(ctx, &next, rec)
+}
+
+// EachBlobRecord calls f for the record of each blob, in any state. It reads all records of a
+// single server or a cluster.
+func (s *Store) EachBlobRecord(ctx context.Context, f func(digest.Digest, *format.Record) error) error {
+	return s.records.Each(ctx, func(rec *format.Record) error {
+		if d, ok := strings.CutPrefix(rec.Name, db.BlobKey("")); ok && CheckDigest(digest.Digest(d)) == nil {
+			return f(digest.Digest(d), rec)
+		}
+		return nil
+	})
+}
