@@ -125,6 +125,7 @@ var libraries = map[string][]string{
 	"examples/distribution":               {"github.com/distribution/distribution/v3"},
 
 	"internal/bucket":           {"github.com/opencontainers/go-digest", "golang.org/x/sync"},
+	"internal/bucket/blobcache": {"github.com/opencontainers/go-digest", "golang.org/x/sync"},
 	"internal/bucket/catalog":   {"github.com/opencontainers/go-digest"},
 	"internal/bucket/layout":    {"github.com/klauspost/compress", "github.com/opencontainers/go-digest", "golang.org/x/sync"},
 	"internal/bucket/restore":   {"github.com/opencontainers/go-digest"},

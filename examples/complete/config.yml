@@ -256,6 +256,7 @@ health:
 #  region: eu-central-1               # default: AWS_REGION, or ask the server
 #  credentials: aws                   # the role of the pod or instance, or an AWS credentials file; default: AWS_* variables
 #  history: 7d                        # how far back a restore can go
+#  local: 200GiB                      # keep about this much on each disk, and the other layers only in the bucket; default: everything
 #follow:                  # keep copies of other registries' repositories: see docs/follow.md
 #  - name: hq
 #    url: https://hq.example.com

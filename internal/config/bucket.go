@@ -36,7 +36,7 @@ func (d *decoder) checkBucket(c *Config) {
 		d.refuse("bucket.history", "must be at least 1d, because hourly snapshots are kept for a day")
 	}
 	if d.given("bucket.local") && c.Bucket.Local < minLocal {
-		d.refuse("bucket.local", "must be at least 16MiB; to keep all layers on the disk, remove the key")
+		d.refuse("bucket.local", "bad value: it must be at least 16MiB; to keep all layers on the disk, remove the key")
 	}
 	d.noEffect(c.Proxy.RemoteURL != "", "in a pull-through cache, because mirrored images are not backed up", "bucket.", "url")
 	if c.Bucket.URL != "" && c.Storage.Maintenance.ReadOnly.Enabled {

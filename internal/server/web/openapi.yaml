@@ -1066,7 +1066,7 @@ components:
     Bucket:
       description: The continuous backup to an S3 bucket.
       type: object
-      required: [url, state, running, blobs, bytes, pending_blobs, pending_bytes, problem_count]
+      required: [url, state, running, blobs, bytes, pending_blobs, pending_bytes, evicts, evicted_blobs, evicted_bytes, problem_count]
       properties:
         url: {type: string}
         state: {type: string, description: "One of in sync, catching up, needs attention, failing, stopped, superseded, and drill."}
@@ -1078,6 +1078,10 @@ components:
         bytes: {type: integer}
         pending_blobs: {type: integer}
         pending_bytes: {type: integer}
+        evicts: {type: boolean, description: Whether some blobs may be only in the bucket.}
+        evicted_blobs: {type: integer, description: "The number of blobs that are only in the bucket. It can include blobs that were removed or pushed again during the last day."}
+        evicted_bytes: {type: integer}
+        eviction_error: {type: string, description: "Why blobs do not leave the disk, or do not return to it."}
         error: {type: string, description: Why the backup makes no progress.}
         cleanup_error: {type: string, description: Why old snapshots and objects are not deleted.}
         problems: {type: array, items: {$ref: "#/components/schemas/BucketProblem"}, description: The first items that cannot be backed up.}
