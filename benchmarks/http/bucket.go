@@ -18,7 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/benchmarks/http/load"
 )
 
-// buckets measures the continuous backup. Each run leaves its objects under a new prefix.
+// buckets measures the continuous backup and eviction. Each run leaves its objects under a new prefix.
 type buckets struct {
 	comparison
 	ours, distribution string // the programs
@@ -28,10 +28,9 @@ type buckets struct {
 	proxy          *bucketProxy
 }
 
-// run prints the speeds of pushes or, if images is positive, the cost of a registry with that many
-// images. The location has the form http://HOST/BUCKET.
-func (b *buckets) run(ctx context.Context, location string, images int, out io.Writer) (err error) {
-	u, err := url.Parse(location)
+// run prints the table that the flags -evicted and -images select.
+func (b *buckets) run(ctx context.Context, o options, out io.Writer) (err error) {
+	u, err := url.Parse(o.bucket)
 	if err != nil || u.Scheme != "http" || len(u.Path) < 2 {
 		return errors.New("-bucket: expected http://HOST:PORT/BUCKET")
 	}
@@ -45,20 +44,43 @@ func (b *buckets) run(ctx context.Context, location string, images int, out io.W
 	}
 	defer func() { err = errors.Join(err, proxy.Close()) }()
 	b.name, b.endpoint = strings.Trim(u.Path, "/"), "http://"+proxy.Addr
-	if images > 0 {
-		return b.printCosts(ctx, images, out)
+	switch {
+	case o.evicted && o.images > 0:
+		return b.printRestores(ctx, o.images, int64(o.layer), out)
+	case o.evicted:
+		return b.printPulls(ctx, out)
+	case o.images > 0:
+		return b.printCosts(ctx, o.images, out)
 	}
 	return b.printSpeeds(ctx, out)
 }
 
-// start starts this registry. It has a bucket unless the prefix is empty.
-func (b *buckets) start(ctx context.Context, dir, sync, prefix string) (*server, error) {
+// storage returns the end of this registry's configuration. It has a bucket unless the prefix is
+// empty, and bucket.local unless local is 0.
+func (b *buckets) storage(dir, sync, prefix string, local int64) string {
 	storage := fmt.Sprintf("elliptics: {embedded: %s, sync: %s}\n", filepath.Join(dir, "data"), sync)
 	if prefix != "" {
-		storage += fmt.Sprintf("bucket: {url: s3://%s/%s, endpoint: %q}\n", b.name, prefix, b.endpoint)
+		storage += fmt.Sprintf("bucket:\n  url: s3://%s/%s\n  endpoint: %q\n", b.name, prefix, b.endpoint)
 	}
+	if local > 0 {
+		storage += fmt.Sprintf("  local: %d\n", local)
+	}
+	return storage
+}
+
+// start starts this registry. The parameters are as for storage.
+func (b *buckets) start(ctx context.Context, dir, sync, prefix string, local int64) (*server, error) {
 	s := &server{}
-	return s, s.serve(ctx, setup{dir: dir}, storage, nil, b.ours, "serve", "--config")
+	return s, s.serve(ctx, setup{dir: dir}, b.storage(dir, sync, prefix, local), nil, b.ours, "serve", "--config")
+}
+
+// startDistribution starts Distribution with its s3 driver, and without redirects to the bucket.
+func (b *buckets) startDistribution(ctx context.Context, dir, prefix string) (*server, error) {
+	storage := fmt.Sprintf("s3: {bucket: %s, rootdirectory: /%s, regionendpoint: %q, forcepathstyle: true, region: %q, accesskey: %q, secretkey: %q}\n"+
+		"  redirect: {disable: true}\n  cache: {blobdescriptor: inmemory}\n",
+		b.name, prefix, b.endpoint, os.Getenv("AWS_REGION"), os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"))
+	s := &server{}
+	return s, s.serve(ctx, setup{dir: dir}, storage, []string{"OTEL_TRACES_EXPORTER=none", "AWS_EC2_METADATA_DISABLED=true"}, b.distribution, "serve")
 }
 
 // command runs a command of this registry, and returns its peak RSS in bytes.
@@ -78,8 +100,13 @@ func (b *buckets) sync(ctx context.Context, dir string) error {
 
 // inParallel calls f for the numbers below n, eight at a time.
 func inParallel(ctx context.Context, n int, f func(ctx context.Context, i int) error) error {
+	return concurrently(ctx, n, 8, f)
+}
+
+// concurrently calls f for the numbers below n, with at most limit calls at a time.
+func concurrently(ctx context.Context, n, limit int, f func(ctx context.Context, i int) error) error {
 	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(8)
+	g.SetLimit(limit)
 	for i := 0; i < n && ctx.Err() == nil; i++ {
 		g.Go(func() error { return f(ctx, i) })
 	}
@@ -90,13 +117,9 @@ func (b *buckets) printSpeeds(ctx context.Context, out io.Writer) error {
 	var dir string
 	kinds := []kind{{"elliptics", func(ctx context.Context, with setup) (*server, error) {
 		dir = with.dir
-		return b.start(ctx, dir, "always", unique())
+		return b.start(ctx, dir, "always", unique(), 0)
 	}}, {"s3", func(ctx context.Context, with setup) (*server, error) {
-		storage := fmt.Sprintf("s3: {bucket: %s, rootdirectory: /%s, regionendpoint: %q, forcepathstyle: true, region: %q, accesskey: %q, secretkey: %q}\n"+
-			"  redirect: {disable: true}\n  cache: {blobdescriptor: inmemory}\n",
-			b.name, unique(), b.endpoint, os.Getenv("AWS_REGION"), os.Getenv("AWS_ACCESS_KEY_ID"), os.Getenv("AWS_SECRET_ACCESS_KEY"))
-		s := &server{}
-		return s, s.serve(ctx, with, storage, []string{"OTEL_TRACES_EXPORTER=none", "AWS_EC2_METADATA_DISABLED=true"}, b.distribution, "serve")
+		return b.startDistribution(ctx, with.dir, unique())
 	}}}
 	large, small := load.NewImage("large", 1, b.scale.Size), make([]*load.Image, b.scale.Images)
 	for i := range small {
@@ -151,7 +174,7 @@ func (b *buckets) costs(ctx context.Context, images, repositories int) (row []st
 	}
 	// withRegistry returns the registry's use of resources at the end of f.
 	withRegistry := func(prefix string, f func(push func(ctx context.Context, i int) error) error) (used counters, err error) {
-		s, err := b.start(ctx, dir, "none", prefix)
+		s, err := b.start(ctx, dir, "none", prefix, 0)
 		if err != nil {
 			return used, err
 		}
@@ -204,5 +227,5 @@ func runBuckets(ctx context.Context, o options, c comparison) error {
 			return err
 		}
 	}
-	return b.run(ctx, o.bucket, o.images, os.Stdout)
+	return b.run(ctx, o, os.Stdout)
 }

@@ -16,24 +16,26 @@ const (
 	bucketRate  = 80 << 20 // bytes per second on each connection
 )
 
-// bucketProxy makes a local S3 server as slow as one in a cloud, and counts the bytes of the
-// catalog that pass through it.
+// bucketProxy makes a local S3 server as slow as one in a cloud, and counts bytes.
 type bucketProxy struct {
-	next    http.Handler
-	catalog atomic.Int64
+	next       http.Handler
+	catalog    atomic.Int64 // the uploaded bytes of indexes and snapshots
+	downloaded atomic.Int64 // the bytes of all response bodies
 }
 
 func newBucketProxy(endpoint *url.URL) *bucketProxy {
-	return &bucketProxy{next: &httputil.ReverseProxy{
+	p := &bucketProxy{}
+	p.next = &httputil.ReverseProxy{
 		// The Host header stays, because the request's signature covers it.
 		Rewrite:   func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = endpoint.Scheme, endpoint.Host },
 		Transport: &http.Transport{MaxIdleConnsPerHost: 256, DisableCompression: true},
 		ErrorLog:  log.New(io.Discard, "", 0),
 		ModifyResponse: func(r *http.Response) error {
-			r.Body = &throttled{ReadCloser: r.Body}
+			r.Body = &throttled{ReadCloser: r.Body, total: &p.downloaded}
 			return nil
 		},
-	}}
+	}
+	return p
 }
 
 func (p *bucketProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -50,6 +52,7 @@ type throttled struct {
 	io.ReadCloser
 	began time.Time
 	read  int64
+	total *atomic.Int64 // may be nil
 }
 
 func (t *throttled) Read(p []byte) (int, error) {
@@ -57,7 +60,9 @@ func (t *throttled) Read(p []byte) (int, error) {
 		t.began = time.Now()
 	}
 	n, err := t.ReadCloser.Read(p)
-	t.read += int64(n)
+	if t.read += int64(n); t.total != nil {
+		t.total.Add(int64(n))
+	}
 	time.Sleep(time.Until(t.began.Add(time.Duration(float64(t.read) / bucketRate * float64(time.Second)))))
 	return n, err
 }

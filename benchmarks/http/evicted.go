@@ -1,0 +1,246 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/benchmarks/http/load"
+)
+
+const (
+	// smallestLocal is the minimum of bucket.local, and ampleLocal has room for every benchmark.
+	smallestLocal = 16 << 20
+	ampleLocal    = 1 << 40
+
+	pulledRepository = "bench/app"
+)
+
+// session starts a registry on the data that it had before, calls use, and stops the registry.
+func session(start func() (*server, error), use func(*server, *load.Client) error) error {
+	s, err := start()
+	if err != nil {
+		return err
+	}
+	client := load.NewClient(s.url)
+	defer client.Close()
+	return errors.Join(use(s, client), s.stop())
+}
+
+// pullRow is a row of the table of pulls. Each of its clients pulls one of its images.
+type pullRow struct {
+	title   string
+	images  []*load.Image
+	clients int
+	result  func(pullCosts) float64
+}
+
+type pullCosts struct{ milliseconds, downloadedBytes, peakBytes float64 }
+
+func pullRows(size int64) []pullRow {
+	large, small := []*load.Image{load.NewImage("large", 1, size)}, []*load.Image{load.NewImage("small", 10, 2<<20)}
+	shared, many := []*load.Image{load.NewImage("shared", 10, 2<<20)}, make([]*load.Image, 200)
+	for i := range many {
+		many[i] = load.NewImage(fmt.Sprint("many", i), 1, max(2<<20, size/128))
+	}
+	duration := func(c pullCosts) float64 { return c.milliseconds }
+	return []pullRow{
+		{fmt.Sprintf("first pull of a layer of %d MiB, ms", size>>20), large, 1, duration},
+		{"second pull of that layer, ms", large, 1, duration},
+		{"first pull of ten layers of 2 MiB, ms", small, 1, duration},
+		{"second pull of those layers, ms", small, 1, duration},
+		{"50 clients pull one image: bytes from the bucket, relative to its size", shared, 50,
+			func(c pullCosts) float64 { return c.downloadedBytes / (10 * 2 << 20) }},
+		{fmt.Sprintf("200 clients pull different layers of %d MiB: peak RSS, MiB", many[0].Layers[0].Size>>20), many, len(many),
+			func(c pullCosts) float64 { return c.peakBytes / (1 << 20) }},
+	}
+}
+
+// tagOf returns the tag under which an image is pushed and pulled.
+func tagOf(image *load.Image) string { return image.Manifest.Digest[len("sha256:"):] }
+
+// printPulls compares pulls from this registry with all layers evicted, from this registry without
+// a bucket, and from Distribution. Each round restarts the registries, which empties their caches.
+func (b *buckets) printPulls(ctx context.Context, out io.Writer) error {
+	columns, prefix := []string{"evicted", "never evicted", "registry:3"}, unique()
+	evictedDir, plainDir, local := filepath.Join(b.dir, "evicted"), filepath.Join(b.dir, "plain"), int64(smallestLocal)
+	if err := errors.Join(os.Mkdir(evictedDir, 0o700), os.Mkdir(plainDir, 0o700)); err != nil {
+		return err
+	}
+	starts := []func() (*server, error){
+		func() (*server, error) { return b.start(ctx, evictedDir, "always", prefix, local) },
+		func() (*server, error) { return b.start(ctx, plainDir, "always", "", 0) },
+		func() (*server, error) { return b.startDistribution(ctx, b.dir, prefix+"-distribution") },
+	}
+	rows := pullRows(b.scale.Size)
+	var images []*load.Image
+	for _, row := range rows {
+		images = slices.Compact(append(images, row.images...))
+	}
+	for i, start := range starts {
+		b.say("filling %s", columns[i])
+		err := session(start, func(_ *server, c *load.Client) error {
+			err := inParallel(ctx, len(images), func(ctx context.Context, n int) error {
+				return c.PushImage(ctx, pulledRepository, tagOf(images[n]), images[n])
+			})
+			if err != nil || i > 0 {
+				return err
+			}
+			return b.evictAll(ctx, evictedDir, c, images)
+		})
+		if err != nil {
+			return fmt.Errorf("%s: %w", columns[i], err)
+		}
+	}
+	local = ampleLocal
+	results := make([][3][]float64, len(rows))
+	for round, i := range interleave(0, b.rounds, len(starts)) {
+		b.say("round %d, %s", round+1, columns[i])
+		err := session(starts[i], func(s *server, c *load.Client) error {
+			if err := warmUp(b.dir, b.scale.Size); err != nil {
+				return err
+			}
+			for r, row := range rows {
+				costs, err := b.pull(ctx, s, c, row)
+				if err != nil {
+					return fmt.Errorf("%s: %w", row.title, err)
+				}
+				results[r][i] = append(results[r][i], row.result(costs))
+			}
+			return nil
+		})
+		if err != nil {
+			return fmt.Errorf("%s: %w", columns[i], err)
+		}
+	}
+	printHead(out, "", columns)
+	for r, samples := range results {
+		printRow(out, []string{rows[r].title, number(median(samples[0])), number(median(samples[1])), number(median(samples[2]))})
+	}
+	return nil
+}
+
+// evictAll displaces the layers of the images with one that fills the disk's share, and waits until
+// all of them are evicted.
+func (b *buckets) evictAll(ctx context.Context, dir string, c *load.Client, images []*load.Image) error {
+	if err := c.PushImage(ctx, pulledRepository, "filler", load.NewImage("filler", 1, smallestLocal)); err != nil {
+		return err
+	}
+	layers := 1
+	for _, image := range images {
+		layers += len(image.Layers)
+	}
+	if err := b.sync(ctx, dir); err != nil {
+		return err
+	}
+	for deadline := time.Now().Add(2 * time.Minute); ; time.Sleep(500 * time.Millisecond) {
+		var status struct {
+			Evicted int `json:"evicted_blobs"`
+		}
+		text, failed := exec.CommandContext(ctx, b.ours, "bucket", "status", "--json", "--config", filepath.Join(dir, "config.yml")).Output()
+		if err := json.Unmarshal(text, &status); err != nil {
+			return fmt.Errorf("bucket status: %w", errors.Join(failed, err))
+		}
+		if status.Evicted >= layers {
+			return nil
+		}
+		if time.Now().After(deadline) {
+			return fmt.Errorf("only %d of %d layers were evicted: %s", status.Evicted, layers, text)
+		}
+	}
+}
+
+func (b *buckets) pull(ctx context.Context, s *server, c *load.Client, row pullRow) (pullCosts, error) {
+	used := usage{server: s}
+	used.Begin()
+	began, downloaded := time.Now(), b.proxy.downloaded.Load()
+	err := concurrently(ctx, row.clients, row.clients, func(ctx context.Context, n int) error {
+		image := row.images[n%len(row.images)]
+		return c.PullImage(ctx, pulledRepository, tagOf(image), image)
+	})
+	elapsed := time.Since(began)
+	used.End()
+	b.say("  %s: %v, %.2f s of CPU", row.title, elapsed.Round(time.Millisecond), used.after.cpu-used.before.cpu)
+	return pullCosts{elapsed.Seconds() * 1000, float64(b.proxy.downloaded.Load() - downloaded), float64(used.after.peak)}, errors.Join(err, used.err)
+}
+
+// printRestores compares a restore with bucket.local with pushing the same images to a registry
+// without a bucket. Each image has its own configuration, and its own layer of the given size.
+func (b *buckets) printRestores(ctx context.Context, images int, layer int64, out io.Writer) error {
+	printHead(out, "repositories", []string{"push, s", "restore, s", "ratio", "peak RSS of restore, MiB"})
+	for _, repositories := range []int{1, images} {
+		row, err := b.restore(ctx, images, repositories, layer)
+		if err != nil {
+			return err
+		}
+		printRow(out, row)
+	}
+	return nil
+}
+
+func (b *buckets) restore(ctx context.Context, images, repositories int, layer int64) (row []string, err error) {
+	dir, prefix := filepath.Join(b.dir, unique()), unique()
+	restored := filepath.Join(dir, "restored")
+	if err := os.MkdirAll(restored, 0o700); err != nil {
+		return nil, err
+	}
+	image := func(i int) *load.Image { return load.NewImage(fmt.Sprint(i), 1, layer) }
+	repository := func(i int) string { return fmt.Sprint(pulledRepository, i%repositories) }
+
+	b.say("pushing %d images to %d repositories", images, repositories)
+	var pushing time.Duration
+	err = session(func() (*server, error) { return b.start(ctx, dir, "always", "", 0) }, func(_ *server, c *load.Client) error {
+		const batchSize = 256 // The images are generated in batches, outside the measured time.
+		for first := 0; first < images; first += batchSize {
+			batch := make([]*load.Image, min(batchSize, images-first))
+			for n := range batch {
+				batch[n] = image(first + n)
+			}
+			began := time.Now()
+			err := inParallel(ctx, len(batch), func(ctx context.Context, n int) error {
+				return c.PushImage(ctx, repository(first+n), tagOf(batch[n]), batch[n])
+			})
+			if pushing += time.Since(began); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	b.say("backing up")
+	err = session(func() (*server, error) { return b.start(ctx, dir, "none", prefix, 0) }, func(*server, *load.Client) error { return b.sync(ctx, dir) })
+	if err != nil {
+		return nil, err
+	}
+
+	b.say("restoring")
+	config := filepath.Join(restored, "config.yml")
+	if err := os.WriteFile(config, setup{}.configuration("127.0.0.1:0", b.storage(restored, "always", prefix, ampleLocal)), 0o600); err != nil {
+		return nil, err
+	}
+	began := time.Now()
+	peak, err := b.command(ctx, "restore", "s3://"+b.name+"/"+prefix, "--drill", "--config", config)
+	if err != nil {
+		return nil, err
+	}
+	restoring := time.Since(began)
+	err = session(func() (*server, error) { return b.start(ctx, restored, "always", prefix, ampleLocal) }, func(_ *server, c *load.Client) error {
+		const samples = 100
+		return inParallel(ctx, samples, func(ctx context.Context, n int) error {
+			i := n * images / samples
+			return c.PullImage(ctx, repository(i), tagOf(image(i)), image(i))
+		})
+	})
+	return []string{
+		fmt.Sprint(repositories), number(pushing.Seconds()), number(restoring.Seconds()), number(pushing.Seconds() / restoring.Seconds()), fmt.Sprint(peak >> 20),
+	}, errors.Join(err, os.RemoveAll(dir))
+}
