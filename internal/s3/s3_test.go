@@ -3,6 +3,7 @@ package s3_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -68,6 +69,70 @@ func TestBrokenDownloadContinues(t *testing.T) {
 	got, err := io.ReadAll(r)
 	require.NoError(t, err)
 	require.Equal(t, content, got)
+}
+
+// A range that exceeds the object ends early, and the size shows that the object is truncated.
+func TestRanges(t *testing.T) {
+	c := s3test.NewServer(t).Client(t)
+	require.NoError(t, c.Put(t.Context(), "a", []byte("0123456789")))
+	openRange := func(ctx context.Context, key string, offset, length int64) (io.ReadCloser, int64, error) {
+		return s3.OpenRange(ctx, c, key, offset, length)
+	}
+	for _, r := range []struct {
+		offset, length, size int64
+		want                 string
+	}{
+		{0, -1, 10, "0123456789"}, {0, 10, 10, "0123456789"}, {0, 1, 10, "0"}, {3, 4, 10, "3456"}, {7, -1, 10, "789"},
+		{7, 100, 10, "789"}, {10, 1, 0, ""}, {20, -1, 0, ""},
+	} {
+		for _, open := range []func(context.Context, string, int64, int64) (io.ReadCloser, int64, error){c.Get, openRange} {
+			body, size, err := open(t.Context(), "a", r.offset, r.length)
+			require.NoError(t, err, r)
+			got, err := io.ReadAll(body)
+			require.NoError(t, errors.Join(err, body.Close()), r)
+			require.Equal(t, r.want, string(got), r)
+			require.Equal(t, r.size, size, r)
+		}
+	}
+	_, _, err := openRange(t.Context(), "missing", 3, 4)
+	require.ErrorIs(t, err, s3.ErrNotFound)
+}
+
+func TestBrokenRangeContinues(t *testing.T) {
+	server := s3test.NewServer(t)
+	c := server.Client(t)
+	for object, want := range map[string]string{"0123456789": "234567", "012": ""} {
+		require.NoError(t, c.Put(t.Context(), "a", []byte(object)))
+		server.Intercept(func(w http.ResponseWriter, _ *http.Request) bool {
+			server.Intercept(nil)
+			w.Header().Set("Last-Modified", "Mon, 02 Jan 2006 15:04:05 GMT")
+			w.Header().Set("Content-Range", "bytes 2-7/10")
+			w.Header().Set("Content-Length", "6")
+			w.WriteHeader(http.StatusPartialContent)
+			w.Write([]byte("23"))
+			return true
+		})
+		r, _, err := s3.OpenRange(t.Context(), c, "a", 2, 6)
+		require.NoError(t, err)
+		got, err := io.ReadAll(r)
+		require.NoError(t, r.Close())
+		if want == "" { // The object was truncated between the requests.
+			require.ErrorIs(t, err, s3.ErrUnavailable)
+		} else {
+			require.NoError(t, err)
+			require.Equal(t, want, string(got))
+		}
+	}
+}
+
+func TestIgnoredRangeIsUnavailable(t *testing.T) {
+	server := s3test.NewServer(t)
+	c := server.Client(t)
+	require.NoError(t, c.Put(t.Context(), "a", []byte("0123456789")))
+	server.Intercept(func(_ http.ResponseWriter, r *http.Request) bool { r.Header.Del("Range"); return false })
+	_, _, err := c.Get(t.Context(), "a", 3, 4)
+	require.ErrorIs(t, err, s3.ErrUnavailable)
+	require.ErrorContains(t, err, "ignored a range")
 }
 
 func TestThrottledRequestIsRetried(t *testing.T) {
