@@ -1,5 +1,6 @@
 // Package blobcache serves evicted blobs through a bounded cache of plain files. A blob is fetched
-// in parallel ranges, and is served while it arrives. Concurrent readers share one fetch.
+// in parallel ranges, and is served while it arrives. Concurrent readers share one fetch. A blob
+// that does not fit is streamed through memory instead, separately for each reader.
 //
 // A read that reaches the end of a blob from its start never completes with wrong bytes: the last
 // block waits for the check of the digest, and each block of a file is checked against a CRC. The
@@ -31,8 +32,10 @@ type Source interface {
 
 const (
 	blockSize = 256 << 10
-	// rangeSize and parallelRanges apply to one fetch, and maxRanges applies to all fetches.
-	rangeSize      = 16 << 20
+	// The time of a range below minRangeSize would be mostly latency.
+	minRangeSize = 1 << 20
+	maxRangeSize = 16 << 20
+	// parallelRanges applies to one fetch or stream, and maxRanges applies to all fetches together.
 	parallelRanges = 8
 	maxRanges      = 256
 )
@@ -43,11 +46,16 @@ type Cache struct {
 	limit    int64
 	requests *semaphore.Weighted
 	fetches  sync.WaitGroup
+	streams  *semaphore.Weighted // limits the streams that read ahead
+	partSize int64               // the size of a stream's ranges, which tests lower
 
 	mu      sync.Mutex
 	entries map[digest.Digest]*entry
 	idle    list.List // the complete entries without readers, least recently used first
 	bytes   int64     // the total size of the files, including those that are still growing
+	// idleBytes is the part of bytes that belongs to idle entries.
+	idleBytes int64
+	removed   []*os.File // the files that unlock must delete
 }
 
 // New returns a cache that keeps at most limit bytes in a directory, and deletes the directory's
@@ -56,15 +64,18 @@ func New(dir string, limit int64) (*Cache, error) {
 	if err := os.RemoveAll(dir); err != nil {
 		return nil, err
 	}
+	c := None()
 	if limit == 0 {
-		return None(), nil
+		return c, nil
 	}
-	c := &Cache{dir: dir, limit: limit, requests: semaphore.NewWeighted(maxRanges), entries: make(map[digest.Digest]*entry)}
+	c.dir, c.limit, c.requests, c.entries = dir, limit, semaphore.NewWeighted(maxRanges), make(map[digest.Digest]*entry)
 	return c, os.MkdirAll(dir, 0o700)
 }
 
 // None returns a cache that keeps nothing, and streams each blob from its source.
-func None() *Cache { return &Cache{} }
+func None() *Cache {
+	return &Cache{streams: semaphore.NewWeighted(maxStreams), partSize: defaultPartSize}
+}
 
 // Open returns a reader for length bytes from offset, which must lie within the blob's size. The
 // caller must close it. A part of a blob is verified only if the whole blob is in the cache.
@@ -78,9 +89,9 @@ func (c *Cache) Open(ctx context.Context, d digest.Digest, size int64, source So
 // acquire returns the entry for a read, or nil if the read should bypass the cache.
 func (c *Cache) acquire(ctx context.Context, d digest.Digest, size int64, source Source, offset, length int64) *entry {
 	c.mu.Lock()
-	defer c.mu.Unlock()
+	defer c.unlock()
 	e := c.entries[d]
-	if e != nil && offset > e.available()+rangeSize {
+	if e != nil && offset > e.available()+maxRangeSize {
 		return nil // The fetch would keep this reader waiting.
 	}
 	if e == nil {
@@ -100,25 +111,39 @@ func (c *Cache) acquire(ctx context.Context, d digest.Digest, size int64, source
 		})
 	}
 	if e.idle != nil {
-		c.idle.Remove(e.idle)
-		e.idle = nil
+		c.unlistIdle(e)
 	}
 	e.users++
 	return e
 }
 
-// makeRoom removes idle entries until size more bytes fit, and reports whether they do.
+func (c *Cache) unlistIdle(e *entry) {
+	c.idle.Remove(e.idle)
+	e.idle, c.idleBytes = nil, c.idleBytes-e.size
+}
+
+// makeRoom removes idle entries until size more bytes fit. If they cannot fit, it removes nothing
+// and returns false.
 func (c *Cache) makeRoom(size int64) bool {
-	for size <= c.limit && c.bytes+size > c.limit && c.idle.Len() > 0 {
-		c.remove(c.idle.Remove(c.idle.Front()).(*entry))
+	if c.bytes-c.idleBytes+size > c.limit {
+		return false
 	}
-	return c.bytes+size <= c.limit
+	for c.bytes+size > c.limit {
+		c.removeOldest()
+	}
+	return true
+}
+
+func (c *Cache) removeOldest() {
+	e := c.idle.Front().Value.(*entry)
+	c.unlistIdle(e)
+	c.remove(e)
 }
 
 // release ends the use of an entry by a reader or by its fetch.
 func (c *Cache) release(e *entry) {
 	c.mu.Lock()
-	defer c.mu.Unlock()
+	defer c.unlock()
 	e.users--
 	done, err := e.result()
 	// A fetch without readers stops, so that abandoned pulls cannot fill the cache.
@@ -129,7 +154,7 @@ func (c *Cache) release(e *entry) {
 	switch {
 	case e.users > 0:
 	case c.entries[e.digest] == e:
-		e.idle = c.idle.PushBack(e)
+		e.idle, c.idleBytes = c.idle.PushBack(e), c.idleBytes+e.size
 	default:
 		c.remove(e)
 	}
@@ -139,10 +164,20 @@ func (c *Cache) remove(e *entry) {
 	if c.entries[e.digest] == e {
 		delete(c.entries, e.digest)
 	}
-	c.bytes -= e.size
+	c.bytes, c.removed = c.bytes-e.size, append(c.removed, e.file)
 	e.cancel()
-	_ = e.file.Close()
-	_ = os.Remove(e.file.Name()) // The next start removes any file that is left.
+}
+
+// unlock releases the mutex before it deletes the files of removed entries, because deleting a
+// large file can take seconds.
+func (c *Cache) unlock() {
+	files := c.removed
+	c.removed = nil
+	c.mu.Unlock()
+	for _, f := range files {
+		_ = f.Close()
+		_ = os.Remove(f.Name()) // The next start removes any file that is left.
+	}
 }
 
 // Bytes returns the total size of the cached blobs.
@@ -155,8 +190,10 @@ func (c *Cache) Bytes() int64 {
 // Shrink removes the entries that have no readers.
 func (c *Cache) Shrink() {
 	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.makeRoom(c.limit)
+	defer c.unlock()
+	for c.idle.Len() > 0 {
+		c.removeOldest()
+	}
 }
 
 // Close stops all fetches, and removes the files that have no readers.

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"fmt"
+	"hash/crc32"
 	"io"
 	"math/rand/v2"
 	"os"
@@ -20,11 +20,11 @@ import (
 
 // blob is a Source whose object can differ from the content that its digest describes.
 type blob struct {
-	content, object []byte
-	digest          digest.Digest
-	gate            chan struct{} // if not nil, requests wait until it is closed
-	fails           func() bool
-	read, failures  atomic.Int64
+	content, object          []byte
+	digest                   digest.Digest
+	gate                     chan struct{} // if not nil, requests wait until it is closed
+	fails                    func() bool
+	read, requests, failures atomic.Int64
 }
 
 func newBlob(size int, seed byte) *blob {
@@ -47,6 +47,7 @@ func (b *blob) Open(ctx context.Context, offset, length int64) (io.ReadCloser, e
 		return nil, errOutage
 	}
 	b.read.Add(length)
+	b.requests.Add(1)
 	return io.NopCloser(io.NewSectionReader(bytes.NewReader(b.object), offset, length)), nil
 }
 
@@ -65,17 +66,20 @@ func (b *blob) pull(t *testing.T, c *Cache) ([]byte, error) {
 func newCache(t *testing.T, limit int64) *Cache {
 	c, err := New(filepath.Join(t.TempDir(), "cache"), limit)
 	require.NoError(t, err)
+	c.partSize = blockSize + 1000
 	t.Cleanup(func() {
 		c.Close()
 		files, _ := os.ReadDir(c.dir)
 		assert.Empty(t, files)
 		assert.Zero(t, c.Bytes())
+		assert.Zero(t, c.idleBytes)
+		assert.True(t, c.streams.TryAcquire(maxStreams), "a stream is still open")
 	})
 	return c
 }
 
 func TestReadersShareOneFetch(t *testing.T) {
-	c, b := newCache(t, 64<<20), newBlob(rangeSize+blockSize+1, 1)
+	c, b := newCache(t, 64<<20), newBlob(2*minRangeSize+blockSize+1, 1)
 	b.gate = make(chan struct{})
 	var readers sync.WaitGroup
 	for range 8 {
@@ -93,6 +97,73 @@ func TestReadersShareOneFetch(t *testing.T) {
 	_, err := b.pull(t, c)
 	require.NoError(t, err)
 	require.EqualValues(t, len(b.content), b.read.Load())
+	require.EqualValues(t, 3, b.requests.Load())
+}
+
+func TestRangeSize(t *testing.T) {
+	for size, want := range map[int64]int64{1: 1 << 20, 16 << 20: 2 << 20, 16<<20 + 1: 2<<20 + blockSize, 1 << 40: 16 << 20} {
+		require.Equal(t, want, rangeSizeFor(size), size)
+	}
+}
+
+// Each request waits until all have arrived, so sequential requests would never finish.
+func TestRangesAreParallel(t *testing.T) {
+	for _, limit := range []int64{0, 8 << 20} {
+		c, b := newCache(t, limit), newBlob(3*minRangeSize, 1)
+		c.partSize = minRangeSize
+		var arrived sync.WaitGroup
+		arrived.Add(3)
+		b.fails = func() bool { arrived.Done(); arrived.Wait(); return false }
+		got, err := b.pull(t, c)
+		require.NoError(t, err)
+		require.True(t, bytes.Equal(b.content, got))
+	}
+}
+
+func TestStreamsBeyondTheLimitUseOneRequest(t *testing.T) {
+	c := newCache(t, 0)
+	for i := range maxStreams + 1 {
+		b := newBlob(2*blockSize, 1)
+		r := b.open(t.Context(), c)
+		defer r.Close()
+		_, err := io.Copy(io.Discard, r)
+		require.NoError(t, err)
+		require.Equal(t, i == maxStreams, b.requests.Load() == 1)
+	}
+}
+
+func TestLeastRecentlyUsedBlobLeaves(t *testing.T) {
+	c := newCache(t, 300)
+	downloads := func(b *blob) bool {
+		before := b.requests.Load()
+		_, err := b.pull(t, c)
+		require.NoError(t, err)
+		c.fetches.Wait()
+		return b.requests.Load() > before
+	}
+	old, recent, large := newBlob(100, 1), newBlob(100, 2), newBlob(250, 3)
+	require.True(t, downloads(recent) && downloads(old))
+	require.False(t, downloads(recent))
+	require.True(t, downloads(newBlob(150, 4)))
+	require.False(t, downloads(recent))
+	require.True(t, downloads(old))
+
+	defer old.open(t.Context(), c).Close()
+	require.True(t, downloads(large))
+	require.False(t, downloads(recent), "a blob that cannot fit displaces nothing")
+}
+
+func TestUnwritableCacheIsBypassed(t *testing.T) {
+	c, b := newCache(t, 8<<20), newBlob(3*blockSize, 1)
+	b.gate = make(chan struct{})
+	r := b.open(t.Context(), c)
+	defer r.Close()
+	require.NoError(t, r.entry.file.Close()) // Writes now fail, as on a full disk.
+	close(b.gate)
+	got, err := io.ReadAll(r)
+	require.NoError(t, err)
+	require.True(t, bytes.Equal(b.content, got))
+	require.Zero(t, b.failures.Load())
 }
 
 func TestDamagedObjectNeverCompletes(t *testing.T) {
@@ -131,6 +202,19 @@ func TestDamagedFileIsBypassed(t *testing.T) {
 	require.Zero(t, c.Bytes())
 }
 
+// An intact second download must not complete the wrong bytes that the first one has served.
+func TestSecondDownloadMustMatchServedBytes(t *testing.T) {
+	c, b := newCache(t, 8<<20), newBlob(3*blockSize, 1)
+	b.object[0] ^= 1
+	e := newEntry(b.digest, int64(len(b.content)), nil, func() {})
+	e.sums[0], e.err, e.users = crc32.Checksum(b.object[:blockSize], castagnoli), errFile, 2
+	b.object = b.content
+	r := &Reader{ctx: t.Context(), cache: c, digest: b.digest, size: e.size, source: b, whole: true, offset: blockSize, end: e.size, entry: e}
+	defer r.Close()
+	_, err := io.ReadAll(r)
+	require.ErrorContains(t, err, "two downloads of the object differ")
+}
+
 func TestAbandonedFetchStops(t *testing.T) {
 	c, b := newCache(t, 8<<20), newBlob(blockSize, 1)
 	b.gate = make(chan struct{})
@@ -140,38 +224,103 @@ func TestAbandonedFetchStops(t *testing.T) {
 	require.Zero(t, b.failures.Load())
 }
 
-// Random readers get the right bytes or the source's error, and the cache stays within its limit.
+// faultySource fails some requests, and truncates or corrupts some responses.
+type faultySource struct {
+	*blob
+	mu        sync.Mutex
+	random    *rand.Rand
+	corrupted atomic.Bool
+}
+
+func (s *faultySource) Open(ctx context.Context, offset, length int64) (io.ReadCloser, error) {
+	s.mu.Lock()
+	fault, at := s.random.IntN(40), s.random.Int64N(length)
+	s.mu.Unlock()
+	switch {
+	case fault == 0:
+		return nil, errOutage
+	case fault == 1:
+		length = at
+	case fault == 2 && len(s.content)%2 == 0: // Blobs of odd size let the test check ranges.
+		s.corrupted.Store(true)
+		response := bytes.Clone(s.content[offset : offset+length])
+		response[at] ^= 1
+		return io.NopCloser(bytes.NewReader(response)), nil
+	}
+	return s.blob.Open(ctx, offset, length)
+}
+
+// checkRead reads a random range, and may stop or be canceled early.
+func (s *faultySource) checkRead(t *testing.T, c *Cache, random *rand.Rand) (completed bool) {
+	size := int64(len(s.content))
+	offset, length := int64(0), size
+	if random.IntN(3) == 0 {
+		offset = random.Int64N(size)
+		length = random.Int64N(size - offset + 1)
+	}
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	r := c.Open(ctx, s.digest, size, s, offset, length)
+	defer r.Close()
+	if random.IntN(10) == 0 {
+		go cancel()
+	}
+	got := make([]byte, min(length, random.Int64N(4*size)))
+	_, err := io.ReadFull(r, got)
+	assert.LessOrEqual(t, c.Bytes(), c.limit)
+	switch {
+	case err == nil:
+		if int64(len(got)) == size || !s.corrupted.Load() {
+			assert.True(t, bytes.Equal(s.content[offset:][:len(got)], got), "%d bytes at %d of %d are wrong", len(got), offset, size)
+		}
+	case errors.Is(err, context.Canceled):
+		assert.Error(t, ctx.Err(), "another reader has canceled this read")
+	case !errors.Is(err, errOutage) && !errors.Is(err, io.ErrUnexpectedEOF):
+		assert.True(t, s.corrupted.Load(), "an intact object caused the error %v", err)
+	}
+	return err == nil
+}
+
+// damageFile overwrites a byte of the blob's file, if the blob is in the cache.
+func (s *faultySource) damageFile(c *Cache, at int64) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if e := c.entries[s.digest]; e != nil {
+		_, _ = e.file.WriteAt([]byte{^s.content[at]}, at)
+	}
+}
+
+// Under concurrent reads and faults, a whole blob is never wrong, every error has a cause, and the
+// cache stays within its limit. The cleanup of newCache checks that nothing leaks.
 func TestRandomReads(t *testing.T) {
-	const limit = 6 * blockSize
-	c := newCache(t, limit)
-	var requests atomic.Int64
-	var all []*blob
-	for i := range 7 {
-		all = append(all, newBlob(i*blockSize+i+1, byte(i)))
-		all[i].fails = func() bool { return requests.Add(1)%9 == 0 }
+	var blobs []*blob
+	for i, size := range []int{1, 2, blockSize, blockSize + 1, 2*blockSize + 2, minRangeSize + 1, minRangeSize + 2, 2*minRangeSize + 1, 2*minRangeSize + 2} {
+		blobs = append(blobs, newBlob(size, byte(i)))
 	}
-	var readers sync.WaitGroup
-	for seed := range uint64(6) {
-		readers.Go(func() {
-			random := rand.New(rand.NewPCG(seed, 1))
-			for range 40 {
-				b := all[random.IntN(len(all))]
-				size := int64(len(b.content))
-				offset, length := int64(0), size
-				if random.IntN(3) == 0 {
-					offset = random.Int64N(size)
-					length = random.Int64N(size - offset + 1)
+	for seed := range uint64(4) {
+		const readers, reads = 6, 50
+		c := newCache(t, int64(seed)*minRangeSize*3/2)
+		var sources []*faultySource
+		for i, b := range blobs {
+			sources = append(sources, &faultySource{blob: b, random: rand.New(rand.NewPCG(seed, uint64(i)))})
+		}
+		var running sync.WaitGroup
+		var completed atomic.Int64
+		for reader := range uint64(readers) {
+			running.Go(func() {
+				random := rand.New(rand.NewPCG(reader, ^seed))
+				for range reads {
+					s := sources[random.IntN(len(sources))]
+					if random.IntN(10) == 0 {
+						s.damageFile(c, random.Int64N(int64(len(s.content))))
+					}
+					if s.checkRead(t, c, random) {
+						completed.Add(1)
+					}
 				}
-				r := c.Open(t.Context(), b.digest, size, b, offset, length)
-				wanted := min(length, random.Int64N(4*size)) // Some readers give up.
-				got, err := io.ReadAll(io.LimitReader(r, wanted))
-				assert.LessOrEqual(t, c.Bytes(), int64(limit))
-				assert.NoError(t, r.Close())
-				if !errors.Is(err, errOutage) && assert.NoError(t, err) {
-					assert.True(t, bytes.Equal(b.content[offset:offset+wanted], got), fmt.Sprint(size, offset, length))
-				}
-			}
-		})
+			})
+		}
+		running.Wait()
+		require.Greater(t, completed.Load(), int64(readers*reads/2), "seed %d", seed)
 	}
-	readers.Wait()
 }

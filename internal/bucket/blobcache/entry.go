@@ -92,6 +92,7 @@ func (e *entry) fetch(ctx context.Context, source Source, requests *semaphore.We
 	g, running := errgroup.WithContext(ctx)
 	g.SetLimit(1 + parallelRanges)
 	g.Go(func() error { return e.hash(running) })
+	rangeSize := rangeSizeFor(e.size)
 	for offset := int64(0); offset < e.size && running.Err() == nil; offset += rangeSize {
 		g.Go(func() error {
 			if err := requests.Acquire(running, 1); err != nil {
@@ -108,6 +109,12 @@ func (e *entry) fetch(ctx context.Context, source Source, requests *semaphore.We
 	if err != nil {
 		e.update(func() { e.err = err })
 	}
+}
+
+// rangeSizeFor returns a multiple of blockSize that spreads a blob over all parallel ranges.
+func rangeSizeFor(size int64) int64 {
+	const step = parallelRanges * blockSize
+	return min(max((size+step-1)/step*blockSize, minRangeSize), maxRangeSize)
 }
 
 func (e *entry) fetchRange(ctx context.Context, source Source, offset, end int64) error {
@@ -133,17 +140,18 @@ func (e *entry) fetchRange(ctx context.Context, source Source, offset, end int64
 }
 
 func (e *entry) hash(ctx context.Context) error {
-	buffer, verifier := blocks.Get().(*[blockSize]byte), e.digest.Verifier()
-	defer blocks.Put(buffer)
+	verifier := e.digest.Verifier()
 	for i := range e.sums {
 		if err := e.await(ctx, func() bool { return e.arrived[i] }); err != nil {
 			return err
 		}
+		buffer := blocks.Get().(*[blockSize]byte) // A fetch that waits holds no buffer.
 		block, err := e.readBlock(i, buffer)
-		if err != nil {
+		_, _ = verifier.Write(block)
+		if blocks.Put(buffer); err != nil {
 			return err
 		}
-		if _, _ = verifier.Write(block); i == len(e.sums)-1 && !verifier.Verified() {
+		if i == len(e.sums)-1 && !verifier.Verified() {
 			return ErrDamaged
 		}
 		e.update(func() { e.hashed++ })

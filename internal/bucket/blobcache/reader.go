@@ -98,11 +98,13 @@ func (r *Reader) readEntry() ([]byte, error) {
 // the cache, it downloads them again, so that the digest also covers them.
 func (r *Reader) readBody(served []uint32) (_ []byte, err error) {
 	if r.body == nil {
-		from := r.offset
 		if r.whole {
-			from, r.verifier = 0, r.digest.Verifier()
+			r.verifier = r.digest.Verifier()
+			r.body, err = r.cache.openStream(r.ctx, r.source, r.size)
+		} else { // Clients often close a range early, so reading ahead would waste traffic.
+			r.body, err = r.source.Open(r.ctx, r.offset, r.end-r.offset)
 		}
-		if r.body, err = r.source.Open(r.ctx, from, r.end-from); err != nil {
+		if err != nil {
 			return nil, err
 		}
 		for i := 0; r.whole && i < len(served); i++ {
