@@ -39,7 +39,7 @@ The endpoint and the credentials come from the bucket section of --config, or fr
 AWS_* environment variables.` + cli.ExitHelp
 
 // restoreJobs exceeds defaultJobs, because each request to a bucket takes tens of milliseconds.
-const restoreJobs = 16
+const restoreJobs = 64
 
 // restoreFlags are the flags of "restore".
 type restoreFlags struct {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/semaphore"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
@@ -54,8 +55,8 @@ type ImportOptions struct {
 // by is the pseudo user name that an import records in the history of a tag.
 const by = "(import)"
 
-// manifestsAtOnce limits how many manifests of one repository are imported concurrently.
-// repositoriesAtOnce limits how many repositories are imported concurrently.
+// manifestsAtOnce limits how many manifests of one repository are read concurrently, and
+// repositoriesAtOnce limits the repositories. For the copy of an import, see Importer.atOnce.
 const (
 	manifestsAtOnce    = 8
 	repositoriesAtOnce = 4
@@ -68,6 +69,10 @@ type Importer struct {
 	target *images.Store
 	copier *transfer.Copier
 	opt    ImportOptions
+	// atOnce limits the concurrent repositories, manifests, and tags. It grows with opt.Jobs,
+	// because small images would leave jobs idle, and because concurrent writes share a sync.
+	atOnce    int
+	manifests *semaphore.Weighted // limits the manifests of all repositories together
 	// selection contains opt.Repositories, and the Filter of an import from a running registry.
 	selection transfer.Selection
 	// salvage makes the import store an index even if some of its children are damaged. It is set
@@ -114,6 +119,8 @@ func NewBucketImporter(source Source, known []Problem, target *images.Store, opt
 
 func newImporter(source catalog, content transfer.Source, target *images.Store, opt ImportOptions) *Importer {
 	im := &Importer{source: source, target: target, opt: opt, report: ImportReport{DryRun: opt.DryRun, Repositories: []ImportedRepository{}}}
+	im.atOnce = max(manifestsAtOnce, opt.Jobs)
+	im.manifests = semaphore.NewWeighted(int64(max(im.atOnce, manifestsAtOnce*repositoriesAtOnce)))
 	purged := transfer.SkipPurged
 	if opt.IncludePurged {
 		purged = transfer.CopyPurged
@@ -165,7 +172,7 @@ func (im *Importer) Run(ctx context.Context) (*ImportReport, error) {
 	}
 	im.progress.repositories.Store(int64(len(selected)))
 	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(repositoriesAtOnce)
+	g.SetLimit(im.atOnce)
 	for _, name := range selected {
 		g.Go(func() error { return im.repository(gctx, name) })
 	}
@@ -265,7 +272,7 @@ func (im *Importer) checkWritable(ctx context.Context, name string) error {
 func (r *repositoryImport) copyImages(ctx context.Context, from string) error {
 	var attached []tag
 	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(manifestsAtOnce)
+	g.SetLimit(r.atOnce)
 	err := r.source.Entries(ctx, from, func(d digest.Digest, mediaType, name string) error {
 		if !r.selection.HasTag(name) {
 			attached = append(attached, tag{name, d})
@@ -339,7 +346,7 @@ func (r *repositoryImport) setTags(ctx context.Context) error {
 	early := max(0, len(ordinary)-tagsInOrder)
 	for _, unordered := range [][]tag{attached, ordinary[:early]} {
 		g, gctx := errgroup.WithContext(ctx)
-		g.SetLimit(manifestsAtOnce)
+		g.SetLimit(r.atOnce)
 		for _, t := range unordered {
 			g.Go(func() error { return r.setTag(gctx, t) })
 		}
@@ -357,6 +364,10 @@ func (r *repositoryImport) setTags(ctx context.Context) error {
 
 // manifest imports a manifest and everything that it references.
 func (r *repositoryImport) manifest(ctx context.Context, d digest.Digest, mediaType string) error {
+	if err := r.manifests.Acquire(ctx, 1); err != nil {
+		return context.Cause(ctx)
+	}
+	defer r.manifests.Release(1)
 	err := r.copy.Copy(ctx, d, mediaType)
 	if isProblem(ctx, err) {
 		r.refuse(d, err)

@@ -105,7 +105,7 @@ func (im *Importer) noteRollbacks(ctx context.Context) {
 // immutable tags, blocked images, and tokens.
 func (im *Importer) restoreState(ctx context.Context) error {
 	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(manifestsAtOnce)
+	g.SetLimit(im.atOnce)
 	err := readState(gctx, im.source, func(l stateLine) error {
 		if t := l.Tag; t != nil && within(t.Repository, im.opt.Repositories) && !im.opt.NoTags {
 			g.Go(func() error { return im.tagState(gctx, t) })
