@@ -174,7 +174,7 @@ func (b *buckets) pull(ctx context.Context, s *server, c *load.Client, row pullR
 // printRestores compares a restore with bucket.local with pushing the same images to a registry
 // without a bucket. Each image has its own configuration, and its own layer of the given size.
 func (b *buckets) printRestores(ctx context.Context, images int, layer int64, out io.Writer) error {
-	printHead(out, "repositories", []string{"push, s", "restore, s", "ratio", "peak RSS of restore, MiB"})
+	printHead(out, "repositories", []string{"push, s", "restore, s", "ratio"})
 	for _, repositories := range []int{1, images} {
 		row, err := b.restore(ctx, images, repositories, layer)
 		if err != nil {
@@ -228,8 +228,7 @@ func (b *buckets) restore(ctx context.Context, images, repositories int, layer i
 		return nil, err
 	}
 	began := time.Now()
-	peak, err := b.command(ctx, "restore", "s3://"+b.name+"/"+prefix, "--drill", "--config", config)
-	if err != nil {
+	if _, err := b.command(ctx, "restore", "s3://"+b.name+"/"+prefix, "--drill", "--config", config); err != nil {
 		return nil, err
 	}
 	restoring := time.Since(began)
@@ -241,6 +240,6 @@ func (b *buckets) restore(ctx context.Context, images, repositories int, layer i
 		})
 	})
 	return []string{
-		fmt.Sprint(repositories), number(pushing.Seconds()), number(restoring.Seconds()), number(pushing.Seconds() / restoring.Seconds()), fmt.Sprint(peak >> 20),
+		fmt.Sprint(repositories), number(pushing.Seconds()), number(restoring.Seconds()), number(pushing.Seconds() / restoring.Seconds()),
 	}, errors.Join(err, os.RemoveAll(dir))
 }
