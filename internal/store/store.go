@@ -32,6 +32,8 @@ type Options struct {
 	// AllGroups makes every operation require all groups instead of a majority. It is for tools
 	// that must not miss data that is stored only in an unreachable group.
 	AllGroups bool
+	// IgnoreSyncStates treats every group as in sync. It is safe only together with AllGroups.
+	IgnoreSyncStates bool
 	// ReadOrder selects the group that is queried first for a chunk. By default, the chunk number
 	// determines the group.
 	ReadOrder quorum.ReadOrder
@@ -117,7 +119,7 @@ func New(groups kv.Store, opt Options) (*Records, error) {
 		return nil, err
 	}
 	gs, err := quorum.New(groups, quorum.Options{
-		Timeout: opt.Timeout, AllGroups: opt.AllGroups, ReadOrder: opt.ReadOrder,
+		Timeout: opt.Timeout, AllGroups: opt.AllGroups, IgnoreSyncStates: opt.IgnoreSyncStates, ReadOrder: opt.ReadOrder,
 		Logger: opt.Logger, Now: opt.Now, Clock: opt.Clock,
 	})
 	if err != nil {

@@ -32,14 +32,19 @@ const (
 var ErrMajorityLost = errors.New("have new or wiped disks, and the remaining groups may lack the latest changes: " +
 	"mount the old disks or, if they are gone permanently, run \"elliptics-registry scrub --accept-loss\"")
 
-// AcceptLoss marks all groups as in sync, regardless of the records that they have lost. Every
-// group must answer.
+// AcceptLoss is like Backfill, but also proceeds if acknowledged writes may be gone from all
+// groups. If it is interrupted while it copies, the groups stay out of the quorum.
 func (c *Checker) AcceptLoss(ctx context.Context) error {
 	all, err := c.groups.SyncStates(ctx)
 	if err != nil || len(all.OutOfSync()) == 0 {
 		return err
 	}
-	return c.groups.MarkInSync(ctx, all, len(c.groups.IDs))
+	// Like a registry's backfill, this one discards and quarantines nothing, because its findings
+	// are not reported.
+	copier := NewChecker(c.store, Options{Repair: true, Incomplete: true, Throttle: c.opt.Throttle, skipDamaged: true})
+	c.store.Options().Logger.Info("copying the remaining records to the new disks", "groups", all.OutOfSync())
+	_, err = copier.backfill(ctx, all, all.OutOfSync())
+	return err
 }
 
 // Backfill copies the missing records to the groups that are not in sync, marks those groups as in
@@ -58,6 +63,8 @@ func (c *Checker) Backfill(ctx context.Context) (backfilled []uint32, err error)
 	switch {
 	case all.MajorityLost():
 		return nil, fmt.Errorf("groups %v %w", targets, ErrMajorityLost)
+	case all.BootstrappedTwice():
+		targets = c.groups.IDs
 	case all.GroupCount() == 0 && len(targets) == 0:
 		return nil, c.initSyncState(ctx, all)
 	case len(targets) == 0:
@@ -66,7 +73,13 @@ func (c *Checker) Backfill(ctx context.Context) (backfilled []uint32, err error)
 		// have the count are not written.
 		return nil, c.groups.MarkInSync(ctx, all, all.GroupCount())
 	}
-	if backfilled, err = c.backfill(ctx, all, targets); err != nil {
+	if err = c.awaitPendingWrites(ctx, all); err == nil {
+		backfilled, err = c.backfill(ctx, all, targets)
+	}
+	if kv.IsDamage(err) {
+		err = fmt.Errorf("%w; to skip the damaged record, run \"elliptics-registry scrub --accept-loss\"", err)
+	}
+	if err != nil {
 		return nil, fmt.Errorf("groups %v %w: %w", targets, errIncomplete, err)
 	}
 	return backfilled, nil
@@ -76,24 +89,37 @@ func (c *Checker) Backfill(ctx context.Context) (backfilled []uint32, err error)
 // text and the cause after it, as in "groups [2] could not be backfilled yet: CAUSE".
 var errIncomplete = errors.New("could not be backfilled yet")
 
-// backfill copies the missing records to the target groups.
-func (c *Checker) backfill(ctx context.Context, statesBefore quorum.SyncStates, targets []uint32) (backfilled []uint32, err error) {
-	// A write may have reached a disk just before that disk was lost, and may still be on its way
-	// to another group. If it arrives there, the write is acknowledged, although the copy on the
-	// lost disk is gone. Wait until all such writes have timed out, so that the backfill does not
-	// miss them.
-	for _, g := range targets {
+// awaitPendingWrites waits until the writes that began before the latest loss have timed out. Such
+// a write may have reached a disk just before that disk was lost, and may still be on its way to
+// another group. If it arrives there, the write is acknowledged, so the backfill must not miss it.
+func (c *Checker) awaitPendingWrites(ctx context.Context, all quorum.SyncStates) error {
+	for _, g := range all.OutOfSync() {
 		lostAt, known := c.lostAt[g]
-		if statesBefore[g].LostAt != lostAt {
+		if all[g].LostAt != lostAt {
 			c.lossSeenAt = time.Now()
 		}
-		if !known || statesBefore[g].LostAt != lostAt {
-			cachePut(&c.lostAt, g, statesBefore[g].LostAt)
+		if !known || all[g].LostAt != lostAt {
+			cachePut(&c.lostAt, g, all[g].LostAt)
 			c.store.Options().Logger.Info("a group was added or has a new or wiped disk; it is not part of the quorum until it is backfilled", "group", g)
 		}
 	}
-	if err := sleep.For(ctx, time.Until(c.lossSeenAt.Add(c.store.Options().Timeout))); err != nil {
-		return nil, err
+	return sleep.For(ctx, time.Until(c.lossSeenAt.Add(c.store.Options().Timeout)))
+}
+
+// backfill copies the missing records to the target groups, and marks all groups as in sync.
+func (c *Checker) backfill(ctx context.Context, statesBefore quorum.SyncStates, targets []uint32) (backfilled []uint32, err error) {
+	copier := c
+	if len(c.groups.IDs)-len(targets) < c.groups.Need {
+		// Copying needs quorum reads and votes, but the groups in sync are too few for a quorum.
+		// All groups together have every record that still exists, so use them as the quorum.
+		opt := c.store.Options()
+		opt.AllGroups, opt.IgnoreSyncStates, opt.Clock = true, true, c.groups.Clock
+		allGroups, err := store.New(c.groups.Store, opt)
+		if err != nil {
+			return nil, err
+		}
+		defer func() { _ = allGroups.Close() }()
+		copier = NewChecker(allGroups, c.opt)
 	}
 	// A missing node may store the only remaining copy of an acknowledged write, so make the scan
 	// fail if any node is missing.
@@ -104,11 +130,11 @@ func (c *Checker) backfill(ctx context.Context, statesBefore quorum.SyncStates, 
 	n := largest(counts).Slices()
 	first := rand.IntN(n)
 	for i := range n {
-		if err := c.backfillSlice(ctx, (first+i)%n, n, targets); err != nil {
+		if err := copier.backfillSlice(ctx, (first+i)%n, n, targets); err != nil {
 			return nil, err
 		}
 		now, err := c.groups.RefreshSyncStates(ctx)
-		if err != nil || len(now.OutOfSync()) == 0 { // another process has finished the backfill
+		if err != nil || now.GroupCount() > 0 && len(now.OutOfSync()) == 0 { // another process has finished the backfill
 			return nil, err
 		}
 		for g := range statesBefore {
@@ -164,7 +190,7 @@ func (c *Checker) backfillSlice(ctx context.Context, slice, of int, targets []ui
 			all = &chunks
 		}
 		all.Go(func() error {
-			if err := c.backfillRecord(ctx, s, targets); err != nil {
+			if err := c.backfillRecord(ctx, s, targets); err != nil && (!c.opt.skipDamaged || !kv.IsDamage(err)) {
 				fail(err)
 			}
 			return nil

@@ -37,6 +37,8 @@ type Options struct {
 	// record are damaged, the checker keeps the newest valid replica. Every server must be
 	// reachable.
 	AcceptLoss bool
+
+	skipDamaged bool // a backfill skips the records that it cannot copy because of damage
 }
 
 // Checker finds and repairs inconsistencies in a store, one record at a time. It may run while

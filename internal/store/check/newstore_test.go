@@ -3,6 +3,7 @@ package check_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math/bits"
@@ -75,6 +76,15 @@ func TestNewStoreSurvivesLostDisks(t *testing.T) {
 			s, steps := newStore(t, groups), []string{fmt.Sprint("seed ", seed)}
 			var acknowledged []string
 			wiped := 0
+			recoverAll := func() {
+				err := backfill(t, s)
+				if wiped > 0 && errors.Is(err, check.ErrMajorityLost) {
+					// The groups that have missed the first write look like more wiped groups.
+					err = newChecker(t, s).AcceptLoss(t.Context())
+				}
+				require.NoError(t, err, "%q", steps)
+				require.True(t, areInSync(s), "%q", steps)
+			}
 			for step := range 8 {
 				switch action := random.IntN(10); {
 				case action < 5:
@@ -95,15 +105,13 @@ func TestNewStoreSurvivesLostDisks(t *testing.T) {
 					s, steps = newStore(t, groups), append(steps, "new process")
 					s.Probe(t.Context())
 				case action == 9:
-					require.NoError(t, backfill(t, s), "%q", steps)
-					require.True(t, areInSync(s), "%q", steps)
+					recoverAll()
 					wiped, steps = 0, append(steps, "backfill")
 				}
 				synctest.Wait()
 				groups.requireNoneMissing(t, s, acknowledged, steps)
 			}
-			require.NoError(t, backfill(t, s), "%q", steps)
-			require.True(t, areInSync(s), "%q", steps)
+			recoverAll()
 			groups.requireNoneMissing(t, s, acknowledged, steps)
 		})
 	}
@@ -214,7 +222,7 @@ func TestInterruptedBootstrap(t *testing.T) {
 }
 
 // A command writes to two new servers. One of them gets a new disk, and the third server starts for
-// the first time. A registry then copies the record to both.
+// the first time. The advised command then copies the record to both.
 func TestServerIsWipedBeforeTheThirdStarts(t *testing.T) {
 	t.Parallel()
 	servers := startServers(t)
@@ -227,6 +235,8 @@ func TestServerIsWipedBeforeTheThirdStarts(t *testing.T) {
 	servers[0].start()
 	servers[2].start()
 	s := openRegistry(t, servers, 1, 2, 3)
+	require.ErrorIs(t, backfill(t, s), check.ErrMajorityLost)
+	require.NoError(t, newChecker(t, openStore(t, servers, 1, 2, 3)).AcceptLoss(t.Context()))
 	require.Eventually(t, func() bool { return areInSync(s) }, waitTimeout, pollInterval)
 	servers[1].stop()
 	require.EventuallyWithT(t, func(t *assert.CollectT) {

@@ -23,6 +23,8 @@ type Options struct {
 	// AllGroups makes every operation need all groups instead of a majority. It is meant for tools
 	// that must not miss data that only a minority has.
 	AllGroups bool
+	// IgnoreSyncStates treats every group as in sync. It is safe only together with AllGroups.
+	IgnoreSyncStates bool
 	// ReadOrder selects the group from which a chunk is read first. The default is RoundRobin.
 	ReadOrder ReadOrder
 	// Logger receives messages for operators. By default, nothing is logged.
@@ -95,7 +97,9 @@ func New(store kv.Store, opt Options) (*Groups, error) {
 		opt: opt, Tasks: newTasks(), health: newHealth(len(ids), opt.ReadOrder), warned: make(map[string]time.Time),
 		groupCounts: make([]groupCounts, len(ids)), bootstrapping: semaphore.NewWeighted(1),
 	}
-	gs.tracker, _ = store.(kv.SyncTracker)
+	if !opt.IgnoreSyncStates {
+		gs.tracker, _ = store.(kv.SyncTracker)
+	}
 	if opt.AllGroups {
 		gs.Need = len(ids)
 	}

@@ -55,18 +55,14 @@ func (t trust) enough(answering []kv.SyncState, configured int) bool {
 }
 
 // majorityLost reports whether so many of the known groups have lost records that an acknowledged
-// write may be gone from all groups.
+// write may be gone from all groups. A group that has missed the bootstrap is treated as wiped,
+// because it may have acknowledged writes and lost them while the intact groups were down.
 func (t trust) majorityLost(known []kv.SyncState, configured int) bool {
 	intact := configured
 	for _, state := range known {
 		if !t.counts(state) {
 			intact--
 		}
-	}
-	if t.groupCount == 0 && t.bootstrapCount > 0 {
-		// The groups that appeared after the bootstrap do not count, but are not known to have lost
-		// anything.
-		intact += max(0, configured-t.bootstrapCount)
 	}
 	return intact < t.needed(configured)
 }
@@ -90,6 +86,18 @@ func (all SyncStates) OutOfSync() (groups []uint32) {
 	}
 	slices.Sort(groups)
 	return groups
+}
+
+// BootstrappedTwice reports whether a process has bootstrapped groups without seeing the marks of
+// an earlier bootstrap. The marks then do not show which groups have the earliest writes.
+func (all SyncStates) BootstrappedTwice() bool {
+	marked, smallestCount := 0, len(all)
+	for _, state := range all {
+		if state.BootstrapCount > 0 {
+			marked, smallestCount = marked+1, min(smallestCount, state.BootstrapCount)
+		}
+	}
+	return all.GroupCount() == 0 && marked > smallestCount
 }
 
 // MajorityLost reports whether an acknowledged write may be gone from all groups.
