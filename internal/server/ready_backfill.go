@@ -13,10 +13,6 @@ func backfillObstacle(probes []quorum.Probe, refusingGroups []uint32, readOnlyRe
 	if !slices.ContainsFunc(probes, quorum.Probe.Backfilling) {
 		return ""
 	}
-	if quorum.MajorityLost(probes) {
-		return "no backfill can run, because too many groups have new or wiped disks; " +
-			"mount the old disks or, if they are gone permanently, run 'elliptics-registry scrub --accept-loss'"
-	}
 	for _, p := range probes {
 		switch {
 		case p.Err != nil || p.Outage.Nodes > 0:
@@ -24,6 +20,11 @@ func backfillObstacle(probes []quorum.Probe, refusingGroups []uint32, readOnlyRe
 		case p.Backfilling() && slices.Contains(refusingGroups, p.Group):
 			return fmt.Sprintf("the backfill waits until group %d accepts writes", p.Group)
 		}
+	}
+	// The advised command needs every node too, so the obstacles above come first.
+	if quorum.MajorityLost(probes) {
+		return "no backfill can run, because too many groups have new or wiped disks; " +
+			"mount the old disks or, if they are gone permanently, run 'elliptics-registry scrub --accept-loss'"
 	}
 	if readOnlyRegistry {
 		return "this registry is read-only and does not backfill; run at least one registry that is not read-only"

@@ -62,3 +62,15 @@ func TestReadyNamesWhatHoldsUpABackfill(t *testing.T) {
 		})
 	}
 }
+
+// "scrub --accept-loss" needs every node, so /readyz must first ask for a node that is down.
+func TestReadyNamesStoppedNodeBeforeLostMajority(t *testing.T) {
+	t.Parallel()
+	c := ellipticstest.Start(t, 1, 2, 3)
+	settings := configFile{elliptics: onCluster(c, 1, 2, 3)}.load(t)
+	markInSync(t, c, settings, 3)
+	r := run(t, settings)
+	requireReason(t, r, "scrub --accept-loss")
+	c.Stop(2)
+	requireReason(t, r, "waits for a node of group 3")
+}
