@@ -5,7 +5,6 @@ package e2e
 import (
 	"math/rand/v2"
 	"os"
-	"slices"
 	"testing"
 	"time"
 
@@ -46,23 +45,25 @@ func testNewDiskInGroupOfTwo(t *testing.T, seed uint64) {
 }
 
 // testWipeBeforeLastGroupJoins wipes a node of a new store whose third group no registry has
-// reached yet. The wiped group and the third group must not form a quorum. The test checks only the
-// responses during the incident, because one group in sync is too few to serve pulls afterwards.
+// reached yet. The wiped group and the third group must not form a quorum. Afterwards, one group
+// in sync is too few to serve pulls, until the operator accepts the possible loss.
 func testWipeBeforeLastGroupJoins(t *testing.T, seed uint64) {
 	w := startNodes(t, clocked, seed)
 	wiped, current, late := w.nodes[0], w.nodes[1], w.nodes[2]
 	late.kill()
 	w.startRegistries()
 	a := newArena(w.addresses(), w.tool, "incident", seed)
-	seen := w.work(a, w.owners(), func() {
+	seen := w.round(a, w.owners(), func() {
 		time.Sleep(incidentPhase)
 		current.kill()
 		wiped.kill()
 		require.NoError(t, os.RemoveAll(wiped.data))
 		w.start(wiped, late)
 		time.Sleep(2 * incidentPhase)
+		w.start(current)
+		w.mustTool("scrub", "--accept-loss")
 	})
-	requireCorrect(t, a, slices.Concat(seen, a.broken, a.history.judge().faults))
+	requireCorrect(t, a, seen)
 }
 
 // requireCorrect requires that no violation was seen, and that the incident put writes at risk.

@@ -156,14 +156,7 @@ func (w *testbed) owners() []*lifeClient {
 
 // round runs all clients while faults are injected, and returns the violations of guarantees that
 // were seen.
-func (w *testbed) round(a *arena, owners []*lifeClient, injectFaults func()) []string {
-	seen := w.work(a, owners, injectFaults)
-	w.heal()
-	return append(seen, w.verify(owners, a)...)
-}
-
-// work runs all clients until injectFaults returns, and returns the violations that the owners saw.
-func (w *testbed) work(a *arena, owners []*lifeClient, injectFaults func()) (seen []string) {
+func (w *testbed) round(a *arena, owners []*lifeClient, injectFaults func()) (seen []string) {
 	require.NoError(w.t, a.prepare())
 	stop := make(chan struct{})
 	var all errgroup.Group
@@ -191,12 +184,13 @@ func (w *testbed) work(a *arena, owners []*lifeClient, injectFaults func()) (see
 	injectFaults()
 	close(stop)
 	_ = all.Wait()
+	w.heal()
 	for _, s := range broken {
 		if s != "" {
 			seen = append(seen, s)
 		}
 	}
-	return seen
+	return append(seen, w.verify(owners, a)...)
 }
 
 // verify pulls everything through every registry, and checks the histories of the arenas.
