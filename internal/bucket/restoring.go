@@ -5,9 +5,12 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // restoreState marks a store that a restore has begun to fill.
@@ -65,6 +68,9 @@ func (b *Backup) BeginRestore(ctx context.Context, snapshot layout.Name, evicts 
 // FinishRestore lets the store be served. With claim, it also does the work of Claim, and returns
 // the branches that were open. Otherwise, the store is a read-only drill.
 func (b *Backup) FinishRestore(ctx context.Context, claim bool) (superseded []string, err error) {
+	if err := b.countEvicted(ctx); err != nil {
+		return nil, err
+	}
 	_, err = update(ctx, b.store, stateRecord, func(s *state) (err error) {
 		s.Restore, s.Drill = nil, true
 		if claim {
@@ -75,4 +81,24 @@ func (b *Backup) FinishRestore(ctx context.Context, claim bool) (superseded []st
 		return err
 	})
 	return superseded, err
+}
+
+// countEvicted counts the evicted blobs for the status. A survey would count them only after the
+// registry has started, and never in a drill.
+func (b *Backup) countEvicted(ctx context.Context) error {
+	saved, err := load[state](ctx, b.store, stateRecord)
+	if err != nil || !saved.value.Evicts {
+		return err
+	}
+	var found survey
+	err = b.store.EachBlobRecord(ctx, func(_ digest.Digest, rec *format.Record) error {
+		if rec.Evicted != nil && db.Visible(rec) {
+			found.add(rec)
+		}
+		return nil
+	})
+	if err == nil {
+		_, err = update(ctx, b.store, surveyRecord, func(s *survey) error { *s = found; return nil })
+	}
+	return err
 }
