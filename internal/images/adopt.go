@@ -49,6 +49,9 @@ func (s *Store) AdoptBlob(ctx context.Context, repository string, d digest.Diges
 			if db.Unreadable(blob) && blob.Content.Equal(&old.Content) {
 				return nil
 			}
+			if db.Visible(blob) && blob.Evicted != nil && old.State != format.StateLive {
+				return nil // Damaged content must not replace an evicted blob.
+			}
 			blob, err := s.db.StoreBlob(ctx, d, blob, old.Content, old.Inline)
 			if err == nil && old.State != format.StateLive && blob.Content.Equal(&old.Content) { // damaged content stays quarantined
 				_, err = s.db.SetState(ctx, blob, old.State, 1)

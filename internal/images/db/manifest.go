@@ -141,7 +141,7 @@ func Tombstone(rec *format.Record, now format.Timestamp) *format.Record {
 
 // Content returns the content of a record.
 func (db *DB) Content(ctx context.Context, rec *format.Record) ([]byte, error) {
-	if rec.Content.Empty() {
+	if rec.Content.Empty() && rec.Evicted == nil {
 		return rec.Inline, nil
 	}
 	b := make([]byte, rec.Size())

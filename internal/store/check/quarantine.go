@@ -10,7 +10,7 @@ import (
 // missing. It returns false if the file was changed in the meantime.
 func (c *Checker) Quarantine(ctx context.Context, p string) (bool, error) {
 	rec, err := c.groups.ReadRecord(ctx, p)
-	if err != nil || !rec.Exists() || rec.State != format.StateLive {
+	if err != nil || !rec.Exists() || rec.State != format.StateLive || rec.Evicted != nil {
 		return false, err
 	}
 	_, err = c.groups.SetState(ctx, rec, format.StateQuarantined)
