@@ -80,7 +80,7 @@ var libraries = map[string][]string{
 	"internal/images/mirror":              {"github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "golang.org/x/sync"},
 	"internal/images/remote/remotetest":   {"github.com/opencontainers/go-digest"},
 	"internal/images/remote":              {"github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "oras.land/oras-go/v2"},
-	"internal/admin/fsck":                 {"github.com/opencontainers/image-spec", "golang.org/x/sync"},
+	"internal/admin/fsck":                 {"github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "golang.org/x/sync"},
 	"driver":                              {"github.com/distribution/distribution/v3", "github.com/sirupsen/logrus", "golang.org/x/sync"},
 	"internal/server/access/oidc":         {"github.com/coreos/go-oidc/v3", "github.com/go-jose/go-jose/v4", "golang.org/x/oauth2"},
 	"internal/server/access/oidctest":     {"github.com/coreos/go-oidc/v3", "github.com/stretchr/testify"},

@@ -215,6 +215,7 @@ var rehearsals = map[string]string{
 	"fsck":                          "cmd/elliptics-registry/rehearsal_test.go:TestSurvivorsLackALayer",
 	"fsck --digests":                "cmd/elliptics-registry/export_test.go:TestRestoreDrill",
 	"fsck --digests --repair":       "cmd/elliptics-registry/rehearsal_test.go:TestSurvivorsLackALayer",
+	"fsck --download":               "cmd/elliptics-registry/evicted_test.go:TestToolsFindLostObjects",
 	"fsck --offline":                "cmd/elliptics-registry/export_test.go:TestRestoreDrill",
 	"fsck --digests --offline":      "cmd/elliptics-registry/export_test.go:TestRestoreDrill",
 	"fsck --repair":                 "internal/admin/fsck/damage_test.go:TestFsckFindsMissingChunk",

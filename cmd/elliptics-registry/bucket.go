@@ -34,16 +34,6 @@ func bucketCommand() *cobra.Command {
 	return cmd
 }
 
-// attachBucket lets a command read evicted blobs. Most commands never do, so they need no
-// credentials. Without them, such a read fails, and names the missing section.
-func attachBucket(settings *config.Settings, store *images.Store) {
-	if b, err := options.Bucket(settings); err == nil && b != nil {
-		if objects := bucket.Attach(store, b, nil); settings.Config.Bucket.Local > 0 {
-			objects.RecordUse()
-		}
-	}
-}
-
 // bucketTool is a command's access to a registry and its bucket.
 type bucketTool struct {
 	cmd      *cobra.Command

@@ -115,6 +115,9 @@ func printCluster(w io.Writer, s *cluster.Status) error {
 	if err := t.Flush(); err != nil {
 		return err
 	}
+	if s.EvictedBytes > 0 {
+		fmt.Fprintf(w, "About %s of layers are on no machine, but only in the bucket; \"fsck\" checks them.\n", cli.Size(s.EvictedBytes))
+	}
 	_, err := fmt.Fprintln(w, cli.Printable(s.Advice()))
 	return err
 }

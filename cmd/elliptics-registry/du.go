@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
@@ -34,8 +35,16 @@ type spaceReport struct {
 	// Mirrored describes the images that are cached from other registries. It is absent if there
 	// are no such images, or if "du" is limited to some repositories.
 	Mirrored *mirroredSpace `json:"mirrored,omitempty"`
+	// Evicted describes the whole registry's blobs that are only in the bucket, as the registry
+	// last counted them. All other sizes include these blobs. It is absent if there are none.
+	Evicted *evictedSpace `json:"evicted,omitempty"`
 	// Quotas are the quotas that apply to the listed repositories, the fullest first.
 	Quotas []usage.QuotaUsage `json:"quotas,omitempty"`
+}
+
+type evictedSpace struct {
+	Blobs int   `json:"blobs"`
+	Bytes int64 `json:"bytes"`
 }
 
 type mirroredSpace struct {
@@ -59,7 +68,8 @@ Layers of deleted images, and of images whose push is not finished, have a row o
 until they are removed; quotas count them as well. Without an argument, the space that
 deleted data still takes is shown with the time when it will be free, and so are unfinished
 uploads. The usage of each quota that applies comes last. TAGS does not count the tags of
-signatures and other attachments (sha256-...).` + cli.ExitHelp,
+signatures and other attachments (sha256-...). Sizes and quotas include the layers that are
+only in the bucket.` + cli.ExitHelp,
 		Args: cobra.MaximumNArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			within := ""
@@ -114,6 +124,15 @@ func measure(cmd *cobra.Command, store *images.Store, within string, unique bool
 			done.Mirrored = &mirroredSpace{mirrored, mirrorSpace}
 		}
 	}
+	if err == nil {
+		var status bucket.Status
+		if status, err = bucket.ReadStatus(cmd.Context(), store); status.EvictedBlobs > 0 {
+			done.Evicted = &evictedSpace{status.EvictedBlobs, status.EvictedBytes}
+		}
+		if errors.Is(err, bucket.ErrUnfinished) { // The sizes show how far the restore has come.
+			err = nil
+		}
+	}
 	if err == nil && (done.Total.Unused > 0 || done.Garbage != nil && done.Garbage.Bytes > 0) {
 		var last time.Time
 		if last, err = collector.LastReviewDue(cmd.Context()); err == nil && !last.IsZero() {
@@ -158,6 +177,11 @@ func printSpace(w io.Writer, r *spaceReport, unique bool) error {
 	}
 	if r.Total.Estimated {
 		fmt.Fprintln(w, "the size of unreferenced blobs is estimated from a sample; du --json counts them all")
+	}
+	if e := r.Evicted; e != nil && r.Garbage == nil { // The report covers only some repositories.
+		fmt.Fprintf(w, "the sizes include layers that are only in the bucket; the whole registry has about %s of them\n", cli.Size(e.Bytes))
+	} else if e != nil {
+		fmt.Fprintf(w, "about %s is on the disk, and %s is only in the bucket, which du does not check\n", cli.Size(max(0, r.Total.Bytes-e.Bytes)), cli.Size(e.Bytes))
 	}
 	if m := r.Mirrored; m != nil {
 		of := ""

@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 const exportHelp = `Export images as OCI image layouts, one for each repository. DESTINATION is a new
@@ -24,7 +25,8 @@ the ones nested below them; the default is all.
 
 The export is a snapshot of the registry at its start, even if clients push and delete
 meanwhile. It includes untagged manifests, referrers, tag histories, the digests of
-immutable tags, and the hashes of tokens.
+immutable tags, and the hashes of tokens. Layers that are only in the bucket are
+downloaded, so the export fails if the bucket is unavailable.
 
 For backups, use --snapshot. Each run then creates a new directory in DESTINATION, in
 which unchanged blobs are hard links to the previous snapshot. Only new blobs take
@@ -57,6 +59,7 @@ type exportFlags struct {
 	since      string
 	groups     []uint
 	acceptLoss bool
+	bucketErr  error // the reason why evicted blobs cannot be read
 }
 
 func exportCommand() *cobra.Command {
@@ -118,6 +121,7 @@ func (f *exportFlags) run(cmd *cobra.Command, destination string, repositories [
 	return withReplicas(cmd, settings, func(store *images.Store, tokens *tokens.Store, outdated bool) error {
 		f.options.Outdated = outdated
 		f.options.Tokens, f.options.NoSync = tokens.Save, settings.Storage.Sync == "none"
+		_, f.bucketErr = attachBucket(settings, store)
 		return f.runExport(cmd, backup.NewExporter(store, f.options), destination)
 	})
 }
@@ -158,6 +162,8 @@ func (f *exportFlags) runExport(cmd *cobra.Command, ex *backup.Exporter, destina
 	switch {
 	case errors.Is(ended, context.Canceled):
 		ended = errors.New("interrupted; to continue, run the same command again")
+	case errors.Is(ended, store.ErrEvicted) && f.bucketErr != nil:
+		ended = fmt.Errorf("cannot export the layers that are only in the bucket: %w", f.bucketErr)
 	case errors.Is(ended, backup.ErrDestination):
 		ended = cli.UsageError{Err: ended}
 	}
@@ -207,6 +213,9 @@ func printExported(w io.Writer, r *backup.ExportReport, quiet bool) {
 	}
 	fmt.Fprintf(w, "%s %s and %s of %s, %s\n", verb, cli.Plural(r.Manifests, "manifest"), cli.Plural(r.Tags, "tag"), cli.Plural(r.Repositories, "repository"), age)
 	fmt.Fprintf(w, "copied %s, %s\n", cli.Plural(r.Blobs, "blob"), cli.Size(r.Bytes))
+	if r.EvictedBlobs > 0 {
+		fmt.Fprintf(w, "of those, only in the bucket: %s, %s\n", cli.Plural(r.EvictedBlobs, "blob"), cli.Size(r.EvictedBytes))
+	}
 	if r.Omitted > 0 {
 		fmt.Fprintf(w, "left out %s of earlier exports\n", cli.Plural(r.Omitted, "blob"))
 	}

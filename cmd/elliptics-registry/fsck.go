@@ -24,6 +24,9 @@ the rest.
 Registries can keep running, because data younger than --grace is not touched. Every
 group must be reachable.
 
+Blobs that are only in the bucket are compared with a listing, which finds missing and
+truncated objects. Only --download verifies their content.
+
 --rewrite-future repairs data that a registry wrote while its clock was ahead. Such data
 otherwise cannot be changed until the time in its timestamp. Correct all clocks and stop
 all registries first.` + cli.ExitHelp,
@@ -36,8 +39,8 @@ all registries first.` + cli.ExitHelp,
 				return cli.Usagef("--grace: %s is too short while a registry runs, at least %s is needed; if no registry is running, add --offline", tool.options.Grace, store.MinContentGrace)
 			}
 			if future {
-				if repairs || dryRun || tool.options.Digests || tool.options.State != "" {
-					return cli.Usagef("--rewrite-future cannot be combined with --repair, --dry-run, --digests, or --state; fsck without flags lists the data with future timestamps")
+				if repairs || dryRun || tool.options.Digests || tool.options.Download || tool.options.State != "" {
+					return cli.Usagef("--rewrite-future cannot be combined with --repair, --dry-run, --digests, --download, or --state; fsck without flags lists the data with future timestamps")
 				}
 				return tool.rewriteFuture(cmd, &flags)
 			}
@@ -50,7 +53,8 @@ all registries first.` + cli.ExitHelp,
 	cmd.Flags().BoolVar(&repairs, "repair", false, "repair what is found (default: only report it)")
 	cmd.Flags().BoolVarP(&dryRun, "dry-run", "d", false, "only report, as without --repair")
 	cmd.Flags().BoolVar(&future, "rewrite-future", false, "repair data that was written while a clock was ahead; all registries must be stopped")
-	cmd.Flags().BoolVar(&tool.options.Digests, "digests", false, "also read every blob and manifest, and verify its digest")
+	cmd.Flags().BoolVar(&tool.options.Digests, "digests", false, "also read every blob and manifest on the disk, and verify its digest")
+	cmd.Flags().BoolVar(&tool.options.Download, "download", false, "also download every blob that is only in the bucket, and verify its digest")
 	cmd.Flags().DurationVar(&tool.options.Grace, "grace", store.MinContentGrace, "leave younger data alone; at least "+store.MinContentGrace.String())
 	cmd.Flags().BoolVar(&tool.options.Offline, "offline", false, "no registry is running: check data of any age")
 	return cmd

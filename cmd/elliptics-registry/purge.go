@@ -31,6 +31,9 @@ type purgeReport struct {
 	Gone      []digest.Digest `json:"gone"`     // the entries of Blobs whose content was removed
 	Bytes     int64           `json:"bytes"`    // the total size of the objects in Gone
 	Shared    []sharedBlob    `json:"shared"`   // blobs that are still used
+	// Evicted lists the entries of Gone that were only in the bucket. Their objects stay there,
+	// unless Bucket lists them.
+	Evicted []digest.Digest `json:"evicted,omitempty"`
 	// Bucket is the result of --backups.
 	Bucket *bucket.Purged `json:"bucket,omitempty"`
 }
@@ -109,7 +112,7 @@ func purge(t *bucketTool, request gc.Purge, backups bool) (err error) {
 	done, err := gc.New(t.store, gc.Options{}).Purge(t.cmd.Context(), request)
 	report := purgeReport{
 		DryRun: request.DryRun, Reference: request.Repository + "@" + string(request.Digest), Complete: err == nil,
-		Manifest: done.Manifest, Tags: append([]string{}, done.Tags...), Bytes: done.Bytes, Shared: []sharedBlob{},
+		Manifest: done.Manifest, Tags: append([]string{}, done.Tags...), Bytes: done.Bytes, Evicted: done.Evicted, Shared: []sharedBlob{},
 		Children: append([]digest.Digest{}, done.Children...), Blobs: append([]digest.Digest{}, done.Blobs...), Gone: append([]digest.Digest{}, done.Gone...),
 	}
 	for _, s := range done.Shared {
@@ -124,6 +127,9 @@ func purge(t *bucketTool, request gc.Purge, backups bool) (err error) {
 		report.Complete = err == nil
 	} else if s, failed := t.status(); err == nil && failed == nil {
 		fmt.Fprintf(t.text(), "%s keeps its copies until its snapshots expire; --backups deletes them now\n", s.URL)
+	}
+	if len(report.Evicted) > 0 {
+		fmt.Fprintln(t.text(), "a machine that has served a blob from the bucket may keep it in its cache until it restarts")
 	}
 	err = errors.Join(asProblem(err), t.report.Write(t.cmd.OutOrStdout(), report))
 	if err == nil && request.DryRun {
@@ -171,6 +177,8 @@ func printPurged(w io.Writer, r *purgeReport) {
 	for _, d := range r.Blobs {
 		what := "already deleted"
 		switch {
+		case slices.Contains(r.Evicted, d):
+			what = "whose content is only in the bucket"
 		case slices.Contains(r.Gone, d):
 			what = "with its content"
 		case slices.ContainsFunc(r.Shared, func(s sharedBlob) bool { return s.Digest == d }):

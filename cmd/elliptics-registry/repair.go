@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 )
@@ -49,6 +50,7 @@ func (f *repairFlags) run(cmd *cobra.Command, flags *settingsFlags, tool repairT
 	if f.options.Images, err = options.Images(settings, slog.Default()); err != nil {
 		return cli.UsageError{Err: err}
 	}
+	f.options.Bucket = func(store *images.Store) (fsck.Bucket, error) { return attachBucket(settings, store) }
 	limitMemory(toolMemoryLimit)
 	return withStorage(cmd, settings, func(s *backend.Storage) error {
 		return f.examine(cmd, s, tool)
@@ -81,6 +83,8 @@ func (f *repairFlags) examine(cmd *cobra.Command, s *backend.Storage, tool repai
 		return err
 	case len(report.Unreachable) > 0:
 		return cli.IncompleteError{Err: fmt.Errorf("not everything was checked: no connection to %s; start the nodes that are down and try again", strings.Join(report.Unreachable, " "))}
+	case report.Evicted.Error != "":
+		return cli.IncompleteError{Err: fmt.Errorf("not all blobs that are only in the bucket were checked: %s", report.Evicted.Error)}
 	case report.Left > 0:
 		return cli.ProblemsError{Err: fmt.Errorf("%s left", problems(report.Left))}
 	}
@@ -97,7 +101,11 @@ func problems(n int) string {
 func summarize(w io.Writer, r *fsck.Report) {
 	fmt.Fprintf(w, "%s records, %s; read %s in %s\n", humanize.Comma(int64(r.Records)), humanize.IBytes(r.Bytes),
 		cli.Size(r.Read), r.Ended.Sub(r.Begun).Round(1e7))
+	printEvicted(w, r.Evicted)
 	switch {
+	case len(r.Problems) == 0 && r.Complete && r.Evicted.Unchecked > 0:
+		fmt.Fprintln(w, "nothing found on the disk")
+		return
 	case len(r.Problems) == 0 && r.Complete:
 		fmt.Fprintln(w, "nothing found")
 		return

@@ -27,7 +27,8 @@ intact one. Run it regularly, and after replacing a disk or adding a group.
 
 Data that no group can read is reported and then treated as missing, so that the next
 push repairs it. If data is lost permanently, --accept-loss discards it, so that it is
-not reported again.
+not reported again. Blobs that are only in the bucket are counted, but not checked;
+"fsck --download" verifies them.
 
 Registries can keep running; --rate limits the load. Every group must be reachable. In a
 cluster, scrub checks the disk of the machine where it runs, and compares that machine's

@@ -205,7 +205,7 @@ func openImages(ctx context.Context, settings *config.Settings, records *store.R
 	}
 	all, err := images.New(records, opt)
 	if err == nil {
-		attachBucket(settings, all)
+		_, _ = attachBucket(settings, all) // Only the reads of evicted blobs need it.
 	}
 	return all, err
 }

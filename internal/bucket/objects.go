@@ -85,6 +85,20 @@ func (o *Objects) Check(ctx context.Context) error {
 	return nil
 }
 
+// ownState returns the state of the backup, and fails unless the bucket holds that backup. A server
+// answers in the same way for a wrong prefix as for a missing object.
+func (o *Objects) ownState(ctx context.Context) (*state, error) {
+	s, err := load[state](ctx, o.store, stateRecord)
+	if err != nil {
+		return nil, err
+	}
+	id, err := o.bucket.ID(ctx)
+	if err == nil && (id == "" || id != s.value.ID) {
+		err = fmt.Errorf("this is not the registry's bucket; set bucket.url to %s", s.value.URL)
+	}
+	return &s.value, err
+}
+
 // object is the object that one version of an evicted record names. It implements blobcache.Source.
 type object struct {
 	*Objects
@@ -124,15 +138,9 @@ func (o object) Failed(ctx context.Context, cause error) error {
 // giveUp moves the record to another object, and then fails with store.ErrEvicted. If there is no
 // other object, it quarantines the blob, and fails with images.ErrBlobUnknown.
 func (o object) giveUp(ctx context.Context, damaged bool) error {
-	s, err := load[state](ctx, o.store, stateRecord)
+	s, err := o.ownState(ctx)
 	if err != nil {
 		return err
-	}
-	// A server answers in the same way for a wrong prefix as for a missing object.
-	if id, err := o.bucket.ID(ctx); err != nil {
-		return err
-	} else if id == "" || id != s.value.ID {
-		return fmt.Errorf("this is not the registry's bucket; set bucket.url to %s", s.value.URL)
 	}
 	sweeps, condemned, err := o.bucket.Condemned(ctx)
 	if err != nil {
@@ -140,7 +148,7 @@ func (o object) giveUp(ctx context.Context, damaged bool) error {
 	}
 	if damaged && !condemned[o.key()] {
 		// Unless the object is condemned, the backup would rely on it again after the next push.
-		if s.value.checkWriter() != nil || s.value.SupersededBy != "" {
+		if s.checkWriter() != nil || s.SupersededBy != "" {
 			return blobcache.ErrDamaged
 		}
 		if err := o.bucket.Condemn(ctx, sweeps, []string{o.key()}); err != nil {

@@ -70,6 +70,9 @@ func (s *Server) newBackup(ctx context.Context, b *layout.Bucket) error {
 		Local: resident, Shortage: s.storage.Shortage, MayEvict: s.storage.CheckEvictedRecords,
 		History: options.BucketHistory(s.config), Tokens: h.tokens.Save, Exclusive: standalone, Tasks: h.records.Tasks(), Logger: s.log,
 	})
+	if c := s.storage.Cluster; c != nil {
+		c.ReportEvicted(func() int64 { return h.backup.Status().EvictedBytes })
+	}
 	ctx, cancel := context.WithTimeout(ctx, ownerTimeout)
 	defer cancel()
 	if h.backup.Refresh(ctx) != nil {

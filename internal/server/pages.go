@@ -53,6 +53,9 @@ func (s *Server) newPages(parts hostParts) *web.Handler {
 			notifier.Notify(r, api.Event{Action: api.ActionVulnerability, Repository: repository, Digest: d, User: user, Findings: findings})
 		}
 	}
+	if s.host.backup != nil {
+		opt.Bucket = s.host.backup.Status
+	}
 	if s.host.cache != nil {
 		opt.Cache = s.host.cache.Stats
 	}

@@ -369,7 +369,7 @@ func (c *capture) copyBlob(ctx context.Context, name string, b *images.Blob) err
 	defer func() { <-c.slots }()
 	err = c.layouts.Add(name, b.Digest, func(w io.Writer) error { return c.read(ctx, b, w) })
 	if err == nil {
-		c.count(func(n *ExportCounts) { n.Blobs++; n.Bytes += b.Size })
+		c.countBlob(b)
 		c.afterBlob()
 	}
 	return err

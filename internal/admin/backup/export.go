@@ -149,8 +149,7 @@ func (ex *Exporter) dryRun(ctx context.Context) (err error) {
 			defer ex.mu.Unlock()
 			if !seen[b.Digest] {
 				seen[b.Digest] = true
-				ex.report.Blobs++
-				ex.report.Bytes += b.Size
+				ex.report.addBlob(b)
 			}
 			return nil
 		})
@@ -181,8 +180,11 @@ func (ex *Exporter) toTar(ctx context.Context, name string) (err error) {
 		err = c.eachRepository(ctx, func(ctx context.Context, name string) error {
 			return c.blobs(ctx, name, func(ctx context.Context, name string, b *images.Blob) error {
 				return out.Add(name, b.Digest, b.Size, func(w io.Writer) error {
-					c.count(func(n *ExportCounts) { n.Blobs++; n.Bytes += b.Size })
-					return c.read(ctx, b, w)
+					err := c.read(ctx, b, w)
+					if err == nil {
+						c.countBlob(b)
+					}
+					return err
 				})
 			})
 		})

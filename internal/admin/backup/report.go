@@ -171,6 +171,9 @@ type ExportReport struct {
 	NewestTag time.Time `json:"newest_tag,omitzero"`
 	Path      string    `json:"path,omitempty"` // location of the export
 	ExportCounts
+	// EvictedBlobs and EvictedBytes are the part of Blobs and Bytes that is only in the bucket.
+	EvictedBlobs int   `json:"evicted_blobs,omitempty"`
+	EvictedBytes int64 `json:"evicted_bytes,omitempty"`
 	// Partial is the number of mirrored manifests with layers that were never pulled.
 	Partial int      `json:"partial,omitempty"`
 	Removed []string `json:"removed,omitempty"` // old snapshots that were removed; see ExportOptions.Keep
@@ -196,6 +199,19 @@ func (ex *Exporter) count(f func(*ExportCounts)) {
 	ex.mu.Lock()
 	defer ex.mu.Unlock()
 	f(&ex.report.ExportCounts)
+}
+
+// addBlob counts a copied blob.
+func (r *ExportReport) addBlob(b *images.Blob) {
+	if r.Blobs, r.Bytes = r.Blobs+1, r.Bytes+b.Size; b.Evicted() {
+		r.EvictedBlobs, r.EvictedBytes = r.EvictedBlobs+1, r.EvictedBytes+b.Size
+	}
+}
+
+func (ex *Exporter) countBlob(b *images.Blob) {
+	ex.mu.Lock()
+	defer ex.mu.Unlock()
+	ex.report.addBlob(b)
 }
 
 func (ex *Exporter) sawTag(set time.Time) {

@@ -38,11 +38,10 @@ func Fsck(ctx context.Context, s *backend.Storage, opt Options) (*Report, error)
 			return nil, fmt.Errorf("cannot repair anything now: %w", err)
 		}
 	}
-	registry, err := images.New(s.Store(), opt.Images)
-	if err != nil {
+	if r.registry, err = images.New(s.Store(), opt.Images); err != nil {
 		return nil, err
 	}
-	r.auditor = integrity.New(registry)
+	r.auditor = integrity.New(r.registry)
 	records := func(r *run) int64 { return int64(r.census.Records) }
 	steps := []step{
 		{name: "images", unit: "records", walk: r.auditImages, cost: func(c check.Census) float64 { return recordsCost(c) + listsCost(c) }},
@@ -57,7 +56,7 @@ func Fsck(ctx context.Context, s *backend.Storage, opt Options) (*Report, error)
 		steps = append(steps, step{name: "digests", unit: "bytes", checkRecord: r.checkDigest, readsContent: true, weight: weight, total: bytes},
 			step{name: "digests of files", unit: "bytes", walk: r.checkDistributionDigests})
 	}
-	return r.runSteps(ctx, steps)
+	return r.runSteps(ctx, append(steps, r.evictedStep()))
 }
 
 // smallKinds are the kinds of records other than content chunks. Records of the first three kinds

@@ -34,6 +34,10 @@ type Options struct {
 	Offline bool
 	// Digests makes Fsck read every blob and compare it with its digest.
 	Digests bool
+	// Bucket opens the bucket for Fsck, which calls it only if a blob may be evicted. Download
+	// makes Fsck verify the content of the evicted blobs, instead of only their sizes.
+	Bucket   func(*images.Store) (Bucket, error)
+	Download bool
 	// Images holds the options of the serving registries. Only Fsck uses it.
 	Images images.Options
 	// AllNamespaces makes Merge also move the records of other namespaces and programs. Gone
@@ -74,13 +78,14 @@ const (
 
 // run holds the state of a check of the entire storage while the check is in progress.
 type run struct {
-	opt     Options
-	files   *driverfs.FS
-	checker *driverfs.Checker
-	auditor *integrity.Auditor // set only by Fsck
-	limiter *throttle.Limiter
-	census  check.Census
-	state   *state
+	opt      Options
+	files    *driverfs.FS
+	checker  *driverfs.Checker
+	registry *images.Store // set only by Fsck, like auditor
+	auditor  *integrity.Auditor
+	limiter  *throttle.Limiter
+	census   check.Census
+	state    *state
 
 	mu       sync.Mutex
 	result   Report
@@ -121,6 +126,7 @@ func newRun(ctx context.Context, s *backend.Storage, command string, opt Options
 	if err != nil {
 		return nil, err
 	}
+	r.result.Evicted = r.state.Evicted
 	for _, f := range r.state.Findings {
 		r.count(f)
 	}

@@ -23,12 +23,15 @@ type Report struct {
 	Repaired    int             `json:"repaired"`
 	Left        int             `json:"left"`
 	Findings    []check.Finding `json:"findings"` // the first maxFindings findings
+	// Evicted is absent if the disk has all blobs. Bytes does not include the evicted content.
+	Evicted Evicted `json:"evicted,omitzero"`
 }
 
 // SaveLastRun stores the summary of a run in the storage.
 func SaveLastRun(ctx context.Context, s *backend.Storage, r *Report) error {
 	return s.SaveLastRun(ctx, backend.LastRun{
-		Command: r.Command, Ended: r.Ended, Took: r.Ended.Sub(r.Begun), Complete: r.Complete && len(r.Unreachable) == 0, Repaired: r.Repaired, Left: r.Left,
+		Command: r.Command, Ended: r.Ended, Took: r.Ended.Sub(r.Begun), Repaired: r.Repaired, Left: r.Left,
+		Complete: r.Complete && len(r.Unreachable) == 0 && r.Evicted.Error == "",
 	})
 }
 

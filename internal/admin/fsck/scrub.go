@@ -40,7 +40,7 @@ func Scrub(ctx context.Context, s *backend.Storage, opt Options) (*Report, error
 		checkRecord: r.checker.Sync,
 		weight:      func(s *check.Copies) int64 { return int64(s.Size()) },
 		total:       func(r *run) int64 { return int64(r.census.Bytes) },
-	}})
+	}, r.evictedStep()})
 }
 
 // moveMisplacedRecords rebalances the groups before their replicas are compared.

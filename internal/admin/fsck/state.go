@@ -21,6 +21,7 @@ type state struct {
 	Slice    int             `json:"slice"`
 	Path     string          `json:"path"`
 	Findings []check.Finding `json:"findings"`
+	Evicted  Evicted         `json:"evicted,omitzero"` // the counts of the slices before Slice
 
 	file  string
 	saved time.Time

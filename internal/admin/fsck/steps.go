@@ -32,6 +32,8 @@ type step struct {
 	walk func(ctx context.Context) error
 	// before is a function that prepares the step. It also runs when the step is resumed.
 	before func(ctx context.Context) error
+	// skip, if not nil, reports whether the earlier steps have shown that the step has no work.
+	skip func() bool
 }
 
 func countOne(*check.Copies) int64 { return 1 }
@@ -88,7 +90,7 @@ func (r *run) runStepsFromState(ctx context.Context, steps []step) (err error) {
 	at := slices.IndexFunc(steps, func(s step) bool { return s.name == r.state.Step })
 	before := 0.0
 	for i, s := range steps {
-		if i < at {
+		if i < at || s.skip != nil && s.skip() {
 			before += s.work(r.census)
 			continue
 		}
@@ -119,6 +121,7 @@ func (r *run) runSlices(ctx context.Context, s step) error {
 	total := s.total(r)
 	r.phase(s.name, s.unit, total*int64(r.state.Slice)/int64(r.state.Slices), total)
 	for ; r.state.Slice < r.state.Slices; r.state.Slice++ {
+		r.state.Evicted = r.result.Evicted
 		if err := r.save(); err != nil {
 			return err
 		}

@@ -88,6 +88,7 @@ type Cluster struct {
 	own      atomic.Pointer[identity]
 	settings atomic.Pointer[map[string]string]
 	watched  atomic.Pointer[Status]
+	evicted  atomic.Pointer[func() int64]
 
 	mu      sync.Mutex
 	members membership // the newest membership that this member knows

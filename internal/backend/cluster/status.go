@@ -32,12 +32,20 @@ type Status struct {
 	MayFail int `json:"mayFail"`
 	// Next is what the operator should do next.
 	Next Step `json:"next"`
+	// EvictedBytes is the approximate size of the blobs that are only in the registry's bucket.
+	EvictedBytes int64 `json:"evictedBytes,omitempty"`
 }
+
+// ReportEvicted sets the source of Status.EvictedBytes, which must not block.
+func (c *Cluster) ReportEvicted(bytes func() int64) { c.evicted.Store(&bytes) }
 
 // Status asks all members for their state.
 func (c *Cluster) Status(ctx context.Context) Status {
 	ms, own := c.membership(), c.identity()
 	s := Status{Cluster: own.Cluster, Self: cmp.Or(own.Replaces, own.Member), Formed: ms.Formed}
+	if bytes := c.evicted.Load(); bytes != nil {
+		s.EvictedBytes = (*bytes)()
+	}
 	for _, state := range c.survey(ctx, &ms) {
 		s.Machines = append(s.Machines, *state)
 	}

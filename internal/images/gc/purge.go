@@ -35,6 +35,8 @@ type Purged struct {
 	Blobs []digest.Digest
 	Gone  []digest.Digest // the Blobs whose content was removed, because no other repository has them
 	Bytes int64           // the total size of Gone
+	// Evicted lists the entries of Gone that were only in the bucket, which keeps their objects.
+	Evicted []digest.Digest
 	// Shared lists the blobs that remain because they are still referenced.
 	Shared []SharedBlob
 }
@@ -430,6 +432,9 @@ func (p *purge) removeContent(ctx context.Context, d digest.Digest) error {
 	}
 	p.result.Gone = append(p.result.Gone, d)
 	p.result.Bytes += rec.Size()
+	if rec.Evicted != nil {
+		p.result.Evicted = append(p.result.Evicted, d)
+	}
 	return nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -22,8 +23,8 @@ const WrongDigest = "wrong digest"
 const remedyRestore = `push or import the image again, or run "follow resume" if its repository follows another registry`
 
 // CheckDigest reads a blob or manifest and compares it with its digest. It returns nil if they
-// match, or if the record is of another kind. The function throttle is called after n bytes were
-// read, and may block.
+// match, if the blob is evicted, or if the record is of another kind. The function throttle is
+// called after n bytes were read, and may block.
 func (auditor *Auditor) CheckDigest(ctx context.Context, name string, rec *format.Record, throttle func(ctx context.Context, n int) error) (*check.Finding, error) {
 	kind, rest, _ := strings.Cut(name, ":")
 	switch {
@@ -50,6 +51,9 @@ func (auditor *Auditor) CheckDigest(ctx context.Context, name string, rec *forma
 		}
 		if errors.Is(err, io.EOF) {
 			break
+		}
+		if errors.Is(err, store.ErrEvicted) {
+			return nil, nil
 		}
 		if err != nil {
 			now, rerr := auditor.records.Read(ctx, name)

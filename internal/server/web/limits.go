@@ -128,6 +128,8 @@ func whyUnreadable(err error) string {
 		return "it is not stored in this registry"
 	case errors.Is(err, images.ErrManifestUnknown):
 		return "it refers to another image, which is not stored in this repository"
+	case errors.Is(err, images.ErrBucketUnavailable):
+		return "it is only in the bucket, which is unavailable"
 	case errors.Is(err, errBusy), errors.Is(err, signatures.ErrBusy):
 		return "the registry is busy; try again in a moment"
 	}

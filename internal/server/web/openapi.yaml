@@ -970,6 +970,7 @@ components:
         free_by: {type: string, format: date-time, description: When garbage collection will have freed the unused bytes.}
         mirrored: {type: integer, description: The bytes in the pull-through cache.}
         mirror_space: {type: integer, description: The limit of the cache in bytes.}
+        evicted: {type: integer, description: The approximate part of bytes that is only in the bucket.}
     SpaceLine:
       description: The size of a repository or a namespace.
       type: object

@@ -44,7 +44,12 @@ type SpaceTotal struct {
 	// none.
 	Mirrored    int64 `json:"mirrored,omitempty"`
 	MirrorSpace int64 `json:"mirror_space,omitempty"`
+	// Evicted is the approximate part of Bytes that is only in the bucket.
+	Evicted int64 `json:"evicted,omitempty"`
 }
+
+// OnDisk returns the approximate part of Bytes that is not evicted.
+func (t SpaceTotal) OnDisk() int64 { return max(0, t.Bytes-t.Evicted) }
 
 // SpaceLine is the space of a repository or a namespace.
 type SpaceLine struct {
@@ -131,6 +136,9 @@ func (h *Handler) spacePage(r *request) (*page, error) {
 			v.Total = &SpaceTotal{Bytes: shares.Total.Bytes, Unused: shares.Total.Unused, FreeBy: now.Value.freeBy}
 			if shares.Total.Estimated {
 				v.Notices.add("The total is an estimate, because so many blobs belong to no image. The command du --json counts them all.")
+			}
+			if h.opt.Bucket != nil {
+				v.Total.Evicted = h.opt.Bucket().EvictedBytes
 			}
 			if h.opt.Cache != nil {
 				s := h.opt.Cache()

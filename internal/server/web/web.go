@@ -22,6 +22,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/memo"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -91,6 +92,8 @@ type Options struct {
 	Version string
 	// Cluster returns the state of the storage. If it is nil, the "Cluster" page is not served.
 	Cluster func(ctx context.Context) Cluster
+	// Bucket returns the status of the backup. It is nil without a bucket.
+	Bucket func() bucket.Status
 	// Cache returns the usage of the mirror cache. It is nil without a mirror.
 	Cache func() mirrorcache.Stats
 	// Trust returns the keys and CAs that currently verify signatures. By default, there are none.

@@ -325,14 +325,23 @@ func TestFirst(t *testing.T) {
 	}
 }
 
+func TestSpaceShowsEvictedBytes(t *testing.T) {
+	s := newSite(t, func(o *Options) { o.Bucket = func() bucket.Status { return bucket.Status{EvictedBytes: 2 << 20} } })
+	_, body := s.get("/ui/space")
+	require.Regexp(t, `2\.0.MiB.*only in the bucket.* on disk`, body)
+}
+
 func TestCluster(t *testing.T) {
 	s := newSite(t, func(o *Options) {
 		o.Cluster = func(context.Context) Cluster {
 			return Cluster{
 				Status: "degraded", Reasons: []string{"group 2 does not answer"}, Needed: 2, Replicas: []Replica{{1, "up"}, {2, "away"}, {3, "up"}},
 				Nodes: []Node{{Address: "a:1", Groups: []uint32{2}, Error: "refused"}}, Collected: time.Now(), Upstream: []string{"docker.io", "quay.io"},
-				Checks:    []Check{{Command: "fsck", Ended: time.Now(), Left: 2}},
-				Bucket:    &bucket.Status{URL: "s3://images", State: bucket.StateFailing, Error: "<b>denied", Problems: []images.Problem{{Repository: "app", Reason: "lost"}}},
+				Checks: []Check{{Command: "fsck", Ended: time.Now(), Left: 2}},
+				Bucket: &bucket.Status{
+					URL: "s3://images", State: bucket.StateFailing, Error: "<b>denied", Problems: []images.Problem{{Repository: "app", Reason: "lost"}},
+					EvictedBlobs: 1, EvictedBytes: 2 << 20,
+				},
 				Following: []follow.Status{{Name: "hq", Report: follow.Report{Problems: 1, Public: 1, Details: []follow.Detail{{Name: "app", Message: "it has local images"}}}}},
 			}
 		}
@@ -342,6 +351,7 @@ func TestCluster(t *testing.T) {
 	for _, want := range []string{"2 of 3 replicas", "group 2 does not answer", "refused", "<code>docker.io</code>, <code>quay.io</code>", "Garbage was collected", "<code>fsck</code>"} {
 		require.Contains(t, body, want)
 	}
+	require.Regexp(t, `2\.0.MiB.* of layers are only in the bucket`, body)
 	require.Regexp(t, `(?s)it has local images.*Repositories and patterns with problems.*copied with a login`, body)
 	s.people.viewer.Admin = false
 	status, body = s.get("/ui/cluster")

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -50,6 +51,8 @@ type Checker struct {
 	groups *quorum.Groups
 	opt    Options
 
+	sawEvicted atomic.Bool
+
 	mu      sync.Mutex
 	trashed map[format.ContentID]bool // the IDs of the contents and extents that are listed in the trash
 	// inFlight holds the IDs from the trash entries of unfinished uploads. The checker skips those
@@ -68,6 +71,16 @@ const maxCached = 100_000
 // NewChecker returns a checker for a store.
 func NewChecker(s *store.Records, opt Options) *Checker {
 	return &Checker{store: s, groups: s.Groups(), opt: opt}
+}
+
+// SawEvicted reports whether ReadNewest or Sync has read the record of an evicted blob. The Checker
+// cannot check the content of such a blob.
+func (c *Checker) SawEvicted() bool { return c.sawEvicted.Load() }
+
+func (c *Checker) noteEvicted(rec *format.Record) {
+	if rec != nil && rec.Evicted != nil {
+		c.sawEvicted.Store(true)
+	}
 }
 
 // Finding is an inconsistency that a check has found.

@@ -50,6 +50,7 @@ func (c *Checker) ReadNewest(ctx context.Context, s *Copies) (name string, rec *
 		})
 		switch {
 		case err == nil && name != "" && c.groups.Store.ID(keyOf(name, rec)) == s.ID:
+			c.noteEvicted(rec)
 			return name, rec, nil
 		case err != nil && !kv.IsLost(err):
 			return "", nil, fmt.Errorf("group %d: %w", c.groups.IDs[i], err)

@@ -214,6 +214,7 @@ func (c *Checker) syncNamed(ctx context.Context, p string) (findings []Finding, 
 	if newest.Record == nil {
 		return nil, nil
 	}
+	c.noteEvicted(newest.Record)
 	var missing, outdatedIn, bad []uint32
 	for i, g := range groups {
 		switch {

@@ -1,0 +1,55 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+)
+
+var errNoBucketSection = errors.New("this command has no bucket; give it the registry's configuration with --config")
+
+// attachBucket lets a command read evicted blobs. Most commands never do, so they need no
+// credentials, and can ignore the error.
+func attachBucket(settings *config.Settings, store *images.Store) (fsck.Bucket, error) {
+	b, err := options.Bucket(settings)
+	if err != nil {
+		return nil, err
+	}
+	if b == nil {
+		return nil, errNoBucketSection
+	}
+	inspector := bucket.Inspect(store, b)
+	if settings.Config.Bucket.Local > 0 {
+		inspector.RecordUse()
+	}
+	return inspector, nil
+}
+
+// printEvicted says how much fsck or scrub knows about the blobs that are only in the bucket.
+func printEvicted(w io.Writer, e fsck.Evicted) {
+	if e.Blobs == 0 {
+		return
+	}
+	fmt.Fprintf(w, "only in the bucket: %s, %s\n", cli.Plural(e.Blobs, "blob"), cli.Size(e.Bytes))
+	line := func(blobs int, outcome string) {
+		if blobs > 0 {
+			fmt.Fprintf(w, "  %s: %s\n", cli.Plural(blobs, "blob"), outcome)
+		}
+	}
+	const remedy = `"fsck --download" verifies the content`
+	line(e.Verified, "downloaded and verified")
+	line(e.Lost, "lost")
+	line(e.Listed, "only the size was checked; "+remedy)
+	if e.Error == "" {
+		line(e.Unchecked, "not checked; "+remedy)
+	} else {
+		line(e.Unchecked, "not checked")
+	}
+}

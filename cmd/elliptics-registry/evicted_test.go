@@ -1,0 +1,240 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
+)
+
+const (
+	evictedLayers    = 4
+	evictedLayerSize = bucket.MaxResident + 1
+	evictedBytes     = evictedLayers * evictedLayerSize
+)
+
+// evictedSite is a stopped registry whose images shop/app:0, shop/app:1, and so on each have an
+// evicted layer.
+type evictedSite struct {
+	*bucketSite
+	fake      *s3test.Server
+	config    string
+	layers    []string
+	manifests []v1.Descriptor
+}
+
+func newEvictedSite(t *testing.T) *evictedSite {
+	s := &evictedSite{fake: s3test.NewServer(t)}
+	original := newBucketSite(t, s.fake)
+	p := original.serve()
+	for i := range evictedLayers {
+		s.layers = append(s.layers, string(imagestest.Random(evictedLayerSize, uint64(i))))
+		s.manifests = append(s.manifests, p.image("shop/app", fmt.Sprint(i), "anna", s.layers[i], nil))
+	}
+	original.run(0, "bucket sync")
+	original.stop()
+
+	s.bucketSite = newBucketSite(t, s.fake)
+	text, err := os.ReadFile(filepath.Join(s.dir, "registry.yml"))
+	require.NoError(t, err)
+	s.config = strings.Replace(string(text), "bucket: {", "bucket: {local: 16MiB, ", 1)
+	s.configure(s.config)
+	s.run(0, "restore s3://images/production --claim")
+	return s
+}
+
+func (s *evictedSite) configure(text string) {
+	require.NoError(s.t, os.WriteFile(filepath.Join(s.dir, "registry.yml"), []byte(text), 0o600))
+}
+
+// check runs fsck or scrub, and returns its counts of evicted blobs.
+func (s *evictedSite) check(status int, args string) fsck.Evicted {
+	s.t.Helper()
+	var report fsck.Report
+	s.json(status, args, &report)
+	require.Len(s.t, report.Findings, report.Evicted.Lost, args)
+	return report.Evicted
+}
+
+func (s *evictedSite) objectKey(layer int) string {
+	objects, err := layout.New(s.fake.Client(s.t)).ObjectsOf(s.t.Context(), digest.FromString(s.layers[layer]))
+	require.NoError(s.t, err)
+	require.Len(s.t, objects, 1)
+	return objects[0].Key
+}
+
+func TestToolsWithoutTheirBucketKeepEvictedBlobs(t *testing.T) {
+	t.Parallel()
+	s := newEvictedSite(t)
+	s.run(0, "rm shop/app@"+string(s.manifests[0].Digest))
+	other := s3test.NewServer(t)
+	require.NoError(t, layout.New(other.Client(t)).SetID(t.Context(), "abc"))
+	for _, fault := range []struct {
+		config, refusal, cause string
+	}{
+		{config: regexp.MustCompile("bucket: .*").ReplaceAllString(s.config, ""), cause: "has no bucket"},
+		{config: strings.Replace(s.config, "/credentials", "/missing", 1), cause: "/missing"},
+		{config: strings.Replace(s.config, "/production", "/empty", 1), cause: "not the registry's bucket"},
+		{config: strings.Replace(s.config, s.fake.Options.Endpoint, other.Options.Endpoint, 1), cause: "not the registry's bucket"},
+		{config: s.config, refusal: "NoSuchKey", cause: "not the registry's bucket"},
+		{config: s.config, refusal: "NoSuchBucket", cause: `has no bucket "images"`},
+	} {
+		s.configure(fault.config)
+		if fault.refusal != "" {
+			s.fake.Refuse(http.StatusNotFound, fault.refusal)
+		}
+		for _, args := range []string{"fsck", "fsck --repair --offline --digests --download"} {
+			e := s.check(cli.StatusIncomplete, args)
+			require.Contains(t, e.Error, fault.cause)
+			require.Equal(t, fsck.Evicted{Blobs: evictedLayers, Bytes: evictedBytes, Unchecked: evictedLayers, Error: e.Error}, e)
+		}
+		require.Contains(t, s.run(cli.StatusIncomplete, "fsck"), "4 blobs: not checked\nnothing found on the disk\n")
+		require.Contains(t, s.run(0, "scrub --accept-loss"), `4 blobs: not checked; "fsck --download"`)
+		if fault.refusal != "NoSuchBucket" { // An export waits half a minute for the end of an outage.
+			require.Contains(t, s.run(cli.StatusIncomplete, "export "+filepath.Join(t.TempDir(), "all.tar")), fault.cause)
+		}
+		for _, args := range []string{"garbage-collect", "fsck --rewrite-future", "merge", "du"} {
+			s.run(0, args)
+		}
+	}
+	s.fake.Intercept(nil)
+	s.serve()
+	require.Eventually(t, func() bool { // The registry must first compare the evicted blobs with the bucket.
+		return runIn(t, s.dir, "undelete", "shop/app:0").status == 0
+	}, waitTimeout, 200*time.Millisecond)
+	s.run(0, "garbage-collect --now")
+	require.Equal(t, evictedLayers, s.check(0, "fsck --download").Verified)
+	for i, layer := range s.layers {
+		s.requireImage(fmt.Sprint("shop/app:", i), s.manifests[i], layer)
+	}
+}
+
+// The listing succeeds in this test, so only the downloads fail.
+func TestFsckQuarantinesNothingIfDownloadsFail(t *testing.T) {
+	t.Parallel()
+	s := newEvictedSite(t)
+	s.fake.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
+		isBlob := strings.Contains(r.URL.Path, "/blobs/")
+		if isBlob {
+			http.NotFound(w, r) // as a proxy would
+		}
+		return isBlob
+	})
+	require.Equal(t, evictedLayers, s.check(cli.StatusIncomplete, "fsck --repair --download").Unchecked)
+	s.fake.Intercept(nil)
+	require.Equal(t, evictedLayers, s.check(0, "fsck --download").Verified)
+}
+
+func TestToolsFindLostObjects(t *testing.T) {
+	t.Parallel()
+	s := newEvictedSite(t)
+	client, ctx := s.fake.Client(t), t.Context()
+	require.NoError(t, client.Delete(ctx, s.objectKey(0)))
+	require.NoError(t, client.Put(ctx, s.objectKey(1), []byte(s.layers[1][1:])))
+	require.NoError(t, client.Put(ctx, s.objectKey(2), []byte(s.layers[3])))
+	// The last layer is intact, but under a key that its record does not name.
+	require.NoError(t, client.Delete(ctx, s.objectKey(3)))
+	require.NoError(t, client.Put(ctx, layout.BlobKey(digest.FromString(s.layers[3]), "abc"), []byte(s.layers[3])))
+
+	var writes atomic.Int32
+	s.fake.Intercept(func(_ http.ResponseWriter, r *http.Request) bool {
+		if r.Method != http.MethodGet {
+			writes.Add(1)
+		}
+		return false
+	})
+	var exported backup.ExportReport
+	s.json(cli.StatusProblems, "export "+filepath.Join(t.TempDir(), "all.tar"), &exported)
+	require.Equal(t, [2]int{3, 1}, [2]int{exported.ProblemCount, exported.EvictedBlobs})
+	require.Equal(t, fsck.Evicted{Blobs: 4, Bytes: evictedBytes, Lost: 3, Verified: 1}, s.check(cli.StatusProblems, "fsck --download"))
+	require.Equal(t, fsck.Evicted{Blobs: 4, Bytes: evictedBytes, Lost: 2, Listed: 2}, s.check(cli.StatusProblems, "fsck --digests"))
+	require.Zero(t, writes.Load())
+
+	require.Equal(t, 3, strings.Count(s.run(cli.StatusProblems, "fsck --repair --download"), "; quarantined"))
+	require.Equal(t, 3, strings.Count(s.run(cli.StatusProblems, "fsck"), "whose content is lost"))
+	p := s.serve()
+	for i, layer := range s.layers[:3] {
+		status, _ := s.request("HEAD", "/v2/shop/app/blobs/"+string(digest.FromString(layer)))
+		require.Equal(t, http.StatusNotFound, status, "a client would skip the upload")
+		p.image("shop/app", fmt.Sprint(i), "anna", layer, nil)
+	}
+	require.Equal(t, fsck.Evicted{Blobs: 1, Bytes: evictedLayerSize, Verified: 1}, s.check(0, "fsck --digests --download"))
+}
+
+func TestInterruptedFsckCountsEachEvictedBlobOnce(t *testing.T) {
+	t.Parallel()
+	s := newEvictedSite(t)
+	settings, err := config.Load(filepath.Join(s.dir, "registry.yml"))
+	require.NoError(t, err)
+	s.serve()
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	var downloads atomic.Int32
+	s.fake.Intercept(func(_ http.ResponseWriter, r *http.Request) bool {
+		if strings.Contains(r.URL.Path, "/blobs/") && downloads.Add(1) == evictedLayers {
+			cancel()
+		}
+		return false
+	})
+	opt := fsck.Options{
+		DryRun: true, Download: true, Parallel: 1, State: filepath.Join(t.TempDir(), "state"),
+		Bucket: func(store *images.Store) (fsck.Bucket, error) { return attachBucket(settings, store) },
+	}
+	_, err = fsck.Fsck(ctx, s.storage, opt)
+	require.ErrorContains(t, err, "interrupted")
+	report, err := fsck.Fsck(t.Context(), s.storage, opt)
+	require.NoError(t, err)
+	require.Equal(t, fsck.Evicted{Blobs: evictedLayers, Bytes: evictedBytes, Verified: evictedLayers}, report.Evicted)
+}
+
+func TestToolsSayWhatIsEvicted(t *testing.T) {
+	t.Parallel()
+	s := newEvictedSite(t)
+	var space spaceReport
+	s.json(0, "du", &space)
+	require.Equal(t, &evictedSpace{evictedLayers, evictedBytes}, space.Evicted)
+	require.Greater(t, space.Total.Bytes, int64(evictedBytes))
+	require.Regexp(t, `about 1\.\d KiB is on the disk, and 4\.0 MiB is only in the bucket`, s.run(0, "du"))
+	require.Contains(t, s.run(0, "du shop"), "the whole registry has about 4.0 MiB")
+	require.Contains(t, s.run(0, "fsck --digests"), "only in the bucket: 4 blobs, 4.0 MiB\n  4 blobs: only the size was checked")
+	for _, args := range []string{"--dry-run x", "--verify " + filepath.Join(t.TempDir(), "all")} {
+		require.Contains(t, s.run(0, "export "+args), "copied 5 blobs, 4.0 MiB\nof those, only in the bucket: 4 blobs, 4.0 MiB\n")
+	}
+
+	s.configure(s.config + "policy: {quotas: [{name: a, prefix: shop, bytes: 8MiB}]}\n")
+	s.serve()
+	require.Contains(t, s.run(0, "du"), "4.0 MiB of 8.0 MiB")
+	_, page := s.request("GET", "/ui/space")
+	require.Contains(t, page, fmt.Sprint(`"evicted": `, evictedBytes))
+
+	purge := "purge --yes shop/app@" + string(s.manifests[0].Digest)
+	key := s.objectKey(0)
+	require.Regexp(t, "(?s)whose content is only in the bucket.*keeps its copies until its snapshots expire", s.run(0, purge))
+	require.Equal(t, key, s.objectKey(0))
+	require.Contains(t, s.run(0, purge+" --backups"), "deleted blob "+string(digest.FromString(s.layers[0])))
+
+	var text strings.Builder
+	require.NoError(t, printCluster(&text, &cluster.Status{EvictedBytes: evictedBytes}))
+	require.Contains(t, text.String(), "About 4.0 MiB of layers are on no machine")
+}

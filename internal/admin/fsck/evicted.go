@@ -1,0 +1,159 @@
+package fsck
+
+import (
+	"context"
+	"errors"
+	"io"
+	"strings"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// Bucket holds the content of evicted blobs. bucket.Inspector implements and describes it.
+type Bucket interface {
+	images.Bucket
+	List(ctx context.Context) (has func(d digest.Digest, size int64) bool, err error)
+	Quarantine(ctx context.Context, d digest.Digest, rec *format.Record, loss error) (bool, error)
+}
+
+// Evicted describes the blobs that are only in the bucket.
+type Evicted struct {
+	Blobs int   `json:"blobs"`
+	Bytes int64 `json:"bytes"`
+	// These fields divide Blobs by the outcome of their checks.
+	Verified  int `json:"verified"` // the content matches its digest
+	Listed    int `json:"listed"`   // an object has the right size, but was not read
+	Lost      int `json:"lost"`
+	Unchecked int `json:"unchecked"`
+	// Error is the reason why Fsck could not use the bucket.
+	Error string `json:"error,omitempty"`
+}
+
+// evictedCheck is the step that checks the evicted blobs. In a scrub, it only counts them.
+type evictedCheck struct {
+	*run
+	bucket Bucket
+	// run.mu guards these fields.
+	failure error
+	has     func(d digest.Digest, size int64) bool // nil without a listing
+}
+
+func (r *run) evictedStep() step {
+	c := &evictedCheck{run: r}
+	resumed := r.state.Step != "" // The interrupted run may have seen evicted blobs.
+	s := step{
+		name: "evicted blobs", unit: "records", skip: func() bool { return !resumed && !r.checker.SawEvicted() },
+		before: c.list, checkRecord: c.checkRecord, reads: []format.RecordKind{format.RecordUnlisted},
+		weight: countOne, total: func(r *run) int64 { return int64(r.census.Records) },
+	}
+	if r.opt.Download {
+		s.reads, s.readsContent = nil, true
+	}
+	return s
+}
+
+// list lists the bucket. A failure does not end the run, but leaves the evicted blobs unchecked.
+func (c *evictedCheck) list(ctx context.Context) (err error) {
+	if c.registry == nil || c.opt.Bucket == nil {
+		return nil
+	}
+	if c.bucket, err = c.opt.Bucket(c.registry); err == nil {
+		c.has, err = c.bucket.List(ctx)
+	}
+	if err != nil {
+		c.fail(err)
+	}
+	return ctx.Err()
+}
+
+// fail stops the use of the bucket, because each further request might wait for a timeout.
+func (c *evictedCheck) fail(err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.has, c.failure = nil, err
+}
+
+func (c *evictedCheck) checkRecord(ctx context.Context, s *check.Copies) (findings []check.Finding, err error) {
+	if s.Kind() != format.RecordUnlisted {
+		return nil, nil
+	}
+	name, rec, err := c.checker.ReadNewest(ctx, s)
+	if errors.Is(err, format.ErrDamaged) {
+		return nil, nil // An earlier step has reported this problem.
+	}
+	if err != nil || !db.Visible(rec) || rec.Evicted == nil {
+		return nil, err
+	}
+	d, counts := digest.Digest(strings.TrimPrefix(name, db.BlobKey(""))), &c.result.Evicted
+	c.mu.Lock()
+	has, outcome := c.has, &counts.Unchecked
+	c.mu.Unlock()
+	switch {
+	case has == nil:
+	case has(d, rec.Size()) && !c.opt.Download:
+		outcome = &counts.Listed
+	default: // Only a read proves a loss, because the object may be newer than the listing.
+		switch err := c.download(ctx, d, rec); {
+		case ctx.Err() != nil:
+			return nil, ctx.Err()
+		case err == nil:
+			outcome = &counts.Verified
+		case errors.Is(err, images.ErrBlobUnknown):
+			outcome, findings = &counts.Lost, []check.Finding{c.lost(ctx, d, rec, err)}
+		default:
+			c.fail(err)
+		}
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	counts.Blobs, counts.Bytes, *outcome = counts.Blobs+1, counts.Bytes+rec.Size(), *outcome+1
+	if c.failure != nil && counts.Unchecked > 0 {
+		counts.Error = c.failure.Error()
+	}
+	return findings, nil
+}
+
+// download reads a blob to its end, which verifies its digest.
+func (c *evictedCheck) download(ctx context.Context, d digest.Digest, rec *format.Record) error {
+	r := c.bucket.Open(ctx, d, rec, 0, rec.Size())
+	defer r.Close()
+	for {
+		n, err := io.CopyN(io.Discard, r, 1<<20)
+		if err := c.throttle(ctx, int(n)); err != nil {
+			return err
+		}
+		if errors.Is(err, io.EOF) {
+			return nil
+		} else if err != nil {
+			return err
+		}
+	}
+}
+
+// lost reports a blob without an intact object. A repair quarantines the blob, because clients do
+// not upload a blob that the registry claims to have.
+func (c *evictedCheck) lost(ctx context.Context, d digest.Digest, rec *format.Record, loss error) check.Finding {
+	f := check.Finding{Problem: "lost object", Path: rec.Name, Detail: loss.Error(), Remedy: "push or import the image again"}
+	if c.opt.DryRun {
+		repair := check.RemedyRepair
+		if c.opt.Download {
+			repair += " --download"
+		}
+		f.Remedy = repair + " to mark it as missing, then " + f.Remedy
+		return f
+	}
+	switch quarantined, err := c.bucket.Quarantine(ctx, d, rec, loss); {
+	case err != nil:
+		f.Error = err.Error()
+	case quarantined:
+		f.Detail += "; quarantined"
+	default:
+		f.Remedy = "the blob now has another copy; run the same command again to check that copy"
+	}
+	return f
+}

@@ -1,0 +1,129 @@
+package bucket
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/blobcache"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/s3"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// Inspector is the variant of Objects for commands. Its reads change neither the registry nor the
+// bucket: they fail with images.ErrBlobUnknown if an object is lost, but quarantine nothing.
+type Inspector struct{ *Objects }
+
+// Inspect is like Attach without a cache.
+func Inspect(store *images.Store, b *layout.Bucket) Inspector {
+	i := Inspector{Attach(store, b, nil)}
+	store.SetBucket(i)
+	return i
+}
+
+// Used implements images.Bucket. It ignores reads, because an export would otherwise make every
+// blob look recently pulled.
+func (i Inspector) Used(d digest.Digest, size int64, pushed bool) {
+	if pushed {
+		i.Objects.Used(d, size, pushed)
+	}
+}
+
+// Open implements images.Bucket.
+func (i Inspector) Open(ctx context.Context, d digest.Digest, rec *format.Record, offset, length int64) images.BlobReader {
+	return i.cache.Open(ctx, d, rec.Size(), inspected{object{i.Objects, d, rec}}, offset, length)
+}
+
+// List lists the bucket once. The returned function reports whether a blob had an object of the
+// given size that was not condemned. List fails if the bucket is not the registry's.
+func (i Inspector) List(ctx context.Context) (has func(d digest.Digest, size int64) bool, err error) {
+	if _, err := i.ownState(ctx); err != nil {
+		return nil, err
+	}
+	_, condemned, err := i.bucket.Condemned(ctx)
+	if err != nil {
+		return nil, err
+	}
+	type blob struct {
+		hash db.ShortHash
+		size int64
+	}
+	blobOf := func(d digest.Digest, size int64) blob {
+		hash, _ := db.ShortHashOf(string(d), 1)
+		return blob{hash, size}
+	}
+	listed := make(map[blob]struct{})
+	err = i.bucket.Blobs(ctx, func(d digest.Digest, o s3.Object) error {
+		if !condemned[o.Key] {
+			listed[blobOf(d, o.Size)] = struct{}{}
+		}
+		return nil
+	})
+	return func(d digest.Digest, size int64) bool { _, ok := listed[blobOf(d, size)]; return ok }, err
+}
+
+// Quarantine handles the loss that a read has reported, as a pull would. It returns false if the
+// record has changed, or now names another object.
+func (i Inspector) Quarantine(ctx context.Context, d digest.Digest, rec *format.Record, loss error) (bool, error) {
+	i.loss.Lock()
+	defer i.loss.Unlock()
+	switch err := (object{i.Objects, d, rec}).giveUp(ctx, errors.Is(loss, errDamagedObject)); {
+	case errors.Is(err, images.ErrBlobUnknown):
+		return true, nil
+	case errors.Is(err, store.ErrEvicted):
+		return false, nil
+	default:
+		return false, err
+	}
+}
+
+// lossError means that the bucket has no intact object for a blob.
+type lossError string
+
+func (e lossError) Error() string      { return string(e) }
+func (lossError) Is(target error) bool { return target == images.ErrBlobUnknown }
+
+const (
+	errMissingObject lossError = "its object in the bucket is missing"
+	errDamagedObject lossError = "its object in the bucket is truncated or corrupted"
+)
+
+// inspected is an object that an Inspector reads.
+type inspected struct{ object }
+
+// Open uses another object of the blob if necessary, as a pull would.
+func (o inspected) Open(ctx context.Context, offset, length int64) (io.ReadCloser, error) {
+	body, cause := o.object.Open(ctx, offset, length)
+	if !errors.Is(cause, s3.ErrNotFound) && !errors.Is(cause, blobcache.ErrDamaged) {
+		return body, cause
+	}
+	other, err := usableObject(ctx, o.bucket, o.digest, o.rec.Size(), nil)
+	if err != nil {
+		return nil, err
+	}
+	if other == "" {
+		return nil, cause
+	}
+	o.rec = &format.Record{Evicted: &format.Evicted{Size: o.rec.Size(), Object: other}}
+	return o.object.Open(ctx, offset, length)
+}
+
+func (o inspected) Failed(ctx context.Context, cause error) error {
+	loss := errMissingObject
+	if errors.Is(cause, blobcache.ErrDamaged) {
+		loss = errDamagedObject
+	} else if !errors.Is(cause, s3.ErrNotFound) {
+		return fmt.Errorf("%w: %w", images.ErrBucketUnavailable, cause)
+	}
+	if _, err := o.ownState(ctx); err != nil {
+		return err
+	}
+	return loss
+}
