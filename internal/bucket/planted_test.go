@@ -40,6 +40,19 @@ var plantedBugs = []struct{ name, file, old, new string }{
 	{"a restore offers incomplete images", "restore/fallback.go", `m.missing != ""`, "!BUG && OLD"},
 	{"a restore ignores earlier snapshots", "restore/fallback.go", "e.Sequence < s.Snapshot.Sequence", "!BUG && OLD"},
 	{"an unfinished restore is served", "status.go", "case st.Restore != nil:", "case st.Restore != nil && !BUG:"},
+
+	{"eviction does not wait for a snapshot", "published.go", "scan > 0 && scan <= u.published", "(BUG || OLD)"},
+	{"eviction does not check the object", "evict.go", `if object == "" {`, `if BUG && object == "" { object = "0" }; OLD`},
+	{"eviction relies on condemned objects", "evict.go", "var mu sync.Mutex", "OLD; if BUG { condemned = nil }"},
+	{"eviction races with a sweep that does not read the records again", "sweep.go", "} else if kept {", "} else if kept && !BUG {"},
+	{"eviction races with a purge that does not read the records again", "purge.go", "if err == nil && !kept {\n\t\t\terr = b.bucket.Delete", "if err == nil && (BUG || !kept) { err = b.bucket.Delete"},
+	{"evicted blobs are quarantined for a wrong bucket", "objects.go", `id == "" || id != s.value.ID`, "!BUG && (OLD)"},
+	{"evicted blobs are missing during an outage", "objects.go", `return fmt.Errorf("%w: %w", images.ErrBucketUnavailable, cause)`, "if BUG { return images.ErrBlobUnknown }; OLD"},
+	{"evicted blobs are trusted before the branch is checked", "objects.go", "if o.checked.Load() == branch {", "if BUG || o.checked.Load() == branch {"},
+	{"evicted blobs are trusted before the survey", "objects.go", "surveyed.value.Branch != branch", "!BUG && OLD"},
+	{"evicted blobs are not compared with the listing", "survey.go", "!e.uploads.has(inv, d, rec.Size())", "!BUG && OLD"},
+	{"evicted blobs are served without a check of the digest", "blobcache/reader.go", "!r.verifier.Verified()", "!BUG && OLD"},
+	{"evicted blobs do not return", "survey.go", "found.add(rec); e.opt.Local == 0", "OLD && !BUG"},
 }
 
 // Without -sim.planted, this test only checks that the planted bugs still apply to the source code.
@@ -59,9 +72,9 @@ func TestSimulationFindsPlantedBugs(t *testing.T) {
 			require.True(t, found, "the simulation does not find the bug: %s", out)
 			violation, _, _ = strings.Cut(violation, "\n")
 			t.Log(violation)
-			seed, _, _ := strings.Cut(strings.TrimPrefix(violation, "TestSimulation/seed"), ":")
-			out = program.Run(t, "", "-test.run=TestSimulation$", "-sim.seeds=1", "-sim.seed="+seed)
-			require.Equal(t, "PASS\n", out, "the seed also fails without the bug")
+			subtest, _, _ := strings.Cut(strings.TrimPrefix(violation, "TestSimulation/"), ":")
+			out = program.Run(t, "", "-test.run=TestSimulation$/^"+subtest+"$", "-sim.seeds=100")
+			require.Equal(t, "PASS\n", out, "the same run also fails without the bug")
 		})
 	}
 }

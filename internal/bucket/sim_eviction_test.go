@@ -58,14 +58,16 @@ func (s *sim) evict(r *simRegistry, p *simProcess) error {
 			resident = append(resident, d)
 		}
 	}
-	alone := s.started == 1
+	alone, keys := s.started == 1, len(s.bucket.ever)
+	hadObject := slices.DeleteFunc(slices.Clone(resident), func(d digest.Digest) bool { return !s.hasObject(d) })
 	err := p.Evict(s.begin("evict", p))
 	for _, d := range resident {
 		if !s.isEvicted(r, d) {
 			continue
 		}
 		s.logf("%s has evicted %s", r, d[:15])
-		if s.evictions++; alone && s.started == 1 && !s.hasObject(d) && !s.destroyed[d] {
+		neverHadObject := !slices.Contains(hadObject, d) && len(s.bucket.ever) == keys
+		if neverHadObject || alone && s.started == 1 && !s.hasObject(d) && !s.destroyed[d] {
 			s.failf("%s is evicted without an object", d)
 		}
 	}

@@ -63,10 +63,12 @@ type sim struct {
 	copies     []simDisk // old copies of disks
 
 	evicts             bool // the registries have bucket.local
-	evictions          int
 	faulty, interleave bool
 	depth              int        // the number of paused requests
 	hook               sync.Mutex // held while a storage request is paused
+	// interruption, if not nil, runs before the next request that begins with interruptAt.
+	interruption func()
+	interruptAt  string
 
 	snapshots         map[string]*simSnapshot
 	destroyed         map[digest.Digest]bool // blobs that the operator has deleted from the bucket
@@ -78,18 +80,16 @@ type sim struct {
 // TestSimulation checks the guarantees of the backup with faults and a careless operator, and then
 // checks that following the advice of the status leads to a clean state.
 func TestSimulation(t *testing.T) {
+	for _, race := range evictionRaces {
+		t.Run(race.name, func(t *testing.T) {
+			defer reportViolation(t)
+			race.run(newScenario(t))
+		})
+	}
 	for seed := *simFirst; seed < *simFirst+*simSeeds; seed++ {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			s := newSim(t, seed)
-			defer func() {
-				switch v := recover().(type) {
-				case nil:
-				case violation:
-					t.Error(v)
-				default:
-					panic(v)
-				}
-			}()
+			defer reportViolation(t)
 			first := s.newDisk()
 			first.mayWrite = true
 			s.sync(s.start(first))
@@ -131,6 +131,16 @@ type violation string
 func (s *sim) failf(format string, args ...any) {
 	events := strings.Join(s.events[max(0, len(s.events)-*simTrace):], "\n")
 	panic(violation(fmt.Sprintf("%s\nviolation in %s: %s", events, s.t.Name(), fmt.Sprintf(format, args...))))
+}
+
+func reportViolation(t *testing.T) {
+	switch v := recover().(type) {
+	case nil:
+	case violation:
+		t.Error(v)
+	default:
+		panic(v)
+	}
 }
 
 func (s *sim) clock() time.Time {
@@ -178,6 +188,10 @@ func operationOf(ctx context.Context) *operation { return ctx.Value(operationKey
 // pause may run other steps while a request is pending. It favors the requests around which the
 // protocol is delicate.
 func (s *sim) pause(ctx context.Context, request string) {
+	if interruption := s.interruption; interruption != nil && strings.HasPrefix(request, s.interruptAt) {
+		s.interruption = nil
+		interruption()
+	}
 	op, percent := operationOf(ctx), 0
 	switch {
 	case op.kind == "client" || !s.interleave || s.depth >= 2 || !s.hook.TryLock():
@@ -291,7 +305,7 @@ func (s *sim) operate(r *simRegistry) {
 			s.bucket.skew, s.bucketClockJumped = time.Duration(s.rand.Int64N(60)-30)*24*time.Hour, true
 		}
 	case 9:
-		s.purge(r)
+		s.purge(r, pick(s, simRepositories), pick(s, s.images))
 	case 10:
 		if blobs := s.bucket.below("blobs/"); len(blobs) > 0 {
 			key := pick(s, blobs)
@@ -486,8 +500,8 @@ func (s *sim) claim(r *simRegistry, takeOver bool) {
 	s.started++
 }
 
-func (s *sim) purge(r *simRegistry) {
-	request := bucket.Purge{Repository: pick(s, simRepositories), Digest: pick(s, s.images).Digest}
+func (s *sim) purge(r *simRegistry, repository string, im *simImage) {
+	request := bucket.Purge{Repository: repository, Digest: im.Digest}
 	s.request(r, "purge "+string(request.Digest[:15]), func(ctx context.Context) error {
 		done, err := gc.New(r.clients, gc.Options{}).Purge(ctx, gc.Purge{Repository: request.Repository, Digest: request.Digest})
 		request.Gone = done.Gone

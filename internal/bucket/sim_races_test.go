@@ -1,0 +1,112 @@
+package bucket_test
+
+import (
+	"strings"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+)
+
+// evictionRaces are the interleavings that random steps rarely reach. The checks of the simulation
+// judge them.
+var evictionRaces = []struct {
+	name string
+	run  func(scenario)
+}{
+	{"eviction before a snapshot", scenario.evictBeforeSnapshot},
+	{"eviction after a deletion", scenario.evictAfterDeletion},
+	{"eviction during a sweep", scenario.evictDuringSweep},
+	{"eviction before a purge condemns", func(c scenario) { c.evictDuringPurge("PUT sweeps/") }},
+	{"eviction before a purge deletes", func(c scenario) { c.evictDuringPurge("DELETE blobs/") }},
+	{"push after a rollback", scenario.pushAfterRollback},
+}
+
+// syncImage pushes and syncs the first image, and returns it with its layer.
+func (c scenario) syncImage() (*simImage, digest.Digest) {
+	im := c.images[0]
+	c.push(c.r, simRepositories[0], im, simTags[0])
+	c.requireSync()
+	return im, im.needs[1]
+}
+
+// interrupt runs an action, and pauses it at a request in order to run the interruption.
+func (c scenario) interrupt(request string, interruption, action func()) {
+	c.interruptAt, c.interruption = request, interruption
+	action()
+	require.Nil(c.t, c.interruption, "there was no request %q", request)
+}
+
+func (c scenario) evictBeforeSnapshot() {
+	c.requireSync()
+	im := c.images[0]
+	c.push(c.r, simRepositories[0], im, simTags[0])
+	c.interrupt("PUT snapshots/", func() {
+		require.True(c.t, c.p.Upload(c.begin("upload", c.p), true))
+		if require.NoError(c.t, c.evict(c.r, c.p)); c.isEvicted(c.r, im.needs[1]) {
+			c.failf("a blob is evicted before a snapshot names it")
+		}
+	}, func() { c.work(c.r, c.p) })
+	require.NoError(c.t, c.evict(c.r, c.p))
+	require.True(c.t, c.isEvicted(c.r, im.needs[1]))
+}
+
+func (c scenario) evictAfterDeletion() {
+	_, layer := c.syncImage()
+	c.bucket.remove(c.bucket.below(layout.BlobKey(layer, ""))[0])
+	c.destroyed[layer] = true
+	require.NoError(c.t, c.evict(c.r, c.p))
+	c.work(c.r, c.p)
+	require.NoError(c.t, c.evict(c.r, c.p))
+	require.True(c.t, c.isEvicted(c.r, layer), "the backup has replaced the object")
+}
+
+// evictDuringSweep pauses a sweep until the snapshots that name an evicted blob have expired.
+func (c scenario) evictDuringSweep() {
+	c.requireSync()
+	im := c.images[0]
+	for i, d := range im.needs {
+		c.store(c.r, c.checker.NewBlobKey(d), simObject{im.blobs[i], c.now.Add(-72 * time.Hour)})
+	}
+	c.requireSync()
+	c.interrupt("PUT sweeps/", func() {
+		c.syncImage()
+		require.NoError(c.t, c.evict(c.r, c.p))
+		c.deleteAll(c.r)
+		c.hours(c.r, c.p, 50)
+	}, func() { require.NoError(c.t, c.r.processes[1].Sweep(c.begin("sweep", c.p))) })
+	require.True(c.t, c.isEvicted(c.r, im.needs[1]))
+}
+
+// evictDuringPurge pushes an image again while it is being purged from the bucket.
+func (c scenario) evictDuringPurge(request string) {
+	im, layer := c.syncImage()
+	if strings.HasPrefix(request, "DELETE") {
+		request = "DELETE " + layout.BlobKey(layer, "")
+	}
+	c.interrupt(request, func() {
+		c.push(c.r, simRepositories[0], im, simTags[0])
+		require.NoError(c.t, c.evict(c.r, c.p))
+	}, func() { c.purge(c.r, simRepositories[0], im) })
+}
+
+// pushAfterRollback starts an old disk whose evicted blob has been swept, and pushes an image with
+// that blob at each stage of the start.
+func (c scenario) pushAfterRollback() {
+	im, layer := c.syncImage()
+	require.NoError(c.t, c.evict(c.r, c.p))
+	old := c.r.clone()
+	for c.deleteAll(c.r); c.hasObject(layer); {
+		c.days(c.r, c.p)
+	}
+	c.stop(c.r)
+	r := c.start(old)
+	stages := []func(){func() {}, func() { c.work(r, r.processes[0]) }, func() { require.NoError(c.t, c.evict(r, r.processes[0])) }}
+	for _, stage := range stages {
+		stage()
+		c.upload(r, simRepositories[1], im, true, simTags[0])
+	}
+	require.Equal(c.t, im.Digest, r.log[len(r.log)-1][simRepositories[1]+":"+simTags[0]], "the last push has sent the layer")
+}
