@@ -16,9 +16,14 @@ import (
 const (
 	// compactInterval is how often the engine looks for segments to compact.
 	compactInterval = 10 * time.Second
+	// garbageInterval is how often the engine checks whether new garbage is too large to wait for
+	// compactInterval. That is the case if it exceeds 1/urgentShare of the free space.
+	garbageInterval = 500 * time.Millisecond
+	urgentShare     = 8
 	// compactBelow is the percentage of live bytes below which a segment is compacted.
 	compactBelow = 50
-	// compactBelowFull replaces compactBelow when the disk is almost full.
+	// compactBelowFull replaces compactBelow when the disk is almost full, or has more garbage
+	// than free space.
 	compactBelowFull = 80
 	// compactRate limits the writes of background compaction, in bytes per second.
 	compactRate = 64 << 20
@@ -40,12 +45,14 @@ func (s *DB) compactor() {
 	loggedFull := false // true once the full disk has been reported in the log
 	for {
 		s.diskReserve.refill()
-		if sleep.For(ctx, compactInterval) != nil {
+		if s.awaitGarbage(ctx) != nil {
 			return
 		}
 		percent, rate := int64(compactBelow), int64(compactRate)
 		if s.almostFull() {
 			percent, rate = compactBelowFull, 0
+		} else if st := s.Stats(); st.DiskBytes > 0 && st.garbage() > st.FreeBytes {
+			percent = compactBelowFull
 		}
 		err := s.compactSegments(ctx, percent, rate)
 		if err != nil && ctx.Err() == nil && (!loggedFull || !isNoSpace(err)) {
@@ -54,6 +61,24 @@ func (s *DB) compactor() {
 		loggedFull = isNoSpace(err)
 	}
 }
+
+// awaitGarbage waits until a compaction is due. Without its early return, a store could not write
+// and delete more than its free space in each compactInterval.
+func (s *DB) awaitGarbage(ctx context.Context) error {
+	before := s.Stats().garbage()
+	for range compactInterval / garbageInterval {
+		if err := sleep.For(ctx, garbageInterval); err != nil {
+			return err
+		}
+		if st := s.Stats(); st.DiskBytes > 0 && st.garbage()-before > max(st.FreeBytes/urgentShare, s.opt.SegmentSize) {
+			break
+		}
+	}
+	return nil
+}
+
+// garbage returns the size of the dead data in bytes.
+func (st Stats) garbage() int64 { return st.FileBytes - st.LiveBytes }
 
 // almostFull reports whether the disk lacks room for two more segments.
 func (s *DB) almostFull() bool {
