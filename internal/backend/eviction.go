@@ -1,31 +1,71 @@
 package backend
 
 import (
+	"context"
 	"errors"
+	"math"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 )
 
-// wantedFreeShare is the part of a disk that eviction keeps free, as the denominator of a fraction.
-const wantedFreeShare = 5
+// Eviction keeps a fifth of a disk free, but at most maxWantedFree bytes, because a large disk that
+// is shared with other programs has room for pushes long before a fifth of it is free.
+const (
+	wantedFreeShare = 5
+	maxWantedFree   = 20 << 30
+)
 
-// Shortage returns how many bytes should be removed from the disk of the embedded node to leave
-// room for pushes. Space that compaction can release counts as free.
-func (s *Storage) Shortage() (bytes int64) {
-	if s.Node == nil {
-		return 0
+func wantedFree(diskSize int64) int64 { return min(diskSize/wantedFreeShare, maxWantedFree) }
+
+// Spare returns how many more bytes the disk of the embedded node can hold while leaving room for
+// pushes. The result is negative if the disk is nearly full.
+func (s *Storage) Spare() (bytes int64) {
+	if bytes = math.MaxInt64; s.Node == nil {
+		return bytes
 	}
 	for _, st := range s.Node.Stores() {
-		// Segments are compacted only if much of them is garbage, so count half of the garbage.
-		bytes = max(bytes, st.DiskBytes/wantedFreeShare-st.FreeBytes-(st.Bytes-st.LiveBytes)/2)
+		if st.DiskBytes > 0 {
+			// Segments are compacted only if much of them is garbage, so half of it counts as free.
+			bytes = min(bytes, st.FreeBytes+(st.Bytes-st.LiveBytes)/2-wantedFree(st.DiskBytes))
+		}
+	}
+	return bytes
+}
+
+// Shortage returns how many bytes should be removed from the storage to leave room for pushes. In a
+// cluster, the fullest disk decides.
+func (s *Storage) Shortage(ctx context.Context) (bytes int64) {
+	// The watched status may be older than the last eviction, so it must be confirmed.
+	if s.Cluster != nil && shortageOfPeers(s.Cluster.Watched()) > 0 {
+		bytes = shortageOfPeers(new(s.Cluster.Status(ctx)))
+	}
+	return max(bytes, -s.Spare())
+}
+
+func shortageOfPeers(status *cluster.Status) (bytes int64) {
+	if status == nil {
+		return 0
+	}
+	for _, m := range status.Machines {
+		if m.ID != status.Self && !m.Leaving {
+			bytes = max(bytes, wantedFree(m.DiskSize)-m.DiskFree)
+		}
 	}
 	return bytes
 }
 
 // CheckEvictedRecords returns an error unless all machines can read the records of evicted blobs.
-func (s *Storage) CheckEvictedRecords() error {
-	if s.Cluster != nil && !s.Cluster.Store().Understands(peers.FormatEvictedRecords) {
-		return errors.New("a machine is unreachable or runs a version without bucket.local; start and upgrade all machines")
+// Once eviction has begun, it accepts unreachable machines, whose absence must not fill the disks.
+func (s *Storage) CheckEvictedRecords(begun bool) error {
+	if s.Cluster == nil {
+		return nil
+	}
+	switch oldest, allReached := s.Cluster.Store().OldestFormat(); {
+	case oldest < peers.FormatEvictedRecords:
+		return errors.New("a machine runs a version without bucket.local; upgrade all machines")
+	case !allReached && !begun:
+		return errors.New("the version of an unreachable machine is unknown; start all machines")
 	}
 	return nil
 }

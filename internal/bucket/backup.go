@@ -26,9 +26,9 @@ type Options struct {
 	// KeepInPlace turns off both eviction and the return of blobs.
 	KeepInPlace bool
 	// Shortage returns how many bytes must leave the disk regardless of Local. Default: none.
-	Shortage func() int64
-	// MayEvict returns the reason why the first eviction must wait, or nil. Default: always nil.
-	MayEvict func() error
+	Shortage func(context.Context) int64
+	// MayEvict returns the reason why eviction must wait, or nil. Default: always nil.
+	MayEvict func(begun bool) error
 	// Tokens calls f with the stored form of each token. If it is nil, tokens are left out.
 	Tokens func(ctx context.Context, f func(stored []byte) error) error
 	// Exclusive says that no other process serves the storage, so that the lease of a crashed
@@ -57,6 +57,9 @@ const (
 	// evictInterval is the time between two passes of the evictor, and the minimum time between two
 	// rounds that it asks for.
 	evictInterval = time.Second
+	// evictRetry is the longest pause after a failed round or pass of a registry that evicts, whose
+	// disk fills in the meantime.
+	evictRetry = 5 * time.Second
 
 	smallUploads = 32
 	largeUploads = 2
@@ -85,10 +88,10 @@ func New(store *images.Store, bucket *layout.Bucket, opt Options) *Backup {
 		opt.Now = time.Now
 	}
 	if opt.Shortage == nil {
-		opt.Shortage = func() int64 { return 0 }
+		opt.Shortage = func(context.Context) int64 { return 0 }
 	}
 	if opt.MayEvict == nil {
-		opt.MayEvict = func() error { return nil }
+		opt.MayEvict = func(bool) error { return nil }
 	}
 	b := &Backup{store: store, bucket: bucket, opt: opt, holder: bucket.NewID(), partSize: defaultPartSize, maxResident: MaxResident}
 	b.status.Store(&Status{URL: bucket.String(), State: StateStopped})
@@ -237,6 +240,9 @@ func (l *leader) publishLoop(ctx context.Context) {
 			<-l.evictor.impatient
 			capture = true
 		}
+		if failed != nil && l.opt.Local > 0 && time.Since(captured) >= evictRetry {
+			capture = true
+		}
 		uploaded := false
 		select {
 		case <-l.uploads.finished:
@@ -306,7 +312,7 @@ func (l *leader) evictLoop(ctx context.Context) {
 		l.evictErr = err
 		l.mu.Unlock()
 		if err != nil {
-			pause = min(max(2*pause, evictInterval), interval)
+			pause = min(max(2*pause, evictInterval), evictRetry)
 		} else {
 			pause = evictInterval
 		}

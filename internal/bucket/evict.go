@@ -39,7 +39,7 @@ func newEvictor(p *publisher) *evictor {
 func (e *evictor) run(ctx context.Context) error {
 	s, err := load[state](ctx, e.store, stateRecord)
 	if err == nil && !s.value.Evicts && e.opt.Local > 0 {
-		return e.opt.MayEvict()
+		return e.opt.MayEvict(false)
 	}
 	if err != nil || !s.value.Evicts {
 		return err
@@ -52,8 +52,8 @@ func (e *evictor) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	began := e.opt.Now()
-	if last.value.Branch != s.value.Branch || began.Sub(e.surveyed).Abs() > e.surveyInterval(last.value) {
+	began, shortage := e.opt.Now(), e.opt.Shortage(ctx)
+	if last.value.Branch != s.value.Branch || began.Sub(e.surveyed).Abs() > e.surveyInterval(last.value, shortage) {
 		if err := e.survey(ctx, s.value.Branch, inv); err != nil {
 			return err
 		}
@@ -62,18 +62,21 @@ func (e *evictor) run(ctx context.Context) error {
 	if e.opt.Local == 0 {
 		return nil
 	}
-	return e.evictExcess(ctx)
+	if err := e.opt.MayEvict(true); err != nil {
+		return err
+	}
+	return e.evictExcess(ctx, shortage)
 }
 
-func (e *evictor) surveyInterval(last survey) time.Duration {
-	if e.opt.Local == 0 || last.Lost > 0 || e.opt.Shortage() > 0 {
+func (e *evictor) surveyInterval(last survey, shortage int64) time.Duration {
+	if e.opt.Local == 0 || last.Lost > 0 || shortage > 0 {
 		return 10 * time.Minute
 	}
 	return 24 * time.Hour
 }
 
 // evictExcess evicts the least recently used blobs among those that the backup has.
-func (e *evictor) evictExcess(ctx context.Context) error {
+func (e *evictor) evictExcess(ctx context.Context, shortage int64) error {
 	resident, err := e.store.DB().Records().List(ctx, residentList)
 	if err != nil {
 		return err
@@ -82,18 +85,25 @@ func (e *evictor) evictExcess(ctx context.Context) error {
 	for entry := range resident.All() {
 		total += int64(entry.Size)
 	}
-	excess := max(total-e.opt.Local, e.opt.Shortage())
-	if excess <= 0 {
+	excess := total - e.opt.Local
+	if excess <= 0 && shortage <= 0 {
 		return nil
 	}
 	var chosen []format.ListEntry
 	for _, entry := range slices.Backward(slices.Collect(resident.ByAge())) {
-		if excess > 0 && !entry.Dropped() && e.uploads.isPublished(entry.Name, int64(entry.Size)) {
-			chosen, excess = append(chosen, entry), excess-int64(entry.Size)
+		// Unless the disk is nearly full, a blob that the backup will soon have leaves before the
+		// blobs that were used later.
+		switch size := int64(entry.Size); {
+		case excess <= 0 && shortage <= 0, entry.Dropped():
+		case e.uploads.isPublished(entry.Name, size):
+			chosen, excess, shortage = append(chosen, entry), excess-size, shortage-size
+		case e.uploads.isPending(entry.Name):
+			excess -= size
+		case e.opt.Now().Sub(entry.Timestamp.Time()).Abs() < 2*interval:
+			// An older blob has no manifest yet, and must not cause a round every second.
+			excess -= size
+			signal(e.impatient)
 		}
-	}
-	if excess > 0 {
-		signal(e.impatient)
 	}
 	for batch := range slices.Chunk(chosen, evictBatch) {
 		if err := e.evict(ctx, batch); err != nil {

@@ -41,6 +41,14 @@ func (u *uploader) isPublished(packedDigest string, size int64) bool {
 	return u.branch != "" && scan > 0 && scan <= u.published && u.inventory.blobs[packedDigest].size == size
 }
 
+// isPending reports whether a blob is waiting for its upload.
+func (u *uploader) isPending(packedDigest string) bool {
+	d, _ := db.UnpackDigest(packedDigest) // No upload has an invalid digest.
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	return u.pending[d] != nil
+}
+
 // unpublish makes isPublished false for a blob, and reports whether it had been named.
 func (u *uploader) unpublish(d digest.Digest) bool {
 	u.mu.Lock()

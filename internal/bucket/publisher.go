@@ -105,7 +105,7 @@ func (p *publisher) round(ctx context.Context, request uint64, capture bool) err
 	if err := p.advance(ctx); err != nil {
 		return err
 	}
-	if s := &p.state.value; p.opt.Local > 0 && !s.Evicts && p.opt.MayEvict() == nil {
+	if s := &p.state.value; p.opt.Local > 0 && !s.Evicts && p.opt.MayEvict(false) == nil {
 		s.Evicts = true
 		if err := p.save(ctx); err != nil {
 			return err

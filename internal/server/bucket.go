@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"path/filepath"
+	"sync"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
@@ -21,7 +22,7 @@ import (
 const ownerTimeout = 3 * time.Second
 
 // attachBucket lets the host read evicted blobs from a bucket, which may be nil.
-func (h *host) attachBucket(s *config.Settings, b *layout.Bucket) error {
+func (h *host) attachBucket(s *config.Settings, b *layout.Bucket, storage *backend.Storage) error {
 	if b == nil {
 		return nil
 	}
@@ -30,7 +31,10 @@ func (h *host) attachBucket(s *config.Settings, b *layout.Bucket) error {
 	if err != nil {
 		return fmt.Errorf("bucket.local: %w", err)
 	}
-	h.closers = append(h.closers, cache.Close)
+	ctx, cancel := context.WithCancel(context.Background())
+	var yielding sync.WaitGroup
+	yielding.Go(func() { cache.YieldSpace(ctx, storage.Spare) })
+	h.closers = append(h.closers, cancel, yielding.Wait, cache.Close)
 	if objects := bucket.Attach(h.store, b, cache); limit > 0 && !options.ReadOnly(s.Config) {
 		objects.RecordUse()
 	}

@@ -116,7 +116,7 @@ func newHost(ctx context.Context, s *config.Settings, parts hostParts, opened *b
 	if h.store, err = images.New(h.records, parts.images); err != nil {
 		return nil, err
 	}
-	if err := h.attachBucket(s, parts.bucket); err != nil {
+	if err := h.attachBucket(s, parts.bucket, opened); err != nil {
 		return nil, err
 	}
 	if h.notifier = webhook.New(s.Config, parts.url, h.records.Tasks(), log); h.notifier != nil {

@@ -3,7 +3,6 @@ package replicated
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
@@ -51,7 +50,16 @@ func (s *KV) checkReceivable(size int64) error {
 	return nil
 }
 
-// Understands reports whether every member has advertised at least the given format.
-func (s *KV) Understands(format peers.Format) bool {
-	return !slices.ContainsFunc(s.others(), func(member uint64) bool { return s.peers.Format(member) < format })
+// OldestFormat returns the oldest format that a member has advertised, and whether every member has
+// advertised one.
+func (s *KV) OldestFormat() (oldest peers.Format, allReached bool) {
+	oldest, allReached = peers.CurrentFormat, true
+	for _, member := range s.others() {
+		if format := s.peers.Format(member); format == 0 {
+			allReached = false
+		} else {
+			oldest = min(oldest, format)
+		}
+	}
+	return oldest, allReached
 }
