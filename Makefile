@@ -95,7 +95,7 @@ soak: ## run chaos, damage, the models and all races for much longer than CI doe
 	$(GO) test -timeout 0 ./internal/images/follow -run TestSimulation -simulation.runs=2000
 	$(GO) test -timeout 1h ./internal/images/follow -run TestPollsProgressUnderRateLimits -count 200 -cpu 1,4
 	$(RACE) -timeout 0 ./elliptics -run TestSoak -soak $(SOAK)
-	E2E_CHAOS=$(SOAK) E2E_LIFE=$(SOAK) E2E_DAMAGE=250 E2E_DISK=50 E2E_FULL=1 E2E_GROWTH=10240 E2E_MEMORY=1024 $(GO) test -tags e2e -timeout 0 -parallel 1 -v -run 'Chaos|Life|DamagedData|DiskThatFails|FullDisk|GrowAndRejoin|TestMemory' ./e2e
+	E2E_CHAOS=$(SOAK) E2E_LIFE=$(SOAK) E2E_DAMAGE=250 E2E_DISK=50 E2E_EVICTION=1024 E2E_FULL=1 E2E_GROWTH=10240 E2E_MEMORY=1024 $(GO) test -tags e2e -timeout 0 -parallel 1 -v -run 'Chaos|Life|DamagedData|DiskThatFails|FullDisk|TenDisks|GrowAndRejoin|TestMemory' ./e2e
 
 nightly: ## run the slow checks: fuzzing, shifted clocks, cross builds, govulncheck, Kubernetes, and soak
 	.ci/run nightly
