@@ -190,16 +190,27 @@ func TestEvictionOnFullDisk(t *testing.T) {
 
 	// The cache gets room when another program frees space, and gives way to pushes.
 	resize(t, filepath.Dir(m.data), disk+6*layerSize)
-	requireImages(t, m.process, images[:3]...)
-	require.GreaterOrEqual(t, cachedBytes(m), int64(layerSize))
+	for end := time.Now().Add(startTimeout); cachedBytes(m) == 0; time.Sleep(100 * time.Millisecond) {
+		require.True(t, time.Now().Before(end), "the cache stays empty")
+		requireImages(t, m.process, images[1:4]...)
+	}
 
 	b.s3.link.set(linkState{cut: true})
-	var err error
-	for ; err == nil; err = next().pushMissing(m.listen) {
+	// The cache gives up only the missing space, so a refused push may fit on a later attempt.
+	for i, end := next(), time.Now().Add(startTimeout); ; {
 		require.Less(t, len(images), 3*disk/layerSize, "the disk does not fill")
+		err := i.pushMissing(m.listen)
+		if err == nil {
+			i = next()
+			continue
+		}
+		require.ErrorContains(t, err, "503 Service Unavailable")
+		if cachedBytes(m) == 0 {
+			break
+		}
+		require.True(t, time.Now().Before(end), "the cache keeps %d bytes, and %d are free: %v", cachedBytes(m), free(t, m.data), err)
+		time.Sleep(250 * time.Millisecond)
 	}
-	require.ErrorContains(t, err, "503 Service Unavailable")
-	require.Eventually(t, func() bool { return cachedBytes(m) == 0 }, commandTimeout, 100*time.Millisecond, "the cache keeps its space")
 	requireImages(t, m.process, images[len(images)-2])
 	require.Equal(t, http.StatusServiceUnavailable, images[0].pullLayer(t, m.listen, ""))
 

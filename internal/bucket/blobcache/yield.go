@@ -19,7 +19,9 @@ func (c *Cache) YieldSpace(ctx context.Context, spare func() int64) {
 		room := spare()
 		c.mu.Lock()
 		c.limit = max(0, c.bytes+min(room, configured-c.bytes))
-		c.makeRoom(0)
-		c.mu.Unlock()
+		for c.bytes > c.limit && c.idle.Len() > 0 {
+			c.removeOldest()
+		}
+		c.unlock()
 	}
 }
