@@ -32,6 +32,7 @@ bucket:
   existingSecret: "" # a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
   credentials: "" # "aws" for the cloud role of serviceAccount, instead of a Secret
   history: "" # how far back a restore can go; default: 7d
+  local: "" # such as 200GiB, to keep the other layers only in the bucket; default: keep all
 
 # The URL that clients use, such as https://registry.example.com. Logins,
 # ingress, and httpRoute need it.

@@ -38,6 +38,7 @@ var changes = map[string]change{
 	"bucket.endpoint":              {value: "https://s3.example.com", effect: "endpoint: https://s3.example.com", needs: "bucket.url"},
 	"bucket.existingSecret":        {value: "keys", effect: `{"secretRef":{"name":"keys"}}`, needs: "bucket.url"},
 	"bucket.history":               {value: "30d", effect: "history: 30d", needs: "bucket.url"},
+	"bucket.local":                 {value: "200GiB", effect: "local: 200GiB", needs: "bucket.url"},
 	"bucket.region":                {value: "garage", effect: "region: garage", needs: "bucket.url"},
 	"bucket.url":                   {value: "s3://images/a", effect: "url: s3://images/a"},
 	"cluster.existingSecret":       {value: "peers", effect: "{name: peers, items: [{key: cluster.secret"},

@@ -66,7 +66,7 @@ templates therefore read such sections as in ($v.bucket).url, which tolerates a 
   "storage" (dict "delete" (dict "enabled" true) "elliptics" $elliptics) -}}
 {{- if ($v.bucket).url -}}
 {{- $bucket := dict -}}
-{{- range $key, $value := pick $v.bucket "url" "endpoint" "region" "credentials" "history" -}}
+{{- range $key, $value := pick $v.bucket "url" "endpoint" "region" "credentials" "history" "local" -}}
 {{- if $value -}}{{- $_ := set $bucket $key $value -}}{{- end -}}
 {{- end -}}
 {{- $_ := set $config "bucket" $bucket -}}
