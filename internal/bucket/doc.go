@@ -1,9 +1,10 @@
 // Package bucket continuously backs up a registry to an S3 bucket. Package layout defines the
 // objects, package catalog finds the changes, and package restore reads a backup.
 //
-// Requests never wait for the bucket. One process holds a lease and works in rounds (publisher.go).
-// A round scans the registry, queues the blobs that the bucket lacks (uploader.go), and publishes a
-// snapshot if anything has changed. The snapshot is complete once those blobs have been uploaded.
+// Only requests for evicted blobs wait for the bucket. One process holds a lease and works in
+// rounds (publisher.go). A round scans the registry, queues the blobs that the bucket lacks
+// (uploader.go), and publishes a snapshot if anything has changed. The snapshot is complete once
+// those blobs have been uploaded.
 //
 // # Deleting safely
 //
@@ -26,6 +27,14 @@
 // snapshots afterwards. A registry that finds a name that it did not reserve continues on a new
 // branch. While several branches are open, nothing expires or is deleted. Claim starts a branch
 // that supersedes all others, and a registry whose branch is superseded becomes read-only.
+//
+// # Eviction
+//
+// With Options.Local, the leaseholder replaces the records of the least recently used blobs with
+// records that name an object (evict.go). It first reads a record, and then lists the sweeps. A
+// sweep reads the records after it has condemned objects, so one of the two sees the other. A daily
+// survey (survey.go) compares the evicted records with a listing, and every process reads evicted
+// blobs through Objects.
 //
 // # Tests
 //
