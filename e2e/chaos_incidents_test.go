@@ -45,8 +45,8 @@ func testNewDiskInGroupOfTwo(t *testing.T, seed uint64) {
 }
 
 // testWipeBeforeLastGroupJoins wipes a node of a new store whose third group no registry has
-// reached yet. The wiped group and the third group must not form a quorum. Afterwards, one group
-// in sync is too few to serve pulls, until the operator accepts the possible loss.
+// reached yet. The wiped group and the third group must not form a quorum. Afterwards, one group in
+// sync is too few to serve pulls, until the operator accepts the possible loss.
 func testWipeBeforeLastGroupJoins(t *testing.T, seed uint64) {
 	w := startNodes(t, clocked, seed)
 	wiped, current, late := w.nodes[0], w.nodes[1], w.nodes[2]

@@ -24,7 +24,8 @@ import (
 const (
 	// smallLocal is the lowest bucket.local. It leaves 12 MiB for layers, and 4 MiB for the cache.
 	smallLocal = "16MiB"
-	// residentLayers layers of layerSize bytes fit into smallLocal, and one more fits into its cache.
+	// residentLayers layers of layerSize bytes fit into smallLocal, and one more fits into its
+	// cache.
 	layerSize      = 3<<20 - 1000
 	residentLayers = 4
 )
