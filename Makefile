@@ -58,6 +58,9 @@ e2e-clocks: ## push and pull with real clients, with the clock 40 days ahead
 	export GOFLAGS="$$GOFLAGS -overlay=$$($(GO) -C tools/clock run . "$$dir")" && \
 	CLOCK_OFFSET=960h $(GO) test -tags e2e -count 1 -parallel 4 -run '^Test(Docker|Podman|Buildah|Containerd|Skopeo|Crane|Oras|Regctl|Conformance)$$' ./e2e
 
+# Each checkout gets its own cache. With -trimpath, clones have the same cache keys, and a result
+# from another clone names files whose nolint comments golangci-lint then cannot read.
+lint: export GOLANGCI_LINT_CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/golangci-lint/$(firstword $(shell pwd | cksum))
 lint: ## run the linters: gofmt, golangci-lint with vet, go.mod
 	@unformatted=$$(gofmt -l $$(git ls-files '*.go')); [ -z "$$unformatted" ] || { echo "not formatted: $$unformatted" >&2; exit 1; }
 	@lint=$$(GO="$(GO)" tools/install.sh golangci-lint)/golangci-lint && set -x && \
