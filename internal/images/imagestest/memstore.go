@@ -99,9 +99,9 @@ func (s *MemStore) Read(ctx context.Context, group uint32, key string, offset, s
 		r, ok := m[key]
 		switch {
 		case !ok:
-			return wire.ErrNotFound
+			return kv.ErrNotFound
 		case offset >= uint64(len(r.Data)):
-			return wire.ErrTooBig
+			return kv.ErrPastEnd
 		}
 		data := r.Data[offset:]
 		if size > 0 && size < uint64(len(data)) {
@@ -117,7 +117,7 @@ func (s *MemStore) Write(ctx context.Context, group uint32, key string, w kv.Wri
 	return s.do(ctx, group, "write", key, func(m map[string]MemValue) error {
 		old, ok := m[key]
 		if ok && (w.IfNotNewer && old.Ts > w.Timestamp || w.IfSum != nil && sha512.Sum512(old.Data) != *w.IfSum) {
-			return wire.ErrConflict
+			return kv.ErrConflict
 		}
 		data := slices.Concat(w.Data...)
 		if w.Append {
@@ -131,7 +131,7 @@ func (s *MemStore) Write(ctx context.Context, group uint32, key string, w kv.Wri
 func (s *MemStore) Remove(ctx context.Context, group uint32, key string) error {
 	return s.do(ctx, group, "remove", key, func(m map[string]MemValue) error {
 		if _, ok := m[key]; !ok {
-			return wire.ErrNotFound
+			return kv.ErrNotFound
 		}
 		delete(m, key)
 		return nil

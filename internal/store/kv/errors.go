@@ -7,8 +7,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// These errors are part of the contract of Store. They are statuses of the Elliptics protocol, so
-// that a backend can return the reply of a node unchanged.
+// These errors are the contract of Store. They are statuses of the Elliptics protocol, so that a
+// backend can return the reply of a node unchanged. A backend may wrap them, so use errors.Is.
+//
+// Any other error, such as wire.ErrTimeout, says nothing about the key. A write or a removal that
+// fails with such an error may have taken effect, or may take effect later.
 const (
 	// ErrNotFound means that a group has no value for a key.
 	ErrNotFound = wire.ErrNotFound
@@ -16,6 +19,12 @@ const (
 	ErrConflict = wire.ErrConflict
 	// ErrPastEnd means that a read began at or after the end of a value.
 	ErrPastEnd = wire.ErrTooBig
+	// ErrChecksum means that a read found a value that does not match its checksum.
+	ErrChecksum = wire.ErrChecksum
+	// ErrNoSpace means that a group's disk is too full for a write of the context's Priority.
+	ErrNoSpace = wire.ErrNoSpace
+	// ErrReadOnly means that a group refuses all changes, as it does after a disk error.
+	ErrReadOnly = wire.ErrReadOnly
 )
 
 // Storage errors. They are returned wrapped, so use errors.Is.
@@ -43,7 +52,7 @@ func IsPastEnd(err error) bool { return errors.Is(err, ErrPastEnd) }
 
 // IsDamage reports whether an error means that a group's copy is corrupt.
 func IsDamage(err error) bool {
-	return errors.Is(err, format.ErrDamaged) || errors.Is(err, ErrCorrupt) || errors.Is(err, wire.ErrChecksum)
+	return errors.Is(err, format.ErrDamaged) || errors.Is(err, ErrCorrupt) || errors.Is(err, ErrChecksum)
 }
 
 // IsLost reports whether err means that a group's copy is damaged, truncated or missing, so that a
@@ -51,7 +60,7 @@ func IsDamage(err error) bool {
 func IsLost(err error) bool { return IsDamage(err) || IsNotFound(err) || IsPastEnd(err) }
 
 // IsNoSpace reports whether err means that a group had no disk space for a write.
-func IsNoSpace(err error) bool { return errors.Is(err, wire.ErrNoSpace) }
+func IsNoSpace(err error) bool { return errors.Is(err, ErrNoSpace) }
 
 // RefusesWrites reports whether err means that a group is full or read-only.
-func RefusesWrites(err error) bool { return IsNoSpace(err) || errors.Is(err, wire.ErrReadOnly) }
+func RefusesWrites(err error) bool { return IsNoSpace(err) || errors.Is(err, ErrReadOnly) }

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/throttle"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -79,9 +78,9 @@ func (v *overlayValue) read(offset, size uint64) (Value, error) {
 	length := uint64(len(v.data))
 	switch {
 	case v.removed:
-		return Value{}, wire.ErrNotFound
+		return Value{}, ErrNotFound
 	case offset >= length:
-		return Value{}, wire.ErrTooBig
+		return Value{}, ErrPastEnd
 	case size == 0 || size > length-offset:
 		size = length - offset
 	}
@@ -117,7 +116,7 @@ func (o *Overlay) Write(ctx context.Context, group uint32, key string, w Write) 
 	defer o.mu.Unlock()
 	old, changed := o.changes[overlayKey{group, key}]
 	if changed && !old.removed && (w.IfNotNewer && old.timestamp > w.Timestamp || w.IfSum != nil && *w.IfSum != sha512.Sum512(old.data)) {
-		return wire.ErrConflict
+		return ErrConflict
 	}
 	if changed && w.Append {
 		stored = old.data

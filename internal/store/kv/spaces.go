@@ -7,8 +7,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
 // Spaces tracks which groups of a Store are full or read-only.
@@ -101,9 +99,9 @@ func (r *space) retried(err error) {
 	case err == nil:
 		r.refused.Store(0)
 		r.readOnly.Store(false)
-	case errors.Is(err, wire.ErrNoSpace):
+	case errors.Is(err, ErrNoSpace):
 		r.readOnly.Store(false)
-	case errors.Is(err, wire.ErrReadOnly):
+	case errors.Is(err, ErrReadOnly):
 		r.readOnly.Store(true)
 	}
 }
@@ -111,8 +109,8 @@ func (r *space) retried(err error) {
 // wrote updates the state with the result of a write. The success of a write that may use reserved
 // space does not prove that ordinary writes fit.
 func (r *space) wrote(size int64, usedReserve bool, err error) {
-	refused, none := r.refused.Load(), errors.Is(err, wire.ErrNoSpace)
-	if readOnly := errors.Is(err, wire.ErrReadOnly); (readOnly || none || err == nil) && r.readOnly.Load() != readOnly {
+	refused, none := r.refused.Load(), errors.Is(err, ErrNoSpace)
+	if readOnly := errors.Is(err, ErrReadOnly); (readOnly || none || err == nil) && r.readOnly.Load() != readOnly {
 		r.readOnly.Store(readOnly)
 	}
 	if !none && (err != nil || refused == 0 || usedReserve) {

@@ -62,8 +62,7 @@ func ForCredentials(ctx context.Context) context.Context {
 	return ctx
 }
 
-// Use records that a read was answered from the member's local state. The argument describes the
-// missing quorum.
+// Use records that a read was answered from the member's local state for lack of a quorum.
 func (s *StaleReads) Use(cause *NoQuorumError) { s.cause.Store(cause) }
 
 // Used returns the reason why a read was answered from local state, or nil if no read was answered

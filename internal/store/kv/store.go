@@ -8,16 +8,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Store is a key-value store with one independent replica for each group. Its errors match
-// ErrNotFound, ErrConflict, and ErrPastEnd with errors.Is. Every call ends in bounded time, even if
-// the context has no deadline. It is safe for concurrent use.
+// Store is a key-value store with one independent replica for each group. Each method names the
+// errors that callers may interpret. Every call ends in bounded time, even if the context has no
+// deadline. It is safe for concurrent use.
 type Store interface {
 	// Groups lists the IDs of the groups, in the order in which they are queried.
 	Groups() []uint32
 	// Properties describes the store. The result never changes.
 	Properties() Properties
 
-	// Read returns up to size bytes from offset; size 0 means to the end.
+	// Read returns up to size bytes from offset; size 0 means to the end. It can fail with
+	// ErrNotFound, ErrPastEnd, or ErrChecksum. An empty value yields one of the first two.
 	Read(ctx context.Context, group uint32, key string, offset, size uint64) (Value, error)
 	// Salvage is like Read, but returns arbitrary bytes in place of damaged ones.
 	Salvage(ctx context.Context, group uint32, key string, offset, size uint64) (Value, error)
@@ -25,9 +26,11 @@ type Store interface {
 	// on this machine. The reader neither sends requests nor waits for the disk. If OpenLocal or
 	// the reader fails, the caller must fall back to Read.
 	OpenLocal(ctx context.Context, group uint32, key string, size int) (io.ReaderAt, error)
-	// Write stores a value; it does not use w.Data after it has returned.
+	// Write stores a value; it does not use w.Data after it has returned. It can fail with
+	// ErrConflict, ErrNoSpace, or ErrReadOnly.
 	Write(ctx context.Context, group uint32, key string, w Write) error
-	// Remove deletes a key, unconditionally.
+	// Remove deletes a key, unconditionally. It can fail with ErrNotFound, ErrNoSpace, or
+	// ErrReadOnly, and in a Placer with ErrDegraded.
 	Remove(ctx context.Context, group uint32, key string) error
 
 	// ID returns the id under which the servers store a key.
@@ -39,7 +42,7 @@ type Store interface {
 	// ReadID is like Read, for callers that know only the ID of a key.
 	ReadID(ctx context.Context, group uint32, id wire.ID, offset, size uint64) (Value, error)
 	// ForgetID deletes a record whose key is unknown. It fails with ErrConflict if the record is
-	// newer than ts.
+	// newer than ts. Like Remove, it can fail with ErrNoSpace, ErrReadOnly, or ErrDegraded.
 	ForgetID(ctx context.Context, group uint32, id wire.ID, ts format.Timestamp) error
 }
 

@@ -17,8 +17,8 @@ import (
 )
 
 // Contract tests that a backend behaves as package kv specifies. It also tests the optional
-// interfaces for batches, local access, and salvaging, if the backend implements them. The store
-// must be empty, and its first group must be 1.
+// interfaces kv.Batcher and kv.LocalWriter, if the backend implements them. The store must be
+// empty, and its first group must be 1.
 func Contract(t *testing.T, s kv.Store) {
 	require.NoError(t, kv.CheckProperties(s))
 	require.EqualValues(t, group, s.Groups()[0])
@@ -76,14 +76,14 @@ func (c contract) requireValue(want string) {
 func (c contract) requireMissing() {
 	c.t.Helper()
 	_, _, err := c.read(0, 0)
-	require.ErrorIs(c.t, err, wire.ErrNotFound)
+	require.ErrorIs(c.t, err, kv.ErrNotFound)
 	_, err = c.s.ReadID(c.ctx, group, c.s.ID(c.key), 0, 0)
-	require.ErrorIs(c.t, err, wire.ErrNotFound)
+	require.ErrorIs(c.t, err, kv.ErrNotFound)
 }
 
 func (c contract) missingKey() {
 	c.requireMissing()
-	require.ErrorIs(c.t, c.s.Remove(c.ctx, group, c.key), wire.ErrNotFound)
+	require.ErrorIs(c.t, c.s.Remove(c.ctx, group, c.key), kv.ErrNotFound)
 }
 
 func (c contract) ranges() {
@@ -137,7 +137,7 @@ func (c contract) ifNotNewer() {
 		return c.write(w)
 	}
 	require.NoError(c.t, write("first", 5e9+7))
-	require.ErrorIs(c.t, write("older by a nanosecond", 5e9+6), wire.ErrConflict)
+	require.ErrorIs(c.t, write("older by a nanosecond", 5e9+6), kv.ErrConflict)
 	c.requireValue("first")
 	require.NoError(c.t, write("equally old", 5e9+7))
 	c.requireValue("equally old")
@@ -152,7 +152,7 @@ func (c contract) ifSum() {
 		return c.write(w)
 	}
 	require.NoError(c.t, c.write(text("first", 1)))
-	require.ErrorIs(c.t, replace("different", "second"), wire.ErrConflict)
+	require.ErrorIs(c.t, replace("different", "second"), kv.ErrConflict)
 	c.requireValue("first")
 	require.NoError(c.t, replace("first", "second"))
 	c.requireValue("second")
@@ -226,7 +226,7 @@ func (c contract) scan() {
 
 func (c contract) forgetID() {
 	require.NoError(c.t, c.write(text("value", 5)))
-	require.ErrorIs(c.t, c.s.ForgetID(c.ctx, group, c.s.ID(c.key), 4), wire.ErrConflict)
+	require.ErrorIs(c.t, c.s.ForgetID(c.ctx, group, c.s.ID(c.key), 4), kv.ErrConflict)
 	c.requireValue("value")
 	require.NoError(c.t, c.s.ForgetID(c.ctx, group, c.s.ID(c.key), 5))
 	c.requireMissing()
@@ -252,7 +252,7 @@ func (c contract) batch() {
 	for i, want := range []struct {
 		err  error
 		data string
-	}{{wire.ErrConflict, ""}, {nil, ""}, {wire.ErrNotFound, ""}, {nil, "xis"}, {nil, "existing"}} {
+	}{{kv.ErrConflict, ""}, {nil, ""}, {kv.ErrNotFound, ""}, {nil, "xis"}, {nil, "existing"}} {
 		require.ErrorIs(c.t, parts[i].Err, want.err, "part %d", i)
 		require.Equal(c.t, want.data, string(parts[i].Value.Data), "part %d", i)
 		parts[i].Value.Release()

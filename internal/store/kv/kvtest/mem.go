@@ -227,7 +227,7 @@ func (s *Mem) ForgetID(ctx context.Context, group uint32, id wire.ID, ts format.
 	key := s.KeyOf(id)
 	return s.do(ctx, group, "forget", key, func(m Values) error {
 		if m[key].Timestamp > ts {
-			return wire.ErrConflict
+			return kv.ErrConflict
 		}
 		delete(m, key)
 		return nil

@@ -4,7 +4,6 @@ import (
 	"crypto/sha512"
 	"slices"
 
-	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -24,7 +23,7 @@ func (v Values) read(key string, offset, size uint64) (data []byte, total uint64
 	total = uint64(len(r.Data))
 	switch {
 	case !ok:
-		return nil, 0, wire.ErrNotFound
+		return nil, 0, kv.ErrNotFound
 	case offset >= total:
 		return nil, total, kv.ErrPastEnd
 	}
@@ -40,10 +39,10 @@ func (v Values) read(key string, offset, size uint64) (data []byte, total uint64
 func (v Values) write(key string, data []byte, w kv.Write) error {
 	old, ok := v[key]
 	if ok && w.IfNotNewer && old.Timestamp > w.Timestamp {
-		return wire.ErrConflict
+		return kv.ErrConflict
 	}
 	if ok && w.IfSum != nil && sha512.Sum512(old.Data) != *w.IfSum {
-		return wire.ErrConflict
+		return kv.ErrConflict
 	}
 	if w.Append {
 		data = slices.Concat(old.Data, data)
@@ -54,7 +53,7 @@ func (v Values) write(key string, data []byte, w kv.Write) error {
 
 func (v Values) remove(key string) error {
 	if _, ok := v[key]; !ok {
-		return wire.ErrNotFound
+		return kv.ErrNotFound
 	}
 	delete(v, key)
 	return nil
