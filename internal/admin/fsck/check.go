@@ -11,15 +11,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// auditImages checks that the images are consistent.
-func (r *run) auditImages(ctx context.Context) error {
+// checkImages checks that the images are consistent.
+func (r *run) checkImages(ctx context.Context) error {
 	from, err := hex.DecodeString(r.state.Path) // the checkpoint is binary, so the state stores it in hex
 	if err != nil {
 		return fmt.Errorf("state: %w", err)
 	}
 	before, records := r.work.from, recordsCost(r.census)
 	listing := false
-	return r.auditor.Run(ctx, integrity.Options{
+	return r.integrity.Run(ctx, integrity.Options{
 		Repair: !r.opt.DryRun, Grace: r.opt.Grace, Parallel: r.opt.Parallel, Throttle: r.throttle,
 		Found: func(f check.Finding) { r.report(f) },
 		Each: func(ctx context.Context, f func(name string, rec *format.Record) error) error {
@@ -99,7 +99,7 @@ func (r *run) checkDigest(ctx context.Context, s *check.Copies) ([]check.Finding
 	if err != nil || rec == nil {
 		return nil, err
 	}
-	f, err := r.auditor.CheckDigest(ctx, name, rec, r.throttle)
+	f, err := r.integrity.CheckDigest(ctx, name, rec, r.throttle)
 	if f == nil || err != nil {
 		return nil, err
 	}

@@ -41,10 +41,10 @@ func Fsck(ctx context.Context, s *backend.Storage, opt Options) (*Report, error)
 	if r.registry, err = images.New(s.Store(), opt.Images); err != nil {
 		return nil, err
 	}
-	r.auditor = integrity.New(r.registry)
+	r.integrity = integrity.New(r.registry)
 	records := func(r *run) int64 { return int64(r.census.Records) }
 	steps := []step{
-		{name: "images", unit: "records", walk: r.auditImages, cost: func(c check.Census) float64 { return recordsCost(c) + listsCost(c) }},
+		{name: "images", unit: "records", walk: r.checkImages, cost: func(c check.Census) float64 { return recordsCost(c) + listsCost(c) }},
 		{name: "directories", unit: "directories", walk: r.checkDirectories},
 		{name: "records", unit: "records", before: r.checker.LoadTrash, reads: smallKinds[:3], cost: namedCost, checkRecord: r.checker.CheckRecord, weight: countOne, total: records},
 		{name: "content", unit: "records", before: r.checker.LoadTrash, checkRecord: r.checkChunk, weight: countOne, total: records, cost: contentCost},

@@ -78,14 +78,14 @@ const (
 
 // run holds the state of a check of the entire storage while the check is in progress.
 type run struct {
-	opt      Options
-	files    *driverfs.FS
-	checker  *driverfs.Checker
-	registry *images.Store // set only by Fsck, like auditor
-	auditor  *integrity.Auditor
-	limiter  *throttle.Limiter
-	census   check.Census
-	state    *state
+	opt       Options
+	files     *driverfs.FS
+	checker   *driverfs.Checker
+	registry  *images.Store // set only by Fsck, like integrity
+	integrity *integrity.Checker
+	limiter   *throttle.Limiter
+	census    check.Census
+	state     *state
 
 	mu       sync.Mutex
 	result   Report

@@ -80,7 +80,7 @@ func TestFreeQuota(t *testing.T) {
 		_, err = a.Undelete(t.Context(), images.Undelete{Repository: "other", Tag: "1"})
 		require.NoError(t, err)
 		imagestest.RequireComplete(t, a.Store, "other", other)
-		require.Empty(t, a.Audit(false))
+		require.Empty(t, a.Fsck(false))
 	}
 }
 

@@ -75,7 +75,7 @@ func TestPartialIndex(t *testing.T) {
 	absent := v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: digest.FromString("absent"), Size: 400}
 	index, err := a.PutManifest(t.Context(), "r", images.PutManifest{Content: imagestest.Index(t, imagestest.PointTo(child), absent), Tags: []string{"1"}, Imported: true})
 	require.NoError(t, err)
-	require.Empty(t, a.Audit(false))
+	require.Empty(t, a.Fsck(false))
 	size, err := a.ImageSize(t.Context(), "r", index.Digest)
 	require.NoError(t, err)
 	require.Equal(t, index.Size+child.Size+1100, size)
@@ -83,11 +83,11 @@ func TestPartialIndex(t *testing.T) {
 	require.NoError(t, a.DeleteManifest(t.Context(), "r", index.Digest, ""))
 	_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "1"})
 	require.NoError(t, err)
-	require.Empty(t, a.Audit(false))
+	require.Empty(t, a.Fsck(false))
 
 	a.Groups.Lose(t, "manifest:r@"+string(child.Digest))
 	var problems []string
-	for _, f := range a.Audit(false) {
+	for _, f := range a.Fsck(false) {
 		problems = append(problems, f.Problem)
 	}
 	require.Contains(t, problems, "missing manifest", "a platform that was there is still missed")

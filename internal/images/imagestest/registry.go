@@ -47,8 +47,8 @@ func Contents(values func() map[string][]byte) func(context.Context, func(string
 	}
 }
 
-// Audit runs an audit and returns its findings.
-func (a *Registry) Audit(repair bool, change ...func(*integrity.Options)) (found []check.Finding) {
+// Fsck runs an integrity check, and returns its findings.
+func (a *Registry) Fsck(repair bool, change ...func(*integrity.Options)) (found []check.Finding) {
 	a.T.Helper()
 	opt := integrity.Options{
 		Repair: repair, Grace: 3 * time.Hour, Each: Contents(a.Groups.Values),

@@ -15,7 +15,7 @@ import (
 
 // checkBackrefs checks the back-references of the digest d in a repository. existsAs contains 'b'
 // if d exists as a linked blob, and 'm' if it exists as a manifest.
-func (a *audit) checkBackrefs(ctx context.Context, repository string, d digest.Digest, existsAs string, wantBackrefs, referrers [][]byte) error {
+func (a *analysis) checkBackrefs(ctx context.Context, repository string, d digest.Digest, existsAs string, wantBackrefs, referrers [][]byte) error {
 	blob, manifest := slices.Contains([]byte(existsAs), 'b'), slices.Contains([]byte(existsAs), 'm')
 	if len(wantBackrefs) > 0 || manifest {
 		wasPart := false
@@ -77,7 +77,7 @@ func (a *audit) checkBackrefs(ctx context.Context, repository string, d digest.D
 // reportUnrecordedUse reports a missing back-reference, without which the target would be collected
 // as garbage. The repair adds an entry with the timestamp of the referring record, so that the
 // removal of that record supersedes the entry.
-func (a *audit) reportUnrecordedUse(ctx context.Context, repository string, d digest.Digest, name string, m listEntry) error {
+func (a *analysis) reportUnrecordedUse(ctx context.Context, repository string, d digest.Digest, name string, m listEntry) error {
 	user, tag, err := db.ParseBackref(name)
 	if err != nil {
 		return err
@@ -105,7 +105,7 @@ func (a *audit) reportUnrecordedUse(ctx context.Context, repository string, d di
 // if three conditions are met: the record exists, inspect finds a problem, and the record did not
 // change during the call. The third condition prevents false findings that are caused by concurrent
 // changes.
-func (a *audit) whileUnchanged(ctx context.Context, key string, inspect func(rec *format.Record) (wrong bool, err error)) (ok bool, err error) {
+func (a *analysis) whileUnchanged(ctx context.Context, key string, inspect func(rec *format.Record) (wrong bool, err error)) (ok bool, err error) {
 	before, err := a.records.Read(ctx, key)
 	if err != nil || !db.Visible(before) {
 		return false, err
@@ -120,7 +120,7 @@ func (a *audit) whileUnchanged(ctx context.Context, key string, inspect func(rec
 // reportDanglingTag reports a tag whose manifest is missing. It ignores a manifest that is deleted
 // but restorable. That state means that a push crashed before restoring the manifest, and the next
 // pull of the tag or the next review will restore the manifest.
-func (a *audit) reportDanglingTag(ctx context.Context, repository, tag string, d digest.Digest) error {
+func (a *analysis) reportDanglingTag(ctx context.Context, repository, tag string, d digest.Digest) error {
 	wrong, err := a.whileUnchanged(ctx, db.TagKey(repository, tag), func(rec *format.Record) (bool, error) {
 		if t, err := db.ParseTag(repository, tag, rec); err != nil || t.Digest != d {
 			return false, err
@@ -140,14 +140,14 @@ func (a *audit) reportDanglingTag(ctx context.Context, repository, tag string, d
 // for a deleted manifest, because a deletion removes the manifest's tags first. It returns true for
 // an unreadable manifest, because that manifest is reported in a finding of its own, and the
 // references to it need not be reported too.
-func (a *audit) isManifest(ctx context.Context, repository string, d digest.Digest) (bool, error) {
+func (a *analysis) isManifest(ctx context.Context, repository string, d digest.Digest) (bool, error) {
 	rec, err := a.records.Read(ctx, db.ManifestKey(repository, d))
 	return db.Visible(rec) || db.Revivable(rec) || db.Unreadable(rec), err
 }
 
 // reportMissingReference reports a manifest whose required reference is missing. If the referenced
 // blob exists but is not linked to this repository, the repair restores the link.
-func (a *audit) reportMissingReference(ctx context.Context, repository string, user, d digest.Digest) error {
+func (a *analysis) reportMissingReference(ctx context.Context, repository string, user, d digest.Digest) error {
 	var r *db.Reference
 	var link, blob *format.Record
 	wrong, err := a.whileUnchanged(ctx, db.ManifestKey(repository, user), func(rec *format.Record) (_ bool, err error) {
@@ -189,7 +189,7 @@ const remedyPushAgain = "push or import the image again, or delete this manifest
 // remedy returns the advice for lost content in a repository. That is the given ordinary advice,
 // unless the repository follows another registry, and therefore refuses pushes, imports, and
 // deletions.
-func (a *audit) remedy(ctx context.Context, repository, ordinary string) string {
+func (a *analysis) remedy(ctx context.Context, repository, ordinary string) string {
 	if owner, err := a.images.Owner(ctx, repository); err == nil && owner.Followed() {
 		return fmt.Sprintf(`run "follow resume %s %s" to fetch it again; if the source no longer has it, run "follow promote", "rm", and "follow failback"`, owner.Source, repository)
 	}
@@ -198,7 +198,7 @@ func (a *audit) remedy(ctx context.Context, repository, ordinary string) string 
 
 // reference returns the reference to d in a manifest. It returns nil if that manifest does not
 // require d.
-func (a *audit) reference(ctx context.Context, manifest digest.Digest, rec *format.Record, d digest.Digest) (*db.Reference, error) {
+func (a *analysis) reference(ctx context.Context, manifest digest.Digest, rec *format.Record, d digest.Digest) (*db.Reference, error) {
 	doc, err := a.Document(ctx, manifest, rec)
 	if err != nil {
 		return nil, err
@@ -211,7 +211,7 @@ func (a *audit) reference(ctx context.Context, manifest digest.Digest, rec *form
 }
 
 // restoreLink links a blob to a repository, with the same steps as a mount.
-func (a *audit) restoreLink(ctx context.Context, repository string, d digest.Digest, old, blob *format.Record) error {
+func (a *analysis) restoreLink(ctx context.Context, repository string, d digest.Digest, old, blob *format.Record) error {
 	if err := a.Announce(ctx, a.records.Now(), repository, d, format.ContentID{}, ""); err != nil {
 		return err
 	}
@@ -230,7 +230,7 @@ func (a *audit) restoreLink(ctx context.Context, repository string, d digest.Dig
 }
 
 // checkLinks checks the back-references from a blob to its repositories.
-func (a *audit) checkLinks(ctx context.Context, d digest.Digest, blobExists bool, wantRepositories [][]byte) error {
+func (a *analysis) checkLinks(ctx context.Context, d digest.Digest, blobExists bool, wantRepositories [][]byte) error {
 	if len(wantRepositories) == 0 {
 		a.mu.Lock()
 		unowned := a.unowned[d]
@@ -278,7 +278,7 @@ func (a *audit) checkLinks(ctx context.Context, d digest.Digest, blobExists bool
 // reportLostBlob reports the manifests of a repository that need a lost blob. If no manifest needs
 // the blob, garbage collection removes the link. Unless includeRecent is set, it ignores a recent
 // link, because the write of the blob may still be in progress.
-func (a *audit) reportLostBlob(ctx context.Context, repository string, d digest.Digest, includeRecent bool) error {
+func (a *analysis) reportLostBlob(ctx context.Context, repository string, d digest.Digest, includeRecent bool) error {
 	link, err := a.records.Read(ctx, db.LinkKey(repository, d))
 	if err != nil || !db.Visible(link) || !includeRecent && !a.stable(link.Timestamp) {
 		return err

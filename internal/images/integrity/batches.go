@@ -18,7 +18,7 @@ type listFacts struct {
 }
 
 // checkAllLists checks all lists of a pass, kind by kind.
-func (a *audit) checkAllLists(ctx context.Context) error {
+func (a *analysis) checkAllLists(ctx context.Context) error {
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(a.Parallel)
 	last := byte(0)
@@ -57,7 +57,7 @@ func (a *audit) checkAllLists(ctx context.Context) error {
 }
 
 // checkTogether checks a batch of lists of the same kind, and prefetches the back-reference lists.
-func (a *audit) checkTogether(ctx context.Context, batch []listFacts) error {
+func (a *analysis) checkTogether(ctx context.Context, batch []listFacts) error {
 	var lists []string
 	for _, p := range batch {
 		switch kind, repository, d := parseListKey(p.key); kind {
@@ -85,7 +85,7 @@ func (a *audit) checkTogether(ctx context.Context, batch []listFacts) error {
 	return nil
 }
 
-func (a *audit) checkFacts(ctx context.Context, listKey []byte, facts [][]byte) error {
+func (a *analysis) checkFacts(ctx context.Context, listKey []byte, facts [][]byte) error {
 	var names, referrers [][]byte
 	exists := ""
 	for _, c := range facts {

@@ -20,9 +20,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// Options configure an audit. Fields without a default must be set.
+// Options configure a check. Fields without a default must be set.
 type Options struct {
-	// Repair makes the audit repair what it finds. Otherwise, the audit writes nothing.
+	// Repair makes the check repair what it finds. Otherwise, the check writes nothing.
 	Repair bool
 	// Grace is how long a list entry must have lacked its record, or a record its list entry,
 	// before that is reported.
@@ -52,10 +52,10 @@ type Options struct {
 	Checkpoint func(position string) error
 }
 
-// audit is an integrity check in progress. Each record implies facts about certain lists. The audit
-// sorts these facts by list, so that each list is read only once, however many records it concerns.
-type audit struct {
-	*Auditor
+// analysis is an integrity check in progress. Each record implies facts about certain lists. The
+// facts are sorted by list, so that each list is read only once, however many records it concerns.
+type analysis struct {
+	*Checker
 	Options
 	facts  facts
 	starts sync.Map // prefetched store.ListStart values by list key; each is used once
@@ -64,7 +64,7 @@ type audit struct {
 	suspects   map[string]bool        // encoded reviews that should already be scheduled
 	unowned    map[digest.Digest]bool // blobs whose links are missing
 	laterPass  bool                   // true after the first pass, which has already run the checks that need no facts
-	damaged    map[string]bool        // damaged lists, which are rewritten after the audit
+	damaged    map[string]bool        // damaged lists, which are rewritten after the check
 	incomplete bool                   // a record could not be read, or a repair failed
 	checked    int                    // the number of facts checked
 }
@@ -109,14 +109,14 @@ func parseListKey(listKey []byte) (kind byte, repository string, d digest.Digest
 // back-references first, and then for references to missing content, list entries without records,
 // records without list entries, and garbage that no scheduled review would find. It may run while
 // registries serve. Every group must answer.
-func (auditor *Auditor) Run(ctx context.Context, opt Options) error {
+func (checker *Checker) Run(ctx context.Context, opt Options) error {
 	if opt.Parallel == 0 {
 		opt.Parallel = 4
 	}
 	if opt.Memory == 0 {
 		opt.Memory = 24 << 20
 	}
-	a := &audit{Auditor: auditor, Options: opt, facts: facts{size: opt.Memory, inPasses: opt.InPasses}, suspects: make(map[string]bool), unowned: make(map[digest.Digest]bool)}
+	a := &analysis{Checker: checker, Options: opt, facts: facts{size: opt.Memory, inPasses: opt.InPasses}, suspects: make(map[string]bool), unowned: make(map[digest.Digest]bool)}
 	if a.laterPass = opt.ResumeFrom != ""; a.laterPass {
 		listKey, entry, _ := strings.Cut(opt.ResumeFrom, "\n")
 		a.facts.from = fact{[]byte(listKey), []byte(entry)}
@@ -157,7 +157,7 @@ func (auditor *Auditor) Run(ctx context.Context, opt Options) error {
 const maxDamaged = 10_000
 
 // recordDamage notes that a list is damaged and may lack entries.
-func (a *audit) recordDamage(list string, damaged bool) {
+func (a *analysis) recordDamage(list string, damaged bool) {
 	if !damaged {
 		return
 	}
@@ -173,16 +173,16 @@ func (a *audit) recordDamage(list string, damaged bool) {
 
 // isDamaged reports whether a list is damaged. A damaged list may have lost entries, so the absence
 // of a name from it proves nothing.
-func (a *audit) isDamaged(list string) bool {
+func (a *analysis) isDamaged(list string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return a.damaged[list]
 }
 
 // rewriteDamaged rewrites the damaged lists after their entries were restored. It does nothing if
-// the audit is incomplete. In that case a damaged list may have named a manifest that is unreadable
+// the check is incomplete. In that case a damaged list may have named a manifest that is unreadable
 // now, but becomes readable again when a disk returns.
-func (a *audit) rewriteDamaged(ctx context.Context) {
+func (a *analysis) rewriteDamaged(ctx context.Context) {
 	gaps := a.incomplete
 	for _, list := range slices.Sorted(maps.Keys(a.damaged)) {
 		f := check.Finding{Problem: "damaged list", Path: list}
@@ -200,7 +200,7 @@ func (a *audit) rewriteDamaged(ctx context.Context) {
 var errTemporaryFile = errors.New("no space for a temporary file")
 
 // gatherAll gathers the facts from all records.
-func (a *audit) gatherAll(ctx context.Context) error {
+func (a *analysis) gatherAll(ctx context.Context) error {
 	err := a.Each(ctx, func(name string, rec *format.Record) error {
 		if a.facts.writeFailed() {
 			return errTemporaryFile
@@ -217,7 +217,7 @@ func (a *audit) gatherAll(ctx context.Context) error {
 }
 
 // gather adds the facts that a record implies.
-func (a *audit) gather(ctx context.Context, name string, rec *format.Record) error {
+func (a *analysis) gather(ctx context.Context, name string, rec *format.Record) error {
 	kind, rest, _ := strings.Cut(name, ":")
 	repository, last, _ := strings.Cut(rest, "@")
 	d := digest.Digest(last)
@@ -276,7 +276,7 @@ func (a *audit) gather(ctx context.Context, name string, rec *format.Record) err
 	return nil
 }
 
-func (a *audit) gatherManifest(ctx context.Context, repository string, d digest.Digest, rec *format.Record) error {
+func (a *analysis) gatherManifest(ctx context.Context, repository string, d digest.Digest, rec *format.Record) error {
 	if rec.State == format.StateDeleted {
 		return a.suspect(ctx, db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: d})
 	}
@@ -320,11 +320,11 @@ func (a *audit) gatherManifest(ctx context.Context, repository string, d digest.
 	return nil
 }
 
-func (a *audit) reportUnreadable(ctx context.Context, repository string, d digest.Digest) {
+func (a *analysis) reportUnreadable(ctx context.Context, repository string, d digest.Digest) {
 	a.report(check.Finding{Problem: "unreadable manifest", Path: repository + "@" + string(d), Detail: "no group has all of it", Remedy: a.remedy(ctx, repository, remedyPushAgain)}, nil)
 }
 
-func (a *audit) gatherTag(name string, rec *format.Record) error {
+func (a *analysis) gatherTag(name string, rec *format.Record) error {
 	repository, tag, _ := strings.Cut(name, ":")
 	t, err := db.ParseTag(repository, tag, rec)
 	if err != nil {
@@ -338,7 +338,7 @@ func (a *audit) gatherTag(name string, rec *format.Record) error {
 
 // report passes a finding to the caller. If Options.Repair is set, it first tries to repair the
 // problem. It drops the finding if the repair conflicts with a concurrent request.
-func (a *audit) report(f check.Finding, repair func() error) {
+func (a *analysis) report(f check.Finding, repair func() error) {
 	if repair != nil {
 		if f.Remedy == "" {
 			f.Remedy = check.RemedyRepair
@@ -359,8 +359,8 @@ func (a *audit) report(f check.Finding, repair func() error) {
 	a.Found(f)
 }
 
-// stable reports whether ts is older than the grace period of the audit.
-func (a *audit) stable(ts format.Timestamp) bool {
+// stable reports whether ts is older than the grace period of the check.
+func (a *analysis) stable(ts format.Timestamp) bool {
 	return !ts.Time().Add(a.Grace).After(a.opt.Now())
 }
 
@@ -381,7 +381,7 @@ func (e *listEntry) present() bool { return e.ts > 0 && !e.dropped }
 
 // readEntries reads a list from all groups. It returns the newest entry for each of the given
 // names, which must be sorted, and passes the entries of all other names to onOther.
-func (a *audit) readEntries(ctx context.Context, list string, names [][]byte, onOther func(e *format.ListEntry)) ([]listEntry, error) {
+func (a *analysis) readEntries(ctx context.Context, list string, names [][]byte, onOther func(e *format.ListEntry)) ([]listEntry, error) {
 	entries := make([]listEntry, len(names))
 	var start store.ListStart
 	if known, ok := a.starts.LoadAndDelete(list); ok {

@@ -40,7 +40,7 @@ func newStock(t *testing.T) *stock {
 	s.index = a.Put("r", imagestest.Index(t, imagestest.PointTo(s.child)), "index")
 	s.signed = a.Attach("r", s.image.Digest, 3)
 	a.Pass(15) // let all pending reviews finish
-	require.Empty(t, a.Audit(true))
+	require.Empty(t, a.Fsck(true))
 	return s
 }
 
@@ -51,9 +51,9 @@ func (s *stock) chunk(name string) string {
 	return strings.Split(format.ChunkKey(rec.Content.Extents[0].ID, 0), ":")[1]
 }
 
-// The audit detects every kind of lost data. Either the audit repairs the damage, or the user can
+// The check detects every kind of lost data. Either the check repairs the damage, or the user can
 // delete the affected object.
-func TestAuditFindsDamage(t *testing.T) {
+func TestCheckFindsDamage(t *testing.T) {
 	if testing.Short() {
 		t.Skip("one step after the other: nothing for the race detector")
 	}
@@ -203,11 +203,11 @@ func TestAuditFindsDamage(t *testing.T) {
 			s := newStock(t)
 			c.damage(t, s)
 			want := c.want(s)
-			require.ElementsMatch(t, want, problems(s.Audit(false)))
+			require.ElementsMatch(t, want, problems(s.Fsck(false)))
 			for _, passes := range []bool{false, true} {
-				require.ElementsMatch(t, want, problems(s.Audit(false, func(o *integrity.Options) { o.Memory, o.InPasses = 400, passes })), "in many parts")
+				require.ElementsMatch(t, want, problems(s.Fsck(false, func(o *integrity.Options) { o.Memory, o.InPasses = 400, passes })), "in many parts")
 			}
-			found := s.Audit(true)
+			found := s.Fsck(true)
 			require.ElementsMatch(t, want, problems(found))
 			for _, f := range found {
 				require.Empty(t, f.Error)
@@ -217,9 +217,9 @@ func TestAuditFindsDamage(t *testing.T) {
 			if c.wayOut != nil {
 				c.wayOut(t, s)
 			}
-			require.Empty(t, problems(s.Audit(true)))
+			require.Empty(t, problems(s.Fsck(true)))
 			s.Pass(9)
-			require.Empty(t, problems(s.Audit(false)))
+			require.Empty(t, problems(s.Fsck(false)))
 		})
 	}
 }
@@ -232,7 +232,7 @@ func TestRemedyInFollowedRepository(t *testing.T) {
 	owner.Source = "hq"
 	require.NoError(t, s.SetOwner(t.Context(), "r", owner))
 	s.Groups.Lose(t, db.BlobKey(s.layer.Digest))
-	found := s.Audit(false)
+	found := s.Fsck(false)
 	require.Len(t, found, 1)
 	require.Contains(t, found[0].Remedy, `"follow resume hq r"`)
 }

@@ -20,7 +20,7 @@ import (
 var sparse = db.Validation{Platforms: "list", List: []db.Platform{{OS: "linux", Architecture: "amd64"}}}
 
 // Purged content no longer counts towards a quota.
-func TestAuditAfterAPurge(t *testing.T) {
+func TestCheckAfterAPurge(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
 	a.DB().SetRules(&policy.Rules{Quotas: []policy.Quota{{Name: "all", Repositories: policy.Patterns{"**"}, Bytes: 1 << 40}}})
 	m := imagestest.PutImage(t, a.Store, "r", 1, "v1")
@@ -29,11 +29,11 @@ func TestAuditAfterAPurge(t *testing.T) {
 	_, err := gc.New(a.Store, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "r", Digest: m.Digest})
 	require.NoError(t, err)
 	a.Advance(48 * time.Hour)
-	require.Empty(t, a.Audit(false))
+	require.Empty(t, a.Fsck(false))
 }
 
-// The audit finds no problems in an undamaged registry, at any stage in the life of its objects.
-func TestAuditOfAHealthyRegistry(t *testing.T) {
+// The check finds no problems in an undamaged registry, at any stage in the life of its objects.
+func TestCheckOfAHealthyRegistry(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
 	a.DB().Options().Validation = sparse
 	a.DB().SetRules(&policy.Rules{Quotas: []policy.Quota{{Name: "all", Repositories: policy.Patterns{"**"}, Bytes: 1 << 40}}})
@@ -41,17 +41,17 @@ func TestAuditOfAHealthyRegistry(t *testing.T) {
 		if hour%7 == 0 && hour < 15 {
 			a.EveryKind(hour / 7)
 		}
-		require.Empty(t, a.Audit(true), "hour %d", hour)
+		require.Empty(t, a.Fsck(true), "hour %d", hour)
 		if hour%5 == 0 {
-			require.Empty(t, a.Audit(false, func(o *integrity.Options) { o.Grace, o.Memory, o.InPasses = 0, 5000, hour%2 == 0 }), "hour %d, in parts", hour)
+			require.Empty(t, a.Fsck(false, func(o *integrity.Options) { o.Grace, o.Memory, o.InPasses = 0, 5000, hour%2 == 0 }), "hour %d, in parts", hour)
 		}
 		a.Pass(1)
 	}
 }
 
 // An undelete writes the record of an image and the image's list entries at the same time. If an
-// audit finds only the list entries, it must not remove them, because the record may still arrive.
-func TestAuditDuringAnUndelete(t *testing.T) {
+// check finds only the list entries, it must not remove them, because the record may still arrive.
+func TestCheckDuringAnUndelete(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	m := imagestest.PutImage(t, a.Store, "r", 1, "v1")
 	require.NoError(t, a.DeleteManifest(t.Context(), "r", m.Digest, ""))
@@ -60,27 +60,27 @@ func TestAuditDuringAnUndelete(t *testing.T) {
 	rec, err := records.Read(t.Context(), db.ManifestKey("r", m.Digest))
 	require.NoError(t, err)
 	require.NoError(t, records.Append(t.Context(), db.ManifestsList("r"), format.Add(db.PackDigest(m.Digest), rec.Timestamp.Next())))
-	_ = a.Audit(true)
+	_ = a.Fsck(true)
 	_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: m.Digest})
 	require.NoError(t, err)
 	a.Advance(5 * time.Hour)
-	require.Empty(t, a.Audit(true))
+	require.Empty(t, a.Fsck(true))
 }
 
-// A deletion schedules its review before it removes the tags. If an audit read the scheduled
-// reviews just before the deletion, the audit must not report that review as missing.
-func TestAuditWhileAnImageIsDeleted(t *testing.T) {
+// A deletion schedules its review before it removes the tags. If a check read the scheduled
+// reviews just before the deletion, the check must not report that review as missing.
+func TestCheckWhileAnImageIsDeleted(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
-	m := a.Attach("r", digest.FromString("no image"), 1) // every audit has to check whether this manifest is garbage
+	m := a.Attach("r", digest.FromString("no image"), 1) // every check must find out whether this manifest is garbage
 	a.Put("r", m.Content, "v1")
 	a.Pass(imagestest.Long)
 	lists := 0
-	require.Empty(t, a.Audit(false, func(o *integrity.Options) {
+	require.Empty(t, a.Fsck(false, func(o *integrity.Options) {
 		o.Parallel = 1
 		o.Throttle = func(context.Context, int) error { lists++; return nil }
 	}))
 	require.NotZero(t, lists)
-	require.Empty(t, a.Audit(false, func(o *integrity.Options) {
+	require.Empty(t, a.Fsck(false, func(o *integrity.Options) {
 		o.Parallel = 1
 		o.Throttle = func(context.Context, int) error {
 			if lists--; lists != 0 {
@@ -101,16 +101,16 @@ func TestAuditWhileAnImageIsDeleted(t *testing.T) {
 	require.ErrorIs(t, err, images.ErrManifestUnknown, "garbage collection completes the deletion")
 }
 
-// A push adds a name to a list before it writes the record. An audit that sees this intermediate
+// A push adds a name to a list before it writes the record. A check that sees this intermediate
 // state must not disturb the first push to a repository.
-func TestAuditDuringTheFirstPush(t *testing.T) {
+func TestCheckDuringTheFirstPush(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
 	records := a.DB().Records()
 	require.NoError(t, records.Append(t.Context(), db.CatalogList, format.Add("r", records.Now())))
 	a.Advance(imagestest.Long * time.Hour)
 	name := db.PackDigest(digest.FromString("pushed"))
 	require.NoError(t, records.Append(t.Context(), db.ManifestsList("r"), format.Add(name, records.Now())))
-	require.Empty(t, a.Audit(true))
+	require.Empty(t, a.Fsck(true))
 	list, err := records.List(t.Context(), db.ManifestsList("r"))
 	require.NoError(t, err)
 	require.True(t, list.Has(name))

@@ -7,8 +7,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
-// Auditor finds and repairs inconsistencies in what a registry stores.
-type Auditor struct {
+// Checker finds and repairs inconsistencies in what a registry stores.
+type Checker struct {
 	*db.DB
 	images    *images.Store
 	collector *gc.Collector // finds garbage
@@ -16,8 +16,8 @@ type Auditor struct {
 	opt       *db.Options
 }
 
-// New returns an Auditor for a Store. It does no I/O.
-func New(s *images.Store) *Auditor {
+// New returns a Checker for a Store. It does no I/O.
+func New(s *images.Store) *Checker {
 	d := s.DB()
-	return &Auditor{DB: d, images: s, collector: gc.New(s, gc.Options{}), records: d.Records(), opt: d.Options()}
+	return &Checker{DB: d, images: s, collector: gc.New(s, gc.Options{}), records: d.Records(), opt: d.Options()}
 }

@@ -25,7 +25,7 @@ const remedyRestore = `push or import the image again, or run "follow resume" if
 // CheckDigest reads a blob or manifest and compares it with its digest. It returns nil if they
 // match, if the blob is evicted, or if the record is of another kind. The function throttle is
 // called after n bytes were read, and may block.
-func (auditor *Auditor) CheckDigest(ctx context.Context, name string, rec *format.Record, throttle func(ctx context.Context, n int) error) (*check.Finding, error) {
+func (checker *Checker) CheckDigest(ctx context.Context, name string, rec *format.Record, throttle func(ctx context.Context, n int) error) (*check.Finding, error) {
 	kind, rest, _ := strings.Cut(name, ":")
 	switch {
 	case !db.Visible(rec):
@@ -40,7 +40,7 @@ func (auditor *Auditor) CheckDigest(ctx context.Context, name string, rec *forma
 		return nil, nil //nolint:nilerr // a digest of an unknown algorithm cannot be checked
 	}
 	sum := want.Algorithm().Hash()
-	r := auditor.records.Reader(ctx, rec, 0, -1)
+	r := checker.records.Reader(ctx, rec, 0, -1)
 	defer r.Close()
 	buf := make([]byte, min(rec.Size()+1, 1<<20))
 	for {
@@ -56,7 +56,7 @@ func (auditor *Auditor) CheckDigest(ctx context.Context, name string, rec *forma
 			return nil, nil
 		}
 		if err != nil {
-			now, rerr := auditor.records.Read(ctx, name)
+			now, rerr := checker.records.Read(ctx, name)
 			if rerr != nil || !db.Visible(now) && (now == nil || now.State != format.StateQuarantined) {
 				return nil, rerr // the record was removed concurrently
 			}

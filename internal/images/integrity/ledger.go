@@ -9,18 +9,18 @@ import (
 )
 
 // addToLedgers adds a fact for each quota ledger that must contain the item.
-func (a *audit) addToLedgers(repository string, t db.QuotaItem) {
+func (a *analysis) addToLedgers(repository string, t db.QuotaItem) {
 	for _, scope := range a.Rules().Scopes(repository) {
 		a.facts.add(listKeyOf(keyLedger, db.LedgerList(&scope), ""), string(factListed)+t.Entry())
 	}
 }
 
 // appendToLedgers adds an item to the ledgers. ts is the timestamp of its record.
-func (auditor *Auditor) appendToLedgers(ctx context.Context, t db.QuotaItem, ts format.Timestamp) error {
-	for _, scope := range auditor.Rules().Scopes(t.Repository) {
+func (checker *Checker) appendToLedgers(ctx context.Context, t db.QuotaItem, ts format.Timestamp) error {
+	for _, scope := range checker.Rules().Scopes(t.Repository) {
 		e := format.Add(t.Entry(), ts)
 		e.Size = uint64(t.Size)
-		if err := auditor.records.Append(ctx, db.LedgerList(&scope), e); err != nil {
+		if err := checker.records.Append(ctx, db.LedgerList(&scope), e); err != nil {
 			return err
 		}
 	}
@@ -28,7 +28,7 @@ func (auditor *Auditor) appendToLedgers(ctx context.Context, t db.QuotaItem, ts 
 }
 
 // checkLedger compares the ledger of a quota with the entries of the existing items.
-func (a *audit) checkLedger(ctx context.Context, listKey []byte, wantEntries [][]byte) error {
+func (a *analysis) checkLedger(ctx context.Context, listKey []byte, wantEntries [][]byte) error {
 	_, list, _ := parseListKey(listKey)
 	others, open := a.unmatched(listKey), false
 	entries, err := a.readEntries(ctx, list, wantEntries, func(e *format.ListEntry) {
@@ -67,7 +67,7 @@ func (a *audit) checkLedger(ctx context.Context, listKey []byte, wantEntries [][
 	})
 }
 
-func (a *audit) reportUncounted(ctx context.Context, list, name string) error {
+func (a *analysis) reportUncounted(ctx context.Context, list, name string) error {
 	t, _, ok := db.ParseItem(name)
 	if !ok {
 		return nil

@@ -18,14 +18,14 @@ const maxUnmatched = 50_000
 
 // unmatched collects the list entries that have no matching fact in this pass.
 type unmatched struct {
-	*audit
+	*analysis
 	listKey []byte
 	names   map[string]listEntry
 	full    bool // some entries were dropped because of maxUnmatched
 }
 
-func (a *audit) unmatched(listKey []byte) *unmatched {
-	return &unmatched{audit: a, listKey: listKey, names: make(map[string]listEntry)}
+func (a *analysis) unmatched(listKey []byte) *unmatched {
+	return &unmatched{analysis: a, listKey: listKey, names: make(map[string]listEntry)}
 }
 
 func (u *unmatched) add(e *format.ListEntry) {
@@ -92,7 +92,7 @@ func listKindAt(listKey []byte) listKind {
 
 // checkList compares a list of a repository with the entries that the list should have according to
 // the records.
-func (a *audit) checkList(ctx context.Context, listKey []byte, wantEntries [][]byte) error {
+func (a *analysis) checkList(ctx context.Context, listKey []byte, wantEntries [][]byte) error {
 	k := listKindAt(listKey)
 	for {
 		others := a.unmatched(listKey)
@@ -121,7 +121,7 @@ func (a *audit) checkList(ctx context.Context, listKey []byte, wantEntries [][]b
 // removal of the name, the repair first advances the record's timestamp past it. That is safe once
 // the removal is older than the grace period, because all writes between the two timestamps have
 // finished.
-func (a *audit) reportUnlisted(ctx context.Context, k *listKind, name string, m listEntry) error {
+func (a *analysis) reportUnlisted(ctx context.Context, k *listKind, name string, m listEntry) error {
 	rec, err := a.records.Read(ctx, k.key(name))
 	if err != nil || !db.Visible(rec) || !a.stable(rec.Timestamp) && !a.isDamaged(k.list) {
 		return err
@@ -154,7 +154,7 @@ func (a *audit) reportUnlisted(ctx context.Context, k *listKind, name string, m 
 // removed reports whether the record of a list entry is missing, or was deleted long enough ago for
 // the deletion to have finished. An entry whose timestamp directly follows the deletion belongs to
 // an undelete that may still be running, so its record does not count as removed.
-func (a *audit) removed(ctx context.Context, key string, listedAt format.Timestamp) (bool, error) {
+func (a *analysis) removed(ctx context.Context, key string, listedAt format.Timestamp) (bool, error) {
 	rec, err := a.records.Read(ctx, key)
 	if err != nil || rec == nil {
 		return err == nil, err
@@ -166,7 +166,7 @@ func (a *audit) removed(ctx context.Context, key string, listedAt format.Timesta
 }
 
 // reportOrphanedName reports a list entry that has no record. The repair drops the entry.
-func (a *audit) reportOrphanedName(ctx context.Context, k *listKind, name string, m listEntry) error {
+func (a *analysis) reportOrphanedName(ctx context.Context, k *listKind, name string, m listEntry) error {
 	if gone, err := a.removed(ctx, k.key(name), m.ts); err != nil || !gone {
 		return err
 	}
@@ -181,7 +181,7 @@ func (a *audit) reportOrphanedName(ctx context.Context, k *listKind, name string
 }
 
 // checkCatalog compares the catalog with the repositories that have manifests.
-func (a *audit) checkCatalog(ctx context.Context, listKey []byte, wantRepositories [][]byte) error {
+func (a *analysis) checkCatalog(ctx context.Context, listKey []byte, wantRepositories [][]byte) error {
 	others := a.unmatched(listKey)
 	entries, err := a.readEntries(ctx, db.CatalogList, wantRepositories, others.add)
 	if err != nil {
@@ -224,7 +224,7 @@ func (a *audit) checkCatalog(ctx context.Context, listKey []byte, wantRepositori
 // isAbandoned reports whether a repository is empty and the request that emptied it must have
 // finished. The result named left contains the list changes that remove the repository's remaining
 // stale entries.
-func (a *audit) isAbandoned(ctx context.Context, repository string) (empty bool, left []store.Entries, err error) {
+func (a *analysis) isAbandoned(ctx context.Context, repository string) (empty bool, left []store.Entries, err error) {
 	manifests, tags, err := a.Lists(ctx, repository)
 	if err != nil || !a.stable(manifests.Fence()) {
 		return false, nil, err

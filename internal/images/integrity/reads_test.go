@@ -20,7 +20,7 @@ import (
 )
 
 // A layer's back-references are read once, however many images share the layer.
-func TestAuditReadsEachListOnce(t *testing.T) {
+func TestCheckReadsEachListOnce(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	config, base := imagestest.PutBlob(t, a.Store, "r", []byte("{}")), imagestest.PutBlob(t, a.Store, "r", imagestest.Random(1000, 1))
 	for i := range 100 {
@@ -38,7 +38,7 @@ func TestAuditReadsEachListOnce(t *testing.T) {
 				reads[key]++
 			}
 		}
-		require.Empty(t, a.Audit(false, func(o *integrity.Options) {
+		require.Empty(t, a.Fsck(false, func(o *integrity.Options) {
 			o.Memory, o.Parallel, o.InPasses = memory, 1, i == 1
 			o.Checkpoint = func(string) error { passes++; return nil }
 		}))
@@ -58,9 +58,9 @@ func TestAuditReadsEachListOnce(t *testing.T) {
 	}
 }
 
-// If there is no space for a temporary file, an audit makes several passes over the records
+// If there is no space for a temporary file, a check makes several passes over the records
 // instead, and finds the same problems.
-func TestAuditWithoutRoomForAFile(t *testing.T) {
+func TestCheckWithoutRoomForAFile(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	for i := range 50 {
 		imagestest.PutImage(t, a.Store, "r", uint64(i), fmt.Sprint("v", i))

@@ -20,7 +20,7 @@ const maxSuspects = 50_000
 
 // suspect notes that an object may be garbage, so that checkSuspects verifies that its review is
 // scheduled.
-func (a *audit) suspect(ctx context.Context, c db.Review) error {
+func (a *analysis) suspect(ctx context.Context, c db.Review) error {
 	a.mu.Lock()
 	a.suspects[c.Encode()] = true
 	full := len(a.suspects) >= maxSuspects
@@ -33,7 +33,7 @@ func (a *audit) suspect(ctx context.Context, c db.Review) error {
 
 // checkSuspects reports the suspects that are garbage now but have no scheduled review, so that
 // nothing would ever remove them. The repair schedules the review.
-func (a *audit) checkSuspects(ctx context.Context) error {
+func (a *analysis) checkSuspects(ctx context.Context) error {
 	a.mu.Lock()
 	suspects := a.suspects
 	a.suspects = make(map[string]bool)
@@ -79,7 +79,7 @@ func (a *audit) checkSuspects(ctx context.Context) error {
 
 // eachScheduledReview calls f for every scheduled review. It misses no review that is rescheduled
 // concurrently, because a review only ever moves to a later hour.
-func (a *audit) eachScheduledReview(ctx context.Context, f func(c db.Review)) error {
+func (a *analysis) eachScheduledReview(ctx context.Context, f func(c db.Review)) error {
 	for hour, err := range a.collector.PendingHours(ctx) {
 		if err != nil {
 			return err

@@ -296,7 +296,7 @@ func TestCacheModel(t *testing.T) {
 				repository, _, _ := strings.Cut(name, "@")
 				imagestest.RequireComplete(t, w.nodes[0].Store, repository, m)
 			}
-			require.Empty(t, w.Audit(false))
+			require.Empty(t, w.Fsck(false))
 		})
 	}
 }

@@ -150,7 +150,7 @@ func TestKilledRemovals(t *testing.T) {
 					repository, _, _ := strings.Cut(name, "@")
 					imagestest.RequireComplete(t, w.nodes[1].Store, repository, m)
 				}
-				require.Empty(t, w.Audit(false), "after %d operations", at)
+				require.Empty(t, w.Fsck(false), "after %d operations", at)
 			}
 		})
 	}

@@ -170,7 +170,7 @@ func TestResultIsCollectedWithItsManifest(t *testing.T) {
 	f.put(f.image, largeReport(2))
 	require.NotZero(t, f.Keys("chunk:"))
 	f.Pass(30)
-	require.Empty(t, f.Audit(false))
+	require.Empty(t, f.Fsck(false))
 
 	require.NoError(t, f.DeleteManifest(t.Context(), "app", f.image, ""))
 	f.Pass(1)
@@ -223,7 +223,7 @@ func TestScanDuringPurgeLeavesNoResult(t *testing.T) {
 }
 
 // Earlier versions remove a manifest without its result.
-func TestAuditRemovesAnOrphanedResult(t *testing.T) {
+func TestFsckRemovesAnOrphanedResult(t *testing.T) {
 	f := newFixture(t)
 	f.put(f.image, reportWith(log4shell))
 	records := f.DB().Records()
@@ -234,10 +234,10 @@ func TestAuditRemovesAnOrphanedResult(t *testing.T) {
 	rec.Timestamp = records.Now()
 	require.NoError(t, records.Write(t.Context(), rec))
 
-	found := f.Audit(true)
+	found := f.Fsck(true)
 	require.Len(t, found, 1)
 	require.Equal(t, "scan result of a removed manifest", found[0].Detail)
-	require.Empty(t, f.Audit(false))
+	require.Empty(t, f.Fsck(false))
 }
 
 func TestLostOrNewerResultCanBeReplaced(t *testing.T) {
