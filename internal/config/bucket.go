@@ -58,7 +58,7 @@ func s3Advice(section *yaml.Node) string {
 	if region := value("region"); region != "" {
 		settings += ", region: " + region
 	}
-	return fmt.Sprintf(`this registry needs a disk, and uses a bucket as its backup; set storage.%s.embedded to a directory, `+
+	return fmt.Sprintf(`this registry needs a disk, and uses a bucket as its backup and for layers beyond bucket.local; set storage.%s.embedded to a directory, `+
 		`add "bucket: {url: s3://%s/elliptics-registry%s}", and copy the images with "import s3://%s"`,
 		Name, name, settings, path.Join(name, value("rootdirectory")))
 }

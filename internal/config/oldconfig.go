@@ -17,7 +17,8 @@ import (
 // This file converts the configuration of docker-registry 0.9 and earlier, the Python registry.
 // Such a configuration contains named variants, called flavors, and the environment variable
 // SETTINGS_FLAVOR selects one. A flavor can include other flavors, and a value can refer to the
-// environment (_env:VARIABLE:default).
+// environment (_env:VARIABLE:default). The converter is part of this package because Load accepts
+// such files.
 
 // flavorVariable is the environment variable that selects the flavor. The default is defaultFlavor.
 const (
@@ -349,8 +350,8 @@ var known = map[string]string{
 	"storage_redirect":          "blobs always come from the registry",
 	"storage_path":              "for another storage; the images are in elliptics_namespace",
 	"storage_alternate":         "for another storage",
-	"search_backend":            "there is no search; use the catalog",
-	"sqlalchemy_index_database": "there is no search; use the catalog",
+	"search_backend":            "search needs no configuration",
+	"sqlalchemy_index_database": "search needs no configuration",
 	"mirroring":                 "see proxy.remoteurl",
 	"cache":                     "no cache is needed",
 	"cache_lru":                 "no cache is needed",
@@ -374,7 +375,7 @@ var otherStorages = []string{"s3_", "boto_", "gs_", "swift_", "glance_", "azure_
 func (o *oldFile) ignored() (list []string) {
 	for _, key := range sortedKeys(o.settings) {
 		why, isKnown := known[key]
-		if strings.HasPrefix(key, optionPrefix) || isKnown && why == "" || !o.works(key) {
+		if strings.HasPrefix(key, optionPrefix) || isKnown && why == "" || !o.hadEffect(key) {
 			continue
 		}
 		if slices.ContainsFunc(otherStorages, func(p string) bool { return strings.HasPrefix(key, p) }) {
@@ -387,9 +388,9 @@ func (o *oldFile) ignored() (list []string) {
 	return list
 }
 
-// works reports whether a key had any effect in docker-registry. The mere presence of the key does
-// not show that, because the sample files contain every key.
-func (o *oldFile) works(key string) bool {
+// hadEffect reports whether a key had any effect in docker-registry. The mere presence of the key
+// does not show that, because the sample files contain every key.
+func (o *oldFile) hadEffect(key string) bool {
 	v := o.settings[key]
 	switch key {
 	case "standalone":
@@ -463,7 +464,7 @@ func (o *oldFile) print(options map[string]any, ignored []string) []byte {
 	}
 	line("storage:\n  %s:", Name)
 	for _, old := range sortedKeys(options) {
-		name, _ := OldName(old)
+		name := oldNames[old]
 		was := "was " + old
 		if variable, ok := o.variables[old]; ok {
 			was += fmt.Sprintf(", from %s; now REGISTRY_STORAGE_ELLIPTICS_%s overrides it", variable, strings.ToUpper(name))

@@ -351,12 +351,6 @@ var oldNames = map[string]string{
 	"elliptics_node_flags":                "nodeflags",
 }
 
-// OldName returns the current name of an option of the Python driver.
-func OldName(old string) (name string, ok bool) {
-	name, ok = oldNames[old]
-	return name, ok
-}
-
 // unset reports whether the Python driver treated this value as unset, and used its default.
 func unset(name string, n *yaml.Node) bool {
 	if isNull(n) {
