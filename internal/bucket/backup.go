@@ -106,7 +106,7 @@ func (b *Backup) Refresh(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, renewInterval)
 	defer cancel()
 	s, err := readStatus(ctx, b.store, b.opt.Now())
-	if err != nil { // Keep the facts, but do not keep saying that all is well.
+	if err != nil { // Keep the last figures, but report the failure.
 		s = b.Status()
 		s.Error, s.State = "cannot read the state of the backup: "+err.Error(), StateFailing
 	}

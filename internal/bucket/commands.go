@@ -44,7 +44,8 @@ func Sync(ctx context.Context, store *images.Store, progress func(Status)) (Stat
 	}
 }
 
-// requestSync returns a number that no snapshot has served yet, even if the counter was lost.
+// requestSync records a call of Sync, and returns its number. No snapshot has served that number
+// yet, even if the counter was lost.
 func requestSync(ctx context.Context, store *images.Store) (uint64, error) {
 	saved, err := load[state](ctx, store, stateRecord)
 	if err != nil {

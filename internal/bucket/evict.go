@@ -100,7 +100,8 @@ func (e *evictor) evictExcess(ctx context.Context, shortage int64) error {
 		case e.uploads.isPending(entry.Name):
 			excess -= size
 		case e.opt.Now().Sub(entry.Timestamp.Time()).Abs() < 2*interval:
-			// An older blob has no manifest yet, and must not cause a round every second.
+			// The next round will probably back up this recent blob. An older unpublished blob has
+			// no manifest yet, and must not cause a round every second.
 			excess -= size
 			signal(e.impatient)
 		}

@@ -115,7 +115,7 @@ func (p *publisher) round(ctx context.Context, request uint64, capture bool) err
 	return nil
 }
 
-// begin loads the state, and forgets the bucket if there is a reason to distrust the memory.
+// begin loads the state, and discards the cached listings if they may be outdated.
 func (p *publisher) begin(ctx context.Context, request uint64) error {
 	current, err := load[state](ctx, p.store, stateRecord)
 	if err != nil {
@@ -348,7 +348,7 @@ func (p *publisher) expire(ctx context.Context) error {
 		return nil
 	}
 	for _, name := range p.history.Expired(s.Branch, p.opt.History, s.Complete, s.Synced.Snapshot) {
-		// Give up the snapshot first, because a DELETE that fails may still be executed.
+		// Stop relying on the snapshot first, because a DELETE that fails may still be executed.
 		p.waiting = slices.DeleteFunc(p.waiting, func(w pending) bool { return w.Snapshot == name })
 		if err := p.bucket.Delete(ctx, name.Key()); err != nil {
 			return err

@@ -198,7 +198,7 @@ func readStatus(ctx context.Context, store *images.Store, now time.Time) (Status
 	return s, nil
 }
 
-// Advice returns a line for each thing that an operator should know or do.
+// Advice returns a line for each problem, with the remedy if there is one.
 func (s Status) Advice() (lines []string) {
 	if s.ReadOnly != "" {
 		return []string{s.ReadOnly}

@@ -10,7 +10,7 @@ import (
 const yieldInterval = 250 * time.Millisecond
 
 // YieldSpace keeps the cache from filling its disk, until ctx ends. It lowers the cache's limit
-// whenever spare, the number of bytes that the disk can still give, is too low for that limit.
+// whenever the disk's spare space, in bytes, is too small for that limit.
 func (c *Cache) YieldSpace(ctx context.Context, spare func() int64) {
 	c.mu.Lock()
 	configured := c.limit
