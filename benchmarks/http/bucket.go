@@ -18,7 +18,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/benchmarks/http/load"
 )
 
-// buckets measures the continuous backup and eviction. Each run leaves its objects under a new prefix.
+// buckets measures the continuous backup and eviction. Each run leaves its objects under a new
+// prefix.
 type buckets struct {
 	comparison
 	ours, distribution string // the programs
