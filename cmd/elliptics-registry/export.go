@@ -78,7 +78,7 @@ func exportCommand() *cobra.Command {
 	fs := cmd.Flags()
 	fs.BoolVar(&f.options.Snapshots, "snapshot", false, "create a new directory in DESTINATION, with hard links to the previous snapshot")
 	fs.IntVar(&f.options.Keep, "keep", 0, "with --snapshot, keep only this `number` of snapshots (default: all)")
-	fs.StringVar(&f.since, "since", "", "leave out the blobs of this earlier `export`, and those that it left out")
+	fs.StringVar(&f.since, "since", "", "leave out the blobs of this earlier `export` and of its predecessors")
 	fs.BoolVar(&f.options.Verify, "verify", false, "read back and verify everything that was written")
 	fs.BoolVarP(&f.options.DryRun, "dry-run", "d", false, "only count what would be exported")
 	fs.UintSliceVar(&f.groups, "group", nil, "read only these `groups` (replicas); they may lack the latest changes")

@@ -55,7 +55,7 @@ all registries first.` + cli.ExitHelp,
 	cmd.Flags().BoolVar(&future, "rewrite-future", false, "repair data that was written while a clock was ahead; all registries must be stopped")
 	cmd.Flags().BoolVar(&tool.options.Digests, "digests", false, "also read every blob and manifest on the disk, and verify its digest")
 	cmd.Flags().BoolVar(&tool.options.Download, "download", false, "also download every blob that is only in the bucket, and verify its digest")
-	cmd.Flags().DurationVar(&tool.options.Grace, "grace", store.MinContentGrace, "leave younger data alone; at least "+store.MinContentGrace.String())
+	cmd.Flags().DurationVar(&tool.options.Grace, "grace", store.MinContentGrace, "skip data that is younger than this; the minimum is "+store.MinContentGrace.String())
 	cmd.Flags().BoolVar(&tool.options.Offline, "offline", false, "no registry is running: check data of any age")
 	return cmd
 }
