@@ -30,11 +30,8 @@ policy:
   access:
     - {name: operators, admin: [alice]}
     - {name: shop, repositories: ["shop/**"], push: [alice, "robot:cleanup"], delete: ["robot:cleanup"]}
-  quotas:
-    - {name: shop, prefix: shop, bytes: 1GiB}
 `, passwords(t, "alice"))}.load(t))
 	pushImage(t, r.url, "alice", "shop/checkout", "1.4.2")
-	pushImage(t, r.url, "alice", "shop/search", "2.0.0")
 
 	_, blocks := manualBlocks(t, "api.md", "console")
 	var script, want strings.Builder
