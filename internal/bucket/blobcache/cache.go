@@ -38,6 +38,8 @@ const (
 	// parallelRanges applies to one fetch or stream, and maxRanges applies to all fetches together.
 	parallelRanges = 8
 	maxRanges      = 256
+	// Each entry keeps its file open, and the systemd unit allows 65,536 file descriptors.
+	defaultMaxFiles = 16 << 10
 )
 
 // Cache is safe for concurrent use.
@@ -48,6 +50,7 @@ type Cache struct {
 	fetches  sync.WaitGroup
 	streams  *semaphore.Weighted // limits the streams that read ahead
 	partSize int64               // the size of a stream's ranges, which tests lower
+	maxFiles int
 
 	mu      sync.Mutex
 	entries map[digest.Digest]*entry
@@ -55,6 +58,7 @@ type Cache struct {
 	bytes   int64     // the total size of the files, including those that are still growing
 	// idleBytes is the part of bytes that belongs to idle entries.
 	idleBytes int64
+	promised  int64      // the total size of the entries that have not been admitted yet
 	removed   []*os.File // the files that unlock must delete
 }
 
@@ -74,7 +78,7 @@ func New(dir string, limit int64) (*Cache, error) {
 
 // None returns a cache that keeps nothing, and streams each blob from its source.
 func None() *Cache {
-	return &Cache{streams: semaphore.NewWeighted(maxStreams), partSize: defaultPartSize}
+	return &Cache{streams: semaphore.NewWeighted(maxStreams), partSize: defaultPartSize, maxFiles: defaultMaxFiles}
 }
 
 // Open returns a reader for length bytes from offset, which must lie within the blob's size. The
@@ -95,7 +99,7 @@ func (c *Cache) acquire(ctx context.Context, d digest.Digest, size int64, source
 		return nil // The fetch would keep this reader waiting.
 	}
 	if e == nil {
-		if length < size || !c.makeRoom(size) {
+		if length < size || !c.fits(c.promised+size) {
 			return nil
 		}
 		file, err := os.CreateTemp(c.dir, d.Encoded()[:12]+"-*")
@@ -104,7 +108,8 @@ func (c *Cache) acquire(ctx context.Context, d digest.Digest, size int64, source
 		}
 		fetchCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 		e = newEntry(d, size, file, cancel)
-		c.entries[d], c.bytes = e, c.bytes+size
+		e.admit = sync.OnceValue(func() error { return c.admit(e) })
+		c.entries[d], c.promised = e, c.promised+size
 		c.fetches.Go(func() {
 			e.fetch(fetchCtx, source, c.requests)
 			c.release(e)
@@ -122,16 +127,22 @@ func (c *Cache) unlistIdle(e *entry) {
 	e.idle, c.idleBytes = nil, c.idleBytes-e.size
 }
 
-// makeRoom removes idle entries until size more bytes fit. If they cannot fit, it removes nothing
-// and returns false.
-func (c *Cache) makeRoom(size int64) bool {
-	if c.bytes-c.idleBytes+size > c.limit {
-		return false
+// fits reports whether size more bytes would fit without the idle entries.
+func (c *Cache) fits(size int64) bool { return c.bytes-c.idleBytes+size <= c.limit }
+
+// admit makes room for an entry whose first block has arrived. If room were made before the
+// request, the failing fetches of an outage would empty the cache.
+func (c *Cache) admit(e *entry) error {
+	c.mu.Lock()
+	defer c.unlock()
+	if !c.fits(e.size) {
+		return errFile
 	}
-	for c.bytes+size > c.limit {
+	e.admitted, c.promised, c.bytes = true, c.promised-e.size, c.bytes+e.size
+	for c.idle.Len() > 0 && (c.bytes > c.limit || len(c.entries) > c.maxFiles) {
 		c.removeOldest()
 	}
-	return true
+	return nil
 }
 
 func (c *Cache) removeOldest() {
@@ -164,7 +175,12 @@ func (c *Cache) remove(e *entry) {
 	if c.entries[e.digest] == e {
 		delete(c.entries, e.digest)
 	}
-	c.bytes, c.removed = c.bytes-e.size, append(c.removed, e.file)
+	if e.admitted {
+		c.bytes -= e.size
+	} else {
+		c.promised -= e.size
+	}
+	c.removed = append(c.removed, e.file)
 	e.cancel()
 }
 

@@ -73,6 +73,7 @@ func newCache(t *testing.T, limit int64) *Cache {
 		assert.Empty(t, files)
 		assert.Zero(t, c.Bytes())
 		assert.Zero(t, c.idleBytes)
+		assert.Zero(t, c.promised)
 		assert.True(t, c.streams.TryAcquire(maxStreams), "a stream is still open")
 	})
 	return c
@@ -151,6 +152,32 @@ func TestLeastRecentlyUsedBlobLeaves(t *testing.T) {
 	defer old.open(t.Context(), c).Close()
 	require.True(t, downloads(large))
 	require.False(t, downloads(recent), "a blob that cannot fit displaces nothing")
+}
+
+// The cache is most valuable during an outage, when clients keep asking for other blobs.
+func TestFailedFetchDisplacesNothing(t *testing.T) {
+	c, cached, other := newCache(t, 300), newBlob(200, 1), newBlob(200, 2)
+	_, err := cached.pull(t, c)
+	require.NoError(t, err)
+	c.fetches.Wait()
+	cached.fails, other.fails = func() bool { return true }, func() bool { return true }
+	_, err = other.pull(t, c)
+	require.ErrorIs(t, err, errOutage)
+	_, err = cached.pull(t, c)
+	require.NoError(t, err)
+}
+
+func TestOpenFilesAreLimited(t *testing.T) {
+	c := newCache(t, 1<<20)
+	c.maxFiles = 3
+	for i := range byte(10) {
+		_, err := newBlob(100, i).pull(t, c)
+		require.NoError(t, err)
+		c.fetches.Wait()
+	}
+	files, err := os.ReadDir(c.dir)
+	require.NoError(t, err)
+	require.Len(t, files, 3)
 }
 
 func TestUnwritableCacheIsBypassed(t *testing.T) {

@@ -28,10 +28,12 @@ type entry struct {
 	size   int64
 	file   *os.File
 	cancel context.CancelFunc // stops the fetch
+	admit  func() error       // must succeed before each write of the file; see Cache.admit
 
 	// The cache's mutex guards these fields.
-	users int // the readers, and the fetch while it runs
-	idle  *list.Element
+	users    int // the readers, and the fetch while it runs
+	idle     *list.Element
+	admitted bool
 
 	mu       sync.Mutex
 	arrived  []bool   // for each block
@@ -129,6 +131,9 @@ func (e *entry) fetchRange(ctx context.Context, source Source, offset, end int64
 		block := buffer[:min(blockSize, end-offset)]
 		if _, err := io.ReadFull(body, block); err != nil {
 			return unexpected(err)
+		}
+		if err := e.admit(); err != nil {
+			return err
 		}
 		if _, err := e.file.WriteAt(block, offset); err != nil {
 			return fmt.Errorf("%w: %w", errFile, err)
