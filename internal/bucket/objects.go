@@ -142,6 +142,11 @@ func (o object) giveUp(ctx context.Context, damaged bool) error {
 	if err != nil {
 		return err
 	}
+	if damaged {
+		if err := o.confirmDamage(ctx); err != nil {
+			return err
+		}
+	}
 	sweeps, condemned, err := o.bucket.Condemned(ctx)
 	if err != nil {
 		return err
@@ -173,9 +178,31 @@ func (o object) giveUp(ctx context.Context, damaged bool) error {
 		return err
 	}
 	o.store.DB().Options().Logger.Error("an evicted blob is quarantined, because its object is missing or damaged; push its image again", "object", o.key())
-	_, err = requestSync(ctx, o.store) // The backup still counts on the object.
-	return errors.Join(fmt.Errorf("%s: %w: its object in the bucket is missing or damaged", o.digest, images.ErrBlobUnknown), err)
+	_, syncErr := requestSync(ctx, o.store) // The backup still counts on the object.
+	// While blobs are lost, frequent surveys look for objects that have reappeared.
+	_, err = update(ctx, o.store, surveyRecord, func(s *survey) error { s.Lost++; return nil })
+	return errors.Join(fmt.Errorf("%s: %w: its object in the bucket is missing or damaged", o.digest, images.ErrBlobUnknown), syncErr, err)
 }
+
+// confirmDamage downloads the object again, and succeeds only if it is damaged or missing. A single
+// download may have been damaged on its way, and a condemnation of the only copy cannot be undone.
+func (o object) confirmDamage(ctx context.Context) error {
+	r := blobcache.None().Open(ctx, o.digest, o.rec.Size(), suspect{o}, 0, o.rec.Size())
+	defer r.Close()
+	switch _, err := r.WriteTo(io.Discard); {
+	case err == nil:
+		return errors.New("a download was damaged, but the object is intact; check the network and the memory")
+	case errors.Is(err, blobcache.ErrDamaged), errors.Is(err, s3.ErrNotFound):
+		return nil
+	default:
+		return err
+	}
+}
+
+// suspect is an object whose failed download has no consequences.
+type suspect struct{ object }
+
+func (suspect) Failed(_ context.Context, cause error) error { return cause }
 
 // usableObject returns the ID of the newest object of a blob that has the right size and is not
 // condemned, or "" if there is none.
