@@ -33,6 +33,30 @@ func (s *Storage) Spare() (bytes int64) {
 	return bytes
 }
 
+// Free returns how many more bytes the fullest disk can hold, once its garbage has been compacted.
+// The figures for other machines may be a few seconds old.
+func (s *Storage) Free() (bytes int64) {
+	if bytes = math.MaxInt64; s.Node == nil {
+		return bytes
+	}
+	for _, st := range s.Node.Stores() {
+		if st.DiskBytes > 0 {
+			bytes = min(bytes, st.FreeBytes+st.Bytes-st.LiveBytes)
+		}
+	}
+	if s.Cluster == nil {
+		return bytes
+	}
+	if status := s.Cluster.Watched(); status != nil {
+		for _, m := range status.Machines {
+			if m.ID != status.Self && !m.Leaving && m.DiskSize > 0 {
+				bytes = min(bytes, m.DiskFree)
+			}
+		}
+	}
+	return bytes
+}
+
 // Shortage returns how many bytes should be removed from the storage to leave room for pushes. In a
 // cluster, the fullest disk decides.
 func (s *Storage) Shortage(ctx context.Context) (bytes int64) {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -27,6 +28,8 @@ type Options struct {
 	KeepInPlace bool
 	// Shortage returns how many bytes must leave the disk regardless of Local. Default: none.
 	Shortage func(context.Context) int64
+	// Free returns how many more bytes the disk can hold. Default: any number.
+	Free func() int64
 	// MayEvict returns the reason why eviction must wait, or nil. Default: always nil.
 	MayEvict func(begun bool) error
 	// Tokens calls f with the stored form of each token. If it is nil, tokens are left out.
@@ -57,8 +60,8 @@ const (
 	// evictInterval is the time between two passes of the evictor, and the minimum time between two
 	// rounds that it asks for.
 	evictInterval = time.Second
-	// evictRetry is the longest pause after a failed round or pass of a registry that evicts, whose
-	// disk fills in the meantime.
+	// evictRetry is the longest pause after a failed round, upload, or pass of a registry that
+	// evicts, whose disk fills in the meantime.
 	evictRetry = 5 * time.Second
 
 	smallUploads = 32
@@ -89,6 +92,9 @@ func New(store *images.Store, bucket *layout.Bucket, opt Options) *Backup {
 	}
 	if opt.Shortage == nil {
 		opt.Shortage = func(context.Context) int64 { return 0 }
+	}
+	if opt.Free == nil {
+		opt.Free = func() int64 { return math.MaxInt64 }
 	}
 	if opt.MayEvict == nil {
 		opt.MayEvict = func(bool) error { return nil }

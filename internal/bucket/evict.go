@@ -18,6 +18,8 @@ import (
 // evictBatch is how many blobs share one listing of the sweeps.
 const evictBatch = 64
 
+var errTooLarge = errors.New("the evicted layers do not fit on the disk; set bucket.local again, or enlarge the disk")
+
 // evictor keeps the blobs on the disk within Options.Local.
 type evictor struct {
 	*Backup
@@ -27,6 +29,7 @@ type evictor struct {
 	impatient chan struct{}
 
 	surveyed  time.Time // when this process last began a survey that finished
+	tooLarge  bool      // that survey found no room for the return of the evicted blobs
 	sweeps    layout.Sweeps
 	condemned map[string]bool // the keys in sweeps
 }
@@ -58,6 +61,9 @@ func (e *evictor) run(ctx context.Context) error {
 			return err
 		}
 		e.surveyed = began
+	}
+	if e.tooLarge {
+		return errTooLarge
 	}
 	if e.opt.Local == 0 {
 		return nil

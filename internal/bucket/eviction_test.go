@@ -2,8 +2,11 @@ package bucket_test
 
 import (
 	"bytes"
+	"context"
 	"io"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -32,6 +35,16 @@ func (c scenario) download(d digest.Digest) error {
 	defer r.Close()
 	_, err = r.WriteTo(io.Discard)
 	return err
+}
+
+// evictingProcess is like scenario.process, with the given options.
+func (c scenario) evictingProcess(opt bucket.Options, before func(request string) error) *bucket.Process {
+	b := layout.New(hookedClient{simClient{c.sim, nil}, c.checker.String(), before})
+	b.Parallel, opt.Now = 1, c.clock
+	backup := bucket.New(c.r.clients, b, opt)
+	backup.SetSizes(simUploadPart, 3)
+	backup.SetMaxResident(simMaxResident)
+	return bucket.NewProcess(backup)
 }
 
 // The object is the only copy, and a condemned object is never used again.
@@ -63,4 +76,42 @@ func TestQuarantineEndsSoonAfterTheObjectReappears(t *testing.T) {
 	c.advance(11 * time.Minute)
 	require.NoError(t, c.evict(c.r, c.p))
 	require.NoError(t, c.download(layer))
+}
+
+// A registry that is started without bucket.local by mistake must not fill its disk.
+func TestBlobsReturnOnlyIfAllFit(t *testing.T) {
+	c := newScenario(t)
+	layer, _ := c.evictLayer()
+	free := c.blobRecord(c.r, layer).Size() - 1
+	p := c.evictingProcess(bucket.Options{Free: func() int64 { return free }}, func(string) error { return nil })
+	settle(t.Context(), t, p)
+	for range 2 {
+		require.ErrorContains(t, p.Evict(c.clientContext(c.r)), "set bucket.local")
+		require.True(t, c.isEvicted(c.r, layer))
+	}
+	free++
+	c.advance(11 * time.Minute)
+	require.NoError(t, p.Evict(c.clientContext(c.r)))
+	require.False(t, c.isEvicted(c.r, layer))
+}
+
+// Pushes fail on the full disk until the uploads have resumed.
+func TestUploadsResumeSoonAfterALongOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newScenario(t)
+		im, recovery := c.images[0], time.Now().Add(200*time.Second)
+		c.push(c.r, simRepositories[0], im, simTags[0])
+		p := c.evictingProcess(bucket.Options{Local: simLocal}, func(request string) error {
+			if strings.HasPrefix(request, "PART") && time.Now().Before(recovery) {
+				return errInjected
+			}
+			return nil
+		})
+		_, err := p.Round(t.Context(), true)
+		require.NoError(t, err)
+		ctx, cancel := context.WithDeadline(t.Context(), recovery.Add(bucket.EvictRetry+time.Second))
+		defer cancel()
+		p.UploadLarge(ctx)
+		require.True(t, c.hasObject(im.needs[1]))
+	})
 }

@@ -6,7 +6,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-const Interval = interval
+const (
+	Interval   = interval
+	EvictRetry = evictRetry
+)
 
 // SetSizes sets the bytes in a part of an upload, and the entries in a part of the catalog.
 func (b *Backup) SetSizes(uploadPart int64, catalogPart int) {
@@ -51,6 +54,9 @@ func (p *Process) Upload(ctx context.Context, large bool) bool {
 	found, _ := p.p.uploads.uploadNext(ctx, queue)
 	return found
 }
+
+// UploadLarge uploads the large blobs until ctx ends.
+func (p *Process) UploadLarge(ctx context.Context) { p.p.uploads.work(ctx, largeQueue) }
 
 func (p *Process) SweepDue() bool { return p.p.sweepDue }
 

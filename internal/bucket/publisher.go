@@ -54,11 +54,11 @@ const (
 var errAgain = errors.New("the bucket keeps changing; check that no other process writes to its prefix")
 
 func newPublisher(b *Backup) *publisher {
-	evictAbove := b.maxResident
+	evictAbove, maxPause := b.maxResident, evictRetry
 	if b.opt.Local == 0 {
-		evictAbove = math.MaxInt64
+		evictAbove, maxPause = math.MaxInt64, time.Minute
 	}
-	return &publisher{Backup: b, uploads: newUploader(newBlobWriter(b.store, b.bucket, b.partSize), evictAbove)}
+	return &publisher{Backup: b, uploads: newUploader(newBlobWriter(b.store, b.bucket, b.partSize), evictAbove, maxPause)}
 }
 
 // forget makes the next round list the bucket and read the whole registry.

@@ -29,7 +29,7 @@ type survey struct {
 func (s *survey) add(rec *format.Record) { s.Blobs, s.Bytes = s.Blobs+1, s.Bytes+rec.Size() }
 
 // survey compares the evicted blobs with the inventory, and corrects residentList. Without
-// Options.Local, it then copies the evicted blobs back to the disk.
+// Options.Local, it then copies the evicted blobs back to the disk, if they all fit.
 func (e *evictor) survey(ctx context.Context, branch string, inv *inventory) error {
 	records := e.store.DB().Records()
 	resident, err := records.List(ctx, residentList)
@@ -80,6 +80,10 @@ func (e *evictor) survey(ctx context.Context, branch string, inv *inventory) err
 	}
 	if _, err := update(ctx, e.store, surveyRecord, func(s *survey) error { *s = found; return nil }); err != nil || e.opt.Local > 0 {
 		return err
+	}
+	// Filling the disk would stop all pushes, and the operator may only have forgotten the setting.
+	if e.tooLarge = found.Bytes > e.opt.Free(); e.tooLarge {
+		return nil
 	}
 	return e.reload(ctx, evicted, found.Lost)
 }

@@ -29,6 +29,8 @@ type uploader struct {
 	finished chan struct{}
 	// evictAbove is the size in bytes above which a blob can be evicted.
 	evictAbove int64
+	// maxPause limits the pause after a failed upload.
+	maxPause time.Duration
 
 	mu        sync.Mutex
 	inventory *inventory // nil while uploads are suspended
@@ -58,9 +60,10 @@ type upload struct {
 	err    error
 }
 
-func newUploader(w *blobWriter, evictAbove int64) *uploader {
+func newUploader(w *blobWriter, evictAbove int64, maxPause time.Duration) *uploader {
 	return &uploader{
-		blobWriter: w, evictAbove: evictAbove, finished: make(chan struct{}, 1), changed: make(chan struct{}), retry: make(chan struct{}),
+		blobWriter: w, evictAbove: evictAbove, maxPause: maxPause,
+		finished: make(chan struct{}, 1), changed: make(chan struct{}), retry: make(chan struct{}),
 		pending: make(map[digest.Digest]*upload), byScan: make(map[uint64]int), corrupt: make(map[digest.Digest]format.Timestamp),
 	}
 }
@@ -188,7 +191,7 @@ func (u *uploader) work(ctx context.Context, queue int) {
 		var timeout <-chan time.Time
 		switch found, err := u.uploadNext(ctx, queue); {
 		case err != nil:
-			pause = min(max(2*pause, time.Second), time.Minute)
+			pause = min(max(2*pause, time.Second), u.maxPause)
 			wake, timeout = retry, time.After(pause)
 		case found:
 			pause = 0

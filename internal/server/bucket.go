@@ -71,7 +71,7 @@ func (s *Server) newBackup(ctx context.Context, b *layout.Bucket) error {
 	}
 	resident, _ := options.BucketLocal(s.config)
 	h.backup = bucket.New(h.store, b, bucket.Options{
-		Local: resident, Shortage: s.storage.Shortage, MayEvict: s.storage.CheckEvictedRecords,
+		Local: resident, Shortage: s.storage.Shortage, Free: s.storage.Free, MayEvict: s.storage.CheckEvictedRecords,
 		History: options.BucketHistory(s.config), Tokens: h.tokens.Save, Exclusive: standalone, Tasks: h.records.Tasks(), Logger: s.log,
 	})
 	if c := s.storage.Cluster; c != nil {
