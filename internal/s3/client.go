@@ -36,6 +36,9 @@ type Options struct {
 const (
 	// stallTimeout limits how long a request may take without progress.
 	stallTimeout = time.Minute
+	// downloadTimeout replaces stallTimeout for a GET, so that a client that waits for an evicted
+	// layer gets an answer before its own timeout, or that of a proxy.
+	downloadTimeout = 20 * time.Second
 	// slowestUpload, in bytes per second, extends the deadline of a request that has a body.
 	slowestUpload = 8 << 10
 	// attempts limits how often a request is sent. The pauses grow from 0.2 seconds to one second.
@@ -67,7 +70,7 @@ func New(opt Options) (Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the bucket's endpoint: %w", err)
 	}
-	return &client{core: core, location: location, endpoint: endpoint.String(), credentials: source}, nil
+	return &client{core: core, location: location, endpoint: endpoint.String(), credentials: source, downloadTimeout: downloadTimeout}, nil
 }
 
 func newTransport() (*http.Transport, error) {
@@ -95,6 +98,8 @@ type client struct {
 	location    Location
 	endpoint    string
 	credentials string // describes the source of the credentials
+
+	downloadTimeout time.Duration
 }
 
 func (c *client) String() string { return c.location.String() }
@@ -106,11 +111,11 @@ func (c *client) do(ctx context.Context, permission, key string, size int, send 
 	return c.explain(ctx, permission, key, send(limited, c.location.key(key)))
 }
 
-// watchdog returns a context that is canceled unless progress is called within each stallTimeout.
-func watchdog(parent context.Context) (ctx context.Context, progress, stop func()) {
+// watchdog returns a context that is canceled unless progress is called within each timeout.
+func watchdog(parent context.Context, timeout time.Duration) (ctx context.Context, progress, stop func()) {
 	ctx, cancel := context.WithCancel(parent)
-	timer := time.AfterFunc(stallTimeout, cancel)
-	return ctx, func() { timer.Reset(stallTimeout) }, func() { timer.Stop(); cancel() }
+	timer := time.AfterFunc(timeout, cancel)
+	return ctx, func() { timer.Reset(timeout) }, func() { timer.Stop(); cancel() }
 }
 
 // contentMD5 returns the header that lets the server verify a body. It replaces the signed SHA-256,
@@ -135,7 +140,7 @@ func (c *client) Get(ctx context.Context, key string, offset, length int64) (io.
 	} else if offset > 0 {
 		opt.Set("Range", fmt.Sprintf("bytes=%d-", offset))
 	}
-	watched, progress, stop := watchdog(ctx)
+	watched, progress, stop := watchdog(ctx, c.downloadTimeout)
 	body, info, header, err := c.core.GetObject(watched, c.location.Bucket, c.location.key(key), opt)
 	if err != nil {
 		if stop(); minio.ToErrorResponse(err).Code == "InvalidRange" { // The object ends before the offset.
@@ -185,7 +190,7 @@ func ignoreNotFound(err error) error {
 }
 
 func (c *client) List(ctx context.Context, prefix string, f func(Object) error) error {
-	watched, progress, stop := watchdog(ctx)
+	watched, progress, stop := watchdog(ctx, stallTimeout)
 	defer stop()
 	root, noOwner := c.location.key(""), false
 	opt := minio.ListObjectsOptions{Prefix: root + prefix, Recursive: true, FetchOwner: &noOwner}

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -72,6 +73,36 @@ func TestBrokenDownloadContinues(t *testing.T) {
 }
 
 // A range that exceeds the object ends early, and the size shows that the object is truncated.
+func TestHangingDownloadIsUnavailable(t *testing.T) {
+	for name, sent := range map[string]int{"before the header": -1, "before the body": 0, "in the body": 1} {
+		t.Run(name, func(t *testing.T) {
+			server := s3test.NewServer(t)
+			server.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
+				if sent >= 0 {
+					w.Header().Set("Last-Modified", "Mon, 02 Jan 2006 15:04:05 GMT")
+					w.Header().Set("Content-Length", "1000")
+					w.Header().Set("Content-Range", "bytes 0-999/1000")
+					w.WriteHeader(http.StatusPartialContent)
+					if r.Header.Get("Range") == "bytes=0-999" {
+						w.Write(make([]byte, sent))
+					}
+					w.(http.Flusher).Flush()
+				}
+				<-r.Context().Done()
+				return true
+			})
+			c := server.Client(t)
+			s3.SetDownloadTimeout(c, 50*time.Millisecond)
+			r, _, err := s3.OpenRange(t.Context(), c, "a", 0, 1000)
+			if err == nil {
+				defer r.Close()
+				_, err = io.ReadAll(r)
+			}
+			require.ErrorIs(t, err, s3.ErrUnavailable)
+		})
+	}
+}
+
 func TestRanges(t *testing.T) {
 	c := s3test.NewServer(t).Client(t)
 	require.NoError(t, c.Put(t.Context(), "a", []byte("0123456789")))
