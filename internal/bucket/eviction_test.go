@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"io"
+	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -13,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/blobcache"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
@@ -113,5 +115,26 @@ func TestUploadsResumeSoonAfterALongOutage(t *testing.T) {
 		defer cancel()
 		p.UploadLarge(ctx)
 		require.True(t, c.hasObject(im.needs[1]))
+	})
+}
+
+func TestPurgedBlobLeavesTheCache(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, dir := newScenario(t), t.TempDir()
+		layer, _ := c.evictLayer()
+		cache, err := blobcache.New(dir, 1<<20)
+		require.NoError(t, err)
+		defer cache.Close()
+		go bucket.Attach(c.r.clients, c.checker, cache).PruneCache(t.Context())
+		filesAfterAWhile := func() []os.DirEntry {
+			time.Sleep(90 * time.Second)
+			files, err := os.ReadDir(dir)
+			require.NoError(t, err)
+			return files
+		}
+		require.NoError(t, c.download(layer))
+		require.Len(t, filesAfterAWhile(), 1)
+		c.purge(c.r, simRepositories[0], c.images[0])
+		require.Empty(t, filesAfterAWhile())
 	})
 }

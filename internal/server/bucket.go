@@ -32,10 +32,12 @@ func (h *host) attachBucket(s *config.Settings, b *layout.Bucket, storage *backe
 		return fmt.Errorf("bucket.local: %w", err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	var yielding sync.WaitGroup
-	yielding.Go(func() { cache.YieldSpace(ctx, storage.Spare) })
-	h.closers = append(h.closers, cancel, yielding.Wait, cache.Close)
-	if objects := bucket.Attach(h.store, b, cache); limit > 0 && !options.ReadOnly(s.Config) {
+	objects := bucket.Attach(h.store, b, cache)
+	var upkeep sync.WaitGroup
+	upkeep.Go(func() { cache.YieldSpace(ctx, storage.Spare) })
+	upkeep.Go(func() { objects.PruneCache(ctx) })
+	h.closers = append(h.closers, cancel, upkeep.Wait, cache.Close)
+	if limit > 0 && !options.ReadOnly(s.Config) {
 		objects.RecordUse()
 	}
 	return nil
