@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // ownerTimeout limits how long the first start of an empty registry waits for its bucket. After
@@ -48,6 +49,9 @@ func (h *host) attachBucket(s *config.Settings, b *layout.Bucket, storage *backe
 func unavailable(err error) string {
 	if errors.Is(err, images.ErrBucketUnavailable) {
 		return `a layer is only in the bucket, which is unavailable; "bucket status" and the log say why`
+	}
+	if errors.Is(err, store.ErrEvicted) {
+		return "a layer is only in the bucket, but this machine's configuration has no bucket section"
 	}
 	return backend.Reason(err)
 }
