@@ -111,12 +111,22 @@ func (c *client) do(ctx context.Context, permission, key string, size int, send 
 	return c.explain(ctx, permission, key, send(limited, c.location.key(key)))
 }
 
-// watchdog returns a context that is canceled unless progress is called within each timeout.
-func watchdog(parent context.Context, timeout time.Duration) (ctx context.Context, progress, stop func()) {
-	ctx, cancel := context.WithCancel(parent)
-	timer := time.AfterFunc(timeout, cancel)
-	return ctx, func() { timer.Reset(timeout) }, func() { timer.Stop(); cancel() }
+// watchdog cancels a request that waits for the server for longer than a timeout. It is paused
+// while the caller processes a part of the response, because a slow caller is not a stalled server.
+type watchdog struct {
+	timer   *time.Timer
+	timeout time.Duration
+	cancel  context.CancelFunc
 }
+
+func startWatchdog(parent context.Context, timeout time.Duration) (context.Context, watchdog) {
+	ctx, cancel := context.WithCancel(parent)
+	return ctx, watchdog{time.AfterFunc(timeout, cancel), timeout, cancel}
+}
+
+func (w watchdog) pause()  { w.timer.Stop() }
+func (w watchdog) resume() { w.timer.Reset(w.timeout) }
+func (w watchdog) close()  { w.pause(); w.cancel() }
 
 // contentMD5 returns the header that lets the server verify a body. It replaces the signed SHA-256,
 // and buckets with Object Lock require it.
@@ -140,15 +150,16 @@ func (c *client) Get(ctx context.Context, key string, offset, length int64) (io.
 	} else if offset > 0 {
 		opt.Set("Range", fmt.Sprintf("bytes=%d-", offset))
 	}
-	watched, progress, stop := watchdog(ctx, c.downloadTimeout)
+	watched, dog := startWatchdog(ctx, c.downloadTimeout)
 	body, info, header, err := c.core.GetObject(watched, c.location.Bucket, c.location.key(key), opt)
 	if err != nil {
-		if stop(); minio.ToErrorResponse(err).Code == "InvalidRange" { // The object ends before the offset.
+		if dog.close(); minio.ToErrorResponse(err).Code == "InvalidRange" { // The object ends before the offset.
 			return http.NoBody, 0, nil
 		}
 		return nil, 0, c.explain(ctx, "s3:GetObject", key, err)
 	}
-	b := &watchedBody{body, progress, stop}
+	dog.pause()
+	b := &watchedBody{body, dog}
 	size := info.Size
 	if offset > 0 || length >= 0 {
 		_, total, _ := strings.Cut(header.Get("Content-Range"), "/")
@@ -163,16 +174,17 @@ func (c *client) Get(ctx context.Context, key string, offset, length int64) (io.
 
 type watchedBody struct {
 	io.ReadCloser
-	progress, stop func()
+	dog watchdog
 }
 
 func (b *watchedBody) Read(p []byte) (int, error) {
-	b.progress()
+	b.dog.resume()
+	defer b.dog.pause()
 	return b.ReadCloser.Read(p)
 }
 
 func (b *watchedBody) Close() error {
-	defer b.stop()
+	defer b.dog.close()
 	return b.ReadCloser.Close()
 }
 
@@ -190,8 +202,8 @@ func ignoreNotFound(err error) error {
 }
 
 func (c *client) List(ctx context.Context, prefix string, f func(Object) error) error {
-	watched, progress, stop := watchdog(ctx, stallTimeout)
-	defer stop()
+	watched, dog := startWatchdog(ctx, stallTimeout)
+	defer dog.close()
 	root, noOwner := c.location.key(""), false
 	opt := minio.ListObjectsOptions{Prefix: root + prefix, Recursive: true, FetchOwner: &noOwner}
 	for o := range c.core.ListObjectsIter(watched, c.location.Bucket, opt) {
@@ -201,10 +213,11 @@ func (c *client) List(ctx context.Context, prefix string, f func(Object) error) 
 		if strings.HasSuffix(o.Key, "/") { // Consoles create such objects to represent folders.
 			continue
 		}
+		dog.pause()
 		if err := f(Object{strings.TrimPrefix(o.Key, root), o.Size, o.LastModified}); err != nil {
 			return err
 		}
-		progress()
+		dog.resume()
 	}
 	// The library ends a canceled listing without an error, which would look like missing objects.
 	return c.explain(ctx, "s3:ListBucket", prefix, watched.Err())

@@ -72,7 +72,6 @@ func TestBrokenDownloadContinues(t *testing.T) {
 	require.Equal(t, content, got)
 }
 
-// A range that exceeds the object ends early, and the size shows that the object is truncated.
 func TestHangingDownloadIsUnavailable(t *testing.T) {
 	for name, sent := range map[string]int{"before the header": -1, "before the body": 0, "in the body": 1} {
 		t.Run(name, func(t *testing.T) {
@@ -103,6 +102,21 @@ func TestHangingDownloadIsUnavailable(t *testing.T) {
 	}
 }
 
+func TestSlowReaderKeepsItsDownload(t *testing.T) {
+	const timeout = time.Second
+	c := s3test.NewServer(t).Client(t)
+	content := make([]byte, 1<<20)
+	require.NoError(t, c.Put(t.Context(), "a", content))
+	s3.SetDownloadTimeout(c, timeout)
+	body, _, err := c.Get(t.Context(), "a", 0, -1)
+	require.NoError(t, err)
+	defer body.Close()
+	time.Sleep(timeout * 3 / 2)
+	_, err = io.ReadFull(body, content)
+	require.NoError(t, err)
+}
+
+// A range that exceeds the object ends early, and the size shows that the object is truncated.
 func TestRanges(t *testing.T) {
 	c := s3test.NewServer(t).Client(t)
 	require.NoError(t, c.Put(t.Context(), "a", []byte("0123456789")))
