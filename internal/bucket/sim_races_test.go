@@ -10,12 +10,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 )
 
-// evictionRaces are the interleavings that random steps rarely reach. The checks of the simulation
-// judge them.
-var evictionRaces = []struct {
+// races are the interleavings that random steps rarely reach. The checks of the simulation judge
+// them.
+var races = []struct {
 	name string
 	run  func(scenario)
 }{
+	{"snapshot during a sweep", scenario.snapshotDuringSweep},
 	{"eviction before a snapshot", scenario.evictBeforeSnapshot},
 	{"eviction after a deletion", scenario.evictAfterDeletion},
 	{"eviction during a sweep", scenario.evictDuringSweep},
@@ -60,24 +61,41 @@ func (c scenario) evictAfterDeletion() {
 	require.NoError(c.t, c.evict(c.r, c.p))
 	c.work(c.r, c.p)
 	require.NoError(c.t, c.evict(c.r, c.p))
-	require.True(c.t, c.isEvicted(c.r, layer), "the backup has replaced the object")
+	if !c.isEvicted(c.r, layer) {
+		c.failf("the backup does not replace a deleted object")
+	}
 }
 
-// evictDuringSweep pauses a sweep until the snapshots that name an evicted blob have expired.
-func (c scenario) evictDuringSweep() {
+// interruptSweep pauses a sweep that is about to condemn old objects of the first image.
+func (c scenario) interruptSweep(interruption func()) {
 	c.requireSync()
 	im := c.images[0]
 	for i, d := range im.needs {
 		c.store(c.r, c.checker.NewBlobKey(d), simObject{im.blobs[i], c.now.Add(-72 * time.Hour)})
 	}
 	c.requireSync()
-	c.interrupt("PUT sweeps/", func() {
+	c.interrupt("PUT sweeps/", interruption, func() { require.NoError(c.t, c.r.processes[1].Sweep(c.begin("sweep", c.p))) })
+}
+
+// snapshotDuringSweep pauses a sweep until only a new snapshot needs the objects.
+func (c scenario) snapshotDuringSweep() {
+	c.interruptSweep(func() {
+		c.syncImage()
+		c.deleteAll(c.r)
+		c.advance(3 * time.Hour)
+		c.collect(c.r)
+	})
+}
+
+// evictDuringSweep pauses a sweep until the snapshots that name an evicted blob have expired.
+func (c scenario) evictDuringSweep() {
+	c.interruptSweep(func() {
 		c.syncImage()
 		require.NoError(c.t, c.evict(c.r, c.p))
 		c.deleteAll(c.r)
 		c.hours(c.r, c.p, 50)
-	}, func() { require.NoError(c.t, c.r.processes[1].Sweep(c.begin("sweep", c.p))) })
-	require.True(c.t, c.isEvicted(c.r, im.needs[1]))
+	})
+	require.True(c.t, c.isEvicted(c.r, c.images[0].needs[1]))
 }
 
 // evictDuringPurge pushes an image again while it is being purged from the bucket.

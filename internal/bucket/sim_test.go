@@ -80,7 +80,7 @@ type sim struct {
 // TestSimulation checks the guarantees of the backup with faults and a careless operator, and then
 // checks that following the advice of the status leads to a clean state.
 func TestSimulation(t *testing.T) {
-	for _, race := range evictionRaces {
+	for _, race := range races {
 		t.Run(race.name, func(t *testing.T) {
 			defer reportViolation(t)
 			race.run(newScenario(t))
