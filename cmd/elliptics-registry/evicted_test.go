@@ -42,6 +42,7 @@ type evictedSite struct {
 	config    string
 	layers    []string
 	manifests []v1.Descriptor
+	restored  string // the output of the restore
 }
 
 func newEvictedSite(t *testing.T) *evictedSite {
@@ -60,7 +61,7 @@ func newEvictedSite(t *testing.T) *evictedSite {
 	require.NoError(t, err)
 	s.config = strings.Replace(string(text), "bucket: {", "bucket: {local: 16MiB, ", 1)
 	s.configure(s.config)
-	s.run(0, "restore s3://images/production --claim")
+	s.restored = s.run(0, "restore s3://images/production --claim")
 	return s
 }
 
@@ -211,6 +212,7 @@ func TestInterruptedFsckCountsEachEvictedBlobOnce(t *testing.T) {
 func TestToolsSayWhatIsEvicted(t *testing.T) {
 	t.Parallel()
 	s := newEvictedSite(t)
+	require.Regexp(t, `left 4 blobs, 4.0 MiB, only in the bucket; "fsck --download".*\n.*and bucket.local`, s.restored)
 	var space spaceReport
 	s.json(0, "du", &space)
 	require.Equal(t, &evictedSpace{evictedLayers, evictedBytes}, space.Evicted)

@@ -204,9 +204,16 @@ func (f *restoreFlags) printNextStep(w io.Writer, b *layout.Bucket, report *rest
 	if !f.tokens && report.BackupTokens > 0 {
 		fmt.Fprintf(w, "left out %s; \"import %s --snapshot %s --tokens\" restores them\n", cli.Plural(report.BackupTokens, "token"), b, report.Snapshot)
 	}
-	if f.drill {
+	if report.EvictedBlobs > 0 {
+		fmt.Fprintf(w, "left %s, %s, only in the bucket; \"fsck --download\" verifies their content\n",
+			cli.Plural(report.EvictedBlobs, "blob"), cli.Size(report.EvictedBytes))
+	}
+	switch {
+	case f.drill:
 		fmt.Fprintln(w, "the copy is read-only, and never writes to the bucket")
-	} else {
+	case report.EvictedBlobs > 0:
+		fmt.Fprintf(w, "this registry now owns %s; start it with that bucket and bucket.local, or the layers return to the disk\n", b)
+	default:
 		fmt.Fprintf(w, "this registry now owns %s; start it with that bucket\n", b)
 	}
 }

@@ -43,6 +43,10 @@ type Report struct {
 	*backup.ImportReport
 	// BackupTokens counts the tokens in the snapshot, whether or not they were restored.
 	BackupTokens int `json:"backup_tokens"`
+	// EvictedBlobs and EvictedBytes count the blobs that stayed in the bucket, and were not
+	// verified.
+	EvictedBlobs int   `json:"evicted_blobs,omitempty"`
+	EvictedBytes int64 `json:"evicted_bytes,omitempty"`
 	// Superseded lists the branches that were open before the claim.
 	Superseded []string `json:"superseded,omitempty"`
 }
@@ -102,6 +106,11 @@ func (r *Restore) Run(ctx context.Context) (_ *Report, err error) {
 	}
 	if err == nil {
 		report.Superseded, err = b.FinishRestore(ctx, r.opt.Claim)
+	}
+	if err == nil {
+		var s bucket.Status
+		s, err = bucket.ReadStatus(ctx, r.store)
+		report.EvictedBlobs, report.EvictedBytes = s.EvictedBlobs, s.EvictedBytes
 	}
 	report.Complete = err == nil
 	return report, err
