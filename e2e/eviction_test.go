@@ -100,6 +100,13 @@ func TestEvictionAndRestore(t *testing.T) {
 		requireImages(t, b.server(), images...)
 		return b
 	}
+	small := newBucketServer(t, s, disk, "")
+	out, status := small.tool(0, "restore", bucketURL, "--drill")
+	require.Equal(t, 2, status, out)
+	require.Contains(t, out, "set bucket.local")
+	small.setBucket(bucketURL, smallLocal)
+	require.Contains(t, small.run("restore", bucketURL, "--drill"), "only in the bucket")
+
 	drill := restore(s.reader, "--drill")
 	require.ErrorContains(t, newTaggedImage("shop/app", "1.0", 1000).push(drill.server().addr), "--drill")
 	drill.server().stop()
@@ -114,7 +121,7 @@ func TestEvictionAndRestore(t *testing.T) {
 	// Without bucket.local, a drill verifies every layer.
 	s.corrupt(t, images[1].layer())
 	full := newBucketServer(t, s, roomyDisk, "")
-	out, status := full.tool(0, "restore", bucketURL, "--drill")
+	out, status = full.tool(0, "restore", bucketURL, "--drill")
 	require.Equal(t, 1, status, out)
 	require.Contains(t, out, images[1].layer().digest)
 	full.startAll()

@@ -144,6 +144,11 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 	}
 	limitMemory(memoryLimit)
 	t.store.SetBucket(nil) // The restore has listed the objects itself, and has no branch to check yet.
+	for _, st := range t.storage.Node.Stores() {
+		if st.DiskBytes > 0 { // The stored bytes count as room, because they are from an interrupted run.
+			f.options.CheckRoom = roomFor(st.FreeBytes + st.Bytes)
+		}
+	}
 	if f.tokens {
 		f.options.Tokens = tokens.New(t.store.DB().Records(), tokens.Options{}).Restore
 	}
@@ -167,6 +172,17 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 		return cli.ProblemsError{Err: fmt.Errorf("the registry can be served, but %s could not be restored for the reasons above", cli.Plural(n, "item"))}
 	}
 	return nil
+}
+
+// roomFor returns a check that refuses blobs of more than the given total size.
+func roomFor(limit int64) func(bytes int64) error {
+	return func(bytes int64) error {
+		if bytes <= limit {
+			return nil
+		}
+		return cli.Usagef("the snapshot has %s of blobs, but the disk has room for %s; use a larger disk, "+
+			"or set bucket.local in --config to leave the layers in the bucket", cli.Size(bytes), cli.Size(limit))
+	}
 }
 
 // runRestore runs a restore with a progress bar.

@@ -28,6 +28,9 @@ type Options struct {
 	// CopyUpTo is the size in bytes above which a blob stays in the bucket, as if it had been
 	// evicted. If it is 0, all blobs are copied.
 	CopyUpTo int64
+	// CheckRoom can refuse a restore that copies all blobs, before anything is written. It receives
+	// their total size in bytes, and may be nil.
+	CheckRoom func(bytes int64) error
 	// Jobs, Rate, and Tokens are as in backup.ImportOptions.
 	Jobs   int
 	Rate   int64
@@ -85,6 +88,11 @@ func (r *Restore) Run(ctx context.Context) (_ *Report, err error) {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, source.Close()) }()
+	if r.opt.CopyUpTo == 0 && r.opt.CheckRoom != nil {
+		if err := r.opt.CheckRoom(source.Bytes); err != nil {
+			return nil, err
+		}
+	}
 	if err := b.BeginRestore(ctx, source.Snapshot, r.opt.CopyUpTo > 0); err != nil {
 		return nil, err
 	}
