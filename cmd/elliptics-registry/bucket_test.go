@@ -320,3 +320,25 @@ func TestImportDistributionFromBucket(t *testing.T) {
 	require.Contains(t, site.run(0, "import s3://images/old"), "shop/app: imported 1 manifest and 1 tag")
 	site.requireImage("shop/app:1.0", app, "the app")
 }
+
+// Without the cursors, du on a store with one image takes several seconds of CPU time.
+func TestStoresThatCommandsCreateHaveCursors(t *testing.T) {
+	t.Parallel()
+	fake := s3test.NewServer(t)
+	original := newBucketSite(t, fake)
+	original.serve().image("shop/app", "1", "anna", "a layer", nil)
+	original.run(0, "bucket sync")
+	for _, args := range []string{"restore s3://images/production --drill", "import s3://images/production"} {
+		s := newBucketSite(t, fake)
+		s.run(0, args)
+		settings, err := config.Load(filepath.Join(s.dir, "registry.yml"))
+		require.NoError(t, err)
+		storage, err := backend.Open(t.Context(), settings.Storage, slog.New(slog.DiscardHandler))
+		require.NoError(t, err)
+		t.Cleanup(func() { require.NoError(t, storage.Close()) })
+		require.NoError(t, storage.WaitForTool(t.Context()))
+		cursor, _, err := storage.Store().TrashCursor(t.Context())
+		require.NoError(t, err)
+		require.NotZero(t, cursor, args)
+	}
+}

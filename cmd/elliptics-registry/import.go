@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
@@ -176,6 +177,9 @@ func (f *importFlags) importInto(cmd *cobra.Command, importer func(*images.Store
 		defer func() { err = errors.Join(err, remove()) }()
 	}
 	return withImages(cmd, settings, func(s *backend.Storage, store *images.Store) error {
+		if !f.options.DryRun {
+			gc.New(store, gc.Options{}).InitCursors(cmd.Context())
+		}
 		if f.tokens {
 			f.options.Tokens = tokens.New(s.Store(), tokens.Options{}).Restore
 		}

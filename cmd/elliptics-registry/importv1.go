@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/v1"
 )
 
@@ -116,6 +117,9 @@ func (f *importV1Flags) run(cmd *cobra.Command, args []string) (err error) {
 			return err
 		}
 		defer func() { err = errors.Join(err, closeSource()) }()
+		if !f.dryRun {
+			gc.New(store, gc.Options{}).InitCursors(cmd.Context())
+		}
 		target := importv1.NewTarget(store)
 		target.IncludePurged = f.includePurged
 		return f.runImport(cmd, importv1.New(source, target, opt), selected)

@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
@@ -143,6 +144,7 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 		return cli.Usagef("a registry is running on %s; restore into an empty directory that no registry uses", t.settings.Storage.Embedded)
 	}
 	limitMemory(memoryLimit)
+	gc.New(t.store, gc.Options{}).InitCursors(t.cmd.Context())
 	t.store.SetBucket(nil) // The restore has listed the objects itself, and has no branch to check yet.
 	for _, st := range t.storage.Node.Stores() {
 		if st.DiskBytes > 0 { // The stored bytes count as room, because they are from an interrupted run.

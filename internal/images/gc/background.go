@@ -44,9 +44,16 @@ func (c *Collector) readLastRun(ctx context.Context) {
 	}
 }
 
-// begin initializes the cursors of a new storage. Without the cursors, the first run, fsck, scrub,
-// and du would query the review and trash lists of every hour since timescale.Epoch.
-func (c *Collector) begin(ctx context.Context) error {
+// InitCursors initializes the cursors of a new storage, and must be called before it is filled.
+// Without the cursors, the first run, fsck, scrub, and du would query the review and trash lists of
+// every hour since timescale.Epoch. A failure has no other effect, so it is only logged.
+func (c *Collector) InitCursors(ctx context.Context) {
+	if err := c.initCursors(ctx); err != nil && ctx.Err() == nil {
+		c.opt.Logger.Debug("cannot find out whether the storage is new; the first garbage collection takes longer", "error", err)
+	}
+}
+
+func (c *Collector) initCursors(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, lastRunTimeout)
 	defer cancel()
 	// The storage is new if it has no cursor, no shared secret (created by the first upload), and
@@ -89,9 +96,7 @@ func (c *Collector) Start() (stop func()) {
 		holder := images.NewUploadID()
 		var retained, handled, reviewed time.Time
 		if !c.opt.ReadOnly {
-			if err := c.begin(ctx); err != nil && ctx.Err() == nil {
-				c.opt.Logger.Debug("cannot find out whether the storage is new; the first garbage collection takes longer", "error", err)
-			}
+			c.InitCursors(ctx)
 		}
 		c.readLastRun(ctx)
 		pause := firstPause(c.opt.Now().Sub(c.Stats().Completed))
