@@ -486,17 +486,15 @@ func (w *ContentWriter) Abandon() {
 	}
 	ctx, cancel := w.store.Detach(kv.UseReserve(context.Background()))
 	defer cancel()
-	lost := format.Content{ID: w.base.ID, Extents: w.extents}
-	err := w.store.AddTrash(ctx, format.TrashEntry{Timestamp: w.store.clock.Next(), Content: lost, Paths: []string{w.name}})
-	if err != nil {
-		w.store.groups.Warn("trash", "cannot move abandoned content to the trash; it keeps using disk space", "record", w.name, "error", err)
-		return
-	}
+	lost := format.TrashEntry{Content: format.Content{ID: w.base.ID, Extents: w.extents}, Paths: []string{w.name}}
 	select {
 	case <-w.failed:
-		if !w.flushed { // no record can reference the content
-			_ = w.store.removeContent(ctx, w.extents) // if this fails, EmptyTrash removes the content later
-		}
+		lost.Removed = !w.flushed // no record can reference the content
 	default:
+	}
+	if err := w.store.AddTrash(ctx, lost); err != nil {
+		w.store.groups.Warn("trash", "cannot move abandoned content to the trash; it keeps using disk space", "record", w.name, "error", err)
+	} else if lost.Removed {
+		_ = w.store.removeContent(ctx, w.extents) // if this fails, EmptyTrash removes the content later
 	}
 }

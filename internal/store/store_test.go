@@ -7,6 +7,7 @@ import (
 	"io"
 	"log/slog"
 	"math/rand/v2"
+	"strings"
 	"testing"
 	"time"
 
@@ -95,4 +96,36 @@ func TestTrashCursorFromTheFuture(t *testing.T) {
 		require.False(t, lost)
 		require.Equal(t, now.Add(-time.Hour).Unix()/3600, cursor)
 	}
+}
+
+// The chunks of a refused upload take no space, unlike those of an upload that the client gave up.
+func TestRefusedUploadsDoNotCountAsTrash(t *testing.T) {
+	const size = 1 << 20
+	groups := kvtest.NewMem(1)
+	s := newTestStore(t, groups, Options{})
+	require.NoError(t, s.InitTrash(t.Context()))
+	abandon := func() (trash int64, refusal error) {
+		w := s.NewWriter(t.Context(), "blob")
+		if _, refusal = w.Write(randomBytes(size, 1)); refusal == nil {
+			_, _, refusal = w.Flush(t.Context())
+		}
+		w.Abandon()
+		trash, err := s.Trash(t.Context())
+		require.NoError(t, err)
+		return trash, refusal
+	}
+	groups.SetFaults(func(_ uint32, op, key string) (before, after error) {
+		if op == "write" && strings.HasPrefix(key, "chunk:") {
+			return errors.New("no space left"), nil
+		}
+		return nil, nil
+	}, nil)
+	trash, refusal := abandon()
+	require.ErrorContains(t, refusal, "no space left")
+	require.Zero(t, trash)
+
+	groups.SetFaults(nil, nil)
+	trash, refusal = abandon()
+	require.NoError(t, refusal)
+	require.EqualValues(t, size, trash)
 }
