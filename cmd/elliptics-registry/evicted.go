@@ -1,9 +1,11 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
@@ -51,5 +53,12 @@ func printEvicted(w io.Writer, e fsck.Evicted) {
 		line(e.Unchecked, "not checked; "+remedy)
 	} else {
 		line(e.Unchecked, "not checked")
+	}
+}
+
+// recountEvicted corrects the figures of du and of the status after a command has removed blobs.
+func recountEvicted(ctx context.Context, store *images.Store) {
+	if err := bucket.CountEvicted(ctx, store); err != nil {
+		slog.Warn("cannot count the blobs that are only in the bucket; the registry does so within a day", "error", err)
 	}
 }

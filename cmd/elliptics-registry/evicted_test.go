@@ -240,3 +240,19 @@ func TestToolsSayWhatIsEvicted(t *testing.T) {
 	require.NoError(t, printCluster(&text, &cluster.Status{EvictedBytes: evictedBytes}))
 	require.Contains(t, text.String(), "About 4.0 MiB of layers are on no machine")
 }
+
+func TestRemovedBlobsNoLongerCountAsEvicted(t *testing.T) {
+	t.Parallel()
+	s := newEvictedSite(t)
+	requireEvicted := func(blobs int) {
+		t.Helper()
+		var space spaceReport
+		s.json(0, "du", &space)
+		require.Equal(t, &evictedSpace{blobs, int64(blobs) * evictedLayerSize}, space.Evicted)
+	}
+	s.run(0, "purge --yes shop/app@"+string(s.manifests[0].Digest))
+	requireEvicted(evictedLayers - 1)
+	s.run(0, "rm shop/app:1")
+	s.run(0, "garbage-collect --now")
+	requireEvicted(evictedLayers - 2)
+}

@@ -117,7 +117,7 @@ restorable for their full day, unless you add --include-expired.` + cli.ExitHelp
 					return err
 				}
 				opt := gc.RunOptions{DryRun: dry, Now: now, IncludeExpired: includeExpired}
-				return collectGarbage(cmd, s, gc.New(store, gc.Options{AwaitPulls: true}), opt, audit, &report)
+				return collectGarbage(cmd, s, store, opt, audit, &report)
 			})
 		}),
 	}
@@ -134,7 +134,7 @@ restorable for their full day, unless you add --include-expired.` + cli.ExitHelp
 }
 
 // collectGarbage runs a collection and reports its progress and result.
-func collectGarbage(cmd *cobra.Command, s *backend.Storage, collector *gc.Collector, run gc.RunOptions, audit *access.Audit, flags *cli.ReportFlags) error {
+func collectGarbage(cmd *cobra.Command, s *backend.Storage, store *images.Store, run gc.RunOptions, audit *access.Audit, flags *cli.ReportFlags) error {
 	show := cli.StartProgress(cmd, flags.Quiet)
 	defer show.End()
 	out := flags.Text(show.Stdout())
@@ -168,7 +168,10 @@ func collectGarbage(cmd *cobra.Command, s *backend.Storage, collector *gc.Collec
 			fmt.Fprintln(out, describeCollected(&item, run.DryRun))
 		}
 	}
-	r, err := collector.Collect(cmd.Context(), opt)
+	r, err := gc.New(store, gc.Options{AwaitPulls: true}).Collect(cmd.Context(), opt)
+	if err == nil && r.Blobs > 0 && !run.DryRun {
+		recountEvicted(cmd.Context(), store)
+	}
 	show.End()
 	report.Ended, report.Complete = time.Now().UTC(), err == nil
 	report.Notes, report.Memberships, report.Blobs, report.Bytes = r.Reviews, r.Links, r.Blobs, r.Bytes

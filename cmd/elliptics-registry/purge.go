@@ -129,7 +129,10 @@ func purge(t *bucketTool, request gc.Purge, backups bool) (err error) {
 		fmt.Fprintf(t.text(), "%s keeps its copies until its snapshots expire; --backups deletes them now\n", s.URL)
 	}
 	if len(report.Evicted) > 0 {
-		fmt.Fprintln(t.text(), "a machine that has served a blob from the bucket may keep it in its cache until it restarts")
+		fmt.Fprintln(t.text(), "a machine that has served a blob from the bucket removes it from its cache within a minute")
+		if !request.DryRun {
+			recountEvicted(t.cmd.Context(), t.store)
+		}
 	}
 	err = errors.Join(asProblem(err), t.report.Write(t.cmd.OutOrStdout(), report))
 	if err == nil && request.DryRun {

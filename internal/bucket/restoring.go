@@ -68,7 +68,7 @@ func (b *Backup) BeginRestore(ctx context.Context, snapshot layout.Name, evicts 
 // FinishRestore lets the store be served. With claim, it also does the work of Claim, and returns
 // the branches that were open. Otherwise, the store is a read-only drill.
 func (b *Backup) FinishRestore(ctx context.Context, claim bool) (superseded []string, err error) {
-	if err := b.countEvicted(ctx); err != nil {
+	if err := CountEvicted(ctx, b.store); err != nil {
 		return nil, err
 	}
 	_, err = update(ctx, b.store, stateRecord, func(s *state) (err error) {
@@ -83,22 +83,22 @@ func (b *Backup) FinishRestore(ctx context.Context, claim bool) (superseded []st
 	return superseded, err
 }
 
-// countEvicted counts the evicted blobs for the status. A survey would count them only after the
-// registry has started, and never in a drill.
-func (b *Backup) countEvicted(ctx context.Context) error {
-	saved, err := load[state](ctx, b.store, stateRecord)
+// CountEvicted updates the status's count of evicted blobs, which a survey does only once a day,
+// and never in a drill. If the registry evicts, it reads the records of all blobs.
+func CountEvicted(ctx context.Context, store *images.Store) error {
+	saved, err := load[state](ctx, store, stateRecord)
 	if err != nil || !saved.value.Evicts {
 		return err
 	}
 	var found survey
-	err = b.store.EachBlobRecord(ctx, func(_ digest.Digest, rec *format.Record) error {
+	err = store.EachBlobRecord(ctx, func(_ digest.Digest, rec *format.Record) error {
 		if rec.Evicted != nil && db.Visible(rec) {
 			found.add(rec)
 		}
 		return nil
 	})
 	if err == nil {
-		_, err = update(ctx, b.store, surveyRecord, func(s *survey) error { *s = found; return nil })
+		_, err = update(ctx, store, surveyRecord, func(s *survey) error { s.Blobs, s.Bytes = found.Blobs, found.Bytes; return nil })
 	}
 	return err
 }

@@ -18,8 +18,8 @@ type survey struct {
 	// Branch is the branch on which each evicted blob was found to have an object, or was
 	// quarantined.
 	Branch string `json:"branch"`
-	// Blobs and Bytes count the evicted blobs. Each eviction raises them, and only a survey lowers
-	// them.
+	// Blobs and Bytes count the evicted blobs. Each eviction raises them, and only a new count
+	// lowers them.
 	Blobs int   `json:"blobs"`
 	Bytes int64 `json:"bytes"`
 	// Lost counts the evicted blobs that are quarantined.
