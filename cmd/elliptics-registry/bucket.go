@@ -181,12 +181,13 @@ func printBucketStatus(w io.Writer, s bucket.Status) {
 		row("synced", "up to %s (%v ago)", s.Synced.Local().Format(time.RFC3339), time.Since(s.Synced).Round(time.Second))
 		row("snapshot", "%s", s.Snapshot)
 	}
-	if s.Running {
+	if s.Running && s.Counted {
 		row("stored", "%s, %s", cli.Plural(s.Blobs, "blob"), cli.Size(s.Bytes))
 		row("pending", "%s, %s", cli.Plural(s.PendingBlobs, "blob"), cli.Size(s.PendingBytes))
 	}
 	if s.Evicts {
-		row("evicted", "%s, %s; a downgrade is unsafe", cli.Plural(s.EvictedBlobs, "blob"), cli.Size(s.EvictedBytes))
+		row("evicted", "%s, %s; a downgrade is unsafe until bucket.local is removed and all layers have returned",
+			cli.Plural(s.EvictedBlobs, "blob"), cli.Size(s.EvictedBytes))
 	} else {
 		row("evicted", "nothing; the disk has all layers, so a downgrade is safe")
 	}

@@ -256,3 +256,15 @@ func TestRemovedBlobsNoLongerCountAsEvicted(t *testing.T) {
 	s.run(0, "garbage-collect --now")
 	requireEvicted(evictedLayers - 2)
 }
+
+func TestStatusShowsNoCountsWithoutAListing(t *testing.T) {
+	t.Parallel()
+	s := newEvictedSite(t)
+	s.serve()
+	require.Contains(t, s.run(0, "bucket sync"), "stored    5 blobs, 4.0 MiB\npending   0 blobs")
+	s.fake.Refuse(http.StatusForbidden, "AccessDenied")
+	s.run(cli.StatusIncomplete, "bucket sync")
+	status := s.run(cli.StatusProblems, "bucket status")
+	require.NotRegexp(t, "stored|pending", status)
+	require.Contains(t, status, "4 blobs, 4.0 MiB; a downgrade is unsafe until bucket.local is removed")
+}

@@ -48,6 +48,9 @@ type Status struct {
 	// later snapshot, apart from Problems. It is zero until the first snapshot is complete.
 	Synced   time.Time `json:"synced,omitzero"`
 	Snapshot string    `json:"snapshot,omitempty"`
+	// Counted reports whether the next four fields are known. That needs a listing of the bucket,
+	// which each start and each Sync repeats.
+	Counted bool `json:"counted"`
 	// Blobs and Bytes count the bucket's blobs, including those that only old snapshots need.
 	Blobs        int   `json:"blobs"`
 	Bytes        int64 `json:"bytes"`
@@ -91,6 +94,7 @@ type report struct {
 	Error         string   `json:"error,omitempty"`
 	CleanupError  string   `json:"cleanup_error,omitempty"`
 	EvictionError string   `json:"eviction_error,omitempty"`
+	Counted       bool     `json:"counted,omitempty"`
 	Blobs         int      `json:"blobs"`
 	Bytes         int64    `json:"bytes"`
 	PendingBlobs  int      `json:"pending_blobs"`
@@ -164,7 +168,7 @@ func readStatus(ctx context.Context, store *images.Store, now time.Time) (Status
 	s := Status{
 		URL: cmp.Or(r.URL, st.URL), Running: r.isLeased(now), Branch: st.Branch, Synced: st.Synced.Time, Snapshot: st.Synced.Snapshot.String(),
 		Problems: st.Synced.Problems, ProblemCount: st.Synced.ProblemCount, served: st.Synced.Request, attempted: r.Request,
-		Blobs: r.Blobs, Bytes: r.Bytes, PendingBlobs: r.PendingBlobs, PendingBytes: r.PendingBytes,
+		Counted: r.Counted, Blobs: r.Blobs, Bytes: r.Bytes, PendingBlobs: r.PendingBlobs, PendingBytes: r.PendingBytes,
 		Error: r.Error, CleanupError: r.CleanupError, OpenBranches: r.Open, SupersededBranches: r.Superseded,
 	}
 	if s.Evicts, s.EvictionError = st.Evicts, r.EvictionError; st.Evicts {

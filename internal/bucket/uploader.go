@@ -174,7 +174,7 @@ func (u *uploader) describe(r *report) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	r.PendingBlobs, r.PendingBytes = len(u.pending), u.bytes
-	if u.inventory != nil {
+	if r.Counted = u.inventory != nil; r.Counted {
 		r.Blobs, r.Bytes = len(u.inventory.blobs), u.inventory.bytes
 	}
 	if u.failed != nil && r.Error == "" {

@@ -25,8 +25,10 @@ func collectBucket(ch chan<- prometheus.Metric, s bucket.Status) {
 		s.Synced = processStart
 	}
 	ch <- gauge(bucketLag, max(0, time.Since(s.Synced).Seconds()))
-	ch <- gauge(bucketBytes, float64(s.Bytes))
-	ch <- gauge(bucketPendingBytes, float64(s.PendingBytes))
+	if s.Counted {
+		ch <- gauge(bucketBytes, float64(s.Bytes))
+		ch <- gauge(bucketPendingBytes, float64(s.PendingBytes))
+	}
 	ch <- gauge(bucketEvictedBlobs, float64(s.EvictedBlobs))
 	ch <- gauge(bucketEvictedBytes, float64(s.EvictedBytes))
 	for _, state := range bucket.States {

@@ -48,7 +48,7 @@ func everything() metrics.Sources {
 		Mirror: func() mirror.Stats {
 			return mirror.Stats{Limits: []remote.Limit{{Registry: "docker.io", Total: 100, Remaining: 76}}}
 		},
-		Bucket: func() bucket.Status { return bucket.Status{State: bucket.StateInSync} },
+		Bucket: func() bucket.Status { return bucket.Status{State: bucket.StateInSync, Counted: true} },
 		Follow: func() []follow.Status { return []follow.Status{{Name: "hq"}} },
 		Tasks:  func() []task.Status { return []task.Status{{Name: "webhook", Target: "deploy", LastSuccess: now}} },
 		Violations: func() map[string]map[pullrules.Status]int {

@@ -1067,7 +1067,7 @@ components:
     Bucket:
       description: The continuous backup to an S3 bucket.
       type: object
-      required: [url, state, running, blobs, bytes, pending_blobs, pending_bytes, evicts, evicted_blobs, evicted_bytes, problem_count]
+      required: [url, state, running, counted, blobs, bytes, pending_blobs, pending_bytes, evicts, evicted_blobs, evicted_bytes, problem_count]
       properties:
         url: {type: string}
         state: {type: string, description: "One of in sync, catching up, needs attention, failing, stopped, superseded, and drill."}
@@ -1075,6 +1075,7 @@ components:
         running: {type: boolean, description: "Whether a process is backing up the registry. Otherwise, the counts are outdated."}
         synced: {type: string, format: date-time, description: The time up to which all changes can be restored.}
         snapshot: {type: string, description: The snapshot that contains those changes.}
+        counted: {type: boolean, description: "Whether the bucket has been listed. Otherwise, the next four counts are unknown."}
         blobs: {type: integer}
         bytes: {type: integer}
         pending_blobs: {type: integer}

@@ -351,6 +351,7 @@ func TestCluster(t *testing.T) {
 	for _, want := range []string{"2 of 3 replicas", "group 2 does not answer", "refused", "<code>docker.io</code>, <code>quay.io</code>", "Garbage was collected", "<code>fsck</code>"} {
 		require.Contains(t, body, want)
 	}
+	require.Regexp(t, `s3://images.*>unknown<.*>unknown<`, body, "the bucket has not been listed")
 	require.Regexp(t, `2\.0.MiB.* of layers are only in the bucket`, body)
 	require.Regexp(t, `(?s)it has local images.*Repositories and patterns with problems.*copied with a login`, body)
 	s.people.viewer.Admin = false
