@@ -233,6 +233,7 @@ func TestEvictionForFullestDisk(t *testing.T) {
 	small := b.machines[2]
 	b.startAll()
 	b.awaitStatus("eviction has begun", func(s bucketStatus) bool { return s.Evicts })
+	require.Contains(t, b.run("cluster", "status", "--json"), `"evicts":true`)
 	small.stop()
 	b.awaitStatus("a large machine holds the lease", func(s bucketStatus) bool { return s.State == "in sync" })
 	b.start(small)

@@ -81,7 +81,7 @@ func (s *Server) newBackup(ctx context.Context, b *layout.Bucket) error {
 		History: options.BucketHistory(s.config), Tokens: h.tokens.Save, Exclusive: standalone, Tasks: h.records.Tasks(), Logger: s.log,
 	})
 	if c := s.storage.Cluster; c != nil {
-		c.ReportEvicted(func() int64 { return h.backup.Status().EvictedBytes })
+		c.ReportEviction(func() (bool, int64) { return resident > 0, h.backup.Status().EvictedBytes })
 	}
 	ctx, cancel := context.WithTimeout(ctx, ownerTimeout)
 	defer cancel()

@@ -137,6 +137,9 @@ func (s *Status) problems() []problem {
 	unreachable := "Restart NAMES, or check the network. " +
 		"If a machine is gone permanently, start a replacement with the same name and an empty data directory, or run elliptics-registry cluster remove NAME."
 	full := "Free space on NAMES: enlarge the disk, or delete images and run garbage-collect --now."
+	if s.Evicts {
+		full = "Eviction frees space on NAMES once the bucket has the layers. If a disk stays full, run bucket status, or enlarge the disk."
+	}
 	// Replacing a member, removing a member, and deleting data all need a quorum.
 	if s.MayFail < 0 {
 		unreachable = "Restart NAMES, or check the network. If the machines are gone permanently, see elliptics-registry cluster recover --help."

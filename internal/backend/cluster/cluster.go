@@ -88,7 +88,7 @@ type Cluster struct {
 	own      atomic.Pointer[identity]
 	settings atomic.Pointer[map[string]string]
 	watched  atomic.Pointer[Status]
-	evicted  atomic.Pointer[func() int64]
+	eviction atomic.Pointer[func() (evicts bool, bytes int64)]
 
 	mu      sync.Mutex
 	members membership // the newest membership that this member knows

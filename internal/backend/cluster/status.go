@@ -32,19 +32,21 @@ type Status struct {
 	MayFail int `json:"mayFail"`
 	// Next is what the operator should do next.
 	Next Step `json:"next"`
+	// Evicts reports whether the registry frees its disks by leaving blobs only in its bucket.
+	Evicts bool `json:"evicts,omitempty"`
 	// EvictedBytes is the approximate size of the blobs that are only in the registry's bucket.
 	EvictedBytes int64 `json:"evictedBytes,omitempty"`
 }
 
-// ReportEvicted sets the source of Status.EvictedBytes, which must not block.
-func (c *Cluster) ReportEvicted(bytes func() int64) { c.evicted.Store(&bytes) }
+// ReportEviction sets the source of Status.Evicts and Status.EvictedBytes, which must not block.
+func (c *Cluster) ReportEviction(source func() (evicts bool, bytes int64)) { c.eviction.Store(&source) }
 
 // Status asks all members for their state.
 func (c *Cluster) Status(ctx context.Context) Status {
 	ms, own := c.membership(), c.identity()
 	s := Status{Cluster: own.Cluster, Self: cmp.Or(own.Replaces, own.Member), Formed: ms.Formed}
-	if bytes := c.evicted.Load(); bytes != nil {
-		s.EvictedBytes = (*bytes)()
+	if source := c.eviction.Load(); source != nil {
+		s.Evicts, s.EvictedBytes = (*source)()
 	}
 	for _, state := range c.survey(ctx, &ms) {
 		s.Machines = append(s.Machines, *state)

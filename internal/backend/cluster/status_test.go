@@ -76,6 +76,14 @@ func TestAdvice(t *testing.T) {
 		`with the same name and an empty data directory, or run elliptics-registry cluster remove reg3.`, statusOf(3, inSync, inSync, unreachable).Advice())
 }
 
+func TestAdviceForAFullDiskThatEvictionFrees(t *testing.T) {
+	s := statusOf(3, inSync, inSync, State{Complete: true, Full: true})
+	require.Contains(t, s.Advice(), "delete images")
+	s.Evicts = true
+	require.NotContains(t, s.Advice(), "delete images")
+	require.Contains(t, s.Advice(), `Eviction frees space on "reg3"`)
+}
+
 // A machine that is rejoining knows no membership, just like a machine of a cluster that is still
 // forming.
 func TestAdviceWhileRejoining(t *testing.T) {
