@@ -7,6 +7,7 @@ import (
 	"os"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
 // commonSettings returns digests of the settings that should be identical on all members of a
@@ -31,6 +32,10 @@ func commonSettings(running *config.Settings) map[string]string {
 	}
 	if len(c.Follow) > 0 { // earlier versions have no such section
 		parts["follow"] = c.Follow
+	}
+	// The running values count, because they cannot be reloaded, and --bucket is not in the file.
+	if b := running.Config.Bucket; b.URL != "" {
+		parts["bucket.url"], parts["bucket.history"], parts["bucket.local"] = b.URL, options.BucketHistory(running.Config), int64(b.Local)
 	}
 	digests := make(map[string]string, len(parts))
 	for name, part := range parts {

@@ -33,6 +33,14 @@ func TestCommonSettings(t *testing.T) {
 	other["users"] = one["users"]
 	require.Equal(t, one, other)
 	require.NotEqual(t, one["policy"], commonSettings(write(anna, "policy: {quotas: [{name: all, repositories: ['**'], bytes: 1GiB}]}\n"))["policy"])
+
+	withBucket := func(keys string) map[string]string { return commonSettings(write(anna, "bucket: {"+keys+"}\n")) }
+	one = withBucket("url: s3://images/a")
+	require.Equal(t, one, withBucket("url: s3://images/a, history: 7d, endpoint: 'http://127.0.0.1:1'"))
+	other = withBucket("url: s3://images/b, history: 1d, local: 1GiB")
+	for _, key := range []string{"bucket.url", "bucket.history", "bucket.local"} {
+		require.NotEqual(t, one[key], other[key], key)
+	}
 }
 
 // During a rolling upgrade, members of different versions must compute the same digests from the
