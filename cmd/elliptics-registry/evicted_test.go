@@ -220,8 +220,8 @@ func TestToolsSayWhatIsEvicted(t *testing.T) {
 	require.Regexp(t, `about 1\.\d KiB is on the disk, and 4\.0 MiB is only in the bucket`, s.run(0, "du"))
 	require.Contains(t, s.run(0, "du shop"), "the whole registry has about 4.0 MiB")
 	require.Contains(t, s.run(0, "fsck --digests"), "only in the bucket: 4 blobs, 4.0 MiB\n  4 blobs: only the size was checked")
-	for _, args := range []string{"--dry-run x", "--verify " + filepath.Join(t.TempDir(), "all")} {
-		require.Contains(t, s.run(0, "export "+args), "copied 5 blobs, 4.0 MiB\nof those, only in the bucket: 4 blobs, 4.0 MiB\n")
+	for verb, args := range map[string]string{"would copy": "--dry-run x", "copied": "--verify " + filepath.Join(t.TempDir(), "all")} {
+		require.Contains(t, s.run(0, "export "+args), verb+" 5 blobs, 4.0 MiB\nof those, only in the bucket: 4 blobs, 4.0 MiB\n")
 	}
 
 	s.configure(s.config + "policy: {quotas: [{name: a, prefix: shop, bytes: 8MiB}]}\n")
@@ -267,4 +267,21 @@ func TestStatusShowsNoCountsWithoutAListing(t *testing.T) {
 	status := s.run(cli.StatusProblems, "bucket status")
 	require.NotRegexp(t, "stored|pending", status)
 	require.Contains(t, status, "4 blobs, 4.0 MiB; a downgrade is unsafe until bucket.local is removed")
+}
+
+func TestExportWaitsForTheEndOfAnOutage(t *testing.T) {
+	t.Parallel()
+	s := newEvictedSite(t)
+	s.configure(strings.Replace(s.config, "level: error", "level: warn", 1))
+	var downloads atomic.Int32
+	s.fake.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
+		refused := strings.Contains(r.URL.Path, "/blobs/") && downloads.Add(1) <= evictedLayers
+		if refused { // The S3 client would retry a 503 itself, which takes seconds.
+			w.WriteHeader(http.StatusForbidden)
+		}
+		return refused
+	})
+	out := s.run(0, "export --verify "+filepath.Join(t.TempDir(), "all.tar"))
+	require.Regexp(t, "(?s)only in the bucket: 4 blobs.*retrying.*the bucket is unavailable", out)
+	require.Equal(t, 1, strings.Count(out, "retrying"))
 }

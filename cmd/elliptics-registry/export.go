@@ -203,16 +203,16 @@ func printExported(w io.Writer, r *backup.ExportReport, quiet bool) {
 	if quiet || !r.Complete {
 		return
 	}
-	verb := "exported"
+	verb, copied := "exported", "copied"
 	if r.DryRun {
-		verb = "would export"
+		verb, copied = "would export", "would copy"
 	}
 	age := "as of " + r.Moment.Format(time.RFC3339)
 	if r.Outdated {
 		age = "from a machine that may be out of date; " + describeNewestTag(r)
 	}
 	fmt.Fprintf(w, "%s %s and %s of %s, %s\n", verb, cli.Plural(r.Manifests, "manifest"), cli.Plural(r.Tags, "tag"), cli.Plural(r.Repositories, "repository"), age)
-	fmt.Fprintf(w, "copied %s, %s\n", cli.Plural(r.Blobs, "blob"), cli.Size(r.Bytes))
+	fmt.Fprintf(w, "%s %s, %s\n", copied, cli.Plural(r.Blobs, "blob"), cli.Size(r.Bytes))
 	if r.EvictedBlobs > 0 {
 		fmt.Fprintf(w, "of those, only in the bucket: %s, %s\n", cli.Plural(r.EvictedBlobs, "blob"), cli.Size(r.EvictedBytes))
 	}

@@ -68,7 +68,13 @@ func (ex *Exporter) capture(ctx context.Context, dir string, earlier []string) (
 // retry calls the function that the caller passes, and repeats the call while the storage is
 // unavailable.
 func (ex *Exporter) retry(ctx context.Context, try func() error) error {
-	return transfer.Retry(ctx, transfer.FirstPause, func(err error) bool { return !images.IsUnavailable(err) }, try)
+	return transfer.Retry(ctx, transfer.FirstPause, func(err error) bool { return !images.IsUnavailable(err) }, func() error {
+		err := try()
+		if images.IsUnavailable(err) && ctx.Err() == nil {
+			ex.warned.Do(func() { ex.store.DB().Options().Logger.Warn("cannot read; retrying for about a minute", "error", err) })
+		}
+		return err
+	})
 }
 
 func (ex *Exporter) captureOnce(ctx context.Context, dir string, earlier []string, busy []images.BusyTagError) (_ *capture, err error) {

@@ -57,6 +57,7 @@ type Exporter struct {
 	limit *throttle.Limiter
 
 	progress progress
+	warned   sync.Once // logs why the progress has stalled
 
 	mu        sync.Mutex
 	report    ExportReport
