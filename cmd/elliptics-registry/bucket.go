@@ -261,7 +261,7 @@ snapshots of the superseded branches stay until "bucket drop" deletes them.`,
 		}
 		return t.finishSync(t.sync(defaultSyncTimeout))
 	})
-	cmd.Flags().BoolVar(&takeOver, "take-over", false, "also claim a bucket that holds the backup of an unrelated registry")
+	cmd.Flags().BoolVar(&takeOver, "take-over", false, "also claim the bucket of an unrelated registry, or one that lacks the evicted layers, which are then lost")
 	return cmd
 }
 

@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
-var errNoBucketSection = errors.New("this command has no bucket; give it the registry's configuration with --config")
+var errNoBucketSection = errors.New("this command has no bucket; give it a --config with the registry's bucket section, or set REGISTRY_BUCKET_URL")
 
 // attachBucket lets a command read evicted blobs. Most commands never do, so they need no
 // credentials, and can ignore the error.

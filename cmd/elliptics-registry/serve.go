@@ -188,6 +188,9 @@ func printWelcome(w io.Writer, s *config.Settings, server *server.Server) {
 	fmt.Fprintf(w, "elliptics-registry %s\n", programVersion())
 	fmt.Fprintf(w, "  images in  %s\n", where)
 	if url := s.Config.Bucket.URL; url != "" {
+		if local := int64(s.Config.Bucket.Local); local > 0 {
+			url += ", which has the only copy of the layers beyond " + cli.Size(local)
+		}
 		fmt.Fprintf(w, "  backup in  %s\n", url)
 	}
 	if _, ok := server.Addr().(*net.TCPAddr); ok {
