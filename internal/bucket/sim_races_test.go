@@ -17,6 +17,7 @@ var races = []struct {
 	run  func(scenario)
 }{
 	{"snapshot during a sweep", scenario.snapshotDuringSweep},
+	{"sweep during a sweep", scenario.sweepDuringSweep},
 	{"eviction before a snapshot", scenario.evictBeforeSnapshot},
 	{"eviction after a deletion", scenario.evictAfterDeletion},
 	{"eviction during a sweep", scenario.evictDuringSweep},
@@ -66,20 +67,20 @@ func (c scenario) evictAfterDeletion() {
 	}
 }
 
-// interruptSweep pauses a sweep that is about to condemn old objects of the first image.
-func (c scenario) interruptSweep(interruption func()) {
+// interruptSweep pauses a sweep of old objects of the first image at a request.
+func (c scenario) interruptSweep(request string, interruption func()) {
 	c.requireSync()
 	im := c.images[0]
 	for i, d := range im.needs {
 		c.store(c.r, c.checker.NewBlobKey(d), simObject{im.blobs[i], c.now.Add(-72 * time.Hour)})
 	}
 	c.requireSync()
-	c.interrupt("PUT sweeps/", interruption, func() { require.NoError(c.t, c.r.processes[1].Sweep(c.begin("sweep", c.p))) })
+	c.interrupt(request, interruption, func() { require.NoError(c.t, c.r.processes[1].Sweep(c.begin("sweep", c.p))) })
 }
 
 // snapshotDuringSweep pauses a sweep until only a new snapshot needs the objects.
 func (c scenario) snapshotDuringSweep() {
-	c.interruptSweep(func() {
+	c.interruptSweep("PUT sweeps/", func() {
 		c.syncImage()
 		c.deleteAll(c.r)
 		c.advance(3 * time.Hour)
@@ -87,9 +88,18 @@ func (c scenario) snapshotDuringSweep() {
 	})
 }
 
+// sweepDuringSweep delays a deletion until the blob is back, and a second sweep has finished.
+func (c scenario) sweepDuringSweep() {
+	c.interruptSweep("DELETE blobs/", func() {
+		c.push(c.r, simRepositories[0], c.images[0], simTags[0])
+		require.NoError(c.t, c.p.Sweep(c.begin("sweep", c.p)))
+		c.requireSync()
+	})
+}
+
 // evictDuringSweep pauses a sweep until the snapshots that name an evicted blob have expired.
 func (c scenario) evictDuringSweep() {
-	c.interruptSweep(func() {
+	c.interruptSweep("PUT sweeps/", func() {
 		c.syncImage()
 		require.NoError(c.t, c.evict(c.r, c.p))
 		c.deleteAll(c.r)
