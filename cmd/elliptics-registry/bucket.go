@@ -254,7 +254,7 @@ snapshots of the superseded branches stay until "bucket drop" deletes them.`,
 			_, err := b.Claim(t.cmd.Context(), takeOver)
 			return err
 		})
-		if errors.Is(err, bucket.ErrForeign) || errors.Is(err, bucket.ErrNoEvicted) {
+		if errors.Is(err, bucket.ErrForeign) || errors.Is(err, bucket.ErrEvictedMissing) {
 			return cli.ProblemsError{Err: err}
 		} else if err != nil {
 			return err

@@ -242,8 +242,8 @@ func (l *leader) publishLoop(ctx context.Context) {
 		}
 		capture := time.Since(captured) >= interval || request.value != l.report.Request ||
 			failed == nil && request.value != l.request && !l.isServing()
-		if failed == nil && time.Since(captured) >= evictInterval && len(l.evictor.impatient) > 0 {
-			<-l.evictor.impatient
+		if failed == nil && time.Since(captured) >= evictInterval && len(l.evictor.roundWanted) > 0 {
+			<-l.evictor.roundWanted
 			capture = true
 		}
 		if failed != nil && l.opt.Local > 0 && time.Since(captured) >= evictRetry {

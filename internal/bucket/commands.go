@@ -85,7 +85,7 @@ func (b *Backup) Claim(ctx context.Context, takeOver bool) (superseded []string,
 
 func (b *Backup) claim(ctx context.Context, s *state, takeOver bool) (superseded []string, err error) {
 	id, written, err := identify(ctx, b.bucket, s)
-	if takeOver && (errors.Is(err, ErrForeign) || errors.Is(err, ErrNoEvicted)) {
+	if takeOver && (errors.Is(err, ErrForeign) || errors.Is(err, ErrEvictedMissing)) {
 		if err = nil; !written {
 			err = b.bucket.SetID(ctx, id)
 		}

@@ -24,9 +24,9 @@ var errTooLarge = errors.New("the evicted layers do not fit on the disk; set buc
 type evictor struct {
 	*Backup
 	uploads *uploader
-	// impatient asks the publisher for a round, because blobs cannot leave until they are backed
+	// roundWanted asks the publisher for a round, because blobs cannot leave until they are backed
 	// up.
-	impatient chan struct{}
+	roundWanted chan struct{}
 
 	surveyed  time.Time // when this process last began a survey that finished
 	tooLarge  bool      // that survey found no room for the return of the evicted blobs
@@ -35,7 +35,7 @@ type evictor struct {
 }
 
 func newEvictor(p *publisher) *evictor {
-	return &evictor{Backup: p.Backup, uploads: p.uploads, impatient: make(chan struct{}, 1)}
+	return &evictor{Backup: p.Backup, uploads: p.uploads, roundWanted: make(chan struct{}, 1)}
 }
 
 // run performs one pass: a survey if one is due, and then the necessary evictions.
@@ -109,7 +109,7 @@ func (e *evictor) evictExcess(ctx context.Context, shortage int64) error {
 			// The next round will probably back up this recent blob. An older unpublished blob has
 			// no manifest yet, and must not cause a round every second.
 			excess -= size
-			signal(e.impatient)
+			signal(e.roundWanted)
 		}
 	}
 	for batch := range slices.Chunk(chosen, evictBatch) {

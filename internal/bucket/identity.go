@@ -12,8 +12,8 @@ import (
 // ErrForeign means that the bucket holds the backup of a different registry.
 var ErrForeign = errors.New("holds the backup of another registry")
 
-// ErrNoEvicted means that the registry has evicted blobs, but that its bucket is empty.
-var ErrNoEvicted = errors.New("does not have this registry's evicted layers")
+// ErrEvictedMissing means that the registry has evicted blobs, but that its bucket is empty.
+var ErrEvictedMissing = errors.New("does not have this registry's evicted layers")
 
 // identify returns the ID under which a registry with the given state may write to the bucket, and
 // whether registry.json already has that ID. It changes nothing.
@@ -33,7 +33,7 @@ func identify(ctx context.Context, b *layout.Bucket, s *state) (id string, writt
 	case s.Evicts && len(h.Entries) == 0:
 		// Using this bucket would quarantine every evicted blob.
 		return cmp.Or(id, s.ID), id != "", fmt.Errorf(`%s %w, which are in %s; correct bucket.url, or copy all objects to the new location. `+
-			`To give up those layers, run "bucket claim --take-over"`, b, ErrNoEvicted, s.URL)
+			`To give up those layers, run "bucket claim --take-over"`, b, ErrEvictedMissing, s.URL)
 	case id != "":
 		return id, true, nil // The first start of a registry was interrupted.
 	case len(h.Entries) > 0:

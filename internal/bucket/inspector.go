@@ -74,7 +74,7 @@ func (i Inspector) List(ctx context.Context) (has func(d digest.Digest, size int
 func (i Inspector) Quarantine(ctx context.Context, d digest.Digest, rec *format.Record, loss error) (bool, error) {
 	i.loss.Lock()
 	defer i.loss.Unlock()
-	switch err := (object{i.Objects, d, rec}).giveUp(ctx, errors.Is(loss, errDamagedObject)); {
+	switch err := (object{i.Objects, d, rec}).replaceOrQuarantine(ctx, errors.Is(loss, errDamagedObject)); {
 	case errors.Is(err, images.ErrBlobUnknown):
 		return true, nil
 	case errors.Is(err, store.ErrEvicted):

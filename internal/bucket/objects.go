@@ -125,7 +125,7 @@ func (o object) Failed(ctx context.Context, cause error) error {
 	}
 	if o.loss.TryLock() {
 		defer o.loss.Unlock()
-		if err := o.giveUp(ctx, damaged); errors.Is(err, store.ErrEvicted) || errors.Is(err, images.ErrBlobUnknown) {
+		if err := o.replaceOrQuarantine(ctx, damaged); errors.Is(err, store.ErrEvicted) || errors.Is(err, images.ErrBlobUnknown) {
 			return err
 		} else if err != nil {
 			cause = err
@@ -135,9 +135,9 @@ func (o object) Failed(ctx context.Context, cause error) error {
 	return fmt.Errorf("%w: cannot read %s/%s: %s", images.ErrBucketUnavailable, o.bucket, o.key(), cause.Error())
 }
 
-// giveUp moves the record to another object, and then fails with store.ErrEvicted. If there is no
-// other object, it quarantines the blob, and fails with images.ErrBlobUnknown.
-func (o object) giveUp(ctx context.Context, damaged bool) error {
+// replaceOrQuarantine moves the record to another object, and then fails with store.ErrEvicted. If
+// there is no other object, it quarantines the blob, and fails with images.ErrBlobUnknown.
+func (o object) replaceOrQuarantine(ctx context.Context, damaged bool) error {
 	s, err := o.ownState(ctx)
 	if err != nil {
 		return err

@@ -68,7 +68,7 @@ func (e *evictor) survey(ctx context.Context, branch string, inv *inventory) err
 	}
 	slices.Sort(doubtful)
 	for _, d := range doubtful {
-		switch rec, err := e.secure(ctx, d); {
+		switch rec, err := e.ensureObject(ctx, d); {
 		case err != nil:
 			return err
 		case db.Unreadable(rec):
@@ -88,10 +88,10 @@ func (e *evictor) survey(ctx context.Context, branch string, inv *inventory) err
 	return e.reload(ctx, evicted, found.Lost)
 }
 
-// secure makes sure that an evicted blob has an object that is not condemned, or else is
+// ensureObject makes sure that an evicted blob has an object that is not condemned, or else is
 // quarantined. It lifts a quarantine if the object has reappeared, and returns the resulting
 // record.
-func (e *evictor) secure(ctx context.Context, d digest.Digest) (*format.Record, error) {
+func (e *evictor) ensureObject(ctx context.Context, d digest.Digest) (*format.Record, error) {
 	records := e.store.DB().Records()
 	for range 4 {
 		rec, err := records.Read(ctx, db.BlobKey(d))

@@ -22,8 +22,8 @@ const (
 	urgentShare     = 8
 	// compactBelow is the percentage of live bytes below which a segment is compacted.
 	compactBelow = 50
-	// compactBelowFull replaces compactBelow when the disk is almost full, or has more garbage
-	// than free space.
+	// compactBelowFull replaces compactBelow when the disk is almost full, or has more garbage than
+	// free space.
 	compactBelowFull = 80
 	// compactRate limits the writes of background compaction, in bytes per second.
 	compactRate = 64 << 20

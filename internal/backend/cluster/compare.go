@@ -39,10 +39,9 @@ type Comparison struct {
 	Diverged []string `json:"diverged,omitempty"`
 }
 
-// coversAnother reports whether at least one other member was compared completely. The argument is
-// the number of other members.
-func (c *Comparison) coversAnother(others int) bool {
-	return others == 0 || len(c.NotCompared) < others
+// coversAnother reports whether at least one other member was compared completely.
+func (c *Comparison) coversAnother(otherMembers int) bool {
+	return otherMembers == 0 || len(c.NotCompared) < otherMembers
 }
 
 // undecided returns the names of the members whose records differ from this member's records,

@@ -67,8 +67,8 @@ func TestCheckDuringAnUndelete(t *testing.T) {
 	require.Empty(t, a.Fsck(true))
 }
 
-// A deletion schedules its review before it removes the tags. If a check read the scheduled
-// reviews just before the deletion, the check must not report that review as missing.
+// A deletion schedules its review before it removes the tags. If a check read the scheduled reviews
+// just before the deletion, the check must not report that review as missing.
 func TestCheckWhileAnImageIsDeleted(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	m := a.Attach("r", digest.FromString("no image"), 1) // every check must find out whether this manifest is garbage

@@ -58,8 +58,8 @@ func TestCheckReadsEachListOnce(t *testing.T) {
 	}
 }
 
-// If there is no space for a temporary file, a check makes several passes over the records
-// instead, and finds the same problems.
+// If there is no space for a temporary file, a check makes several passes over the records instead,
+// and finds the same problems.
 func TestCheckWithoutRoomForAFile(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	for i := range 50 {

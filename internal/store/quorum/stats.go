@@ -116,12 +116,11 @@ func (gs *Groups) failedQuorum(ctx context.Context, all *atomic.Uint64, errs []e
 }
 
 // missed updates the counters for GroupStats.Missed after a write. It counts each part of the write
-// that a quorum accepted, for every group that failed to store that part. The argument holds the
-// errors, indexed by group and then by part.
-func (gs *Groups) missed(outcome [][]error) {
-	for part := range outcome[0] {
+// that a quorum accepted, for every group that failed to store that part.
+func (gs *Groups) missed(errsByGroupAndPart [][]error) {
+	for part := range errsByGroupAndPart[0] {
 		taken := 0
-		for _, errs := range outcome {
+		for _, errs := range errsByGroupAndPart {
 			if errs[part] == nil {
 				taken++
 			}
@@ -129,7 +128,7 @@ func (gs *Groups) missed(outcome [][]error) {
 		if taken < gs.Need {
 			continue
 		}
-		for group, errs := range outcome {
+		for group, errs := range errsByGroupAndPart {
 			if errs[part] != nil && !kv.IsConflict(errs[part]) {
 				gs.groupCounts[group].missed.Add(1)
 			}
