@@ -66,7 +66,7 @@ func (s *Server) newBackup(ctx context.Context, b *layout.Bucket) error {
 			return err
 		}
 		if b == nil && status.Evicts {
-			return fmt.Errorf(`some layers are only in the bucket; start the registry with "--bucket %s", or with its bucket section`, status.URL)
+			return fmt.Errorf(`some layers are only in the bucket; restore the configuration's bucket section, with the url %s and with bucket.local`, status.URL)
 		}
 		if b == nil && status.State == bucket.StateDrill {
 			h.drill = status.ReadOnly
