@@ -188,7 +188,7 @@ func (o object) replaceOrQuarantine(ctx context.Context, damaged bool) error {
 // download may have been damaged on its way, and a condemnation of the only copy cannot be undone.
 func (o object) confirmDamage(ctx context.Context) error {
 	r := blobcache.None().Open(ctx, o.digest, o.rec.Size(), suspect{o}, 0, o.rec.Size())
-	defer r.Close()
+	defer func() { _ = r.Close() }()
 	switch _, err := r.WriteTo(io.Discard); {
 	case err == nil:
 		return errors.New("a download was damaged, but the object is intact; check the network and the memory")
