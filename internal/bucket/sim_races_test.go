@@ -23,7 +23,9 @@ var races = []struct {
 	{"eviction during a sweep", scenario.evictDuringSweep},
 	{"eviction before a purge condemns", func(c scenario) { c.evictDuringPurge("PUT sweeps/") }},
 	{"eviction before a purge deletes", func(c scenario) { c.evictDuringPurge("DELETE blobs/") }},
-	{"push after a rollback", scenario.pushAfterRollback},
+	{"push after a rollback", func(c scenario) { c.pushAfterRollback(0) }},
+	{"push after a rollback and a snapshot", func(c scenario) { c.pushAfterRollback(1) }},
+	{"push after a rollback and a survey", func(c scenario) { c.pushAfterRollback(2) }},
 }
 
 // syncImage pushes and syncs the first image, and returns it with its layer.
@@ -121,19 +123,22 @@ func (c scenario) evictDuringPurge(request string) {
 }
 
 // pushAfterRollback starts an old disk whose evicted blob has been swept, and pushes an image with
-// that blob at each stage of the start.
-func (c scenario) pushAfterRollback() {
+// that blob during the start, and again after it.
+func (c scenario) pushAfterRollback(finishedStages int) {
 	im, layer := c.syncImage()
 	require.NoError(c.t, c.evict(c.r, c.p))
+	c.deleteAll(c.r) // If an image needed the blob, the first upload would discover the loss.
 	old := c.r.clone()
-	for c.deleteAll(c.r); c.hasObject(layer); {
+	for c.hasObject(layer) {
 		c.days(c.r, c.p)
 	}
 	c.stop(c.r)
 	r := c.start(old)
-	stages := []func(){func() {}, func() { c.work(r, r.processes[0]) }, func() { require.NoError(c.t, c.evict(r, r.processes[0])) }}
-	for _, stage := range stages {
-		stage()
+	stages := []func(){func() { c.work(r, r.processes[0]) }, func() { require.NoError(c.t, c.evict(r, r.processes[0])) }}
+	for _, next := range [][]func(){stages[:finishedStages], stages[finishedStages:]} {
+		for _, stage := range next {
+			stage()
+		}
 		c.upload(r, simRepositories[1], im, true, simTags[0])
 	}
 	require.Equal(c.t, im.Digest, r.log[len(r.log)-1][simRepositories[1]+":"+simTags[0]], "the last push has sent the layer")
