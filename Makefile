@@ -7,10 +7,10 @@ GO ?= go
 # test would use the system's linker.
 export CGO_ENABLED ?= 0
 
-.PHONY: help build test test-short test-elliptics test-kubernetes race clocks e2e-clocks lint e2e fuzz chaos whole soak nightly bench bench-compare cover dist clean
+.PHONY: help build test test-short test-elliptics test-kubernetes race clocks e2e-clocks lint e2e fuzz chaos whole soak soak-race soak-models soak-faults nightly bench bench-compare cover dist clean
 
 help: ## list the targets
-	@sed -nE 's/^([a-z0-9-]+): ## (.*)/  make \1	\2/p' Makefile
+	@sed -nE 's/^([a-z0-9-]+):.* ## (.*)/  make \1	\2/p' Makefile
 
 build: ## build ./elliptics-registry
 	$(GO) build -trimpath -o elliptics-registry ./cmd/elliptics-registry
@@ -35,7 +35,7 @@ ARITHMETIC = $(addprefix crypto/internal/fips140/,bigmod edwards25519/... mlkem 
 RACE = GORACE=atexit_sleep_ms=50 CGO_ENABLED=1 $(GO) test -race $(ARITHMETIC:%=-gcflags=%=-race=false) -tags pebblegozstd -timeout 30m
 
 # Commands are mostly sequential, and their packages have their own tests, so
-# only the concurrent command tests run here. make soak runs them all.
+# only the concurrent command tests run here. make soak-race runs them all.
 race: ## run the tests with the race detector
 	$(RACE) -short ./driver/... ./elliptics/... ./internal/... ./v1/...
 	$(RACE) -short -run 'Progress|Interrupted|WhileClientsPush' ./cmd/...
@@ -87,8 +87,13 @@ chaos: ## inject faults into each kind of cluster while clients work: FOR=1h SEE
 whole: chaos
 
 SOAK ?= 10m
-soak: ## run chaos, damage, the models and all races for much longer than CI does: SOAK=1h
+soak: soak-race soak-models soak-faults ## run the next three targets, which take much longer than CI: SOAK=1h
+
+soak-race: ## run all tests with the race detector, and the Elliptics client under load for SOAK
 	$(RACE) -timeout 0 ./...
+	$(RACE) -timeout 0 ./elliptics -run TestSoak -soak $(SOAK)
+
+soak-models: ## run the models and the simulations with many seeds, and with their planted bugs
 	$(GO) test -timeout 0 ./driver -run Suite -big
 	$(GO) test -timeout 0 ./internal/images -run 'TestModel$$|TestModelUndeletes' -model.runs=20000 -undelete.runs=5000
 	$(GO) test -timeout 0 ./internal/distribution/driverfs -run 'TestModel$$' -model.runs=20000
@@ -97,7 +102,8 @@ soak: ## run chaos, damage, the models and all races for much longer than CI doe
 	$(GO) test -timeout 0 ./internal/bucket -run TestSimulation -sim.seeds=1000 -sim.planted
 	$(GO) test -timeout 0 ./internal/images/follow -run TestSimulation -simulation.runs=2000
 	$(GO) test -timeout 1h ./internal/images/follow -run TestPollsProgressUnderRateLimits -count 200 -cpu 1,4
-	$(RACE) -timeout 0 ./elliptics -run TestSoak -soak $(SOAK)
+
+soak-faults: ## run each chaos test for SOAK, and the tests of damage and of full disks at a large size
 	E2E_CHAOS=$(SOAK) E2E_LIFE=$(SOAK) E2E_DAMAGE=250 E2E_DISK=50 E2E_EVICTION=1024 E2E_FULL=1 E2E_GROWTH=10240 E2E_MEMORY=1024 $(GO) test -tags e2e -timeout 0 -parallel 1 -v -run 'Chaos|Life|DamagedData|DiskThatFails|FullDisk|TenDisks|GrowAndRejoin|TestMemory' ./e2e
 
 nightly: ## run the slow checks: fuzzing, shifted clocks, cross builds, govulncheck, Kubernetes, and soak

@@ -12,7 +12,7 @@ permissions:
 jobs:
   run:
     runs-on: ubuntu-24.04
-    timeout-minutes: 360 # for soak; the tests of the other steps have their own timeouts
+    timeout-minutes: 360 # for the soak steps; the tests of the other steps have their own timeouts
     env:
       STEP: ${{ inputs.step }}
     steps:

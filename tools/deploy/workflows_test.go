@@ -77,7 +77,7 @@ func TestWorkflowsRunEveryStep(t *testing.T) {
 		}
 		listed = append(listed, steps...)
 	}
-	for _, step := range submatches(".ci/run", `(?m)^step_(\w+)\(\)`) {
+	for _, step := range submatches(".ci/run", `(?m)^step_([\w-]+)\(\)`) {
 		if !slices.Contains(listed, step) {
 			t.Errorf("the step %s is neither required nor nightly", step)
 		}
