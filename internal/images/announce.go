@@ -40,17 +40,13 @@ func (p *put) announceAll(ctx context.Context, ts format.Timestamp) (old *format
 	}
 }
 
-// known reports whether this process has already seen the manifest, in which case its
-// back-references exist.
-func (p *put) known() bool { return !p.missing && p.store.catalogued.get(p.key) != 0 }
-
 // announce is the first round of writes. It schedules a review of the manifest, adds the manifest
 // to the back-references of each reference, and adds the tags to the back-references of the
 // manifest.
 func (p *put) announce(ctx context.Context, ts format.Timestamp, references []db.Reference) error {
 	s := p.store
 	lists := []store.Entries{s.db.ReviewEntries(ts, db.Review{Kind: db.ReviewManifest, Repository: p.repository, Digest: p.Digest})}
-	if !p.known() {
+	if !p.skipsBackrefs {
 		user := []format.ListEntry{format.Add(db.ManifestBackref(p.Digest), ts)}
 		for _, r := range references {
 			lists = append(lists, store.Entries{List: db.BackrefList(p.repository, r.Digest), Entries: user})
@@ -99,7 +95,7 @@ func (p *put) precheck(ctx context.Context) error {
 
 // hasSeen reports whether a reference is optional, or existed when this process last read it.
 func (p *put) hasSeen(r db.Reference) bool {
-	return r.Optional || p.known() || p.store.links.get(db.LinkKey(p.repository, r.Digest)) ||
+	return r.Optional || p.skipsBackrefs || p.store.links.get(db.LinkKey(p.repository, r.Digest)) ||
 		p.store.catalogued.get(db.ManifestKey(p.repository, r.Digest)) != 0
 }
 
@@ -154,8 +150,8 @@ func (p *put) check(ctx context.Context, references []db.Reference, announced bo
 	if err := g.Wait(); err != nil {
 		return nil, nil, err
 	}
-	if announced && p.known() && (old == nil || old.State != format.StateLive) {
-		p.missing = true
+	if announced && p.skipsBackrefs && (old == nil || old.State != format.StateLive) {
+		p.skipsBackrefs = false
 		return nil, nil, db.ErrConflict
 	}
 	missing := &MissingError{}

@@ -56,9 +56,11 @@ type put struct {
 	doc        *db.Document
 	key        string
 	client     context.Context //nolint:containedctx // the request's context, which ends when the client disconnects
-	// missing is true if this process has seen the manifest before, but the manifest no longer
-	// exists. The manifest's back-references must then be added again.
-	missing   bool
+	// skipsBackrefs is true while the request expects to find the manifest, and to leave its record
+	// unchanged. Each new version of the record needs back-references with its own timestamp,
+	// because a deletion of the previous version supersedes the older ones.
+	skipsBackrefs bool
+
 	content   format.Content // the chunks of a manifest that is too large to store inline
 	inline    []byte
 	set       map[string]bool // tags that were set by this or an earlier attempt
@@ -140,6 +142,7 @@ func (p *put) run(ctx context.Context) (*db.Manifest, error) {
 func (p *put) runLocked(ctx context.Context) (*db.Manifest, error) {
 	s, repository := p.store, p.repository
 	p.set = make(map[string]bool)
+	p.skipsBackrefs = s.catalogued.get(p.key) != 0 && !p.byDigest()
 	var rec *format.Record
 	err := s.db.Retry(ctx, "put manifest "+repository+"@"+string(p.Digest), func(ts format.Timestamp) (err error) {
 		rec, err = p.attempt(ctx, ts)
@@ -211,6 +214,12 @@ func (p *put) conditional() bool {
 	return p.restore != nil || p.IfUnchanged != nil || len(p.IfMatch)+len(p.IfNoneMatch) > 0
 }
 
+// byDigest reports whether a client pushes the manifest without a tag. The manifest's record notes
+// every such push, because an index that needs the manifest may follow; see Repushed.
+func (p *put) byDigest() bool {
+	return len(p.Tags) == 0 && p.restore == nil && p.Origin == "" && !p.Imported
+}
+
 // checkTags parses the records of the request's tags and returns the tags that still have to be
 // set. It fails if a tag must not be set.
 func (p *put) checkTags(records []*format.Record) ([]*db.Tag, error) {
@@ -248,13 +257,13 @@ func (p *put) checkTags(records []*format.Record) ([]*db.Tag, error) {
 func (p *put) nextVersion(ctx context.Context, ts format.Timestamp, old *format.Record) (*format.Record, error) {
 	exists := old != nil && old.State == format.StateLive
 	taken := exists && p.takesOver(old)
-	// Record every push by digest, because an index that needs the manifest may follow; see
-	// Repushed.
-	byDigest := len(p.Tags) == 0 && p.restore == nil && p.Origin == "" && !p.Imported
-	refresh := exists && (p.store.db.NeedsRefresh(old) || byDigest && old.Mtime < ts)
+	refresh := exists && (p.store.db.NeedsRefresh(old) || p.byDigest() && old.Mtime < ts)
 	switch {
-	case exists && !taken && (p.restore != nil || !refresh && (p.known() || old.Timestamp >= ts)):
+	case exists && !taken && (p.restore != nil || !refresh && (p.skipsBackrefs || old.Timestamp >= ts)):
 		return old, nil
+	case p.skipsBackrefs:
+		p.skipsBackrefs = false
+		return nil, db.ErrConflict
 	case old != nil && p.restore != nil:
 		// Use the smallest increment, so that a later deletion wins even if this write arrives
 		// after it.

@@ -203,6 +203,39 @@ func TestPushOfDisconnectedClient(t *testing.T) {
 	}
 }
 
+// Regression test: a second push of a manifest wrote a new version without new back-references. If
+// the manifest and its blob were deleted just before that write, the manifest came back without the
+// blob.
+func TestRepeatedPushProtectsBlob(t *testing.T) {
+	groups := imagestest.NewMemStore(1)
+	other := imagestest.NewStore(t, groups, db.Options{})
+	config := imagestest.PutBlob(t, other, "r", imagestest.Random(100, 1))
+	request := images.PutManifest{Content: imagestest.Image(t, config, nil)}
+	interrupt := func() {}
+	s := imagestest.NewStore(t, &hookedStore{
+		Store: groups,
+		before: func(_ uint32, key string) {
+			if strings.HasPrefix(key, "manifest:") {
+				interrupt()
+			}
+		},
+		after: func(uint32, string) {},
+	}, db.Options{})
+	m, err := s.PutManifest(t.Context(), "r", request)
+	require.NoError(t, err)
+
+	var deletions []error
+	interrupt = func() {
+		deletions = append(deletions, other.DeleteManifest(t.Context(), "r", m.Digest, ""), other.DeleteBlob(t.Context(), "r", config.Digest))
+	}
+	_, err = s.PutManifest(t.Context(), "r", request)
+	require.NoError(t, err)
+	require.Len(t, deletions, 2)
+	require.NoError(t, deletions[0])
+	var used *images.InUseError
+	require.ErrorAs(t, deletions[1], &used)
+}
+
 // unread wraps a store so that reads from one group fail.
 type unread struct {
 	kv.Store
