@@ -53,6 +53,13 @@ func doAudit(ctx context.Context, m *model, s *images.Store, _ *store.Records, _
 // enterAudit checks that an audit finds no problems if the run injects no faults.
 func enterAudit(m *model, c *call) {
 	found, _ := c.result.([]check.Finding)
+	// A failed push can leave its list entry in a minority of the groups. Until a scrub copies the
+	// entry, each audit may or may not see that the repository has a manifest.
+	found = slices.DeleteFunc(found, func(f check.Finding) bool {
+		return f.Problem == "unlisted repository" && len(m.sim.Groups) > 1 && m.begunBefore(c, func(o *call) bool {
+			return o.kind == putManifest && o.repo == f.Path && o.unknown()
+		})
+	})
 	if len(found) > 0 && (m.sound || c.must) {
 		m.fail("an audit finds %s", found[0])
 	}
