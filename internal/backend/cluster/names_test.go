@@ -58,6 +58,7 @@ func TestNameIsCorrected(t *testing.T) {
 	to.Store(s.names[1])
 	require.NoError(t, <-started)
 	require.NoError(t, <-started)
+	s.requireComplete(s.names...)
 	s.write(s.names[0], 0)
 	s.requireWritten(s.names[1], 1)
 }
