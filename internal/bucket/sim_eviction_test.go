@@ -128,6 +128,7 @@ func (s *sim) pull(r *simRegistry, d digest.Digest) {
 		if digest.FromBytes(content) != d && !r.lost[d] || digest.FromBytes(content) != d && s.blobRecord(r, d).Same(rec) {
 			s.failf("a pull of %s completes with wrong bytes", d)
 		}
+	case ctx.Err() != nil: // The process was killed during the pull.
 	case errors.Is(err, images.ErrBlobUnknown):
 		if wrong || !s.destroyed[d] && !r.lost[d] && s.blobRecord(r, d).Exists() {
 			s.failf("%s reports the intact blob %s as missing", r, d)

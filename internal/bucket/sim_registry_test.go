@@ -91,6 +91,7 @@ type simRegistry struct {
 	skew      time.Duration // of the clock of the backup processes
 	changing  bool          // a client's request is running
 	readOnly  bool
+	claimed   bool  // a claim may have taken effect
 	local     int64 // see bucket.Options.Local
 	// overtaken holds the evicted blobs that another registry has deleted while this one was
 	// running.

@@ -496,7 +496,8 @@ func (s *sim) claim(r *simRegistry, takeOver bool) {
 	s.started++
 	_, err := p.backup.Claim(s.begin("claim", p), takeOver)
 	s.logf("%s claims: %v", r, err)
-	r.mayWrite = before || err == nil || !errors.Is(err, bucket.ErrForeign)
+	r.claimed = r.claimed || !errors.Is(err, bucket.ErrForeign) // Another claim can run within this one.
+	r.mayWrite = before || r.claimed
 	s.started++
 }
 
