@@ -130,6 +130,11 @@ func (b *buckets) printPulls(ctx context.Context, out io.Writer) error {
 // evictAll displaces the layers of the images with one that fills the disk's share, and waits until
 // all of them are evicted.
 func (b *buckets) evictAll(ctx context.Context, dir string, c *load.Client, images []*load.Image) error {
+	// Otherwise, the filler could leave before a layer that is still being uploaded, which then
+	// fits.
+	if err := b.sync(ctx, dir); err != nil {
+		return err
+	}
 	if err := c.PushImage(ctx, pulledRepository, "filler", load.NewImage("filler", 1, smallestLocal)); err != nil {
 		return err
 	}
