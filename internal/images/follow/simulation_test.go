@@ -342,7 +342,7 @@ func TestSimulation(t *testing.T) {
 	for i := range uint64(*simulationRuns) {
 		seed := *simulationSeed + i
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			t.Parallel()
+			// Parallel subtests would keep their stores in memory until all seeds have finished.
 			s := newSimulation(t, seed, seed%3 == 0)
 			require.Empty(t, s.run())
 			require.Empty(t, s.operate(operationBug{}))
