@@ -23,6 +23,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/klauspost/compress/zstd"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 )
 
@@ -47,13 +49,16 @@ type Bucket struct {
 	// NewID returns a random ID of 32 hexadecimal digits.
 	NewID func() string
 
+	encoder  func() (*zstd.Encoder, error)
+	decoders sync.Pool // of *zstd.Decoder
+
 	mu    sync.Mutex
 	heads map[string]*head // caches the newest snapshot of each branch
 }
 
 // New returns a Bucket that sends up to eight requests at once. It does no I/O.
 func New(client s3.Client) *Bucket {
-	return &Bucket{Client: client, Parallel: 8, NewID: randomID}
+	return &Bucket{Client: client, Parallel: 8, NewID: randomID, encoder: sync.OnceValues(newEncoder)}
 }
 
 func randomID() string {
