@@ -326,7 +326,18 @@ func (w *world) returnOriginalDisk() {
 		w.dirs[name] = original
 		w.launch(name)
 		time.Sleep(30 * time.Second)
-		require.True(w.t, w.holds(name, image), "the only copy of a push was erased without an export")
+		const erased = "the only copy of a push was erased without an export"
+		if w.at(name) != nil {
+			require.True(w.t, w.holds(name, image), erased)
+			return
+		}
+		// The machine had to rejoin after the restore, so the cluster refuses its former identity.
+		w.halt(name)
+		n, err := w.openNode(original)
+		require.NoError(w.t, err)
+		defer func() { require.NoError(w.t, n.Close()) }()
+		require.NoError(w.t, readImage(w.t.Context(), local.New(n, 1, local.Options{Namespace: "TEST"}), image), erased)
+		w.dirs[name] = w.newDir()
 	})
 }
 
