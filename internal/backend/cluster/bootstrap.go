@@ -21,6 +21,8 @@ const (
 	logWaitAgain = 30 * time.Second
 )
 
+var errUnknownAddress = errors.New("none of the listed names resolves to this machine")
+
 // bootstrap forms or joins a cluster. It is used when the data directory has never belonged to a
 // cluster.
 func (c *Cluster) bootstrap(ctx context.Context) error {
@@ -114,7 +116,7 @@ func decide(own hello, answers []answer) decision {
 // requestJoin asks the member at an address to add this member to the cluster under the given name.
 func (c *Cluster) requestJoin(ctx context.Context, address, name string) (r joinResponse, err error) {
 	if name == "" {
-		return r, errors.New("none of the listed names resolves to this machine")
+		return r, errUnknownAddress
 	}
 	own := c.identity()
 	_, err = callJSON(ctx, c.prober, address, joinPath, joinRequest{Member: own.Member, Name: name, Replaces: own.Replaces}, &r)

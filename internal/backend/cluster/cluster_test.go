@@ -47,6 +47,20 @@ func TestBootstrapMemberRestarts(t *testing.T) {
 	})
 }
 
+// The bootstrap member waits until it knows its own address. If it recorded another machine's
+// address instead, that machine would replace it by joining, and the cluster would never form.
+func TestBootstrapMemberCannotReachItself(t *testing.T) {
+	simulate(t, 3, func(t *testing.T, s *site) {
+		name, id := s.names[1], identity{Member: newID(), Cluster: newID(), Bootstrap: true}
+		require.NoError(t, id.save(s.dirs[name]))
+		s.net.change(func() { s.net.cut[link{displayName(name), displayName(name)}] = true })
+		time.AfterFunc(20*time.Second, s.net.heal)
+		s.form(s.names...)
+		ms := s.at(name).membership()
+		require.Equal(t, &member{ID: id.Member, Name: name}, ms.find(id.Member))
+	})
+}
+
 // standalone calls f with the store of a machine that has no cluster yet.
 func (s *site) standalone(name string, f func(*local.KV)) {
 	n, err := s.openNode(s.dirs[name])

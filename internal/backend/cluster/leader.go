@@ -140,7 +140,10 @@ func (l *leadership) do(ctx context.Context, f func(*consensus.Member) error) er
 func (l *leadership) updateMembers(ctx context.Context, ms *membership, status *consensus.Status) (changed bool, err error) {
 	own := l.identity()
 	if own.Bootstrap && len(ms.Members) == 0 {
-		name := cmp.Or(l.ownAddress(l.probeAll(ctx, l.seeds)), l.seeds[0])
+		name := l.ownAddress(l.probeAll(ctx, l.seeds))
+		if name == "" {
+			return true, errUnknownAddress
+		}
 		return true, l.changeMembership(ctx, func(ms *membership) error {
 			if len(ms.Members) > 0 {
 				return errUnchanged
