@@ -158,6 +158,15 @@ func enterDeleteBlob(m *model, c *call) {
 		m.judgeInUse(c, c.layer.digest)
 		return
 	}
+	if errors.Is(c.err, images.ErrBlobUnknown) {
+		// The deletion has no effect on a blob that was only hidden. A concurrent push of a
+		// manifest can still revive that blob.
+		m.judged = append(m.judged, func() string {
+			m.access(c, blobPath(c.repo, c.layer), kvtest.Access{Write: true, Values: []kvtest.Value{0}, Optional: m.hides(c, deleteBlob, c.repo, c.layer.digest)})
+			return ""
+		})
+		return
+	}
 	m.write(c, blobPath(c.repo, c.layer), 0)
 	if c.unknown() { // the deletion may have found a back-reference, and the revival may arrive at any time
 		m.write(c, blobPath(c.repo, c.layer), 1)

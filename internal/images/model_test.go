@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"regexp"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -233,6 +234,9 @@ func (m *model) run() {
 			lengths := []time.Duration{time.Millisecond, 200 * time.Millisecond, 3 * time.Second, 7 * time.Second}
 			if !m.faulty() { // clients do not time out
 				lengths = lengths[:2]
+				if slices.ContainsFunc(m.users, func(u *user) bool { return u.running != nil && time.Since(u.running.started) > kvtest.Timeout/2 }) {
+					lengths = lengths[:1]
+				}
 			}
 			time.Sleep(lengths[s.Rand.IntN(len(lengths))])
 			continue
