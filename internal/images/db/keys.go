@@ -86,7 +86,9 @@ func UnpackDigest(s string) (digest.Digest, error) {
 	}
 	for algorithm, code := range algorithms {
 		if s != "" && s[0] == code && len(s)-1 == algorithm.Size() {
-			return digest.NewDigestFromEncoded(algorithm, hex.EncodeToString([]byte(s[1:]))), nil
+			// Reports unpack millions of digests, so this allocates only the result.
+			text := append(append(make([]byte, 0, 160), algorithm...), ':')
+			return digest.Digest(hex.AppendEncode(text, []byte(s[1:]))), nil
 		}
 	}
 	return "", fmt.Errorf("invalid digest in a list: %d bytes", len(s))

@@ -26,11 +26,11 @@ func New(s *images.Store) *Reporter {
 }
 
 // Estimating returns a Reporter that estimates the size of unreferenced blobs from a sample if
-// there are more than 100,000 of them. Each such blob costs five reads, whereas a manifest lists
+// there are at least 40,000 of them. Each such blob costs five reads, whereas a manifest lists
 // the sizes of all its blobs. The sizes of repositories stay exact.
 func (c *Reporter) Estimating() *Reporter {
 	estimating := *c
-	estimating.sampleSize = 50_000
+	estimating.sampleSize = 20_000
 	return &estimating
 }
 
