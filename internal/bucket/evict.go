@@ -27,6 +27,8 @@ type evictor struct {
 	// roundWanted asks the publisher for a round, because blobs cannot leave until they are backed
 	// up.
 	roundWanted chan struct{}
+	lastRequest time.Time     // when the evictor last asked for a round
+	roundPause  time.Duration // the minimum time from lastRequest to the next request
 
 	surveyed  time.Time // when this process last began a survey that finished
 	tooLarge  bool      // that survey found no room for the return of the evicted blobs
@@ -93,9 +95,11 @@ func (e *evictor) evictExcess(ctx context.Context, shortage int64) error {
 	}
 	excess := total - e.opt.Local
 	if excess <= 0 && shortage <= 0 {
+		e.roundPause = 0
 		return nil
 	}
 	var chosen []format.ListEntry
+	needsRound := false
 	for _, entry := range slices.Backward(slices.Collect(resident.ByAge())) {
 		// Unless the disk is nearly full, a blob that the backup will soon have leaves before the
 		// blobs that were used later.
@@ -107,10 +111,15 @@ func (e *evictor) evictExcess(ctx context.Context, shortage int64) error {
 			excess -= size
 		case e.opt.Now().Sub(entry.Timestamp.Time()).Abs() < 2*interval:
 			// The next round will probably back up this recent blob. An older unpublished blob has
-			// no manifest yet, and must not cause a round every second.
-			excess -= size
-			signal(e.roundWanted)
+			// no manifest yet.
+			excess, needsRound = excess-size, true
 		}
+	}
+	if !needsRound || len(chosen) > 0 {
+		e.roundPause = 0
+	}
+	if needsRound {
+		e.requestRound()
 	}
 	for batch := range slices.Chunk(chosen, evictBatch) {
 		if err := e.evict(ctx, batch); err != nil {
@@ -118,6 +127,15 @@ func (e *evictor) evictExcess(ctx context.Context, shortage int64) error {
 		}
 	}
 	return nil
+}
+
+// requestRound asks for a round, with exponential backoff. Some blobs, such as mirrored layers, are
+// in constant use but are never backed up.
+func (e *evictor) requestRound() {
+	if now := e.opt.Now(); now.Sub(e.lastRequest).Abs() >= e.roundPause {
+		e.lastRequest, e.roundPause = now, min(max(2*e.roundPause, evictInterval/2), interval)
+		signal(e.roundWanted)
+	}
 }
 
 // evict follows the rule "announce, then read" together with the sweeps, which read the records

@@ -97,6 +97,26 @@ func TestBlobsReturnOnlyIfAllFit(t *testing.T) {
 	require.False(t, c.isEvicted(c.r, layer))
 }
 
+// Each round costs requests, and no round backs up a mirrored layer or a blob without a manifest.
+func TestUselessRoundsBecomeRare(t *testing.T) {
+	c := newScenario(t)
+	ctx, layer := c.clientContext(c.r), bytes.Repeat([]byte{'x'}, 2*simLocal)
+	p := c.evictingProcess(bucket.Options{Local: simLocal}, func(string) error { return nil })
+	settle(t.Context(), t, p)
+	const seconds = 600
+	rounds := 0
+	for range seconds {
+		_, err := c.r.clients.PutBlob(ctx, simRepositories[0], bytes.NewReader(layer), digest.FromBytes(layer), "")
+		require.NoError(t, err)
+		require.NoError(t, p.Evict(ctx))
+		if c.advance(time.Second); p.WantsRound() {
+			rounds++
+		}
+	}
+	require.Positive(t, rounds)
+	require.Less(t, rounds, seconds/20)
+}
+
 // Pushes fail on the full disk until the uploads have resumed.
 func TestUploadsResumeSoonAfterALongOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

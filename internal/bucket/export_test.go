@@ -79,3 +79,13 @@ func (o *Objects) RecordUseNow(maxResident int64) {
 
 // Evict runs a pass of the evictor.
 func (p *Process) Evict(ctx context.Context) error { return p.e.run(ctx) }
+
+// WantsRound reports whether the evictor has asked for a round since the last call.
+func (p *Process) WantsRound() bool {
+	select {
+	case <-p.e.roundWanted:
+		return true
+	default:
+		return false
+	}
+}
