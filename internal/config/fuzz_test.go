@@ -22,6 +22,7 @@ func FuzzConfiguration(f *testing.F) {
 	f.Add([]byte("version: 0.1\nstorage: {elliptics: {nodes: [a:1:2], groups: '1 2', chunksize: 1MiB}, maintenance: {uploadpurging: {age: 1h}}}\n"), "")
 	f.Add([]byte("version: 0.1\nstorage: {elliptics: {embedded: /x}}\nauth: {token: {realm: a}}\nhealth: {http: [{uri: x}]}\n"), "")
 	f.Add([]byte("dev: {storage: elliptics, elliptics_nodes: {a: 1}, include: [dev, *x]}\n"), "dev")
+	f.Add([]byte("dev: {storage: elliptics}\n"), "two\n\nlines")
 	f.Add([]byte("a: &a [*a]\n<<: {b: 1}\n"), "")
 	f.Fuzz(func(t *testing.T, text []byte, flavor string) {
 		if strings.ContainsRune(flavor, 0) {

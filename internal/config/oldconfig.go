@@ -7,7 +7,9 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
+	"unicode"
 
 	"go.yaml.in/yaml/v3"
 
@@ -132,18 +134,18 @@ func (o *oldFile) inherit(name string, includedBy []string) (map[string]any, err
 	switch {
 	case ok:
 	case len(includedBy) > 0:
-		return nil, fmt.Errorf("flavor %s includes %s, which is not in the file", includedBy[len(includedBy)-1], name)
+		return nil, lineErrorf("flavor %s includes %s, which is not in the file", includedBy[len(includedBy)-1], name)
 	default:
-		return nil, fmt.Errorf("flavor %s is not in the file; choose one with %s in the environment: %s", name, flavorVariable, strings.Join(o.flavors(), ", "))
+		return nil, lineErrorf("flavor %s is not in the file; choose one with %s in the environment: %s", name, flavorVariable, strings.Join(o.flavors(), ", "))
 	}
 	if len(includedBy) == 0 {
 		o.includes = 0
 	}
 	if o.includes++; o.includes > maxIncludes { // Repeated includes can grow exponentially.
-		return nil, fmt.Errorf("flavor %s includes more than %d others", includedBy[0], maxIncludes)
+		return nil, lineErrorf("flavor %s includes more than %d others", includedBy[0], maxIncludes)
 	}
 	if slices.Contains(includedBy, name) {
-		return nil, fmt.Errorf("flavor %s includes itself: %s", name, strings.Join(append(includedBy, name), ", "))
+		return nil, lineErrorf("flavor %s includes itself: %s", name, strings.Join(append(includedBy, name), ", "))
 	}
 	includedBy = append(includedBy, name)
 	result := merged(flavor, nil)
@@ -168,7 +170,7 @@ func (o *oldFile) inherit(name string, includedBy []string) (map[string]any, err
 				}
 				result = merged(result, below)
 			default:
-				return nil, fmt.Errorf("%s.%s: bad value %q; expected the name of a flavor, or an alias such as *common", name, key, fmt.Sprint(e))
+				return nil, lineErrorf("%s.%s: bad value %q; expected the name of a flavor, or an alias such as *common", name, key, fmt.Sprint(e))
 			}
 		}
 	}
@@ -220,7 +222,7 @@ func (o *oldFile) evaluate(path string, m map[string]any) (map[string]any, error
 				}
 				var err error
 				if v, err = fromVariable(value); err != nil {
-					return nil, fmt.Errorf("%s%s: the value of %s in the environment, or its default, is not YAML", path, key, variable)
+					return nil, lineErrorf("%s%s: the value of %s in the environment, or its default, is not YAML", path, key, variable)
 				}
 			}
 		}
@@ -257,7 +259,7 @@ const optionPrefix = "elliptics_"
 func (o *oldFile) storage() (map[string]any, error) {
 	switch s := o.settings["storage"].(type) {
 	case nil:
-		return nil, fmt.Errorf("storage: missing%s; expected storage: %s", o.inFlavor(), Name)
+		return nil, lineErrorf("storage: missing%s; expected storage: %s", o.inFlavor(), Name)
 	case string:
 		if s == Name {
 			break
@@ -266,9 +268,9 @@ func (o *oldFile) storage() (map[string]any, error) {
 		if names := o.flavors(); len(names) > 0 && o.rank(names[0]) == 0 && names[0] != o.flavor {
 			hint = fmt.Sprintf("; the flavor %s is on Elliptics: choose it with %s=%s in the environment", names[0], flavorVariable, names[0])
 		}
-		return nil, fmt.Errorf("storage: %s%s: this registry stores images in Elliptics only%s", s, o.inFlavor(), hint)
+		return nil, lineErrorf("storage: %s%s: this registry stores images in Elliptics only%s", s, o.inFlavor(), hint)
 	default:
-		return nil, fmt.Errorf("storage: bad value %q%s; expected the name of a storage", fmt.Sprint(s), o.inFlavor())
+		return nil, lineErrorf("storage: bad value %q%s; expected the name of a storage", fmt.Sprint(s), o.inFlavor())
 	}
 	options := make(map[string]any)
 	for _, key := range sortedKeys(o.settings) {
@@ -283,7 +285,7 @@ func (o *oldFile) storage() (map[string]any, error) {
 	if nodes != nil {
 		options["elliptics_nodes"] = nodes
 	} else if variable, ok := o.variables["elliptics_nodes"]; ok {
-		return nil, fmt.Errorf("elliptics_nodes: %s is not set in the environment, and has no default", variable)
+		return nil, lineErrorf("elliptics_nodes: %s is not set in the environment, and has no default", variable)
 	} else {
 		return nil, errors.New("elliptics_nodes: missing; expected a list of host:port:family")
 	}
@@ -308,7 +310,7 @@ func (o *oldFile) nodes(v any) (any, error) {
 	family := "2"
 	if f, ok := o.settings[familyOption]; ok && f != nil {
 		if family = fmt.Sprint(f); family != "2" && family != "10" {
-			return nil, fmt.Errorf("%s: bad value %q; expected 2 (IPv4) or 10 (IPv6)", familyOption, family)
+			return nil, lineErrorf("%s: bad value %q; expected 2 (IPv4) or 10 (IPv6)", familyOption, family)
 		}
 	}
 	var list []string
@@ -501,4 +503,13 @@ func inline(v any) string {
 		return fmt.Sprintf("%q", fmt.Sprint(v))
 	}
 	return strings.TrimSpace(b.String())
+}
+
+// lineErrorf formats an error of one line, even if the names and values in it have line breaks.
+func lineErrorf(format string, args ...any) error {
+	message := fmt.Sprintf(format, args...)
+	if strings.ContainsFunc(message, unicode.IsControl) {
+		message = strconv.Quote(message)
+	}
+	return errors.New(message)
 }
