@@ -28,6 +28,7 @@ const (
 	lifeBytes = 1 << 30
 	// goneTime limits how long garbage collection may take. It removes a manifest, then the
 	// repository's link to a blob, and then the blob, and each step waits for two grace periods.
+	// The test adds its own duration, because a backlog builds up while nodes are down.
 	goneTime = 5 * time.Minute
 )
 
@@ -99,7 +100,7 @@ func TestLife(t *testing.T) {
 			seen = max(seen, len(found))
 			maps.DeleteFunc(found, func(mark, _ string) bool { return needed[mark] })
 			left = slices.Collect(maps.Values(found))
-			if len(left) == 0 || time.Since(began) > goneTime {
+			if len(left) == 0 || time.Since(began) > goneTime+duration {
 				break
 			}
 			time.Sleep(time.Second)
