@@ -58,7 +58,8 @@ func FuzzConnection(f *testing.F) {
 		seed(requests...)
 	}
 
-	end := bytes.Repeat([]byte{0xff}, minMaxRequest+2*wire.HeaderSize)
+	// This is more than the node reads before it closes a connection, so it never waits for input.
+	end := bytes.Repeat([]byte{0xff}, minMaxRequest+2*wire.HeaderSize+maxDrain)
 	n := startNode(f, func(cfg *Config) {
 		cfg.Sync = SyncNone
 		cfg.MaxRequest = minMaxRequest
