@@ -162,14 +162,16 @@ func (w *world) loseWriterAndShrink() {
 
 func (w *world) changeMembers() {
 	w.growTo(min(5, len(w.inventory)+w.rng.IntN(3)))
-	for _, name := range w.pick(w.rng.IntN(len(w.inventory)), w.inventory) {
+	removed := w.pick(w.rng.IntN(len(w.inventory)), w.inventory)
+	for _, name := range removed {
 		w.remove(name)
 		w.sleep(10 * time.Second)
 		if w.rng.IntN(3) == 0 {
 			w.t.Logf("cancelling the removal of %s: %v", name, w.at(w.pick(1, w.running())[0]).CancelRemoval(w.t.Context(), name))
 		}
 	}
-	if victim := w.anyMachine(); w.rng.IntN(2) == 0 && w.at(victim) != nil && !w.at(victim).Self().Leaving {
+	// A machine that is removed while it is down cannot start again, and so cannot give advice.
+	if victim := w.anyMachine(); w.rng.IntN(2) == 0 && !slices.Contains(removed, victim) {
 		w.halt(victim)
 	}
 }
