@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -73,8 +74,10 @@ func TestCompareUnderLoad(t *testing.T) {
 	for i := range parts {
 		parts[i] = kv.Part{Key: fmt.Sprint("file:", i), Write: &kv.Write{Data: [][]byte{{1}}, Flags: format.FlagsFile}}
 	}
-	ms.store(1).Batch(t.Context(), 1, parts)
-	require.NoError(t, parts[0].Err)
+	for batch := range slices.Chunk(parts, 100) { // With the race detector, one large batch times out.
+		ms.store(1).Batch(t.Context(), 1, batch)
+		require.NoError(t, batch[0].Err)
+	}
 	ms.awaitLeader()
 	ms.storeEverywhere(1, true)
 
