@@ -51,13 +51,17 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
+// commandTimeout ends a command that hangs. With the race detector, "cluster recover" alone can
+// take a minute.
+const commandTimeout = 5 * time.Minute
+
 // program returns a command that runs the program with args in an isolated environment. The process
 // is killed at the end of the test.
 func program(t *testing.T, env []string, args ...string) *exec.Cmd {
 	t.Helper()
 	exe, err := os.Executable()
 	require.NoError(t, err)
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), commandTimeout)
 	t.Cleanup(cancel)
 	cmd := exec.CommandContext(ctx, exe, args...)
 	cmd.Dir = t.TempDir()
@@ -107,7 +111,7 @@ func runCommand(t *testing.T, args ...string) result {
 	root.SetErr(&errOut)
 	logging.Lock()
 	defer logging.Unlock()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), commandTimeout)
 	defer cancel()
 	status := execute(ctx, root, args)
 	logrus.SetOutput(os.Stderr)
