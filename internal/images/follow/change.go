@@ -118,6 +118,7 @@ func (f *Follower) setTag(ctx context.Context, r *repository, c *change) error {
 	if err != nil {
 		return err
 	}
+	r.tagged.Store(true)
 	_, err = f.store.PutManifest(ctx, r.name, images.PutManifest{
 		Content: m.Content, MediaType: m.MediaType, Digest: m.Digest, Imported: true,
 		Tags: []string{c.local.Name}, IfUnchanged: c.local, Pushed: c.to.Changed, By: f.actor,

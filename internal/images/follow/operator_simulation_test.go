@@ -225,6 +225,28 @@ func (o *operation) rebuildSource() {
 	}
 }
 
+// The purge restores the local fingerprint that the repository had before the tag was copied.
+func TestPurgeRightAfterACopyIsNoticed(t *testing.T) {
+	t.Parallel()
+	c := new(clock)
+	source, local := newSite(t, c, false), newSite(t, c, false)
+	m := source.push("a", "v0")
+	source.push("a", "v1")
+	f := local.follow(source)
+	f.Pass(t.Context())
+	local.SetRules(&policy.Rules{Retention: []policy.Retention{{Name: "one", Repositories: []string{"**"}, Tags: []string{"v*"}, Newest: 1}}})
+	c.advance(25 * time.Hour)
+	require.NoError(t, gc.New(local.Store, gc.Options{}).ApplyRetention(t.Context(), false, func(gc.Expired) {}))
+	f.Pass(t.Context())
+	local.SetRules(&policy.Rules{})
+	f.Pass(t.Context())
+	require.Equal(t, follow.StateInSync, f.RunningState())
+	_, err := gc.New(local.Store, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "a", Digest: m.Digest, By: "(purge)"})
+	require.NoError(t, err)
+	f.Pass(t.Context())
+	require.NotEqual(t, follow.StateInSync, f.RunningState())
+}
+
 func TestSimulationFindsFalseStatus(t *testing.T) {
 	t.Parallel()
 	for name, test := range map[string]struct {

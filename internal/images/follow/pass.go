@@ -49,6 +49,9 @@ type repository struct {
 	sourceID string                   // the source's registry ID that noteSourceID has last handled
 	examples []string                 // for each tag pattern that matches at the source, one such tag
 	polled   time.Time                // the start of the last poll that has finished with the repository
+	// tagged is set when the follower writes a tag. A purge of that tag would restore the
+	// fingerprint in the field local, so that fingerprint no longer proves anything.
+	tagged atomic.Bool
 	// verified holds the digests that the source has reported for the tags that need no change,
 	// until the poll has finished with the repository. A pass that continues the poll skips these
 	// tags.
@@ -321,7 +324,7 @@ func (f *Follower) noteLocalChanges(ctx context.Context, offered map[string]imag
 	list, err := f.store.Fingerprints(ctx, names)
 	for _, local := range list {
 		r := f.repositories[local.Name]
-		if r.local != local.Fingerprint || r.expired > 0 && !f.hasRetention(r.name) {
+		if r.tagged.Swap(false) || r.local != local.Fingerprint || r.expired > 0 && !f.hasRetention(r.name) {
 			r.local, r.compared = local.Fingerprint, time.Time{}
 		}
 	}

@@ -322,7 +322,9 @@ func (s *simulation) converge(p *process) {
 	}
 	want, got := s.source.tags(), s.local.tags()
 	for name, d := range want {
-		if got[name] != d {
+		// A late write can leave the source with a tag whose manifest it has deleted.
+		repository, _, _ := strings.Cut(name, ":")
+		if _, err := s.source.Manifest(p.ctx, repository, d); got[name] != d && !errors.Is(err, images.ErrManifestUnknown) {
 			s.violations = append(s.violations, name+" did not converge")
 		}
 	}
