@@ -64,6 +64,7 @@ func FuzzConnection(f *testing.F) {
 		cfg.Sync = SyncNone
 		cfg.MaxRequest = minMaxRequest
 		cfg.MaxMemory = 4 << 20
+		cfg.MaxRecord = 2 * minMaxRequest // Reading a huge sparse record would look like a hang.
 	})
 	f.Fuzz(func(t *testing.T, input []byte) {
 		nc, err := n.Dial(t.Context(), "tcp", n.Addr().String())
