@@ -167,7 +167,7 @@ func (s *DB) makeRoom(ctx context.Context, n spaceRequest) bool {
 	least, idle := s.fileBytes(), 0
 	for !s.hasRoomFor(n) { // another compaction may already have released enough space
 		g := s.bestToCompact(ctx)
-		if g == nil && s.index.db.shrinks() && wait.Err() == nil {
+		if g == nil && s.index.shrinks() && wait.Err() == nil {
 			<-look.C
 			s.freed.Add(1)
 			continue

@@ -15,8 +15,8 @@ type database interface {
 	Get(key []byte) (value []byte, closer io.Closer, err error)
 	AsyncFlush() (flushed <-chan struct{}, err error)
 	Close() error
-	// shrinks reports whether a compaction of the index is about to release disk space.
-	shrinks() bool
+	compacting() bool
+	hasObsoleteTables() bool
 	newBatch() writeBatch
 	newIter(context.Context, *pebble.IterOptions) (iterator, error)
 }
@@ -48,10 +48,9 @@ type pebbleDB struct{ *pebble.DB }
 
 func (db pebbleDB) newBatch() writeBatch { return db.NewBatch() }
 
-func (db pebbleDB) shrinks() bool {
-	m := db.Metrics()
-	return m.Compact.NumInProgress > 0 || m.Table.ObsoleteCount > 0
-}
+func (db pebbleDB) compacting() bool { return db.Metrics().Compact.NumInProgress > 0 }
+
+func (db pebbleDB) hasObsoleteTables() bool { return db.Metrics().Table.ObsoleteCount > 0 }
 
 func (db pebbleDB) newIter(ctx context.Context, o *pebble.IterOptions) (iterator, error) {
 	it, err := db.NewIterWithContext(ctx, o)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/stretchr/testify/require"
@@ -123,6 +124,29 @@ func TestIndexWaitsForRoom(t *testing.T) {
 	}
 	require.NoError(t, set(s, key(2), []byte("after")))
 	require.NoError(t, s.Stats().ReadOnly)
+}
+
+// A change does not wait for an index compaction that is itself waiting for disk space. Otherwise a
+// remote client would report a timeout instead of the full disk. The test's clock is simulated.
+func TestChangeDoesNotWaitForBlockedIndexCompaction(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fs := newFaultFS(newMemFS(), 1)
+		fs.set(fault{full: true, err: syscall.ENOSPC}, 0)
+		s := newStore(t, Options{FS: fs, SegmentSize: 1 << 20, MinFree: 512 << 10, Logger: quiet})
+		for i := 0; s.index.fsys.delayed.Load() == 0; i++ {
+			require.Less(t, i, 100, "no index compaction has started")
+			fs.free(1 << 30)
+			require.NoError(t, set(s, key(1), pattern(i, 10)))
+			for s.diskReserve.releaseFile() {
+			}
+			fs.free(s.diskReserve.fileSize) // enough for a flush of the index, but not for a compaction
+			require.NoError(t, s.index.flush(t.Context()))
+			synctest.Wait()
+		}
+		began := time.Now()
+		require.ErrorIs(t, setFreeing(s, key(2), pattern(2, maxReserveWrite)), ErrNoSpace)
+		require.Less(t, time.Since(began), roomRetryInterval)
+	})
 }
 
 // If the file system has no free inodes, the store does not panic, and reads, deletions, and

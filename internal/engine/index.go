@@ -162,6 +162,13 @@ func (s *DB) reportDamage(x *index) {
 	}
 }
 
+// shrinks reports whether the index is about to release disk space. That is not the case if its
+// compaction is itself waiting for disk space.
+func (x *index) shrinks() bool {
+	blocked := x.fsys.delayed.Load() > 0 && !x.fsys.hasCompactionRoom()
+	return !blocked && x.db.compacting() || x.db.hasObsoleteTables()
+}
+
 // indexCloseTimeout is the timeout for each step of closing a store.
 const indexCloseTimeout = 3 * time.Second
 

@@ -211,22 +211,26 @@ func (fsys *indexFS) Create(name string, category vfs.DiskWriteCategory) (vfs.Fi
 // compaction.
 var errNoIndexRoom = errors.New("no room to compact the index")
 
-// awaitCompactionRoom waits until the disk has room for a compaction of the index, in addition to
-// the room kept for flushes and for compacting segments. It returns false if the index is closed
-// first.
+// hasCompactionRoom reports whether the disk has room for a compaction of the index, in addition to
+// the room kept for flushes and for compacting segments.
+func (fsys *indexFS) hasCompactionRoom() bool {
+	n, ok := fsys.reserve.available(reserveForTables)
+	return !ok || n > 0
+}
+
+// awaitCompactionRoom waits until a compaction of the index may start. It returns false if the
+// index is closed first.
 func (fsys *indexFS) awaitCompactionRoom() bool {
 	fsys.delayed.Add(1)
 	defer fsys.delayed.Add(-1)
-	for {
-		if n, ok := fsys.reserve.available(reserveForTables); !ok || n > 0 {
-			return true
-		}
+	for !fsys.hasCompactionRoom() {
 		select {
 		case <-fsys.ending:
 			return false
 		case <-time.After(roomRetryInterval):
 		}
 	}
+	return true
 }
 
 // ReuseForWrite just calls Create. Pebble reuses only the files of its write-ahead log, and that
