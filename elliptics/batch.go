@@ -47,7 +47,9 @@ func (s *Session) Batch(ctx context.Context, ops []Op) {
 		if w := ops[i].Write; w != nil {
 			h, attr := s.writeRequest(ops[i].Key, w)
 			attr.Size = dataSize(w.Data)
-			r.header, r.attr, r.data = h, &attr, w.Data
+			r.header = h
+			r.attr = &attr
+			r.data = w.Data
 		} else {
 			h, attr := s.readRequest(ops[i].Key, ops[i].Offset, ops[i].Size, s.ioFlags)
 			r.header, r.attr = h, &attr

@@ -38,7 +38,9 @@ func (c *Client) newCall(h *wire.Header, attr *wire.IOAttr, data [][]byte, cost 
 	if attr != nil {
 		p.head = attr.Append(p.head)
 	}
-	p.trans, p.data, p.cost = h.Trans, data, cost
+	p.trans = h.Trans
+	p.data = data
+	p.cost = cost
 	p.lastPacket.Store(time.Now().UnixNano())
 	p.timer.Reset(timeout)
 	return p
@@ -87,7 +89,9 @@ func (p *call) single() packet {
 // release the buffers of the packets.
 func (p *call) free() {
 	clear(p.packets)
-	p.packets, p.data, p.bytes = p.one[:0], nil, 0
+	p.packets = p.one[:0]
+	p.data = nil
+	p.bytes = 0
 	p.finished.Store(false)
 	p.pool.Put(p)
 }

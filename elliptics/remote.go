@@ -107,7 +107,8 @@ func (r *remote) connected(slot int, c *conn, h hello) {
 	for _, b := range h.routes.Backends {
 		r.backends[b.Backend] = b
 	}
-	if r.up++; r.reported || r.up == 1 {
+	r.up++
+	if r.reported || r.up == 1 {
 		r.client.cfg.Logger.Log(r.ctx, LevelConnections, "connected to an elliptics node", "remote", r.name.String(), "version", h.handshake.Version, "backends", len(r.backends))
 	}
 	r.reported, r.lastErr = false, nil
@@ -119,7 +120,8 @@ func (r *remote) disconnected(slot int, err error) {
 	r.client.mu.Lock()
 	defer r.client.mu.Unlock()
 	r.conns[slot].Store(nil)
-	if r.up--; r.up == 0 {
+	r.up--
+	if r.up == 0 {
 		r.lastErr = err
 		if r.ctx.Err() == nil {
 			r.reported = true

@@ -143,7 +143,9 @@ func (r *Reader) Close() error {
 	if r.current != nil {
 		r.current.Release()
 	}
-	r.current, r.rest, r.end = nil, nil, errors.New("reader is closed")
+	r.current = nil
+	r.rest = nil
+	r.end = errors.New("reader is closed")
 	return nil
 }
 

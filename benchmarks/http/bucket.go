@@ -139,7 +139,8 @@ func (b *buckets) printSpeeds(ctx context.Context, out io.Writer) error {
 				err := inParallel(ctx, len(images), func(ctx context.Context, n int) error {
 					return client.PushImage(ctx, "bench/app", fmt.Sprint(n), images[n])
 				})
-				if acknowledged[i] = append(acknowledged[i], time.Since(began).Seconds()); err == nil && i == 0 {
+				acknowledged[i] = append(acknowledged[i], time.Since(began).Seconds())
+				if err == nil && i == 0 {
 					err = b.sync(ctx, dir)
 					synced = append(synced, time.Since(began).Seconds())
 				}

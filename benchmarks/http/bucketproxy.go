@@ -60,7 +60,8 @@ func (t *throttled) Read(p []byte) (int, error) {
 		t.began = time.Now()
 	}
 	n, err := t.ReadCloser.Read(p)
-	if t.read += int64(n); t.total != nil {
+	t.read += int64(n)
+	if t.total != nil {
 		t.total.Add(int64(n))
 	}
 	time.Sleep(time.Until(t.began.Add(time.Duration(float64(t.read) / bucketRate * float64(time.Second)))))

@@ -60,7 +60,9 @@ func (w *slowWriter) Write(p []byte) (written int, err error) {
 		w.slow.sent.Add(int64(len(part)))
 		n, err = w.ResponseWriter.Write(part)
 		w.slow.sent.Add(int64(n - len(part)))
-		p, written, w.sent = p[n:], written+n, w.sent+int64(n)
+		p = p[n:]
+		written = written + n
+		w.sent = w.sent + int64(n)
 		time.Sleep(time.Until(w.began.Add(time.Duration(w.sent) * time.Second / slowRate)))
 	}
 	return written, err

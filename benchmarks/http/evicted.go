@@ -70,7 +70,9 @@ func tagOf(image *load.Image) string { return image.Manifest.Digest[len("sha256:
 // a bucket, and from Distribution. Each round restarts the registries, which empties their caches.
 func (b *buckets) printPulls(ctx context.Context, out io.Writer) error {
 	columns, prefix := []string{"evicted", "never evicted", "registry:3"}, unique()
-	evictedDir, plainDir, local := filepath.Join(b.dir, "evicted"), filepath.Join(b.dir, "plain"), int64(smallestLocal)
+	evictedDir := filepath.Join(b.dir, "evicted")
+	plainDir := filepath.Join(b.dir, "plain")
+	local := int64(smallestLocal)
 	if err := errors.Join(os.Mkdir(evictedDir, 0o700), os.Mkdir(plainDir, 0o700)); err != nil {
 		return err
 	}
@@ -212,7 +214,8 @@ func (b *buckets) restore(ctx context.Context, images, repositories int, layer i
 			err := inParallel(ctx, len(batch), func(ctx context.Context, n int) error {
 				return c.PushImage(ctx, repository(first+n), tagOf(batch[n]), batch[n])
 			})
-			if pushing += time.Since(began); err != nil {
+			pushing += time.Since(began)
+			if err != nil {
 				return err
 			}
 		}

@@ -46,7 +46,8 @@ func allRoutes() (all []route) {
 		} {
 			r.key = fmt.Sprintf("%s-%dms", r.key, roundTrip.Milliseconds())
 			r.title = fmt.Sprintf("%d ms, %s", roundTrip.Milliseconds(), r.title)
-			if r.roundTrip = roundTrip; r.hop != nodeHop || roundTrip > 0 {
+			r.roundTrip = roundTrip
+			if r.hop != nodeHop || roundTrip > 0 {
 				all = append(all, r)
 			}
 		}

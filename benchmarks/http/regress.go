@@ -35,7 +35,9 @@ func (c *changes) run(ctx context.Context) (all []measurement, slow []load.Row, 
 	began, slow := time.Now(), c.rows
 	for round := 0; len(slow) > 0; round++ {
 		one := c.comparison
-		one.rows, one.first, one.rounds = slow, round, 1
+		one.rows = slow
+		one.first = round
+		one.rounds = 1
 		if took := time.Since(began); round > 0 && took+took/time.Duration(round) > c.limit {
 			if round < minRounds {
 				return all, nil, fmt.Errorf("only %d of %d rounds finished in %v: the machine is too busy, or -size and -counts are too large", round, minRounds, c.limit)

@@ -81,7 +81,9 @@ func (t *table) rates(m measurement) string {
 			text += fmt.Sprintf(" (%s–%s)", number(slices.Min(v)), number(slices.Max(v)))
 		}
 	}
-	failed, of, first := 0.0, 0.0, ""
+	failed := 0.0
+	of := 0.0
+	first := ""
 	for _, s := range m.Samples {
 		failed, of = failed+float64(s.Failed), of+s.Ops+float64(s.Failed)
 		for _, e := range []string{s.Error, s.Failure} {

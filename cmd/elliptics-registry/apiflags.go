@@ -62,7 +62,8 @@ func (f *apiFlags) readLogin(ctx context.Context, address string) (user, passwor
 	if err != nil {
 		return "", "", fmt.Errorf("--token-file: %w", err)
 	}
-	if password = strings.TrimSpace(string(text)); password == "" {
+	password = strings.TrimSpace(string(text))
+	if password == "" {
 		return "", "", fmt.Errorf("--token-file: %s is empty", f.tokenFile)
 	}
 	return "token", password, nil

@@ -79,7 +79,8 @@ var errNoBucket = cli.Usagef(`this registry has no bucket; start it with "serve 
 // yet.
 func (t *bucketTool) status() (bucket.Status, error) {
 	s, err := bucket.ReadStatus(t.cmd.Context(), t.store)
-	if s.URL = cmp.Or(s.URL, t.settings.Config.Bucket.URL); err == nil && s.URL == "" {
+	s.URL = cmp.Or(s.URL, t.settings.Config.Bucket.URL)
+	if err == nil && s.URL == "" {
 		err = errNoBucket
 	}
 	return s, err
@@ -212,7 +213,8 @@ last found it. Any state other than "in sync" counts as a problem.`,
 			return err
 		}
 		if t.isAlone() && s.Running { // The server has crashed, and its lease has not run out yet.
-			if s.Running = false; s.ReadOnly == "" {
+			s.Running = false
+			if s.ReadOnly == "" {
 				s.State = bucket.StateStopped
 			}
 		}

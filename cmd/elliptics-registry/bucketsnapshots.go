@@ -119,7 +119,9 @@ func listSnapshots(ctx context.Context, b *layout.Bucket) ([]snapshotEntry, erro
 		case err != nil:
 			return err
 		default:
-			entry.Time, entry.Manifests, entry.Tags = s.Time, s.Manifests, s.Tags
+			entry.Time = s.Time
+			entry.Manifests = s.Manifests
+			entry.Tags = s.Tags
 		}
 		list[i] = entry
 		return nil

@@ -100,7 +100,9 @@ func printCluster(w io.Writer, s *cluster.Status) error {
 	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(t, "MACHINE\tROLE\tLAG\tDISK FREE\tCOMPARED\tSTATE")
 	for _, m := range s.Machines {
-		lag, disk, compared := unknown, unknown, unknown
+		lag := unknown
+		disk := unknown
+		compared := unknown
 		if m.Error == "" && s.MayFail >= 0 {
 			lag = strconv.FormatUint(m.Lag, 10)
 		}

@@ -133,7 +133,9 @@ func (f *storeFlags) open(cmd *cobra.Command) (*target, *elliptics.Session, erro
 
 // connect connects to the nodes that the flags select.
 func (f *storeFlags) connect(cmd *cobra.Command) (*target, error) {
-	remote, data, file := cmd.Flag("remote").Changed, cmd.Flag("data").Changed, cmd.Flag("config").Changed
+	remote := cmd.Flag("remote").Changed
+	data := cmd.Flag("data").Changed
+	file := cmd.Flag("config").Changed
 	switch {
 	case remote && (data || file):
 		return nil, cli.Usagef("--remote cannot be combined with --data or --config")

@@ -124,7 +124,9 @@ With a KEY, show the backend that owns it in each group.`,
 					continue
 				}
 				for _, b := range r.Backends {
-					doc.Backend, doc.Group, doc.Share = &b.Backend, b.Group, shares[elliptics.BackendRef{Group: b.Group, Remote: r.Address, Backend: b.Backend}]
+					doc.Backend = &b.Backend
+					doc.Group = b.Group
+					doc.Share = shares[elliptics.BackendRef{Group: b.Group, Remote: r.Address, Backend: b.Backend}]
 					if err := t.row(doc, "%s\t%s\t%d\t%d\t%d\t%.1f %%\t", r.Address, doc.Protocol, r.IndexShards, b.Backend, b.Group, 100*doc.Share); err != nil {
 						return err
 					}

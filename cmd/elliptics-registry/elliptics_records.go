@@ -207,7 +207,9 @@ func (f *storeFlags) results(cmd *cobra.Command, key elliptics.Key, results []el
 			}
 			continue
 		}
-		doc.Timestamp, doc.Server, doc.Path = formatTime(r.Info.Timestamp), r.Info.Addr.String(), r.Info.Path
+		doc.Timestamp = formatTime(r.Info.Timestamp)
+		doc.Server = r.Info.Addr.String()
+		doc.Path = r.Info.Path
 		cells := []any{r.Group, doc.Size, doc.Timestamp, doc.Server, doc.Path}
 		if checksum {
 			doc.Checksum = hex.EncodeToString(r.Info.Checksum[:])

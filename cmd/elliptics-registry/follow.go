@@ -181,7 +181,8 @@ func followChangeCommand(cmd *cobra.Command, done, nothing string, change func(c
 			result := followChangeReport{DryRun: dry, Source: args[0], Names: []string{}}
 			err := withAudit(settings, dry, &access.Record{Action: "follow " + cmd.Name(), Source: args[0]}, func() error {
 				names, err := change(cmd.Context(), followRequest{follow.Selection{Repositories: args[1:], DryRun: dry}, args[0], settings.Config, store, &result})
-				if result.Names = append(result.Names, names...); err == nil && len(names) == 0 {
+				result.Names = append(result.Names, names...)
+				if err == nil && len(names) == 0 {
 					return cli.ProblemsError{Err: fmt.Errorf(nothing, args[0])}
 				}
 				return err
@@ -225,7 +226,8 @@ that copied everything. A source that is not in sync counts as a problem.` + cli
 					if err != nil {
 						return err
 					}
-					if s.URL = cmp.Or(s.URL, source.URL); s.State != follow.StateInSync {
+					s.URL = cmp.Or(s.URL, source.URL)
+					if s.State != follow.StateInSync {
 						problem = cli.ProblemsError{Err: fmt.Errorf("the source %q is not in sync", s.Name)}
 					}
 					result.Sources = append(result.Sources, s)

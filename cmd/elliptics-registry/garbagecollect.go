@@ -146,7 +146,8 @@ func collectGarbage(cmd *cobra.Command, s *backend.Storage, store *images.Store,
 	}
 	opt.Expired = func(e gc.Expired) {
 		audit.Write(server.ExpiredRecord(e))
-		if report.Expired++; report.Expired <= maxExpired {
+		report.Expired++
+		if report.Expired <= maxExpired {
 			report.Retention = append(report.Retention, e)
 		}
 		if !flags.Quiet {
@@ -174,10 +175,20 @@ func collectGarbage(cmd *cobra.Command, s *backend.Storage, store *images.Store,
 	}
 	show.End()
 	report.Ended, report.Complete = time.Now().UTC(), err == nil
-	report.Notes, report.Memberships, report.Blobs, report.Bytes = r.Reviews, r.Links, r.Blobs, r.Bytes
-	report.Manifests, report.Forgotten, report.Uploads, report.Condemned, report.Young = r.Manifests, r.Erased, r.Uploads, r.Condemned, r.Postponed
+	report.Notes = r.Reviews
+	report.Memberships = r.Links
+	report.Blobs = r.Blobs
+	report.Bytes = r.Bytes
+	report.Manifests = r.Manifests
+	report.Forgotten = r.Erased
+	report.Uploads = r.Uploads
+	report.Condemned = r.Condemned
+	report.Young = r.Postponed
 	report.RemovedManifests, report.UnfinishedPushes = r.RemovedManifests, r.Awaited
-	report.Chunks, report.Waiting, report.First, report.Last = r.Chunks, r.Waiting, r.First.UTC(), r.Last.UTC()
+	report.Chunks = r.Chunks
+	report.Waiting = r.Waiting
+	report.First = r.First.UTC()
+	report.Last = r.Last.UTC()
 	report.Unfinished = append([]gc.UnfinishedUpload{}, r.Unfinished[:min(len(r.Unfinished), maxItems)]...)
 	if !r.FreeBy.IsZero() {
 		report.FreeBy = &r.FreeBy

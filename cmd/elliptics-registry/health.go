@@ -120,7 +120,9 @@ func withRunningAddress(s *config.Settings) (*config.Settings, bool) {
 	}
 	running, c := *s, *s.Config
 	running.Config = &c
-	c.HTTP.Net, c.HTTP.Addr, c.HTTP.TLS = at.Network, at.Address, config.TLS{}
+	c.HTTP.Net = at.Network
+	c.HTTP.Addr = at.Address
+	c.HTTP.TLS = config.TLS{}
 	if at.TLS {
 		c.HTTP.TLS.Certificate = listeningTLS
 	}

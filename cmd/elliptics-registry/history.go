@@ -121,7 +121,9 @@ func writeHistory(out io.Writer, list []images.TagVersion, asJSON bool, table *c
 	}
 	rows := [][]string{{"TIME", "POINTS TO", "BY", "IMAGE"}}
 	for _, v := range versions {
-		what, by, state := string(v.Digest), v.By, v.State
+		what := string(v.Digest)
+		by := v.By
+		state := v.State
 		switch {
 		case v.Digest == "" && v.With != "":
 			what, state = "(deleted)", "image deleted too"

@@ -31,7 +31,8 @@ func (f *importFlags) importBucket(cmd *cobra.Command, url string) (err error) {
 		if err != nil {
 			return err
 		}
-		if source = storage; storage == nil {
+		source = storage
+		if storage == nil {
 			return cli.Usagef("%s holds neither a backup of this program nor docker/registry/v2 of CNCF Distribution; "+
 				"the prefix must be that of bucket.url, or Distribution's rootdirectory", b)
 		}

@@ -191,7 +191,9 @@ func (f *importV1Flags) elsewhere() bool { return f.sourceConfig != "" || len(f.
 
 // source opens the old registry's storage, by default in the same cluster.
 func (f *importV1Flags) source(ctx context.Context, s *backend.Storage) (store *v1.Store, closeIt func() error, err error) {
-	client, p, closeIt := s.Client, s.Parameters, func() error { return nil }
+	client := s.Client
+	p := s.Parameters
+	closeIt = func() error { return nil }
 	if f.elsewhere() {
 		if p, err = f.sourceParameters(); err == nil {
 			err = checkStore(p)

@@ -121,7 +121,8 @@ func purge(t *bucketTool, request gc.Purge, backups bool) (err error) {
 	printPurged(t.text(), &report)
 	if isUnknown := errors.Is(err, images.ErrManifestUnknown) || errors.Is(err, images.ErrBlobUnknown); backups && (err == nil || isUnknown) {
 		purged, failed := purgeBucket(t, backup, bucket.Purge{Repository: request.Repository, Digest: request.Digest, Gone: done.Gone, DryRun: request.DryRun})
-		if report.Bucket = &purged; failed != nil || len(purged.Blobs) > 0 {
+		report.Bucket = &purged
+		if failed != nil || len(purged.Blobs) > 0 {
 			err = failed
 		}
 		report.Complete = err == nil

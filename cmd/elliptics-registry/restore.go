@@ -132,7 +132,10 @@ func (f *restoreFlags) run(cmd *cobra.Command, args []string) error {
 	}
 	// A cluster is restored as one server, and policies must not refuse images that they once
 	// accepted.
-	settings.Storage.Cluster, settings.Storage.Secret, settings.Policy, settings.Config.Bucket.URL = nil, "", nil, args[0]
+	settings.Storage.Cluster = nil
+	settings.Storage.Secret = ""
+	settings.Policy = nil
+	settings.Config.Bucket.URL = args[0]
 	f.options.Rate, f.options.TempDir = int64(f.rate), settings.Storage.Embedded
 	return withImages(cmd, settings, func(s *backend.Storage, store *images.Store) error {
 		return f.restore(&bucketTool{cmd, settings, s, store, &f.report}, b)

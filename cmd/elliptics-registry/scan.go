@@ -80,7 +80,8 @@ func (f *scanFlags) run(cmd *cobra.Command, args []string) error {
 	defer source.Close()
 	scanned, failed := 0, 0
 	s := &scanner.Scanner{Tool: tool, Registry: api, Source: source, Timeout: f.timeout, Done: func(o scanner.Outcome) {
-		if scanned++; o.Failure != "" {
+		scanned++
+		if o.Failure != "" {
 			failed++
 		}
 		f.print(cmd.OutOrStdout(), o)
@@ -113,7 +114,8 @@ func (f *scanFlags) repeat(cmd *cobra.Command, s *scanner.Scanner) error {
 		if message != "" && message != previous {
 			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s; trying again every %s\n", cli.Printable(message), pause)
 		}
-		if previous = message; sleep.For(ctx, pause) != nil {
+		previous = message
+		if sleep.For(ctx, pause) != nil {
 			return nil //nolint:nilerr // A signal is the normal way to end the command.
 		}
 	}

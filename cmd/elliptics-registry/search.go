@@ -78,7 +78,8 @@ func searchAllPages(ctx context.Context, client *apiclient.Client, query string)
 		if page.Pages == 0 {
 			return nil, errors.New("the response is not a search result; check the URL")
 		}
-		if hits = append(hits, page.Hits...); n >= page.Pages || page.Coverage.PendingRepositories > 0 {
+		hits = append(hits, page.Hits...)
+		if n >= page.Pages || page.Coverage.PendingRepositories > 0 {
 			page.Hits = hits
 			return &page.Results, nil
 		}

@@ -101,7 +101,8 @@ func (c *Cluster) assignIDs(i int) {
 		at, of := 0, 0
 		for j, m := range c.members {
 			if slices.Contains(m.groups, group) {
-				if of++; j < i {
+				of++
+				if j < i {
 					at++
 				}
 			}

@@ -161,7 +161,8 @@ func (b *backend) hold() {
 func (b *backend) release() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if b.users--; b.users == 0 {
+	b.users--
+	if b.users == 0 {
 		b.unused.Broadcast()
 	}
 }

@@ -93,7 +93,8 @@ func (n *Node) dispatch(r *request) {
 		r.recycle()
 		return
 	}
-	if r.lock = r.cmd.lock; r.lock != lockNone && r.hdr.Flags&wire.FlagNoLock == 0 {
+	r.lock = r.cmd.lock
+	if r.lock != lockNone && r.hdr.Flags&wire.FlagNoLock == 0 {
 		r.locked = true
 		if !r.backend.queue.lock(r) {
 			return

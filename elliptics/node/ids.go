@@ -42,7 +42,9 @@ func loadIDs(dir string, log *slog.Logger) ([]wire.ID, error) {
 	repair := !intact
 	if intact && !bytes.Equal(b, copied[:n]) {
 		log.Warn("the ids file of a backend differs from its checksummed copy; using the copy. To use the ids file instead, remove the copy", "file", name, "copy", idsCopy, "error", err)
-		b, err, repair = copied[:n], nil, true
+		b = copied[:n]
+		err = nil
+		repair = true
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		ids := make([]wire.ID, 1)

@@ -73,7 +73,8 @@ func (r *request) findBlock(b *wire.IndexRequest) (p packet, s wire.Status) {
 			return p, s
 		}
 		shards = append(shards, b.Entries[i].ID)
-		if size += int64(min(snap.Info().Size, uint64(n.tables.limit))); size > n.maxTables() {
+		size += int64(min(snap.Info().Size, uint64(n.tables.limit)))
+		if size > n.maxTables() {
 			return p, n.statusOf(r, fmt.Errorf("%w: the index tables have at least %d bytes, which exceeds the memory limit for index tables", wire.ErrNoMemory, size))
 		}
 	}

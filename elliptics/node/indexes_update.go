@@ -136,7 +136,8 @@ func (r *request) storeOf(shard *wire.ID) (store *engine.DB, release func()) {
 	if owner == nil || owner == r.backend {
 		return r.store, func() {}
 	}
-	if store = owner.acquire(); store == nil {
+	store = owner.acquire()
+	if store == nil {
 		return nil, func() {}
 	}
 	return store, owner.release

@@ -206,7 +206,11 @@ func (w *walk) record(key engine.Key, snap *engine.Snapshot) error {
 		}
 	}
 	a := w.reply(int32(w.conn.node.statusOf(w.request, err)))
-	a.Key, a.Timestamp, a.UserFlags, a.Size, a.RecordFlags = wire.ID(key), info.Timestamp, info.UserFlags, info.Size, info.Flags
+	a.Key = wire.ID(key)
+	a.Timestamp = info.Timestamp
+	a.UserFlags = info.UserFlags
+	a.Size = info.Size
+	a.RecordFlags = info.Flags
 	if p.data == nil && p.stream == nil && !w.fault.affectsAnswer() {
 		if !w.gather(&a) {
 			return context.Canceled

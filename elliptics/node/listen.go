@@ -121,7 +121,8 @@ func (n *Node) addConn(nc net.Conn, addr wire.Addr) bool {
 	full := c.external && n.externalConns >= n.cfg.maxConnections
 	var silent *conn
 	if full {
-		if silent = n.oldestSilent(); silent != nil {
+		silent = n.oldestSilent()
+		if silent != nil {
 			full = false
 		}
 	}

@@ -95,7 +95,8 @@ func (b *buffer) free() {
 	}
 	if c := b.holder; c != nil {
 		m.mu.Lock()
-		if m.holders[c]--; m.holders[c] == 0 {
+		m.holders[c]--
+		if m.holders[c] == 0 {
 			delete(m.holders, c)
 		}
 		m.mu.Unlock()
@@ -113,7 +114,8 @@ const reclaimInterval = 50 * time.Millisecond
 func (m *memory) wait(n int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.waiting += n; m.waiting > 0 && !m.reclaiming {
+	m.waiting += n
+	if m.waiting > 0 && !m.reclaiming {
 		m.reclaiming = true
 		time.AfterFunc(reclaimInterval, m.reclaim)
 	}
@@ -123,7 +125,8 @@ func (m *memory) wait(n int) {
 func (m *memory) reclaim() {
 	m.mu.Lock()
 	var holders []*conn
-	if m.reclaiming = m.waiting > 0; m.reclaiming {
+	m.reclaiming = m.waiting > 0
+	if m.reclaiming {
 		holders = slices.Collect(maps.Keys(m.holders))
 		time.AfterFunc(reclaimInterval, m.reclaim)
 	}

@@ -330,7 +330,9 @@ func (o *outbox) drop(b *batch) {
 		b.inline = nil
 	}
 	o.inflight -= b.finished
-	b.inline, b.parts, b.finished = b.inline[:0], b.parts[:0], 0
+	b.inline = b.inline[:0]
+	b.parts = b.parts[:0]
+	b.finished = 0
 }
 
 // fail marks the connection as broken and closes it, which stops its reader. o.mu must be held.

@@ -42,7 +42,9 @@ func readRange(r *request) wire.Status {
 	}
 	if g.found > 0 {
 		r.io = g.ask
-		r.io.Num, r.io.Offset, r.io.Size = g.found-min(g.found, g.ask.Start), 0, 0
+		r.io.Num = g.found - min(g.found, g.ask.Start)
+		r.io.Offset = 0
+		r.io.Size = 0
 		r.sendMore(packet{hdr: r.answer(), body: &r.io})
 	}
 	return wire.OK

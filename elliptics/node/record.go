@@ -29,7 +29,8 @@ func (n *Node) OpenRecord(ctx context.Context, group uint32, key wire.ID) (*Reco
 			return err
 		}
 		snap.Close()
-		if record.snap = snap; snap.Info().Flags&wire.RecordUncommitted != 0 {
+		record.snap = snap
+		if snap.Info().Flags&wire.RecordUncommitted != 0 {
 			return wire.ErrNotFound
 		}
 		return nil

@@ -197,7 +197,8 @@ func (n *Node) Scan(ctx context.Context, group uint32, first, last wire.ID, f fu
 					return err
 				}
 			}
-			if more = len(batch) == ownBatch && batch[ownBatch-1].ID != last; more {
+			more = len(batch) == ownBatch && batch[ownBatch-1].ID != last
+			if more {
 				from = idspace.Next(batch[ownBatch-1].ID)
 			}
 		}

@@ -20,8 +20,13 @@ func (n *Node) Stores() []StoreStatus {
 		if store := b.acquire(); store != nil {
 			st := store.Stats()
 			b.release()
-			s.Open, s.Records, s.Bytes, s.LiveBytes = true, st.Records, st.FileBytes, st.LiveBytes
-			s.DiskBytes, s.FreeBytes, s.ReadOnly = st.DiskBytes, st.FreeBytes, st.ReadOnly
+			s.Open = true
+			s.Records = st.Records
+			s.Bytes = st.FileBytes
+			s.LiveBytes = st.LiveBytes
+			s.DiskBytes = st.DiskBytes
+			s.FreeBytes = st.FreeBytes
+			s.ReadOnly = st.ReadOnly
 		}
 		list = append(list, s)
 	}

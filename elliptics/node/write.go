@@ -66,7 +66,8 @@ func (r *request) change(data [][]byte) (w writePlan, commit *engine.Commit, err
 		}
 		info := infoOf(old)
 		var s wire.Status
-		if w, s = planWrite(info, io); s == wire.OK && n.tooLong(info, &w.change) {
+		w, s = planWrite(info, io)
+		if s == wire.OK && n.tooLong(info, &w.change) {
 			s = wire.ErrInvalid
 		}
 		if s != wire.OK {
@@ -78,7 +79,8 @@ func (r *request) change(data [][]byte) (w writePlan, commit *engine.Commit, err
 			w.position = func() (string, uint64) { return file, offset }
 			return nil, nil
 		}
-		if w.change.Data = data; w.take < io.Size {
+		w.change.Data = data
+		if w.take < io.Size {
 			w.change.Data = [][]byte{slices.Concat(data...)[:w.take]}
 		}
 		w.change.UseReserve = r.hdr.Flags&wire.FlagUseReserve != 0

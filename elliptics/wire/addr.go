@@ -99,7 +99,10 @@ func ParseRemote(s string) (Remote, error) {
 	if strings.Contains(s, "/") {
 		return fail("it is a URL or a path, not an address")
 	}
-	host, port, family, given := "", "", "", true
+	host := ""
+	port := ""
+	family := ""
+	given := true
 	if strings.Count(s, ":") == 1 || strings.HasSuffix(s[:strings.LastIndexByte(s, ':')+1], "]:") {
 		host, port, _ = cutLast(s)
 		given = false

@@ -21,7 +21,8 @@ func wantedFree(diskSize int64) int64 { return min(diskSize/wantedFreeShare, max
 // Spare returns how many more bytes the disk of the embedded node can hold while leaving room for
 // pushes. The result is negative if the disk is nearly full.
 func (s *Storage) Spare() (bytes int64) {
-	if bytes = math.MaxInt64; s.Node == nil {
+	bytes = math.MaxInt64
+	if s.Node == nil {
 		return bytes
 	}
 	for _, st := range s.Node.Stores() {
@@ -36,7 +37,8 @@ func (s *Storage) Spare() (bytes int64) {
 // Free returns how many more bytes the fullest disk can hold, once its garbage has been compacted.
 // The figures for other machines may be a few seconds old.
 func (s *Storage) Free() (bytes int64) {
-	if bytes = math.MaxInt64; s.Node == nil {
+	bytes = math.MaxInt64
+	if s.Node == nil {
 		return bytes
 	}
 	for _, st := range s.Node.Stores() {

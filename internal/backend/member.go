@@ -103,7 +103,9 @@ func OpenForReading(ctx context.Context, p config.Parameters, logger *slog.Logge
 	}
 	logger.Warn("reading the data directory of a stopped machine of a cluster; it may be out of date", "directory", p.Embedded)
 	s := &Storage{Parameters: p, Node: n, Stale: true, logger: logger}
-	cfg.Remotes, cfg.Dial, cfg.KnownOnly = []string{n.Remote()}, n.Dial, true
+	cfg.Remotes = []string{n.Remote()}
+	cfg.Dial = n.Dial
+	cfg.KnownOnly = true
 	return s, s.connect(cfg)
 }
 

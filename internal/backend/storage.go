@@ -76,7 +76,9 @@ func open(ctx context.Context, p config.Parameters, allowReadOnly bool, logger *
 		if err := s.joinCluster(ctx); err != nil {
 			return nil, errors.Join(err, s.Close())
 		}
-		cfg.Remotes, cfg.Dial, cfg.KnownOnly = []string{n.Remote()}, n.Dial, true
+		cfg.Remotes = []string{n.Remote()}
+		cfg.Dial = n.Dial
+		cfg.KnownOnly = true
 	}
 	return s, s.connect(cfg)
 }

@@ -158,7 +158,9 @@ func (b *Backup) writeReport(ctx context.Context, next report, acquire bool) err
 			return errLeased
 		}
 		*r = next
-		r.URL, r.Holder, r.Renewed = b.bucket.String(), b.holder, now
+		r.URL = b.bucket.String()
+		r.Holder = b.holder
+		r.Renewed = now
 		return nil
 	})
 	return err
@@ -218,7 +220,8 @@ func (l *leader) renewLoop(ctx context.Context) {
 		l.mu.Unlock()
 		l.uploads.describe(&r)
 		err := l.writeReport(ctx, r, false)
-		if _ = l.Refresh(ctx); errors.Is(err, errLeased) {
+		_ = l.Refresh(ctx)
+		if errors.Is(err, errLeased) {
 			return
 		}
 		select {
@@ -280,7 +283,8 @@ func (l *leader) finishRound(ctx context.Context, request uint64, err error) {
 	l.report = r
 	l.mu.Unlock()
 	signal(l.changed)
-	if l.uploads.describe(&r); errors.Is(err, errDrill) {
+	l.uploads.describe(&r)
+	if errors.Is(err, errDrill) {
 		l.rounds.Skip()
 	} else if r.Error != "" {
 		l.rounds.Report(ctx, errors.New(r.Error))

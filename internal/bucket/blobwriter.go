@@ -121,7 +121,8 @@ func isUploadOf(d digest.Digest) func(s3.Upload) bool {
 // asked instead, because MinIO does not list uploads by prefix.
 func (w *blobWriter) remember(ctx context.Context, d digest.Digest, u *s3.Upload) error {
 	_, err := update(ctx, w.store, uploadsRecord, func(uploads *[]s3.Upload) error {
-		if *uploads = slices.DeleteFunc(*uploads, isUploadOf(d)); u != nil {
+		*uploads = slices.DeleteFunc(*uploads, isUploadOf(d))
+		if u != nil {
 			*uploads = append((*uploads)[max(0, len(*uploads)+1-maxResumable):], *u)
 		}
 		return nil
@@ -154,7 +155,8 @@ func (w *blobWriter) writeParts(ctx context.Context, u s3.Upload, stored map[int
 		if err != nil {
 			return err
 		}
-		if etags[i] = stored[i+1]; etags[i] == "" || etags[i] != md5Hex(content) {
+		etags[i] = stored[i+1]
+		if etags[i] == "" || etags[i] != md5Hex(content) {
 			etags[i], err = w.bucket.PutPart(ctx, u, i+1, content)
 		}
 		if err == nil { // After a failure, the HTTP client may still be reading the buffer.

@@ -101,7 +101,9 @@ func (b *Backup) claim(ctx context.Context, s *state, takeOver bool) (superseded
 	s.Supersedes = slices.Concat(h.Known(), s.Supersedes, []string{s.Branch})
 	slices.Sort(s.Supersedes)
 	s.Supersedes = slices.DeleteFunc(slices.Compact(s.Supersedes), func(branch string) bool { return branch == "" })
-	s.URL, s.ID, s.Drill = b.bucket.String(), id, false
+	s.URL = b.bucket.String()
+	s.ID = id
+	s.Drill = false
 	s.startBranch(newBranch(b.bucket), h)
 	return h.Open(), nil
 }

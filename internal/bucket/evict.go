@@ -106,7 +106,9 @@ func (e *evictor) evictExcess(ctx context.Context, shortage int64) error {
 		switch size := int64(entry.Size); {
 		case excess <= 0 && shortage <= 0, entry.Dropped():
 		case e.uploads.isPublished(entry.Name, size):
-			chosen, excess, shortage = append(chosen, entry), excess-size, shortage-size
+			chosen = append(chosen, entry)
+			excess = excess - size
+			shortage = shortage - size
 		case e.uploads.isPending(entry.Name):
 			excess -= size
 		case e.opt.Now().Sub(entry.Timestamp.Time()).Abs() < 2*interval:
@@ -168,7 +170,8 @@ func (e *evictor) evict(ctx context.Context, entries []format.ListEntry) error {
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		if gone = append(gone, format.Drop(entries[i].Name, entries[i].Timestamp)); isResident {
+		gone = append(gone, format.Drop(entries[i].Name, entries[i].Timestamp))
+		if isResident {
 			evicted.add(rec)
 		}
 		return nil

@@ -52,7 +52,7 @@ var plantedBugs = []struct{ name, file, old, new string }{
 	{"evicted blobs are trusted before the survey", "objects.go", "surveyed.value.Branch != branch", "!BUG && OLD"},
 	{"evicted blobs are not compared with the listing", "survey.go", "!e.uploads.has(inv, d, rec.Size())", "!BUG && OLD"},
 	{"evicted blobs are served without a check of the digest", "blobcache/reader.go", "!r.verifier.Verified()", "!BUG && OLD"},
-	{"evicted blobs do not return", "survey.go", "found.add(rec); e.opt.Local == 0", "OLD && !BUG"},
+	{"evicted blobs do not return", "survey.go", "found.add(rec)\n\t\t\tif e.opt.Local == 0", "OLD && !BUG"},
 }
 
 // Without -sim.planted, this test only checks that the planted bugs still apply to the source code.

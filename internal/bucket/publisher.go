@@ -69,7 +69,11 @@ func (p *publisher) forget() {
 }
 
 // rescan makes the next round read the whole registry.
-func (p *publisher) rescan() { p.catalog, p.head, p.waiting = nil, layout.Name{}, nil }
+func (p *publisher) rescan() {
+	p.catalog = nil
+	p.head = layout.Name{}
+	p.waiting = nil
+}
 
 // run performs a round. Without capture, the round publishes only if it finds that it has to.
 func (p *publisher) run(ctx context.Context, request uint64, capture bool) (err error) {
@@ -126,7 +130,8 @@ func (p *publisher) begin(ctx context.Context, request uint64) error {
 	}
 	// Sync proves its result from scratch. Another call waits for a running proof, which it could
 	// otherwise keep from ever finishing.
-	if p.state = current; request != p.request && !p.isServing() {
+	p.state = current
+	if request != p.request && !p.isServing() {
 		p.request = request
 		p.forget()
 		p.uploads.forgetCorrupt()
@@ -156,7 +161,10 @@ func (p *publisher) connect(ctx context.Context) error {
 	}
 	if s.ID != id || s.URL != p.bucket.String() || s.Branch == "" {
 		// Another bucket may be an incomplete copy, so its snapshots prove nothing.
-		if s.ID, s.URL, s.Synced = id, p.bucket.String(), (checkpoint{}); s.Branch == "" {
+		s.ID = id
+		s.URL = p.bucket.String()
+		s.Synced = (checkpoint{})
+		if s.Branch == "" {
 			s.Branch = newBranch(p.bucket)
 		}
 		if err := p.save(ctx); err != nil {
@@ -188,7 +196,9 @@ func (p *publisher) connect(ctx context.Context) error {
 			}
 		}
 	}
-	p.inventory, p.listed, inv.parts = inv, began, nil
+	p.inventory = inv
+	p.listed = began
+	inv.parts = nil
 	p.uploads.use(inv)
 	return nil
 }
@@ -287,7 +297,9 @@ func (p *publisher) publish(ctx context.Context, parts []catalog.Part) (err erro
 		p.forget()
 		return errAgain
 	}
-	p.head, p.headParts, p.problems = name, snapshot.Parts, snapshot.Problems
+	p.head = name
+	p.headParts = snapshot.Parts
+	p.problems = snapshot.Problems
 	p.inventory.sweeps = sweeps
 	return nil
 }
@@ -330,7 +342,9 @@ func (p *publisher) advance(ctx context.Context) error {
 	s, advanced := &p.state.value, false
 	for ; len(p.waiting) > 0 && p.waiting[0].scan <= done; p.waiting = p.waiting[1:] {
 		if c := p.waiting[0].checkpoint; p.history.Has(c.Snapshot) {
-			if s.Synced, advanced = c, true; c.ProblemCount == 0 {
+			s.Synced = c
+			advanced = true
+			if c.ProblemCount == 0 {
 				s.Complete = c.Snapshot
 			}
 		}
@@ -344,7 +358,8 @@ func (p *publisher) advance(ctx context.Context) error {
 // expire deletes old snapshots, and finds out whether a sweep is due.
 func (p *publisher) expire(ctx context.Context) error {
 	s := &p.state.value
-	if p.sweepDue = false; p.opt.History == 0 || len(p.history.Open()) != 1 || s.Synced.Snapshot.IsZero() {
+	p.sweepDue = false
+	if p.opt.History == 0 || len(p.history.Open()) != 1 || s.Synced.Snapshot.IsZero() {
 		return nil
 	}
 	for _, name := range p.history.Expired(s.Branch, p.opt.History, s.Complete, s.Synced.Snapshot) {

@@ -71,8 +71,12 @@ const (
 
 // startBranch continues on a new branch, after all snapshots of the history.
 func (s *state) startBranch(branch string, h *layout.History) {
-	s.Branch, s.SupersededBy, s.Sequence = branch, "", max(s.Sequence, h.LastSequence())
-	s.Reserved, s.Synced, s.Complete = nil, checkpoint{}, layout.Name{}
+	s.Branch = branch
+	s.SupersededBy = ""
+	s.Sequence = max(s.Sequence, h.LastSequence())
+	s.Reserved = nil
+	s.Synced = checkpoint{}
+	s.Complete = layout.Name{}
 }
 
 // isHourOver reports whether the next snapshot begins a new hour. A clock that was set back counts
@@ -84,7 +88,8 @@ func (s *state) isHourOver(now time.Time) bool { return now.Sub(s.HourBegan).Abs
 func (s *state) reserve(id string, now time.Time, h *layout.History) layout.Name {
 	next := s.Sequence + 1
 	if hour := s.Sequence / layout.PerHour; s.isHourOver(now) {
-		if s.HourBegan = now; hour <= h.LastSequence()/layout.PerHour {
+		s.HourBegan = now
+		if hour <= h.LastSequence()/layout.PerHour {
 			next = (hour + 1) * layout.PerHour
 		}
 	}

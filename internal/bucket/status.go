@@ -171,7 +171,9 @@ func readStatus(ctx context.Context, store *images.Store, now time.Time) (Status
 		Counted: r.Counted, Blobs: r.Blobs, Bytes: r.Bytes, PendingBlobs: r.PendingBlobs, PendingBytes: r.PendingBytes,
 		Error: r.Error, CleanupError: r.CleanupError, OpenBranches: r.Open, SupersededBranches: r.Superseded,
 	}
-	if s.Evicts, s.EvictionError = st.Evicts, r.EvictionError; st.Evicts {
+	s.Evicts = st.Evicts
+	s.EvictionError = r.EvictionError
+	if st.Evicts {
 		surveyed, err := load[survey](ctx, store, surveyRecord)
 		if err != nil {
 			return Status{}, err
@@ -185,9 +187,14 @@ func readStatus(ctx context.Context, store *images.Store, now time.Time) (Status
 	case st.Restore != nil:
 		return s, st.unfinishedRestore()
 	case st.Drill:
-		s.State, s.ReadOnly, s.Error = StateDrill, errDrill.Error(), ""
+		s.State = StateDrill
+		s.ReadOnly = errDrill.Error()
+		s.Error = ""
 	case st.SupersededBy != "":
-		s.State, s.ReadOnly, s.Error, s.OpenBranches = StateSuperseded, errSuperseded.Error(), "", nil
+		s.State = StateSuperseded
+		s.ReadOnly = errSuperseded.Error()
+		s.Error = ""
+		s.OpenBranches = nil
 	case !s.Running:
 		s.State = StateStopped
 	case s.Error != "":

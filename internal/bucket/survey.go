@@ -44,11 +44,15 @@ func (e *evictor) survey(ctx context.Context, branch string, inv *inventory) err
 		case rec.Evicted != nil && rec.Exists():
 			if db.Unreadable(rec) || !e.uploads.has(inv, d, rec.Size()) {
 				doubtful = append(doubtful, d)
-			} else if found.add(rec); e.opt.Local == 0 {
+				break
+			}
+			found.add(rec)
+			if e.opt.Local == 0 {
 				evicted = append(evicted, d)
 			}
 		case rec.State == format.StateLive && rec.Size() > e.maxResident:
-			if isResident[name] = true; !resident.Has(name) {
+			isResident[name] = true
+			if !resident.Has(name) {
 				old, _ := resident.Get(name)
 				corrections = append(corrections, residentEntry(d, rec.Size(), max(rec.Mtime, old.Timestamp.Next())))
 			}
@@ -82,7 +86,8 @@ func (e *evictor) survey(ctx context.Context, branch string, inv *inventory) err
 		return err
 	}
 	// Filling the disk would stop all pushes, and the operator may only have forgotten the setting.
-	if e.tooLarge = found.Bytes > e.opt.Free(); e.tooLarge {
+	e.tooLarge = found.Bytes > e.opt.Free()
+	if e.tooLarge {
 		return nil
 	}
 	return e.reload(ctx, evicted, found.Lost)

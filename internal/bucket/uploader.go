@@ -86,7 +86,10 @@ func signal(c chan struct{}) {
 func (u *uploader) use(inv *inventory) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.inventory, u.failed, u.named, u.branch = inv, nil, make(map[string]uint64), ""
+	u.inventory = inv
+	u.failed = nil
+	u.named = make(map[string]uint64)
+	u.branch = ""
 	broadcast(&u.changed)
 	broadcast(&u.retry)
 }
@@ -151,7 +154,8 @@ func (u *uploader) enqueue(up *upload) {
 	if up.size > u.partSize {
 		queue = largeQueue
 	}
-	if u.queues[queue] = append(u.queues[queue], up); len(u.queues[queue]) == 1 {
+	u.queues[queue] = append(u.queues[queue], up)
+	if len(u.queues[queue]) == 1 {
 		broadcast(&u.changed)
 	}
 }
@@ -174,7 +178,8 @@ func (u *uploader) describe(r *report) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	r.PendingBlobs, r.PendingBytes = len(u.pending), u.bytes
-	if r.Counted = u.inventory != nil; r.Counted {
+	r.Counted = u.inventory != nil
+	if r.Counted {
 		r.Blobs, r.Bytes = len(u.inventory.blobs), u.inventory.bytes
 	}
 	if u.failed != nil && r.Error == "" {
@@ -226,7 +231,9 @@ func (u *uploader) uploadNext(ctx context.Context, queue int) (found bool, err e
 	case errors.Is(err, catalog.ErrLost):
 		u.lost, err = true, nil
 	case err != nil || inv != u.inventory: // A sweep that the new inventory knows may have condemned the object.
-		if up.tried, up.err = true, err; err != nil && inv == u.inventory {
+		up.tried = true
+		up.err = err
+		if err != nil && inv == u.inventory {
 			u.failed = up
 			signal(u.finished)
 		}
@@ -243,7 +250,8 @@ func (u *uploader) finish(up *upload) {
 	if u.failed == up {
 		u.failed = nil
 	}
-	if u.byScan[up.scan]--; u.byScan[up.scan] == 0 {
+	u.byScan[up.scan]--
+	if u.byScan[up.scan] == 0 {
 		delete(u.byScan, up.scan)
 		signal(u.finished)
 	}

@@ -92,7 +92,9 @@ func newProgress(name string, out, errOut io.Writer, quiet bool, every time.Dura
 				stat.RequestedWidth = 1
 				return spinner.Fill(w, stat)
 			}
-			stat.RequestedWidth, stat.Total, stat.Current = barWidth, at.Total, min(at.Done, at.Total)
+			stat.RequestedWidth = barWidth
+			stat.Total = at.Total
+			stat.Current = min(at.Done, at.Total)
 			return bar.Fill(w, stat)
 		})
 		// The bar and the numbers each begin with their own space, because mpb omits its spaces on

@@ -104,7 +104,8 @@ func (k *rulesChecker) checkClients(key string, list []string) {
 			k.refuse(key, fmt.Sprintf("bad value %q: exclusions are not supported; list the permitted users, in a group if there are many", entry))
 		case why == "":
 		case mayChange:
-			if missing++; missing == 1 {
+			missing++
+			if missing == 1 {
 				first = entry + ": " + why
 			}
 		default:

@@ -173,7 +173,9 @@ func parse(path string, text []byte, environ []string) (*Settings, error) {
 	if len(wrong) > 0 {
 		return nil, inFile(path, wrong)
 	}
-	if s.File, s.Ignored = path, ignored; old {
+	s.File = path
+	s.Ignored = ignored
+	if old {
 		s.places = nil
 	}
 	s.Tolerated, s.Warnings = s.tolerated.lines(path), s.warnings.lines(path)
@@ -203,7 +205,8 @@ func read(root *yaml.Node, environ []string, complete func(*yaml.Node)) (*Settin
 		return nil, mistakes{{text: errZot.Error()}}
 	}
 	d := &decoder{variables: make(map[*yaml.Node]string), places: make(places)}
-	if d.override(root, environ); len(d.wrong) > 0 {
+	d.override(root, environ)
+	if len(d.wrong) > 0 {
 		return nil, d.wrong
 	}
 	if complete != nil {
@@ -219,7 +222,8 @@ func read(root *yaml.Node, environ []string, complete func(*yaml.Node)) (*Settin
 		return nil, mistakes{{line: get(root, "version").Line, key: "version", text: fmt.Sprintf("bad value %q; expected %s", version, fileVersion)}}
 	}
 	d.section(root, reflect.ValueOf(c).Elem(), field{typ: reflect.TypeFor[Config]()}, "")
-	if d.decoded = len(d.wrong); !d.has("storage."+Name) && !slices.ContainsFunc(d.wrong, func(m mistake) bool { return isBelow(m.key, "storage") }) {
+	d.decoded = len(d.wrong)
+	if !d.has("storage."+Name) && !slices.ContainsFunc(d.wrong, func(m mistake) bool { return isBelow(m.key, "storage") }) {
 		d.missing("storage."+Name, "")
 	}
 	applyDefaults(c)

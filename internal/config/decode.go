@@ -191,7 +191,8 @@ func (d *decoder) decode(n *yaml.Node, to reflect.Value, f field, key string) {
 		if _, bare := parseNumber(s); bare && size > 0 && size < minBareSize {
 			d.tolerate(key, fmt.Sprintf("%s is %[1]s bytes; write the unit, as in 500GiB or %[1]sB", strings.TrimSpace(s)))
 		}
-		if *v = Size(size); !ok || !isSize {
+		*v = Size(size)
+		if !ok || !isSize {
 			d.bad(key, n, expected(f))
 		}
 		return
@@ -305,7 +306,8 @@ func (d *decoder) list(n *yaml.Node, f field, key string) []string {
 		d.checkSplit(list, f, key)
 	}
 	for i := range list {
-		if d.item = d.lineOf(key, i, len(list)); d.item > 0 {
+		d.item = d.lineOf(key, i, len(list))
+		if d.item > 0 {
 			d.places[fmt.Sprintf("%s[%d]", key, i)] = place{line: d.item}
 		}
 		list[i] = d.kind(list[i], f, key)

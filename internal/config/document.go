@@ -113,11 +113,13 @@ type resolver struct {
 }
 
 func (r *resolver) resolve(n *yaml.Node) (*yaml.Node, error) {
-	if r.nodes++; r.nodes > maxNodes {
+	r.nodes++
+	if r.nodes > maxNodes {
 		return nil, atLine(n.Line, "the file has more than %d keys and values, too many for a configuration", maxNodes)
 	}
 	if n.Kind == yaml.AliasNode {
-		if n = n.Alias; r.within[n] {
+		n = n.Alias
+		if r.within[n] {
 			return nil, atLine(n.Line, "the value of anchor %s contains itself", n.Anchor)
 		}
 	}

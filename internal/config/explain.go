@@ -74,16 +74,20 @@ func misplaced(lines []string) (line int, why string) {
 	for i := 0; i < len(lines); i++ {
 		content := strings.TrimLeft(lines[i], " ")
 		column := len(lines[i]) - len(content)
-		if content = strings.TrimRight(content, " \r\t"); content == "" || content[0] == '#' || column == 0 && (content[0] == '%' || content == "---" || content == "...") {
+		content = strings.TrimRight(content, " \r\t")
+		if content == "" || content[0] == '#' || column == 0 && (content[0] == '%' || content == "---" || content == "...") {
 			continue
 		}
 		top := level{column: -1}
 		var left level // outermost level that ends here
 		for len(levels) > 0 {
-			if top = levels[len(levels)-1]; top.column <= column {
+			top = levels[len(levels)-1]
+			if top.column <= column {
 				break
 			}
-			left, levels, top = top, levels[:len(levels)-1], level{column: -1}
+			left = top
+			levels = levels[:len(levels)-1]
+			top = level{column: -1}
 		}
 		isItem := content == "-" || strings.HasPrefix(content, "- ")
 		hasKey := isItem || yamlKey.MatchString(content)
@@ -106,7 +110,8 @@ func misplaced(lines []string) (line int, why string) {
 			}
 			column += len(content) - len(rest)
 			content = rest
-			if isItem = strings.HasPrefix(content, "- "); isItem || yamlKey.MatchString(content) {
+			isItem = strings.HasPrefix(content, "- ")
+			if isItem || yamlKey.MatchString(content) {
 				levels = append(levels, level{column, i + 1})
 			}
 		}
@@ -126,7 +131,8 @@ func misplaced(lines []string) (line int, why string) {
 		if open != 0 {
 			return i + 1, fmt.Sprintf("the %c is never closed", open)
 		}
-		if value = strings.TrimSpace(value); value != "" && value[0] != '#' && value[0] != '&' && value[0] != '!' {
+		value = strings.TrimSpace(value)
+		if value != "" && value[0] != '#' && value[0] != '&' && value[0] != '!' {
 			opens = false
 		}
 		i = end

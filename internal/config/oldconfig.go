@@ -73,7 +73,8 @@ func ConvertOld(text []byte) (*Converted, error) {
 
 func convertOld(root *yaml.Node) (_ *Converted, err error) {
 	o := &oldFile{env: os.LookupEnv, variables: make(map[string]string)}
-	if o.file, _ = native(root).(map[string]any); o.file == nil {
+	o.file, _ = native(root).(map[string]any)
+	if o.file == nil {
 		return nil, errors.New("this is not a configuration; expected keys with values")
 	}
 	settings, err := o.choose()
@@ -141,7 +142,8 @@ func (o *oldFile) inherit(name string, includedBy []string) (map[string]any, err
 	if len(includedBy) == 0 {
 		o.includes = 0
 	}
-	if o.includes++; o.includes > maxIncludes { // Repeated includes can grow exponentially.
+	o.includes++
+	if o.includes > maxIncludes { // Repeated includes can grow exponentially.
 		return nil, lineErrorf("flavor %s includes more than %d others", includedBy[0], maxIncludes)
 	}
 	if slices.Contains(includedBy, name) {
@@ -294,7 +296,8 @@ func (o *oldFile) storage() (map[string]any, error) {
 		put(section, key, toNode(options[key]))
 	}
 	d := &decoder{}
-	if d.parameters(section, ""); len(d.wrong) > 0 {
+	d.parameters(section, "")
+	if len(d.wrong) > 0 {
 		return nil, d.wrong
 	}
 	return options, nil
@@ -309,7 +312,8 @@ const familyOption = "elliptics_addr_family"
 func (o *oldFile) nodes(v any) (any, error) {
 	family := "2"
 	if f, ok := o.settings[familyOption]; ok && f != nil {
-		if family = fmt.Sprint(f); family != "2" && family != "10" {
+		family = fmt.Sprint(f)
+		if family != "2" && family != "10" {
 			return nil, lineErrorf("%s: bad value %q; expected 2 (IPv4) or 10 (IPv6)", familyOption, family)
 		}
 	}

@@ -119,7 +119,10 @@ func (a *Auth) Parameters() map[string]any {
 		p["realm"], p["path"] = h.Realm, h.Path
 	}
 	if t := a.Token; t != nil {
-		p["realm"], p["service"], p["issuer"], p["autoredirect"] = t.Realm, t.Service, t.Issuer, t.AutoRedirect
+		p["realm"] = t.Realm
+		p["service"] = t.Service
+		p["issuer"] = t.Issuer
+		p["autoredirect"] = t.AutoRedirect
 		set("rootcertbundle", t.RootCertBundle)
 		set("jwks", t.JWKS)
 		set("autoredirectpath", t.AutoRedirectPath)

@@ -41,11 +41,15 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 		return nil, err
 	}
 	s.seq++
-	f.seq, f.durable, c.seq = s.seq, s.durable, s.seq
+	f.seq = s.seq
+	f.durable = s.durable
+	c.seq = s.seq
 	if f.version == 0 { // compaction sets the version itself, and that version must be kept
 		f.version = f.seq
 	}
-	c.segment, c.pos, c.end = g, pos, pos+size
+	c.segment = g
+	c.pos = pos
+	c.end = pos + size
 	s.pending = append(s.pending, c)
 	s.newest = c
 	*s.lastChanges.of(&f.key) = c.seq

@@ -311,7 +311,8 @@ func (s *DB) compactSegment(ctx context.Context, g *segment, rate int64) error {
 			}
 		}
 		n, err := s.move(ctx, g, f, needed)
-		if moved += n; rate > 0 && err == nil {
+		moved += n
+		if rate > 0 && err == nil {
 			ahead := time.Duration(float64(moved)/float64(rate)*float64(time.Second)) - time.Since(begin)
 			if ahead > 0 {
 				_ = sleep.For(ctx, ahead)
@@ -327,7 +328,8 @@ func (s *DB) compactSegment(ctx context.Context, g *segment, rate int64) error {
 	}
 	s.copied.Add(moved)
 	s.mu.Lock()
-	if g.refs--; errors.Is(err, ErrCorrupt) {
+	g.refs--
+	if errors.Is(err, ErrCorrupt) {
 		s.lost[g.id] = struct{}{} // keep the segment, because some of its records may still be readable
 	}
 	s.mu.Unlock()
@@ -434,7 +436,8 @@ func (s *DB) move(ctx context.Context, g *segment, f *frame, needed bool) (moved
 		}
 		cur = commit.record
 		moved += int64(len(piece))
-		if p.from += uint64(len(piece)); p.from < p.to {
+		p.from += uint64(len(piece))
+		if p.from < p.to {
 			parts = append(parts, p)
 		}
 	}

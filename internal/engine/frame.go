@@ -78,7 +78,8 @@ func (t *table) add(d []byte) {
 	for len(d) > 0 {
 		n := min(len(d), blockSize-t.fill)
 		t.sum = crc32.Update(t.sum, castagnoli, d[:n])
-		if t.fill += n; t.fill == blockSize {
+		t.fill += n
+		if t.fill == blockSize {
 			t.end()
 		}
 		d = d[n:]

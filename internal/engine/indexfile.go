@@ -27,7 +27,9 @@ func (f *indexFile) Write(p []byte) (int, error) {
 			for len(p) > 0 {
 				n, err := f.file.Write(p)
 				n = max(n, 0)
-				if f.disk, p = f.disk+int64(n), p[n:]; err != nil {
+				f.disk = f.disk + int64(n)
+				p = p[n:]
+				if err != nil {
 					return err
 				}
 				if n == 0 {
@@ -91,7 +93,8 @@ func (f *indexFile) Read(p []byte) (int, error) {
 		return f.file.Read(p)
 	}
 	n, err := f.ReadAt(p, f.at)
-	if f.at += int64(n); n > 0 {
+	f.at += int64(n)
+	if n > 0 {
 		err = nil
 	}
 	return n, err

@@ -167,7 +167,8 @@ func (s *DB) Recent(key Key) (snap *Snapshot, known bool) {
 	if r == nil {
 		return nil, known
 	}
-	if snap, known = s.snapshot(key, r); known {
+	snap, known = s.snapshot(key, r)
+	if known {
 		snap.cached = true
 	}
 	return snap, known

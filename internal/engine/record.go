@@ -96,7 +96,8 @@ func (r *record) apply(f *frame, segment, pos uint64) (*record, bool) {
 			return r, false
 		}
 		if f.keep > 0 {
-			if next.base = have.base; !slices.Contains(have.base, segment) {
+			next.base = have.base
+			if !slices.Contains(have.base, segment) {
 				next.base = append(slices.Clip(have.base), segment)
 			}
 		}
@@ -123,7 +124,10 @@ func (r *record) apply(f *frame, segment, pos uint64) (*record, bool) {
 		if f.version > have.version {
 			next.extents = []extent{{n: f.info.Size}}
 		} else {
-			next.segment, next.pos, next.base, next.extents = have.segment, have.pos, have.base, have.extents
+			next.segment = have.segment
+			next.pos = have.pos
+			next.base = have.base
+			next.extents = have.extents
 		}
 		next.extents = truncate(overlay(next.extents, data), f.info.Size)
 	case kindMap:
@@ -171,7 +175,9 @@ func decodeRecord(b []byte) (*record, error) {
 	r := &record{}
 	r.info = Info{Size: next(), Reserved: next(), Timestamp: Time{Sec: next(), Nsec: next()}, UserFlags: next()}
 	r.info.setFlagsAndIndex(next())
-	r.version, r.segment, r.pos = next(), next(), next()
+	r.version = next()
+	r.segment = next()
+	r.pos = next()
 	count := next()
 	if bad || count > uint64(len(b)) {
 		return nil, fmt.Errorf("%w: the index entry of a record cannot be decoded", errIndex)
@@ -288,7 +294,9 @@ func mergeFrom(extents []extent, size, n uint64) int {
 	if count-first < maxExtents {
 		return count
 	}
-	sum, end, i := n, size, count
+	sum := n
+	end := size
+	i := count
 	for i > first {
 		e := extents[i-1]
 		if e.at+e.n != end || e.segment == 0 || sum+e.n > mergeSize || (count-i >= maxExtents/2 && e.n > sum) {

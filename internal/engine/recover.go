@@ -183,7 +183,8 @@ func makeDir(fs vfs.FS, dir string) error {
 			break
 		}
 		up := fs.PathDir(at)
-		if missing = append(missing, up); up == at {
+		missing = append(missing, up)
+		if up == at {
 			break
 		}
 		at = up

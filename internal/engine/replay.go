@@ -80,7 +80,9 @@ func (l *replay) segment(g *segment, pos uint64) error {
 	b := s.index.begin()
 	states := make(map[Key]*record)
 	var unconfirmed []Key // the keys that the rewritten frames change
-	n, dropped, written := 0, 0, false
+	n := 0
+	dropped := 0
+	written := false
 	commit := func(end uint64) error {
 		if written {
 			l.sync(g)
@@ -104,7 +106,10 @@ func (l *replay) segment(g *segment, pos uint64) error {
 		if n := s.index.fsys.inMemory(); n > maxIndexInMemory {
 			return fmt.Errorf("%w: no room for the index on disk, and the %d MiB kept in memory instead exceed the limit (%w)", ErrNoSpace, n>>20, s.index.fsys.detached())
 		}
-		b, n, written, unconfirmed = s.index.begin(), 0, false, unconfirmed[:0]
+		b = s.index.begin()
+		n = 0
+		written = false
+		unconfirmed = unconfirmed[:0]
 		clear(states)
 		return s.checkpointRebuild()
 	}
@@ -162,7 +167,8 @@ func (l *replay) segment(g *segment, pos uint64) error {
 		old.addLiveBytes(b.touched, 0)
 		now.addLiveBytes(b.touched, 0)
 		states[f.key] = now
-		if n++; n >= replayBatch {
+		n++
+		if n >= replayBatch {
 			return commit(at + frameSize(f.dataLen))
 		}
 		return nil
@@ -177,8 +183,10 @@ func (l *replay) segment(g *segment, pos uint64) error {
 	if err := commit(end); err != nil {
 		return err
 	}
-	if g.allocated = end; !l.unread { // after a read error, the rest of the file may become readable later
-		if g.end = end; l.failed == nil {
+	g.allocated = end
+	if !l.unread { // after a read error, the rest of the file may become readable later
+		g.end = end
+		if l.failed == nil {
 			g.synced = end
 		}
 	}

@@ -124,7 +124,8 @@ func newDiskReserve(fs vfs.FS, dir string, want int64, log *slog.Logger) *diskRe
 		if err != nil {
 			continue
 		}
-		if a.allocated[i] = bytesOnDisk(info, a.fileSize); a.allocated[i] == 0 {
+		a.allocated[i] = bytesOnDisk(info, a.fileSize)
+		if a.allocated[i] == 0 {
 			empty++
 			_ = fs.Remove(a.path(i))
 		}
@@ -191,7 +192,8 @@ func (r *diskReserve) releaseUpTo(files int) bool {
 			continue
 		}
 		r.allocated[i] = 0
-		if gone++; r.fs.Remove(r.path(i)) == nil {
+		gone++
+		if r.fs.Remove(r.path(i)) == nil {
 			return true
 		}
 	}

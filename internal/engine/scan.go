@@ -47,7 +47,8 @@ func (s *DB) eachFrame(g *segment, pos uint64, verify func(f *frame, at uint64) 
 		})
 		if err != nil {
 			if isReadError(err) {
-				if unread = true; !s.skipUnreadable {
+				unread = true
+				if !s.skipUnreadable {
 					return end, unread, unreadError(g, pos, err)
 				}
 				s.skipped = true
@@ -62,7 +63,8 @@ func (s *DB) eachFrame(g *segment, pos uint64, verify func(f *frame, at uint64) 
 				return err
 			})
 			if err != nil {
-				if unread = true; !s.skipUnreadable {
+				unread = true
+				if !s.skipUnreadable {
 					return end, unread, unreadError(g, pos, err)
 				}
 				s.skipped = true
@@ -125,12 +127,15 @@ func (s *DB) lookAhead(g *segment, pos uint64) (confirmed, end uint64) {
 		}
 		if len(ends) > 0 && f.durable >= first {
 			n := min(f.durable-first+1, uint64(len(ends)))
-			confirmed, ends, first = ends[n-1], ends[n:], first+n
+			confirmed = ends[n-1]
+			ends = ends[n:]
+			first = first + n
 		}
 		if next != 0 && f.kind == kindVoid && !f.isMark() {
 			return 0, false
 		}
-		if next = f.seq + 1; len(ends) == 0 {
+		next = f.seq + 1
+		if len(ends) == 0 {
 			first = f.seq
 		}
 		return frameSize(f.dataLen), true
@@ -227,7 +232,8 @@ func (s *DB) findFrame(g *segment, pos, size uint64) (at uint64, ok bool, unread
 		want := buf[:min(step, size-pos)]
 		n, err := g.file.ReadAt(want, int64(pos))
 		if err != nil && !errors.Is(err, io.EOF) {
-			if unread = err; !s.skipUnreadable {
+			unread = err
+			if !s.skipUnreadable {
 				return 0, false, err
 			}
 			if len(want) > badBlock { // retry with smaller reads, to find out which block is unreadable

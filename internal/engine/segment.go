@@ -245,7 +245,8 @@ func (g *segment) write(pos uint64, f *frame, data [][]byte) error {
 		for len(d) > 0 {
 			n := min(int64(len(d)), writePiece-to%writePiece)
 			piece, d = append(piece, d[:n]), d[n:]
-			if to += n; to%writePiece > 0 {
+			to += n
+			if to%writePiece > 0 {
 				continue
 			}
 			if err := flush(); err != nil {
@@ -322,7 +323,8 @@ func (s *DB) release(used []*segment) {
 	var remove []*segment
 	s.mu.Lock()
 	for _, g := range used {
-		if g.refs--; g.refs == 0 && g.retired {
+		g.refs--
+		if g.refs == 0 && g.retired {
 			s.removed[g.id] = true
 			delete(s.segments, g.id)
 			remove = append(remove, g)

@@ -127,7 +127,8 @@ func (s *Store) commitBlob(
 	if err != nil { // keep the quota claim, because the write may have succeeded despite the error
 		return nil, false, fmt.Errorf("%s: %w", d, err)
 	}
-	if s.links.set(db.LinkKey(repository, d), true); s.bucket != nil {
+	s.links.set(db.LinkKey(repository, d), true)
+	if s.bucket != nil {
 		s.bucket.Used(d, now.Size(), true)
 	}
 	err = claim.Confirm(ctx, func(*db.QuotaItem) format.Timestamp { return linked.Timestamp })

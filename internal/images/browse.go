@@ -27,7 +27,9 @@ func (s *Store) Overview(ctx context.Context, repository string) (o Overview, er
 	if err != nil {
 		return o, err
 	}
-	if o.Tags, o.Manifests = CountTags(tags), manifests.Len(); tags.Len()+manifests.Len() == 0 {
+	o.Tags = CountTags(tags)
+	o.Manifests = manifests.Len()
+	if tags.Len()+manifests.Len() == 0 {
 		return o, fmt.Errorf("%s: %w", repository, ErrNameUnknown)
 	}
 	pulled, err := s.records.List(ctx, db.PulledList(repository))

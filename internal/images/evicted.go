@@ -78,7 +78,8 @@ type movingReader struct {
 const maxMoves = 4
 
 func (r *movingReader) open(rec *format.Record, offset int64) {
-	if r.evicted = rec.Evicted != nil; r.evicted {
+	r.evicted = rec.Evicted != nil
+	if r.evicted {
 		r.BlobReader = r.store.bucket.Open(r.ctx, r.digest, rec, offset, r.end-offset)
 		return
 	}
@@ -93,7 +94,8 @@ func (r *movingReader) reopen(failure error) error {
 		return failure
 	}
 	// Bytes that came from an object are unverified, so that no other source may complete them.
-	if r.moves++; r.moves > maxMoves || r.evicted && r.offset > r.start {
+	r.moves++
+	if r.moves > maxMoves || r.evicted && r.offset > r.start {
 		return fmt.Errorf("%w: the object of %s was replaced during the download", ErrBucketUnavailable, r.digest)
 	}
 	rec, err := r.store.records.Read(kv.AsOf(r.ctx, time.Now()), db.BlobKey(r.digest))
@@ -113,7 +115,8 @@ func (r *movingReader) reopen(failure error) error {
 func (r *movingReader) Read(p []byte) (int, error) {
 	for {
 		n, err := r.BlobReader.Read(p)
-		if r.offset += int64(n); n > 0 || err == nil {
+		r.offset += int64(n)
+		if n > 0 || err == nil {
 			return n, err
 		}
 		if err := r.reopen(err); err != nil {
@@ -125,7 +128,9 @@ func (r *movingReader) Read(p []byte) (int, error) {
 func (r *movingReader) WriteTo(w io.Writer) (total int64, err error) {
 	for {
 		n, err := r.BlobReader.WriteTo(w)
-		if r.offset, total = r.offset+n, total+n; err == nil {
+		r.offset = r.offset + n
+		total = total + n
+		if err == nil {
 			return total, nil
 		}
 		if err := r.reopen(err); err != nil {
@@ -161,7 +166,8 @@ func (s *Store) Reload(ctx context.Context, d digest.Digest) (size int64, err er
 	}
 	r, w := s.ReadRecord(ctx, d, rec, 0, -1), s.records.NewWriter(ctx, rec.Name)
 	defer func() {
-		if _ = r.Close(); err != nil {
+		_ = r.Close()
+		if err != nil {
 			w.Abandon()
 		}
 	}()

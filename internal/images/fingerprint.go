@@ -34,7 +34,8 @@ func fingerprintOf(manifests, tags *store.List) fingerprint {
 		for e := range l.All() {
 			b = e.Append(b[:0])
 			hash.Write(b)
-			if newest = max(newest, e.Timestamp); l == tags {
+			newest = max(newest, e.Timestamp)
+			if l == tags {
 				newest = max(newest, db.Announced(&e))
 			}
 		}

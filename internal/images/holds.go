@@ -183,7 +183,8 @@ func (f *holdFinder) addIndex(ctx context.Context, index digest.Digest, announce
 	if !db.Superseded(rec, announced) {
 		f.Announced = max(f.Announced, announced)
 	}
-	if f.Orphaned = true; rec != nil {
+	f.Orphaned = true
+	if rec != nil {
 		f.Parents = append(f.Parents, Parent{index, rec})
 	}
 	return nil

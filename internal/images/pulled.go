@@ -40,13 +40,15 @@ func (s *Store) Pulled(repository string, d digest.Digest) {
 		return
 	}
 	if of == nil {
-		if of = make(map[digest.Digest]bool); p.waiting == nil {
+		of = make(map[digest.Digest]bool)
+		if p.waiting == nil {
 			p.waiting = make(map[string]map[digest.Digest]bool)
 		}
 		p.waiting[repository] = of
 	}
 	of[d] = true
-	if p.n++; p.n >= maxPulled/2 && !p.storing {
+	p.n++
+	if p.n >= maxPulled/2 && !p.storing {
 		p.storing = true
 		s.records.Background(s.opt.Timeout, func(ctx context.Context) {
 			if err := s.StorePulls(ctx); err != nil {
@@ -133,7 +135,8 @@ func (s *Store) storePullsOf(ctx context.Context, repository string, digests map
 		if e, ok := list.Get(db.PackDigest(d)); ok && day(e.Timestamp.Time()) == day(ts.Time()) {
 			continue
 		}
-		if entries = append(entries, format.Add(db.PackDigest(d), ts)); len(entries) == db.MaxAppendEntries {
+		entries = append(entries, format.Add(db.PackDigest(d), ts))
+		if len(entries) == db.MaxAppendEntries {
 			if err := s.records.Append(ctx, db.PulledList(repository), entries...); err != nil {
 				return err
 			}

@@ -282,7 +282,9 @@ func (p *put) nextVersion(ctx context.Context, ts format.Timestamp, old *format.
 		rec.Mtime = old.Mtime
 	}
 	if exists {
-		rec.Content, rec.Inline, rec.Attrs = old.Content, old.Inline, old.Attrs
+		rec.Content = old.Content
+		rec.Inline = old.Inline
+		rec.Attrs = old.Attrs
 	} else if err := p.storeContent(ctx, rec, old); err != nil {
 		return nil, err
 	}
@@ -519,7 +521,10 @@ func (p *put) restoreIfDeleted(ctx context.Context, rec *format.Record, changes 
 // after a concurrent deletion.
 func (p *put) withoutTags() *put {
 	request := p.PutManifest
-	request.Tags, request.IfMatch, request.IfNoneMatch, request.IfUnchanged = nil, nil, nil, nil
+	request.Tags = nil
+	request.IfMatch = nil
+	request.IfNoneMatch = nil
+	request.IfUnchanged = nil
 	return &put{
 		PutManifest: request, store: p.store, repository: p.repository, doc: p.doc, key: p.key, client: p.client, absent: p.absent,
 		restore: &restoration{by: p.By, pushed: p.store.opt.Now()},

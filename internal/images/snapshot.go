@@ -166,7 +166,8 @@ func (r *RepositorySnapshot) Tag(ctx context.Context, name string) (TagSnapshot,
 	t := TagSnapshot{Name: name, Decided: digest.Digest(decided)}
 	states := append([]db.TagChange{now.TagChange}, now.History...)
 	for len(states) > 0 && states[0].Set.After(r.Time()) {
-		if states = states[1:]; len(states) == 0 && len(now.History) == db.MaxHistory {
+		states = states[1:]
+		if len(states) == 0 && len(now.History) == db.MaxHistory {
 			return t, BusyTagError{r.name, name}
 		}
 	}

@@ -470,7 +470,8 @@ func (u *undeletion) restoreRepository(ctx context.Context) error {
 		}
 		switch err := u.restoreManifest(ctx, d); {
 		case errors.Is(err, ErrTooLate):
-			if lost++; late == nil {
+			lost++
+			if late == nil {
 				late = err
 			}
 		case err != nil:

@@ -248,7 +248,8 @@ type pieceReader struct {
 }
 
 func (p *pieceReader) Read(b []byte) (int, error) {
-	if p.more = p.left == 0 || p.left <= maxPieceSize-minPieceSize && !time.Now().Before(p.deadline); p.more {
+	p.more = p.left == 0 || p.left <= maxPieceSize-minPieceSize && !time.Now().Before(p.deadline)
+	if p.more {
 		return 0, io.EOF
 	}
 	n, err := p.r.Read(b[:min(int64(len(b)), p.left)])

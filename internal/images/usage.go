@@ -123,10 +123,12 @@ func (w *partWalker) add(ctx context.Context, r *walkedRepository, tags *store.L
 		if err != nil { // skip an entry written by a later version of the format
 			continue
 		}
-		if queued++; queued > maxManifests {
+		queued++
+		if queued > maxManifests {
 			break
 		}
-		if w.queue = append(w.queue, queuedManifest{r, d}); len(w.queue) == announceBatch {
+		w.queue = append(w.queue, queuedManifest{r, d})
+		if len(w.queue) == announceBatch {
 			if err := w.flush(ctx); err != nil {
 				return u, err
 			}

@@ -12,7 +12,9 @@ func CompareVersions(a, b string) int {
 			if a[0] != b[0] {
 				break
 			}
-			a, b, afterNumber = a[1:], b[1:], false
+			a = a[1:]
+			b = b[1:]
+			afterNumber = false
 			continue
 		}
 		number := func(s string) (digits, rest string) {

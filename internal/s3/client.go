@@ -153,7 +153,8 @@ func (c *client) Get(ctx context.Context, key string, offset, length int64) (io.
 	watched, dog := startWatchdog(ctx, c.downloadTimeout)
 	body, info, header, err := c.core.GetObject(watched, c.location.Bucket, c.location.key(key), opt)
 	if err != nil {
-		if dog.close(); minio.ToErrorResponse(err).Code == "InvalidRange" { // The object ends before the offset.
+		dog.close()
+		if minio.ToErrorResponse(err).Code == "InvalidRange" { // The object ends before the offset.
 			return http.NoBody, 0, nil
 		}
 		return nil, 0, c.explain(ctx, "s3:GetObject", key, err)

@@ -16,7 +16,9 @@ func clusterNumbers(s *cluster.Status) (c metrics.Cluster, known bool) {
 	if s == nil {
 		return c, false
 	}
-	c.Machines, c.MayFail, c.Split = len(s.Machines), s.MayFail, s.IsSplit()
+	c.Machines = len(s.Machines)
+	c.MayFail = s.MayFail
+	c.Split = s.IsSplit()
 	for _, m := range s.Machines {
 		if m.Votes {
 			c.Votes++
@@ -32,8 +34,12 @@ func clusterNumbers(s *cluster.Status) (c metrics.Cluster, known bool) {
 		}
 		c.HasLeader = c.HasLeader || m.Leads
 		if m.ID == s.Self {
-			c.IsLeader, c.Term, c.Lag = m.Leads, m.Term, m.Lag
-			c.MissingChunks, c.LostChunks, c.Compared = m.MissingChunks, m.LostChunks, m.Compared()
+			c.IsLeader = m.Leads
+			c.Term = m.Term
+			c.Lag = m.Lag
+			c.MissingChunks = m.MissingChunks
+			c.LostChunks = m.LostChunks
+			c.Compared = m.Compared()
 		}
 	}
 	return c, true

@@ -35,7 +35,9 @@ func commonSettings(running *config.Settings) map[string]string {
 	}
 	// The running values count, because they cannot be reloaded, and --bucket is not in the file.
 	if b := running.Config.Bucket; b.URL != "" {
-		parts["bucket.url"], parts["bucket.history"], parts["bucket.local"] = b.URL, options.BucketHistory(running.Config), int64(b.Local)
+		parts["bucket.url"] = b.URL
+		parts["bucket.history"] = options.BucketHistory(running.Config)
+		parts["bucket.local"] = int64(b.Local)
 	}
 	digests := make(map[string]string, len(parts))
 	for name, part := range parts {

@@ -70,7 +70,9 @@ func (q *requests) wait(d time.Duration) bool {
 // logProgress logs the number of requests in progress.
 func (q *requests) logProgress(log *slog.Logger, level slog.Level, message string, args ...any) {
 	q.mu.Lock()
-	all, uploads, downloads := q.all, q.uploads, q.downloads
+	all := q.all
+	uploads := q.uploads
+	downloads := q.downloads
 	q.mu.Unlock()
 	args = append(args, "requests", all, "uploads", uploads, "downloads", downloads)
 	if q.watch != nil && level < slog.LevelWarn { // warnings are printed anyway

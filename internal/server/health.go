@@ -26,7 +26,8 @@ const healthCheckInterval = 10 * time.Second
 func registerChecks(ctx context.Context, c *config.Config, registry *health.Registry, storage func(context.Context) error, log *slog.Logger) {
 	uses := make(map[string]int)
 	start := func(name string, threshold int, every time.Duration, check func(context.Context) error) {
-		if uses[name]++; uses[name] > 1 { // Register panics if a name is used twice.
+		uses[name]++
+		if uses[name] > 1 { // Register panics if a name is used twice.
 			name = fmt.Sprintf("%s (%d)", name, uses[name])
 		}
 		if every == 0 {

@@ -119,7 +119,8 @@ func newHost(ctx context.Context, s *config.Settings, parts hostParts, opened *b
 	if err := h.attachBucket(s, parts.bucket, opened); err != nil {
 		return nil, err
 	}
-	if h.notifier = webhook.New(s.Config, parts.url, h.records.Tasks(), log); h.notifier != nil {
+	h.notifier = webhook.New(s.Config, parts.url, h.records.Tasks(), log)
+	if h.notifier != nil {
 		h.store.Watch(h.notifyOfChange)
 	}
 	if parts.logins.issuers != nil {

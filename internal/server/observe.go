@@ -75,7 +75,10 @@ func observe(next http.Handler, prefix string, proxies trustedProxies, observers
 		defer func() {
 			p := recover()
 			x.aborted = p != nil || out.failed
-			x.status, x.in, x.out, x.took = out.status, body.n, out.n, time.Since(x.began)
+			x.status = out.status
+			x.in = body.n
+			x.out = out.n
+			x.took = time.Since(x.began)
 			x.cut = errors.Is(body.err, io.ErrUnexpectedEOF)
 			if x.status == 0 {
 				x.status = http.StatusOK // net/http sends this status by default.

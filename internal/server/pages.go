@@ -168,7 +168,8 @@ func (s *sessions) Viewer(r *http.Request) *web.Viewer {
 		}
 	}
 	v.ByToken = id.Limits != nil || strings.HasPrefix(id.Credential, tokens.CredentialPrefix)
-	if v.Name = id.Name; v.Name != "" {
+	v.Name = id.Name
+	if v.Name != "" {
 		exchangeOf(r).user = v.Name
 	}
 	v.May = func(action, repository string) bool {
@@ -179,7 +180,8 @@ func (s *sessions) Viewer(r *http.Request) *web.Viewer {
 		return ok
 	}
 	v.Manages = s.authorizer.Manages(id)
-	if _, v.Admin = s.authorizer.May(id, "", policy.Admin); !s.rules {
+	_, v.Admin = s.authorizer.May(id, "", policy.Admin)
+	if !s.rules {
 		v.Admin = v.Name != "" && id.Limits.Allow("", policy.Admin) // every user has full access
 	}
 	return v

@@ -54,7 +54,8 @@ func (t trustedProxies) client(r *http.Request) string {
 		if !ok {
 			return address
 		}
-		if address = a.String(); !t.includes(address) {
+		address = a.String()
+		if !t.includes(address) {
 			return address
 		}
 	}

@@ -290,7 +290,8 @@ func healthChecks(condition func(context.Context) Condition) http.Handler {
 		status := http.StatusOK
 		if r.URL.Path == pathReady {
 			c := condition(r.Context())
-			if answer = c; !c.ready() || c.noQuorum && r.URL.Query().Has(parameterQuorum) {
+			answer = c
+			if !c.ready() || c.noQuorum && r.URL.Query().Has(parameterQuorum) {
 				h.Set("Retry-After", "5") // seconds
 				status = http.StatusServiceUnavailable
 			}

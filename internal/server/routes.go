@@ -112,7 +112,9 @@ func mirroredRegistry(prefix, name string, api http.Handler) http.Handler {
 		r.Header.Del("Authorization")
 		query := r.URL.Query()
 		query.Set("ns", name)
-		r.URL.Path, r.URL.RawPath, r.URL.RawQuery = prefix+"/v2"+path, "", query.Encode()
+		r.URL.Path = prefix + "/v2" + path
+		r.URL.RawPath = ""
+		r.URL.RawQuery = query.Encode()
 		api.ServeHTTP(w, r)
 	})
 }

@@ -90,7 +90,9 @@ func (t *terminal) ended(x *exchange) {
 		return
 	}
 	v.running = max(0, v.running-1)
-	v.in, v.out, v.last = v.in+x.in, v.out+x.out, t.now()
+	v.in = v.in + x.in
+	v.out = v.out + x.out
+	v.last = t.now()
 	switch {
 	case x.request.Method == http.MethodDelete && (x.route == "manifest" || x.route == "blob"):
 		if x.status < 300 {

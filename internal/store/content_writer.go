@@ -206,8 +206,12 @@ func (w *ContentWriter) freeSpace() ([]byte, error) {
 			if err := w.send(); err != nil {
 				return nil, err
 			}
-			if w.fullChunks++; w.fullChunks >= growAfter && w.chunk < w.store.maxChunk() && len(w.extents) < maxExtents {
-				w.fullChunks, w.open, w.intent, w.chunk = 0, false, nil, min(4*w.chunk, w.store.maxChunk())
+			w.fullChunks++
+			if w.fullChunks >= growAfter && w.chunk < w.store.maxChunk() && len(w.extents) < maxExtents {
+				w.fullChunks = 0
+				w.open = false
+				w.intent = nil
+				w.chunk = min(4*w.chunk, w.store.maxChunk())
 			}
 		}
 		if len(w.segs) == 0 {
@@ -285,7 +289,10 @@ func (w *ContentWriter) send() error {
 		w.open = true
 	}
 	e := &w.extents[len(w.extents)-1]
-	id, n, segs, size := e.ID, e.Chunks(), w.segs, w.buffered()
+	id := e.ID
+	n := e.Chunks()
+	segs := w.segs
+	size := w.buffered()
 	if n == w.intent.chunks {
 		w.logIntent(id, intentGrowth*n)
 	}
@@ -327,7 +334,8 @@ func (w *ContentWriter) send() error {
 			wait, err = w.store.groups.StartChunk(ctx, id, n, parts, w.name, ts, release)
 			if err == nil {
 				started()
-				if w.store.local.Store(wait != nil); wait != nil {
+				w.store.local.Store(wait != nil)
+				if wait != nil {
 					err = wait(ctx)
 				}
 			}
@@ -357,8 +365,11 @@ func (w *ContentWriter) sendShort() error {
 	if err := w.send(); err != nil || whole {
 		return err
 	}
-	w.open, w.intent, w.fullChunks = false, nil, 0
-	if w.chunk = max(format.BlockSize, w.chunk/4/format.BlockSize*format.BlockSize); len(w.extents) >= maxExtents-1 {
+	w.open = false
+	w.intent = nil
+	w.fullChunks = 0
+	w.chunk = max(format.BlockSize, w.chunk/4/format.BlockSize*format.BlockSize)
+	if len(w.extents) >= maxExtents-1 {
 		w.chunk = format.BlockSize
 	}
 	return nil

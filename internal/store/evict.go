@@ -25,7 +25,9 @@ func (s *Records) Evict(ctx context.Context, rec *format.Record, object string) 
 		}
 	}
 	next := *rec
-	next.Content, next.Inline, next.Evicted = format.Content{}, nil, &format.Evicted{Size: rec.Size(), Object: object}
+	next.Content = format.Content{}
+	next.Inline = nil
+	next.Evicted = &format.Evicted{Size: rec.Size(), Object: object}
 	if err := s.Replace(ctx, &next, rec); err != nil || rec.Content.Empty() {
 		return err
 	}

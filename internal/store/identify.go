@@ -120,7 +120,11 @@ func identifyChunk(ctx context.Context, s kv.Store, group uint32, f kv.RecordInf
 	pathLen := 0
 	err = ReadID(ctx, s, group, f.ID, format.ChunkHeader, func(h []byte) error {
 		c, err := format.ParseChunkName(h)
-		n.Extent, n.Content, n.Number, n.Size, pathLen = c.Extent, c.Content, c.Number, c.Size, c.PathLen
+		n.Extent = c.Extent
+		n.Content = c.Content
+		n.Number = c.Number
+		n.Size = c.Size
+		pathLen = c.PathLen
 		return err
 	})
 	if err != nil {
@@ -138,7 +142,8 @@ func identifyChunk(ctx context.Context, s kv.Store, group uint32, f kv.RecordInf
 		return n, err
 	}
 	defer v.Release()
-	if n.Path = string(v.Data); len(n.Path) != pathLen {
+	n.Path = string(v.Data)
+	if len(n.Path) != pathLen {
 		return n, fmt.Errorf("%w: truncated chunk", format.ErrDamaged)
 	}
 	return n, nil

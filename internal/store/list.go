@@ -138,7 +138,8 @@ func (l *List) Page(after string, n int, keep func(format.ListEntry) bool) (page
 		if name == after || e.Dropped() || keep != nil && !keep(e) {
 			return true
 		}
-		if more = len(page) >= n; !more {
+		more = len(page) >= n
+		if !more {
 			page = append(page, e)
 		}
 		return !more
@@ -166,7 +167,8 @@ func (l *List) Names(after string, n int) (page []string, more bool) {
 		if name == after || e.Dropped() {
 			return true
 		}
-		if more = len(page) >= n; !more {
+		more = len(page) >= n
+		if !more {
 			page = append(page, name)
 		}
 		return !more

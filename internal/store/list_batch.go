@@ -27,7 +27,8 @@ func (s *Records) ListAll(ctx context.Context, names ...string) ([]*List, error)
 			used, _, damaged := l.Add(a.Value[i])
 			complete = complete && a.Value[i] != nil && used == len(a.Value[i]) && !damaged
 		}
-		if lists[i] = l; !complete {
+		lists[i] = l
+		if !complete {
 			if lists[i], err = s.List(ctx, name); err != nil {
 				return nil, err
 			}

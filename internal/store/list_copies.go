@@ -161,7 +161,8 @@ func (s *Records) Renew(ctx context.Context, name string) error {
 			err := gs.Store.Write(ctx, g, name, kv.Write{
 				Data: [][]byte{Joined(name, NewList, copies...)}, Timestamp: before, Flags: format.FlagsList, IfNotNewer: true,
 			})
-			if changed = changed || kv.IsConflict(err); err != nil && !kv.IsConflict(err) {
+			changed = changed || kv.IsConflict(err)
+			if err != nil && !kv.IsConflict(err) {
 				return pathError("renew", name, fmt.Errorf("group %d: %w", g, err))
 			}
 		}

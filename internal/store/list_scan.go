@@ -20,7 +20,8 @@ func (s *Records) ScanList(ctx context.Context, name string, f func(format.ListE
 	var failure error
 	_, _, err := s.EachEntry(ctx, name, func(e format.ListEntry) {
 		if failure == nil && e.Type == format.ListAdd {
-			if failure = f(e); failure != nil {
+			failure = f(e)
+			if failure != nil {
 				stop()
 			}
 		}

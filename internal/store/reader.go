@@ -345,7 +345,8 @@ func (r *Reader) advance() error {
 	if len(r.queue) == 0 {
 		r.mu.Unlock()
 		_ = r.Close()
-		if r.err = io.EOF; r.left > 0 {
+		r.err = io.EOF
+		if r.left > 0 {
 			r.err = pathError("read", r.rec.Name, io.ErrUnexpectedEOF)
 		}
 		return r.err

@@ -94,7 +94,9 @@ func (r *release) imageOf(t target) (v1.Image, error) {
 		return nil, err
 	}
 	file = file.DeepCopy()
-	file.OS, file.Architecture, file.Created = t.os, t.arch, created
+	file.OS = t.os
+	file.Architecture = t.arch
+	file.Created = created
 	file.Config = v1.Config{
 		User:         fmt.Sprintf("%d:%d", imageUser, imageUser),
 		Entrypoint:   []string{"/usr/bin/" + name},

@@ -261,7 +261,8 @@ func (c *contents) comeBack(path string, size int64, survives func() bool, rng *
 			continue // the block is unchanged, or happened to reach the disk
 		}
 		if old == nil {
-			if old = make([]byte, block); at < c.size { // the block that held the old end of the file was modified
+			old = make([]byte, block)
+			if at < c.size { // the block that held the old end of the file was modified
 				continue
 			}
 		}

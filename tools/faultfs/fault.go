@@ -36,7 +36,10 @@ func (f *faults) set(now fault) {
 	if f.ended != nil {
 		close(f.ended)
 	}
-	f.now, f.match, f.struck, f.ended = now, regexp.MustCompile(now.Match), 0, make(chan struct{})
+	f.now = now
+	f.match = regexp.MustCompile(now.Match)
+	f.struck = 0
+	f.ended = make(chan struct{})
 }
 
 // strike returns the error to inject into an operation, and whether the operation should partly

@@ -109,7 +109,9 @@ func (l *Link) forward(to, from net.Conn) {
 				p.data = append(p.data, buffer[:n]...)
 			} else {
 				inTransit <- struct{}{}
-				p.data, p.buffer, buffer = buffer[:n], buffer, buffers.Get().(*[packetSize]byte)
+				p.data = buffer[:n]
+				p.buffer = buffer
+				buffer = buffers.Get().(*[packetSize]byte)
 			}
 			packets <- p
 			if err != nil {

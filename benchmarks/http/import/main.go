@@ -123,7 +123,9 @@ func run(ctx context.Context) error {
 		var seconds []float64
 		var toolPeak, registryPeak int64
 		for _, s := range all {
-			seconds, toolPeak, registryPeak = append(seconds, s.seconds), max(toolPeak, s.toolPeak), max(registryPeak, s.registryPeak)
+			seconds = append(seconds, s.seconds)
+			toolPeak = max(toolPeak, s.toolPeak)
+			registryPeak = max(registryPeak, s.registryPeak)
 		}
 		slices.Sort(seconds)
 		fmt.Printf("| %s | %.1f | %.1f to %.1f | %d MiB | %d MiB |\n",

@@ -86,12 +86,13 @@ func (b *Bench) tagged(ctx context.Context, n int) (repo string, i *Image, err e
 func (b *Bench) tagAll(ctx context.Context, repo string, i *Image, n int) error {
 	var failed error
 	for range 3 { // Retry rejected tags: a registry may accept them when fewer are pushed in parallel.
-		if failed = all(ctx, n, func(ctx context.Context, n int) error {
+		failed = all(ctx, n, func(ctx context.Context, n int) error {
 			if b.Client.HeadManifest(ctx, repo, b.tag(n), i) == nil {
 				return nil
 			}
 			return b.Client.PutManifest(ctx, repo, b.tag(n), i)
-		}); failed == nil {
+		})
+		if failed == nil {
 			break
 		}
 	}

@@ -187,7 +187,8 @@ func (c *capture) repository(ctx context.Context, name string) error {
 	// lists.
 	for _, d := range slices.Sorted(maps.Keys(r.found)) {
 		if e := r.found[d]; e != nil {
-			if manifests++; !tagged[d] {
+			manifests++
+			if !tagged[d] {
 				entries = append(entries, *e)
 			}
 		}

@@ -162,7 +162,8 @@ func (d *destination) finish(moment time.Time, maxSnapshots int) (at string, rem
 	if err := d.sync(); err != nil {
 		return "", nil, err
 	}
-	if at = d.dir; d.snapshots {
+	at = d.dir
+	if d.snapshots {
 		at = filepath.Join(d.dir, moment.UTC().Format(snapshotName))
 		if err := os.Rename(d.work(), at); err != nil {
 			return "", nil, err

@@ -101,7 +101,9 @@ type Importer struct {
 func NewImporter(source Source, target *images.Store, opt ImportOptions) *Importer {
 	omitted := Base{}
 	im := newImporter(source, fileContent{source, omitted}, target, opt)
-	im.salvage, im.fromFiles, im.omitted = true, true, omitted
+	im.salvage = true
+	im.fromFiles = true
+	im.omitted = omitted
 	return im
 }
 
@@ -249,7 +251,10 @@ func (im *Importer) repository(ctx context.Context, from string) error {
 		err = r.recordExport(ctx)
 	}
 	n := r.copy.Counts()
-	r.done.Manifests, r.done.Blobs, r.done.Bytes, r.done.Sparse = n.Manifests, n.Blobs, n.Bytes, n.Sparse
+	r.done.Manifests = n.Manifests
+	r.done.Blobs = n.Blobs
+	r.done.Bytes = n.Bytes
+	r.done.Sparse = n.Sparse
 	im.mu.Lock()
 	defer im.mu.Unlock()
 	im.report.add(r.done)

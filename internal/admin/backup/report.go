@@ -79,7 +79,9 @@ func (im *Importer) problem(p Problem) {
 		im.failedAttachments[p.Repository+":"+p.Tag] = true
 	}
 	if len(im.report.Problems) < maxListed {
-		p.Repository, p.Tag, p.Reason = shorten(p.Repository), shorten(p.Tag), shorten(p.Reason)
+		p.Repository = shorten(p.Repository)
+		p.Tag = shorten(p.Tag)
+		p.Reason = shorten(p.Reason)
 		im.report.Problems = append(im.report.Problems, p)
 	}
 }
@@ -125,7 +127,8 @@ func shorten(text string) string {
 func (im *Importer) note(text string) {
 	im.mu.Lock()
 	defer im.mu.Unlock()
-	if text = shorten(text); len(im.report.Notes) < maxListed && !slices.Contains(im.report.Notes, text) {
+	text = shorten(text)
+	if len(im.report.Notes) < maxListed && !slices.Contains(im.report.Notes, text) {
 		im.report.Notes = append(im.report.Notes, text)
 	}
 }
@@ -203,7 +206,9 @@ func (ex *Exporter) count(f func(*ExportCounts)) {
 
 // addBlob counts a copied blob.
 func (r *ExportReport) addBlob(b *images.Blob) {
-	if r.Blobs, r.Bytes = r.Blobs+1, r.Bytes+b.Size; b.Evicted() {
+	r.Blobs = r.Blobs + 1
+	r.Bytes = r.Bytes + b.Size
+	if b.Evicted() {
 		r.EvictedBlobs, r.EvictedBytes = r.EvictedBlobs+1, r.EvictedBytes+b.Size
 	}
 }

@@ -137,7 +137,8 @@ func readHosts(file string, version2 bool) ([]host, error) {
 		if key[0] != "host" {
 			continue
 		}
-		if hasHostTable = true; len(key) > 1 && !slices.Contains(addresses, key[1]) {
+		hasHostTable = true
+		if len(key) > 1 && !slices.Contains(addresses, key[1]) {
 			addresses, settings = append(addresses, key[1]), append(settings, parsed.Host[key[1]])
 		}
 	}

@@ -66,7 +66,8 @@ func Resolve(ctx context.Context, config Config, image reference.Named) (r Resol
 	if err != nil {
 		return r, err
 	}
-	if r.FallsBack = mirrors[len(mirrors)-1].isUpstream(registry); r.FallsBack {
+	r.FallsBack = mirrors[len(mirrors)-1].isUpstream(registry)
+	if r.FallsBack {
 		mirrors = mirrors[:len(mirrors)-1]
 	}
 	if len(mirrors) == 0 {

@@ -111,7 +111,9 @@ func (c *evictedCheck) checkRecord(ctx context.Context, s *check.Copies) (findin
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	counts.Blobs, counts.Bytes, *outcome = counts.Blobs+1, counts.Bytes+rec.Size(), *outcome+1
+	counts.Blobs = counts.Blobs + 1
+	counts.Bytes = counts.Bytes + rec.Size()
+	*outcome = *outcome + 1
 	if c.failure != nil && counts.Unchecked > 0 {
 		counts.Error = c.failure.Error()
 	}

@@ -47,9 +47,14 @@ func Merge(ctx context.Context, s *backend.Storage, opt Options) (*MergeReport, 
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.result.Ended, r.result.Complete, r.result.Read = opt.now().UTC(), err == nil, r.read
+	r.result.Ended = opt.now().UTC()
+	r.result.Complete = err == nil
+	r.result.Read = r.read
 	m.out.Report = r.result
-	m.out.Moved, m.out.Bytes, m.out.Misplaced, m.out.Others = m.moved.Load(), m.bytes.Load(), m.misplaced.Load(), m.others.Load()
+	m.out.Moved = m.moved.Load()
+	m.out.Bytes = m.bytes.Load()
+	m.out.Misplaced = m.misplaced.Load()
+	m.out.Others = m.others.Load()
 	return &m.out, err
 }
 

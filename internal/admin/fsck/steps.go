@@ -66,7 +66,9 @@ func (r *run) runSteps(ctx context.Context, steps []step) (*Report, error) {
 		}
 	}
 	r.result.Ended = r.opt.Now().UTC()
-	r.result.Records, r.result.Bytes, r.result.Read = r.census.Records, r.census.Bytes, r.read
+	r.result.Records = r.census.Records
+	r.result.Bytes = r.census.Bytes
+	r.result.Read = r.read
 	return &r.result, err
 }
 
@@ -97,7 +99,9 @@ func (r *run) runStepsFromState(ctx context.Context, steps []step) (err error) {
 		r.work.begin(before, s.work(r.census))
 		before += s.work(r.census)
 		if r.state.Step != s.name {
-			r.state.Step, r.state.Slice, r.state.Path = s.name, 0, ""
+			r.state.Step = s.name
+			r.state.Slice = 0
+			r.state.Path = ""
 		}
 		if s.before != nil {
 			if err := s.before(ctx); err != nil {
@@ -175,7 +179,8 @@ func (r *run) eachConcurrently(ctx context.Context, list []*check.Copies, prefet
 	for _, s := range list {
 		ok := true
 		if s.Loads(prefetchKinds) {
-			if part = append(part, s); len(part) == check.LoadTogether {
+			part = append(part, s)
+			if len(part) == check.LoadTogether {
 				ok = start(large, together(part))
 				part = nil
 			}

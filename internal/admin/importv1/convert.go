@@ -107,7 +107,9 @@ func (im *Importer) convertStream(ctx context.Context, l *layer, img *v1.Image, 
 		return nil, fmt.Errorf("target: %w", err)
 	}
 	im.progress.written.Add(desc.Size)
-	state.Digest, state.Size, state.DiffID = desc.Digest, desc.Size, c.diffID
+	state.Digest = desc.Digest
+	state.Size = desc.Size
+	state.DiffID = c.diffID
 	return state, nil
 }
 

@@ -182,10 +182,14 @@ func (im *Importer) planTag(ctx context.Context, t *Tag) (*work, error) {
 	switch ours := slices.Contains(state.Manifests, now); {
 	case now == "":
 	case ours && state.Image == t.Image && state.Format == im.opt.Format && now == state.Manifests[len(state.Manifests)-1]:
-		t.Status, t.Reason, t.Manifest = Unchanged, "an earlier run imported it", now
+		t.Status = Unchanged
+		t.Reason = "an earlier run imported it"
+		t.Manifest = now
 		return nil, nil
 	case !ours && !im.opt.Overwrite:
-		t.Status, t.Reason, t.Manifest = Kept, "this tag was pushed to the new registry; --overwrite replaces it", now
+		t.Status = Kept
+		t.Reason = "this tag was pushed to the new registry; --overwrite replaces it"
+		t.Manifest = now
 		return nil, nil
 	}
 	chain, warnings, err := im.chain(ctx, t.Image)
@@ -254,7 +258,9 @@ func (im *Importer) describe(ctx context.Context, l *layer) error {
 	if err != nil {
 		return err
 	}
-	l.parent, l.declaredSize, l.empty = img.Parent, img.Size, img.Empty
+	l.parent = img.Parent
+	l.declaredSize = img.Size
+	l.empty = img.Empty
 	unfinished, err := im.source.Unfinished(ctx, l.id)
 	if err != nil {
 		return err

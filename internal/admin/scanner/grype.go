@@ -54,7 +54,9 @@ func scanWithGrype(ctx context.Context, r *run) (*scan.Report, error) {
 			related = append(related, v.ID)
 		}
 		f := newFinding(m.Vulnerability.ID, related, m.Vulnerability.Severity)
-		f.Package, f.Version, f.Fix = m.Artifact.Name, m.Artifact.Version, strings.Join(m.Vulnerability.Fix.Versions, ", ")
+		f.Package = m.Artifact.Name
+		f.Version = m.Artifact.Version
+		f.Fix = strings.Join(m.Vulnerability.Fix.Versions, ", ")
 		report.Findings = append(report.Findings, f)
 	}
 	var err error

@@ -71,7 +71,9 @@ func (r *run) exec(ctx context.Context, args ...string) error {
 	defer stdout.Close()
 	stderr := new(tailWriter)
 	cmd := exec.CommandContext(ctx, r.tool.path, args...)
-	cmd.Stdout, cmd.Stderr, cmd.Env = stdout, stderr, append(os.Environ(), "TMPDIR="+r.temp)
+	cmd.Stdout = stdout
+	cmd.Stderr = stderr
+	cmd.Env = append(os.Environ(), "TMPDIR="+r.temp)
 	killChildrenToo(cmd)
 	cmd.WaitDelay = 10 * time.Second
 	if err := cmd.Start(); err != nil {
@@ -170,7 +172,8 @@ func newFinding(advisory string, related []string, severity string) scan.Finding
 	if cves := slices.DeleteFunc(slices.Clone(f.Aliases), func(name string) bool { return !strings.HasPrefix(name, "CVE-") }); len(cves) == 1 {
 		f.ID = cves[0]
 	}
-	if severity = strings.ToLower(severity); severity == "negligible" {
+	severity = strings.ToLower(severity)
+	if severity == "negligible" {
 		severity = "low"
 	}
 	f.Severity, _ = scan.ParseSeverity(severity) // Any other rating is scan.Unknown.

@@ -79,7 +79,9 @@ func scanWithTrivy(ctx context.Context, r *run) (*scan.Report, error) {
 		}
 		for _, v := range result.Vulnerabilities {
 			f := newFinding(v.VulnerabilityID, v.VendorIDs, v.Severity)
-			f.Package, f.Version, f.Fix = v.PkgName, v.InstalledVersion, v.FixedVersion
+			f.Package = v.PkgName
+			f.Version = v.InstalledVersion
+			f.Fix = v.FixedVersion
 			report.Findings = append(report.Findings, f)
 		}
 	}

@@ -44,7 +44,9 @@ func (c *Cluster) admit(g peers.Greeting) error {
 		return errClone
 	}
 	c.mu.Lock()
-	removed, admitted, address := slices.Contains(c.members.Removed, caller), c.processes[caller], c.addressOf(caller)
+	removed := slices.Contains(c.members.Removed, caller)
+	admitted := c.processes[caller]
+	address := c.addressOf(caller)
 	c.mu.Unlock()
 	switch {
 	case removed:

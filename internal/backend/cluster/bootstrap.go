@@ -133,7 +133,11 @@ func (c *Cluster) adopt(r joinResponse) error {
 	c.members.Version = 0
 	c.mu.Unlock()
 	c.setMembership(r.Membership)
-	return c.updateIdentity(func(id *identity) { id.Cluster, id.Predecessor, id.Replaces = r.Cluster, r.Predecessor, 0 })
+	return c.updateIdentity(func(id *identity) {
+		id.Cluster = r.Cluster
+		id.Predecessor = r.Predecessor
+		id.Replaces = 0
+	})
 }
 
 // awaitFormed waits until the cluster has formed. A cluster forms only once, so later starts do not
@@ -168,7 +172,8 @@ func (c *Cluster) setWaiting(awaited string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	w := &c.waiting
-	if w.current = awaited; awaited == "" || time.Now().Before(w.nextLog) {
+	w.current = awaited
+	if awaited == "" || time.Now().Before(w.nextLog) {
 		return
 	}
 	w.nextLog = time.Now().Add(logWaitAgain)

@@ -142,7 +142,9 @@ func (c *Cluster) recordAnswers(answers []answer) (members, relatives []string) 
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.found.predecessors, c.found.successors, c.found.siblings = predecessors, successors, siblings
+	c.found.predecessors = predecessors
+	c.found.successors = successors
+	c.found.siblings = siblings
 	for id, at := range reached {
 		if slices.Contains(c.members.Removed, id) {
 			continue

@@ -92,7 +92,9 @@ func loadIdentity(dir string) (id identity, err error) {
 // checkLog returns an error if the identity and the Raft log in the data directory do not belong
 // together, unless a rejoin will resolve that.
 func (c *Cluster) checkLog() error {
-	id, owner, file := c.identity(), ID(c.store.LogOwner()), filepath.Join(c.cfg.Dir, identityFile)
+	id := c.identity()
+	owner := ID(c.store.LogOwner())
+	file := filepath.Join(c.cfg.Dir, identityFile)
 	switch {
 	case IsOnlyMember(c.cfg.Dir) && !c.store.HasLog():
 		return fmt.Errorf("%s has lost its data, and its cluster has no other machine; restore the directory from a backup, or delete %s to start an empty registry", c.cfg.Dir, file)

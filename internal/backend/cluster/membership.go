@@ -185,7 +185,8 @@ func (c *Cluster) setMembership(ms membership) {
 func (c *Cluster) swapMembership(ms membership, own ID) (old membership, newer bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if old = c.members; ms.Version <= old.Version {
+	old = c.members
+	if ms.Version <= old.Version {
 		return old, false
 	}
 	c.members = ms

@@ -42,7 +42,9 @@ func voterCount(n int) int { return max(0, n-(1-n%2)) }
 // running until all remaining members are usable.
 func planChange(members []candidate) plan {
 	current, pool := make([]candidate, 0, 8), make([]candidate, 0, 8)
-	staying, allUsable, anyLeavingRuns := 0, true, false
+	staying := 0
+	allUsable := true
+	anyLeavingRuns := false
 	for _, m := range members {
 		if m.voter {
 			current = append(current, m)

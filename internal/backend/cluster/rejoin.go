@@ -156,7 +156,11 @@ func (c *Cluster) rejoinWithoutLog(ctx context.Context) error {
 // is done. Raft must not be running. Each step can be repeated after a crash.
 func (c *Cluster) rejoin(ctx context.Context) error {
 	if c.identity().Replaces == 0 {
-		err := c.updateIdentity(func(id *identity) { id.Replaces, id.Member, id.Bootstrap = id.Member, newID(), false })
+		err := c.updateIdentity(func(id *identity) {
+			id.Replaces = id.Member
+			id.Member = newID()
+			id.Bootstrap = false
+		})
 		if err != nil {
 			return err
 		}

@@ -39,7 +39,8 @@ func compareSettings(machines []State) {
 		votes, common := map[string]int{}, ""
 		for _, m := range machines {
 			if digest := m.Settings[name]; digest != "" {
-				if votes[digest]++; votes[digest] > votes[common] {
+				votes[digest]++
+				if votes[digest] > votes[common] {
 					common = digest
 				}
 			}

@@ -224,7 +224,9 @@ func (c *Cluster) Self() State {
 	}
 	c.mu.Lock()
 	if m := c.members.find(own.Member); m != nil {
-		s.Name, s.Leaving, s.Draining = displayName(m.Name), m.Leaving, m.Draining
+		s.Name = displayName(m.Name)
+		s.Leaving = m.Leaving
+		s.Draining = m.Draining
 	}
 	s.Waits = c.waiting.current
 	if c.clockSkew != 0 {
@@ -235,7 +237,9 @@ func (c *Cluster) Self() State {
 		c.addRaftState(&s)
 	}
 	if s.Replaces != 0 {
-		s.Error, s.Failed, s.Diverged = "rejoining: it needs a quorum of the other machines to be accepted again", false, false
+		s.Error = "rejoining: it needs a quorum of the other machines to be accepted again"
+		s.Failed = false
+		s.Diverged = false
 		s.Complete, s.Leads = false, false
 	}
 	return s
@@ -244,14 +248,21 @@ func (c *Cluster) Self() State {
 // addRaftState fills in the fields of s that come from the running replicated store.
 func (c *Cluster) addRaftState(s *State) {
 	status, progress := c.store.Member().Status(), c.store.Progress()
-	s.Term, s.Applied, s.Leads = status.Term, status.Applied, status.IsLeader
+	s.Term = status.Term
+	s.Applied = status.Applied
+	s.Leads = status.IsLeader
 	s.raft = configuration{status.Voters, status.Outgoing}
 	s.Votes = slices.Contains(status.Voters, uint64(s.ID))
-	s.Complete, s.Done, s.Left = progress.InSync, progress.Done, progress.Left.Round(time.Second).Seconds()
-	s.MissingChunks, s.LostChunks, s.AwaitedCopies = progress.Missing, progress.Lost, progress.Awaited
+	s.Complete = progress.InSync
+	s.Done = progress.Done
+	s.Left = progress.Left.Round(time.Second).Seconds()
+	s.MissingChunks = progress.Missing
+	s.LostChunks = progress.Lost
+	s.AwaitedCopies = progress.Awaited
 	s.Backfilled = progress.Fetched
 	s.ChunksCompared, s.ComparedIndex = progress.Compared, progress.ComparedIndex
-	if s.Comparison = c.LastComparison(); s.Comparison != nil && s.Comparison.coversAnother(len(status.Voters)+len(status.Learners)-1) {
+	s.Comparison = c.LastComparison()
+	if s.Comparison != nil && s.Comparison.coversAnother(len(status.Voters)+len(status.Learners)-1) {
 		s.RecordsCompared = s.Comparison.Finished
 	}
 	s.ReadErrors, s.Full = c.store.ReadErrors(), len(c.store.Full()) > 0
@@ -268,7 +279,9 @@ func (c *Cluster) addRaftState(s *State) {
 		}
 	}
 	if err := c.store.Failure(); err != nil {
-		s.Error, s.Complete, s.Leads = strings.TrimPrefix(err.Error(), consensus.ErrStopped.Error()+": "), false, false
+		s.Error = strings.TrimPrefix(err.Error(), consensus.ErrStopped.Error()+": ")
+		s.Complete = false
+		s.Leads = false
 		s.Diverged = errors.Is(err, consensus.ErrDiverged)
 		s.Outdated = errors.Is(err, consensus.ErrUnknownFormat)
 		s.Failed = !s.Diverged && !s.Outdated
@@ -303,7 +316,9 @@ func (c *Cluster) checkSelf(ctx context.Context) State {
 	s := c.Self()
 	if isolated && s.Error == "" {
 		s.Behind = c.hasLeaderContact()
-		s.Isolated, s.Complete, s.Leads = !s.Behind, false, false
+		s.Isolated = !s.Behind
+		s.Complete = false
+		s.Leads = false
 	}
 	for _, disk := range c.node.Stores() {
 		if disk.Group == c.cfg.Group && disk.Open {
@@ -346,7 +361,10 @@ func (c *Cluster) survey(ctx context.Context, ms *membership) map[ID]*State {
 		states[m.ID] = s
 		calls.Go(func() {
 			*s = c.stateOf(ctx, m.ID)
-			s.ID, s.Name, s.Leaving, s.Draining = m.ID, displayName(m.Name), m.Leaving, m.Draining
+			s.ID = m.ID
+			s.Name = displayName(m.Name)
+			s.Leaving = m.Leaving
+			s.Draining = m.Draining
 		})
 	}
 	calls.Wait()
@@ -379,7 +397,8 @@ func (c *Cluster) stateOf(ctx context.Context, id ID) State {
 	case r.Role == "":
 		// The member reports no role, so it runs an older release, which performs no read barrier
 		// for its state. Assume that the member participates in Raft if it keeps up with the log.
-		if r.Isolated = r.Error == "" && r.Applied < c.appliedEarlier(); r.Isolated {
+		r.Isolated = r.Error == "" && r.Applied < c.appliedEarlier()
+		if r.Isolated {
 			r.Complete = false
 		}
 	default:

@@ -55,7 +55,9 @@ func (c *Cluster) Status(ctx context.Context) Status {
 		s.Machines = []State{c.Self()}
 	}
 	c.mu.Lock()
-	s.Predecessors, s.Successors, s.Siblings = c.found.predecessors, c.found.successors, c.found.siblings
+	s.Predecessors = c.found.predecessors
+	s.Successors = c.found.successors
+	s.Siblings = c.found.siblings
 	c.mu.Unlock()
 	status := c.store.Member().Status()
 	raft := configuration{status.Voters, status.Outgoing}

@@ -94,7 +94,8 @@ func (s *KV) sendTogether(ctx context.Context, group uint32, ref elliptics.Backe
 	}
 	sess.Batch(ctx, ops)
 	for i, part := range parts {
-		if part.Err = ops[i].Err; part.Write == nil {
+		part.Err = ops[i].Err
+		if part.Write == nil {
 			part.Value, part.Err = value(ops[i].Record, ops[i].Err)
 		}
 	}

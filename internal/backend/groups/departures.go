@@ -102,7 +102,8 @@ func (s *KV) Holdings(ctx context.Context, remote string) (list []kv.Holding, er
 		for _, b := range r.Backends {
 			h := kv.Holding{Group: b.Group, Listed: slices.Contains(s.groups, b.Group)}
 			ref := elliptics.BackendRef{Group: b.Group, Remote: remote, Backend: b.Backend}
-			if h.Owner = ownsKeys(s.client.Routes(b.Group).Places(), ref); !h.Owner {
+			h.Owner = ownsKeys(s.client.Routes(b.Group).Places(), ref)
+			if !h.Owner {
 				if h.Records, err = s.countRecords(ctx, ref); err != nil {
 					return nil, err
 				}

@@ -33,9 +33,13 @@ const limiterTimeout = time.Minute
 
 // acquire waits for a free slot. If err is nil, the caller must call release.
 func (t *limiter) acquire(ctx context.Context, group uint32, key string) (release func(), err error) {
-	slots, limit, name := t.small, t.smallLimit, "nonblockingiothreadnum"
+	slots := t.small
+	limit := t.smallLimit
+	name := "nonblockingiothreadnum"
 	if format.IsChunk(key) {
-		slots, limit, name = t.content, t.contentLimit, "iothreadnum"
+		slots = t.content
+		limit = t.contentLimit
+		name = "iothreadnum"
 	}
 	if !slots.TryAcquire(1) {
 		wait, cancel := context.WithTimeoutCause(ctx, limiterTimeout, fmt.Errorf(

@@ -103,7 +103,8 @@ func (p *placement) missingMarkers(ctx context.Context, ref elliptics.BackendRef
 		_, ok := p.markers[ref][e.Name]
 		return ok || !p.isCurrent(e)
 	}
-	if listed = slices.DeleteFunc(listed, present); len(listed) == 0 {
+	listed = slices.DeleteFunc(listed, present)
+	if len(listed) == 0 {
 		return nil, nil
 	}
 	journal, err := readLog(ctx, p.logSession.WithBackend(ref), p.session.Key(markersKey))
@@ -128,7 +129,8 @@ func (p *placement) missingHistory(ctx context.Context, ref elliptics.BackendRef
 		}
 		return !p.isCurrent(mark)
 	}
-	if inSync = slices.DeleteFunc(inSync, hasHistory); len(inSync) == 0 {
+	inSync = slices.DeleteFunc(inSync, hasHistory)
+	if len(inSync) == 0 {
 		return nil, nil
 	}
 	// The copies of the log were read from all nodes concurrently. This node's copy may therefore

@@ -117,7 +117,8 @@ func (p *placement) members(v *view) []*member {
 			continue
 		}
 		d := disk{joinedUnbalanced: e.Timestamp > p.log[entryBalanced].Timestamp}
-		if d.connected, ok = connected[id]; !ok {
+		d.connected, ok = connected[id]
+		if !ok {
 			d.missingAt = string(e.Value)
 		}
 		m := disks[d]

@@ -197,7 +197,8 @@ func (p *placement) hasNewDisks(ctx context.Context) bool {
 	hasLog := false
 	for _, nodeLog := range p.nodeLogs {
 		for name, e := range nodeLog {
-			if hasLog = true; p.lastLog[name].Timestamp == e.Timestamp {
+			hasLog = true
+			if p.lastLog[name].Timestamp == e.Timestamp {
 				return false
 			}
 		}

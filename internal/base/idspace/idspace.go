@@ -5,7 +5,8 @@ package idspace
 // Next returns id plus one. The highest ID is followed by the lowest.
 func Next[ID ~[64]byte](id ID) ID {
 	for i := len(id) - 1; i >= 0; i-- {
-		if id[i]++; id[i] != 0 {
+		id[i]++
+		if id[i] != 0 {
 			break
 		}
 	}
@@ -15,7 +16,8 @@ func Next[ID ~[64]byte](id ID) ID {
 // Previous returns id minus one. The lowest ID is preceded by the highest.
 func Previous[ID ~[64]byte](id ID) ID {
 	for i := len(id) - 1; i >= 0; i-- {
-		if id[i]--; id[i] != 0xff {
+		id[i]--
+		if id[i] != 0xff {
 			break
 		}
 	}

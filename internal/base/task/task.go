@@ -132,7 +132,9 @@ func (t *Task) Report(ctx context.Context, err error) {
 func (t *Task) Skip() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.status.FailingSince, t.status.Error, t.warnedError = time.Time{}, "", ""
+	t.status.FailingSince = time.Time{}
+	t.status.Error = ""
+	t.warnedError = ""
 }
 
 // recordSuccess reports whether the success ends a series of failures that was logged.
@@ -142,7 +144,9 @@ func (t *Task) recordSuccess() (recovered bool) {
 	recovered = t.warnedError != ""
 	t.status.Successes++
 	t.status.LastSuccess = time.Now()
-	t.status.FailingSince, t.status.Error, t.warnedError = time.Time{}, "", ""
+	t.status.FailingSince = time.Time{}
+	t.status.Error = ""
+	t.warnedError = ""
 	return recovered
 }
 
@@ -157,7 +161,8 @@ func (t *Task) recordFailure(err error) (_ Status, warn bool) {
 	if message == t.warnedError {
 		interval = reminderInterval
 	}
-	if warn = now.Sub(t.warned) >= interval; warn {
+	warn = now.Sub(t.warned) >= interval
+	if warn {
 		t.warned, t.warnedError = now, message
 	}
 	return t.status, warn

@@ -72,7 +72,10 @@ func New(dir string, limit int64) (*Cache, error) {
 	if limit == 0 {
 		return c, nil
 	}
-	c.dir, c.limit, c.requests, c.entries = dir, limit, semaphore.NewWeighted(maxRanges), make(map[digest.Digest]*entry)
+	c.dir = dir
+	c.limit = limit
+	c.requests = semaphore.NewWeighted(maxRanges)
+	c.entries = make(map[digest.Digest]*entry)
 	return c, os.MkdirAll(dir, 0o700)
 }
 
@@ -138,7 +141,9 @@ func (c *Cache) admit(e *entry) error {
 	if !c.fits(e.size) {
 		return errFile
 	}
-	e.admitted, c.promised, c.bytes = true, c.promised-e.size, c.bytes+e.size
+	e.admitted = true
+	c.promised = c.promised - e.size
+	c.bytes = c.bytes + e.size
 	for c.idle.Len() > 0 && (c.bytes > c.limit || len(c.entries) > c.maxFiles) {
 		c.removeOldest()
 	}

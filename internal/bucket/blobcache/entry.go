@@ -63,7 +63,9 @@ func (e *entry) update(change func()) {
 func (e *entry) await(ctx context.Context, condition func() bool) error {
 	for {
 		e.mu.Lock()
-		ok, err, progress := condition(), e.err, e.progress
+		ok := condition()
+		err := e.err
+		progress := e.progress
 		e.mu.Unlock()
 		if ok || err != nil {
 			return err
@@ -153,7 +155,8 @@ func (e *entry) hash(ctx context.Context) error {
 		buffer := blocks.Get().(*[blockSize]byte) // A fetch that waits holds no buffer.
 		block, err := e.readBlock(i, buffer)
 		_, _ = verifier.Write(block)
-		if blocks.Put(buffer); err != nil {
+		blocks.Put(buffer)
+		if err != nil {
 			return err
 		}
 		if i == len(e.sums)-1 && !verifier.Verified() {

@@ -44,7 +44,9 @@ func (r *Reader) Read(p []byte) (int, error) {
 func (r *Reader) WriteTo(w io.Writer) (total int64, err error) {
 	for r.fill() == nil {
 		n, err := w.Write(r.rest)
-		r.rest, r.offset, total = r.rest[n:], r.offset+int64(n), total+int64(n)
+		r.rest = r.rest[n:]
+		r.offset = r.offset + int64(n)
+		total = total + int64(n)
 		if err != nil {
 			return total, err
 		}
@@ -121,7 +123,8 @@ func (r *Reader) readBody(served []uint32) (_ []byte, err error) {
 		return nil, unexpected(err)
 	}
 	if r.whole {
-		if _, _ = r.verifier.Write(block); r.offset+int64(len(block)) == r.size && !r.verifier.Verified() {
+		_, _ = r.verifier.Write(block)
+		if r.offset+int64(len(block)) == r.size && !r.verifier.Verified() {
 			return nil, ErrDamaged
 		}
 	}

@@ -63,12 +63,15 @@ func (s *stream) Read(b []byte) (int, error) {
 		return 0, io.EOF
 	}
 	p := s.parts[0]
-	if <-p.done; p.err != nil {
+	<-p.done
+	if p.err != nil {
 		return 0, p.err
 	}
 	n := copy(b, p.rest)
-	if p.rest = p.rest[n:]; len(p.rest) == 0 {
-		if s.parts = s.parts[1:]; s.requested < s.size {
+	p.rest = p.rest[n:]
+	if len(p.rest) == 0 {
+		s.parts = s.parts[1:]
+		if s.requested < s.size {
 			s.request(p.buffer)
 		}
 	}

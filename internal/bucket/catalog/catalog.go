@@ -98,7 +98,8 @@ func (c *Catalog) Scan(ctx context.Context) error {
 		if at, known := slices.BinarySearchFunc(c.repositories, r, func(a, b *repository) int { return strings.Compare(a.name, b.name) }); known {
 			r = c.repositories[at]
 		}
-		if repositories[i] = r; r.fingerprint != s.Fingerprint {
+		repositories[i] = r
+		if r.fingerprint != s.Fingerprint {
 			if err := c.scanRepository(ctx, r); err != nil {
 				return err
 			}
@@ -154,6 +155,8 @@ func (c *Catalog) setLine(it *item, repository string, l layout.Line) (err error
 		return err
 	}
 	sum, place := sha256.Sum256(it.line), sha256.Sum256([]byte(c.opt.Salt+repository+":"+it.name))
-	it.size, it.sum, it.place = int32(len(it.line)), [16]byte(sum[:]), binary.BigEndian.Uint32(place[:])
+	it.size = int32(len(it.line))
+	it.sum = [16]byte(sum[:])
+	it.place = binary.BigEndian.Uint32(place[:])
 	return nil
 }

@@ -98,7 +98,8 @@ func (c *Catalog) scanRepository(ctx context.Context, r *repository) error {
 }
 
 func (s *repositoryScan) report(p images.Problem) {
-	if p.Repository = s.next.name; !slices.Contains(s.problems[s.firstProblem:], p) {
+	p.Repository = s.next.name
+	if !slices.Contains(s.problems[s.firstProblem:], p) {
 		s.problems = append(s.problems, p)
 	}
 }
@@ -165,7 +166,8 @@ func (s *repositoryScan) readManifest(ctx context.Context, d digest.Digest, e *f
 		s.report(images.Problem{Digest: d, Reason: "the manifest is damaged; run fsck --repair, and then push the image again, or delete it"})
 		return it, nil
 	}
-	if it.mirrored = isMirrored(d, rec); e != nil {
+	it.mirrored = isMirrored(d, rec)
+	if e != nil {
 		it.stamp = stamp(e, rec)
 	}
 	if line == nil || err != nil {

@@ -33,7 +33,8 @@ func (c Choice) candidates(ctx context.Context, b *layout.Bucket, h *layout.Hist
 	branches := h.Open()
 	switch {
 	case c.Snapshot != "":
-		if branches = []string{c.Snapshot}; len(h.Of(c.Snapshot)) == 0 {
+		branches = []string{c.Snapshot}
+		if len(h.Of(c.Snapshot)) == 0 {
 			return nil, fmt.Errorf("%s has no snapshot or branch %q; %w", b, c.Snapshot, ErrChoice)
 		}
 	case len(branches) != 1:

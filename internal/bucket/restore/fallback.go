@@ -109,7 +109,8 @@ func (s *Source) resolveRepository(name string, earlier *repository) error {
 			s.Skipped = append(s.Skipped, images.Problem{Repository: name, Digest: m.digest, Reason: "the bucket lacks some of its blobs, so it is left out"})
 		}
 	}
-	if r.manifests = complete; len(complete) == 0 {
+	r.manifests = complete
+	if len(complete) == 0 {
 		delete(s.repositories, name)
 	}
 	r.sortManifests()
@@ -135,11 +136,13 @@ func (s *Source) fallBack(t *tag, r, earlier *repository) (needed []*manifest, e
 	}
 	lookup := func(d digest.Digest) *manifest { return cmp.Or(r.manifest(d), earlier.manifest(d)) }
 	for ; len(line.States) > 0 && line.States[0].Digest != ""; line.States = line.States[1:] {
-		if needed = image(line.States[0].Digest, lookup); needed != nil {
+		needed = image(line.States[0].Digest, lookup)
+		if needed != nil {
 			break
 		}
 	}
-	if t.digest = ""; needed == nil {
+	t.digest = ""
+	if needed == nil {
 		line.States = nil
 	} else {
 		line.States = line.States[:1]

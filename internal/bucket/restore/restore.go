@@ -163,7 +163,10 @@ func (r *Restore) setOwners(ctx context.Context, followed []layout.Followed, pro
 		if err != nil {
 			return err
 		}
-		o.Source, o.URL, o.Repository, o.Via = f.Source, f.URL, f.SourceRepository, f.Via
+		o.Source = f.Source
+		o.URL = f.URL
+		o.Repository = f.SourceRepository
+		o.Via = f.Via
 		o.Promoted, o.Since = promoted || f.Promoted, r.store.DB().Options().Now()
 		if _, err := r.store.Recheck(ctx, f.Repository); err != nil {
 			return err

@@ -140,7 +140,8 @@ func expand(pattern string) (variants []string) {
 		case '{':
 			alternatives, size := braces(pattern[i:])
 			for _, a := range alternatives {
-				if variants = append(variants, expand(pattern[:i]+a+pattern[i+size:])...); len(variants) >= maxVariants {
+				variants = append(variants, expand(pattern[:i]+a+pattern[i+size:])...)
+				if len(variants) >= maxVariants {
 					return variants[:maxVariants]
 				}
 			}
@@ -229,12 +230,14 @@ func unmatched(pattern, characters string, anyAlternative bool) (part string, fo
 			alternatives, size = braces(pattern)
 			for _, a := range alternatives {
 				var bad bool
-				if part, bad = unmatched(a, characters, anyAlternative); bad == anyAlternative {
+				part, bad = unmatched(a, characters, anyAlternative)
+				if bad == anyAlternative {
 					break
 				}
 			}
 		case '[':
-			if size = class(pattern); !anyMatches(pattern[:size], characters) {
+			size = class(pattern)
+			if !anyMatches(pattern[:size], characters) {
 				part = pattern[:size]
 			}
 		default:
@@ -242,7 +245,8 @@ func unmatched(pattern, characters string, anyAlternative bool) (part string, fo
 				pattern = pattern[1:]
 			}
 			var r rune
-			if r, size = utf8.DecodeRuneInString(pattern); !strings.ContainsRune(characters, r) {
+			r, size = utf8.DecodeRuneInString(pattern)
+			if !strings.ContainsRune(characters, r) {
 				part = pattern[:size]
 			}
 		}
@@ -284,7 +288,8 @@ func braces(pattern string) (alternatives []string, size int) {
 				alternatives, from = append(alternatives, pattern[from:i]), i+1
 			}
 		case '}':
-			if depth--; depth == 0 {
+			depth--
+			if depth == 0 {
 				return append(alternatives, pattern[from:i]), i + 1
 			}
 		}

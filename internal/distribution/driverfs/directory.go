@@ -29,7 +29,11 @@ func emptyDir(key string) *format.LogState {
 
 // marks returns the timestamps of the newest FENCE, CLEAR, and UP entries.
 func (d directory) marks() (fence, clear, up format.Timestamp) {
-	d.View(func(s *format.LogState) { fence, clear, up = s.Fence, s.Clear, s.Up })
+	d.View(func(s *format.LogState) {
+		fence = s.Fence
+		clear = s.Clear
+		up = s.Up
+	})
 	return fence, clear, up
 }
 

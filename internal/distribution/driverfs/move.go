@@ -183,7 +183,8 @@ func (fs *FS) deleteDir(ctx context.Context, p string, ts format.Timestamp) (rem
 				return false, 0, err
 			}
 			// If the subdirectory was linked again after ts, the newer LINK wins over this UNLINK.
-			if dead[i] = !stays && e.Mtime <= ts; dead[i] {
+			dead[i] = !stays && e.Mtime <= ts
+			if dead[i] {
 				done = append(done, format.LogEntry{Type: format.EntryUnlink, Timestamp: ts, Name: e.Name})
 			}
 		}

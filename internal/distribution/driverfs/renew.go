@@ -105,7 +105,8 @@ func (fs *FS) deleteOlder(ctx context.Context, p string, ts format.Timestamp) (g
 	if err := d.Refresh(ctx); err != nil {
 		return false, err
 	}
-	if entries, _ = d.entries(); len(entries) > 0 || p == "/" {
+	entries, _ = d.entries()
+	if len(entries) > 0 || p == "/" {
 		return len(entries) == 0, nil
 	}
 	if err := fs.unlink(ctx, p, ts); err != nil {

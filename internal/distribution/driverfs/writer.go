@@ -389,7 +389,8 @@ func (w *Writer) release(state writerState) {
 		w.pending.Wait()
 		w.fs.mu.Lock()
 		list := slices.DeleteFunc(w.fs.writers[w.path], func(o *Writer) bool { return o == w })
-		if w.fs.writers[w.path] = list; len(list) == 0 {
+		w.fs.writers[w.path] = list
+		if len(list) == 0 {
 			delete(w.fs.writers, w.path)
 		}
 		w.fs.mu.Unlock()

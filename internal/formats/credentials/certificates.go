@@ -80,7 +80,8 @@ func blocks(text []byte) func(yield func(*pem.Block) bool) {
 	return func(yield func(*pem.Block) bool) {
 		for {
 			var block *pem.Block
-			if block, text = pem.Decode(text); block == nil || !yield(block) {
+			block, text = pem.Decode(text)
+			if block == nil || !yield(block) {
 				return
 			}
 		}

@@ -88,7 +88,9 @@ const Unnamed = "."
 // repository name in the annotations. It does so only if tags collide and every tagged image has a
 // repository name.
 func (r *Reader) split(ctx context.Context) {
-	tags, names, clash := make(map[string]digest.Digest), make(map[string]layout), false
+	tags := make(map[string]digest.Digest)
+	names := make(map[string]layout)
+	clash := false
 	err := r.entries(ctx, Unnamed, func(e *entry) error {
 		tag, name := tagOf(e.Annotations.Name), e.repository()
 		if tag == "" {

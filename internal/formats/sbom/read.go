@@ -176,7 +176,8 @@ func (d *decoder) embedded(isBase64 bool) error {
 	if err != nil {
 		return err
 	}
-	if d.embeddedBytes += len(quoted); d.embeddedBytes > maxEmbeddedBytes {
+	d.embeddedBytes += len(quoted)
+	if d.embeddedBytes > maxEmbeddedBytes {
 		return ErrTooLarge
 	}
 	content := []byte(quoted[1 : len(quoted)-1])

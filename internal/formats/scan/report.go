@@ -65,12 +65,14 @@ var ErrInvalid = errors.New("invalid scan report")
 // and applies CleanText to all text. It fails with ErrInvalid instead of dropping entries, because
 // a shortened report would hide findings.
 func (r *Report) Normalize() error {
-	if r.Scanner = CleanText(r.Scanner); r.Scanner == "" {
+	r.Scanner = CleanText(r.Scanner)
+	if r.Scanner == "" {
 		return fmt.Errorf("%w: it does not name the scanner", ErrInvalid)
 	}
 	for i := range r.Packages {
 		p := &r.Packages[i]
-		if *p = (Package{CleanText(p.Name), CleanText(p.Version), CleanText(p.Type)}); p.Name == "" {
+		*p = (Package{CleanText(p.Name), CleanText(p.Version), CleanText(p.Type)})
+		if p.Name == "" {
 			return fmt.Errorf("%w: a package has no name", ErrInvalid)
 		}
 	}
@@ -99,7 +101,10 @@ func (f *Finding) normalize() error {
 	if len(f.Aliases) > maxAliases {
 		return fmt.Errorf("%s has more than %d aliases", f.ID, maxAliases)
 	}
-	if f.Package, f.Version, f.Fix = CleanText(f.Package), CleanText(f.Version), CleanText(f.Fix); f.Package == "" {
+	f.Package = CleanText(f.Package)
+	f.Version = CleanText(f.Version)
+	f.Fix = CleanText(f.Fix)
+	if f.Package == "" {
 		return fmt.Errorf("the finding %s does not name its package", f.ID)
 	}
 	return nil
@@ -120,12 +125,15 @@ func mergeFindings(findings []Finding) []Finding {
 			continue
 		}
 		last := &merged[len(merged)-1]
-		last.Severity, last.Fix, last.Aliases = max(last.Severity, f.Severity), cmp.Or(last.Fix, f.Fix), append(last.Aliases, f.Aliases...)
+		last.Severity = max(last.Severity, f.Severity)
+		last.Fix = cmp.Or(last.Fix, f.Fix)
+		last.Aliases = append(last.Aliases, f.Aliases...)
 	}
 	for i := range merged {
 		f := &merged[i]
 		slices.Sort(f.Aliases)
-		if f.Aliases = slices.DeleteFunc(slices.Compact(f.Aliases), func(alias string) bool { return alias == f.ID }); len(f.Aliases) == 0 {
+		f.Aliases = slices.DeleteFunc(slices.Compact(f.Aliases), func(alias string) bool { return alias == f.ID })
+		if len(f.Aliases) == 0 {
 			f.Aliases = nil
 		}
 	}

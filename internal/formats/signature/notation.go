@@ -90,7 +90,9 @@ func (s *Signature) openEnvelope(mediaType string, content []byte) (*notary.Sign
 	if opened.Payload.ContentType != notationPayloadType || json.Unmarshal(opened.Payload.Content, &payload) != nil || payload.Target.Digest.Validate() != nil {
 		return nil, errors.New("the signed payload does not describe an image")
 	}
-	s.Images, s.MediaType, s.Size = []digest.Digest{payload.Target.Digest}, clip(payload.Target.MediaType), payload.Target.Size
+	s.Images = []digest.Digest{payload.Target.Digest}
+	s.MediaType = clip(payload.Target.MediaType)
+	s.Size = payload.Target.Size
 	return &opened.SignerInfo, nil
 }
 

@@ -198,7 +198,8 @@ func (ca *certificateAuthority) verify(now time.Time, e *evidence, trustedTimes 
 	// Also try the start and the end of the certificate's validity period. These times can find a
 	// chain that has expired, for which there is a more helpful message than errUntrusted.
 	for _, t := range []time.Time{at, e.certificate.NotBefore, e.certificate.NotAfter} {
-		if chain = e.chainTo(ca, t); chain != nil {
+		chain = e.chainTo(ca, t)
+		if chain != nil {
 			break
 		}
 	}

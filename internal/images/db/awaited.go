@@ -22,7 +22,8 @@ type AwaitedBlobs struct {
 
 // Add adds a blob of the given size in bytes.
 func (a *AwaitedBlobs) Add(size int64, until time.Time) {
-	if a.Bytes += size; until.After(a.Until) {
+	a.Bytes += size
+	if until.After(a.Until) {
 		a.Until = until.UTC().Add(time.Second - 1).Truncate(time.Second)
 	}
 }

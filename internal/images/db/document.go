@@ -220,7 +220,9 @@ func parse(content []byte, contentType string, strict bool, validation *Validati
 	}
 	d.Layers, d.Manifests = slices.Concat(p.Layers, p.Blobs), p.Manifests
 	if p.Config != nil && !d.index {
-		d.Config, d.Layers, d.ignored = p.Config, p.Layers, p.Blobs
+		d.Config = p.Config
+		d.Layers = p.Layers
+		d.ignored = p.Blobs
 		if err := add("config", p.Config, false); err != nil {
 			return nil, err
 		}

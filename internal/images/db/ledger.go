@@ -128,7 +128,9 @@ func Count(list *store.List, includeClaim func(name, claim string) bool) (sum Ta
 		}
 		key := CountKey(e.Name)
 		if key != last {
-			if last, size = key, 0; itemKind(key[0]) == ItemTag {
+			last = key
+			size = 0
+			if itemKind(key[0]) == ItemTag {
 				sum.Tags++
 			}
 		}

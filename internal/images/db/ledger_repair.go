@@ -78,7 +78,8 @@ func (db *DB) addToLedger(ctx context.Context, scope *policy.Scope, repository s
 	err := db.eachQuotaItem(ctx, repository, func(t QuotaItem, ts format.Timestamp) error {
 		e := format.Add(t.Entry(), ts)
 		e.Size = uint64(t.Size)
-		if entries = append(entries, e); len(entries) < MaxAppendEntries {
+		entries = append(entries, e)
+		if len(entries) < MaxAppendEntries {
 			return nil
 		}
 		newestFirst(entries)

@@ -39,7 +39,8 @@ func (l *keyLocks) lock(ctx context.Context, key string) (unlock func(), err err
 	leave := func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if k.waiting--; k.waiting == 0 {
+		k.waiting--
+		if k.waiting == 0 {
 			delete(l.held, key)
 		}
 	}

@@ -82,7 +82,8 @@ func (db *DB) QuotaUsed(ctx context.Context, scope *policy.Scope) (Tally, error)
 		if err := db.eachQuotaItem(ctx, repository, func(t QuotaItem, _ format.Timestamp) error {
 			if key := CountKey(t.Entry()); !counted[key] {
 				counted[key] = true
-				if used.Bytes += t.Size; t.Kind == ItemTag {
+				used.Bytes += t.Size
+				if t.Kind == ItemTag {
 					used.Tags++
 				}
 			}

@@ -138,7 +138,8 @@ func (db *DB) StoreAndLink(
 	if isNew {
 		changed = append(changed, blob)
 	}
-	if link = oldLink; !Visible(link) {
+	link = oldLink
+	if !Visible(link) {
 		link = db.nextLink(repository, d, oldLink, actor)
 		changed = append(changed, link)
 	}
@@ -180,6 +181,8 @@ func (db *DB) SetState(ctx context.Context, old *format.Record, state format.Sta
 // WithState returns the record that SetState writes.
 func (db *DB) WithState(old *format.Record, state format.State, offset format.Timestamp) *format.Record {
 	next := *old
-	next.State, next.Timestamp, next.Mtime = state, old.Timestamp.Step(offset), db.records.Now()
+	next.State = state
+	next.Timestamp = old.Timestamp.Step(offset)
+	next.Mtime = db.records.Now()
 	return &next
 }

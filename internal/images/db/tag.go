@@ -159,7 +159,9 @@ func ParseTag(repository, tag string, rec *format.Record) (*Tag, error) {
 	if err := json.Unmarshal(rec.Inline, &v); err != nil {
 		return nil, fmt.Errorf("record of tag %s:%s: %w", repository, tag, err)
 	}
-	t.TagChange, t.History, t.rule = v.TagChange, v.History, v.Rule
+	t.TagChange = v.TagChange
+	t.History = v.History
+	t.rule = v.Rule
 	if !Visible(rec) {
 		t.Digest = ""
 	}
@@ -217,7 +219,9 @@ func (db *DB) RemoveTagName(ctx context.Context, repository string, e format.Lis
 		if t.Record != nil {
 			rec = *t.Record // keep the history
 		}
-		rec.State, rec.Timestamp, rec.Mtime = format.StateTombstone, ts, db.records.Now()
+		rec.State = format.StateTombstone
+		rec.Timestamp = ts
+		rec.Mtime = db.records.Now()
 		if err := db.records.Write(ctx, &rec); err != nil {
 			return err
 		}

@@ -148,7 +148,8 @@ func (f *Follower) deleteTag(ctx context.Context, r *repository, c *change) erro
 		return err
 	}
 	f.opt.Logger.Info("deleted a tag", "name", r.name+":"+c.local.Name, "from", d)
-	if r.tags--; f.opt.Changed != nil {
+	r.tags--
+	if f.opt.Changed != nil {
 		f.opt.Changed(r.name, c.local.Name, "")
 	}
 	rec, err := f.store.DB().Records().Read(ctx, db.ManifestKey(r.name, d))

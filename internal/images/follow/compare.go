@@ -107,7 +107,8 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 	if err != nil {
 		return err
 	}
-	if r.noteOwner(&owner, f.opt.Name); f.failedOver && !r.followed.Load() {
+	r.noteOwner(&owner, f.opt.Name)
+	if f.failedOver && !r.followed.Load() {
 		// Keep the repository due, so that it is compared as soon as a failback ends the failover.
 		r.setResult(time.Time{}, result{})
 		return nil
@@ -175,7 +176,8 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 	matched := replaced && err == nil && c.behind == nil && len(c.failures) == 0 && slices.EqualFunc(c.changes, r.changes, func(now, before *change) bool {
 		return before.confirmed && now.local.Name == before.local.Name && now.to.Digest == "" && !f.opt.Deletions
 	})
-	if r.setResult(start, c.result); c.search && err == nil && c.behind == nil {
+	r.setResult(start, c.result)
+	if c.search && err == nil && c.behind == nil {
 		r.searched, r.searchedImages = start, nil
 	}
 	if !matched {
@@ -244,7 +246,11 @@ func (f *Follower) claim(ctx context.Context, r *repository, owner *images.Owner
 }
 
 func (f *Follower) assign(owner *images.Owner, offered images.RepositorySummary) {
-	owner.Source, owner.URL, owner.Repository, owner.Via, owner.Promoted = f.opt.Name, f.opt.Client.URL, offered.Name, offered.Via, false
+	owner.Source = f.opt.Name
+	owner.URL = f.opt.Client.URL
+	owner.Repository = offered.Name
+	owner.Via = offered.Via
+	owner.Promoted = false
 }
 
 // run syncs the ordinary tags, and then the attached tags and referrers of the images that exist
@@ -419,7 +425,8 @@ func (c *comparison) countLocal(t *db.Tag) {
 
 // count counts a local tag that first appeared at the given time. c.mu must be held.
 func (c *comparison) count(arrived time.Time) {
-	if c.tags++; c.now().Sub(arrived) < guardWindow {
+	c.tags++
+	if c.now().Sub(arrived) < guardWindow {
 		c.arrived = append(c.arrived, arrived)
 	}
 }

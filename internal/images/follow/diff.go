@@ -135,7 +135,8 @@ func (d *differ) repository(ctx context.Context, name, sourceName string) error 
 	var steps []func() error
 	for _, t := range theirs.Tags {
 		have := local[t.Name]
-		if delete(local, t.Name); !isSelected(t.Name) {
+		delete(local, t.Name)
+		if !isSelected(t.Name) {
 			continue
 		}
 		steps = append(steps, func() (err error) {

@@ -50,7 +50,8 @@ func (c *comparison) download(ctx context.Context, image digest.Digest) error {
 	select {
 	case <-d.done:
 		c.record(func() {
-			if delete(c.copying, image); d.copies != c.copies {
+			delete(c.copying, image)
+			if d.copies != c.copies {
 				c.copiedEarlier[image] = d.copies
 			}
 		})
@@ -65,10 +66,13 @@ func (c *comparison) download(ctx context.Context, image digest.Digest) error {
 // the copy for the oldest unapplied change of the tag. It returns that change once its image has
 // arrived, and otherwise errCopying.
 func (c *comparison) catchUp(ctx context.Context, newest *change) (*change, error) {
-	name, oldest, err := newest.local.Name, newest, errCopying
+	name := newest.local.Name
+	oldest := newest
+	err := errCopying
 	// The earlier change is valid only for the local tag that was read before it.
 	if earlier := c.r.pending[name]; earlier != nil && earlier.local.Digest == newest.local.Digest && earlier.local.Set.Equal(newest.local.Set) {
-		if oldest = earlier; earlier.to.Digest != newest.to.Digest {
+		oldest = earlier
+		if earlier.to.Digest != newest.to.Digest {
 			err = c.copyWithAttachedTags(ctx, name, earlier.to.Digest)
 		}
 	}

@@ -231,7 +231,10 @@ func (f *Follower) renew(ctx context.Context, l *lease, holder string) error {
 		f.status = status
 		f.mu.Unlock()
 	}
-	status.URL, status.Interval, status.Renewed, status.Bytes = f.opt.Client.URL, f.opt.Interval.Seconds(), f.now(), f.copier.Bytes()
+	status.URL = f.opt.Client.URL
+	status.Interval = f.opt.Interval.Seconds()
+	status.Renewed = f.now()
+	status.Bytes = f.copier.Bytes()
 	if holder == "" {
 		status.Renewed = time.Time{}
 	}
@@ -245,6 +248,9 @@ func (f *Follower) renew(ctx context.Context, l *lease, holder string) error {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.status.URL, f.status.Interval, f.status.Renewed, f.status.Bytes = status.URL, status.Interval, status.Renewed, status.Bytes
+	f.status.URL = status.URL
+	f.status.Interval = status.Interval
+	f.status.Renewed = status.Renewed
+	f.status.Bytes = status.Bytes
 	return nil
 }

@@ -55,7 +55,8 @@ func (f *Follower) admit(ctx context.Context, all []*repository, complete bool) 
 	for e := range list.All() {
 		switch c := planned[e.Name]; {
 		case e.Size == admitted && f.now().Sub(e.Timestamp.Time()) < guardWindow:
-			if counted[e.Name] = true; len(e.Value) == 0 && c == nil {
+			counted[e.Name] = true
+			if len(e.Value) == 0 && c == nil {
 				tags++ // the limit is a percentage of the tags before any were deleted
 			}
 		case c == nil && !complete:
@@ -79,7 +80,8 @@ func (f *Follower) admit(ctx context.Context, all []*repository, complete bool) 
 	stopped = stopped || f.opt.MaxChanged < 100 && changed > max(minLimit, tags*f.opt.MaxChanged/100)
 	for name, c := range planned {
 		e := format.Add(name, ts)
-		if e.Value = []byte(c.to.Digest); stopped {
+		e.Value = []byte(c.to.Digest)
+		if stopped {
 			e.Size = heldByLimit
 		} else if c.suspicion != "" {
 			e.Size = heldAsSuspicious

@@ -299,7 +299,8 @@ func (f *Follower) plan(ctx context.Context, offered map[string]images.Repositor
 		} else if summary.Fingerprint != r.offered.Fingerprint {
 			r.changed, r.compared = now, time.Time{}
 		}
-		switch r.offered = summary; {
+		r.offered = summary
+		switch {
 		case r.polled.Equal(f.pollStart) && (!r.compared.IsZero() || summary.Fingerprint == ""):
 		case r.isDue(now):
 			due = append(due, r)
@@ -378,7 +379,9 @@ func (f *Follower) readOwners(ctx context.Context) error {
 				return err
 			}
 			r.noteOwner(&owner, f.opt.Name)
-			r.recheck, r.compared, r.polled = e.Timestamp, time.Time{}, time.Time{}
+			r.recheck = e.Timestamp
+			r.compared = time.Time{}
+			r.polled = time.Time{}
 			r.searched, r.searchedImages = time.Time{}, nil
 		}
 	}

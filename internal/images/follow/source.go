@@ -65,7 +65,9 @@ func (s *source) list(ctx context.Context, follower string, patterns []string) (
 		}
 		names = append(names, found...)
 	}
-	s.extended, s.id, list = false, "", make([]images.RepositorySummary, len(names))
+	s.extended = false
+	s.id = ""
+	list = make([]images.RepositorySummary, len(names))
 	for i, name := range names {
 		list[i].Name = name
 	}
@@ -108,7 +110,8 @@ func (s *source) summary(ctx context.Context, follower string) (list []images.Re
 		}
 		s.id, s.probe = page.Registry, page.Probe
 		for _, r := range page.Repositories {
-			if r.Via = append(r.Via, page.Registry); len(r.Via) > maxVia || len(r.Fingerprint)+len(strings.Join(r.Via, "")) > maxID*(1+len(r.Via)) {
+			r.Via = append(r.Via, page.Registry)
+			if len(r.Via) > maxVia || len(r.Fingerprint)+len(strings.Join(r.Via, "")) > maxID*(1+len(r.Via)) {
 				return nil, fmt.Errorf("the summary of %.255q is too large", r.Name)
 			}
 			if images.CheckRepository(r.Name) == nil && !slices.Contains(r.Via[:len(r.Via)-1], follower) {

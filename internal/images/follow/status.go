@@ -90,7 +90,8 @@ const (
 // add increments a counter of the report. The first few occurrences for each counter are also kept
 // as examples in Details.
 func (r *Report) add(counter *int, name, message string) {
-	if *counter++; *counter <= maxDetails {
+	*counter++
+	if *counter <= maxDetails {
 		r.Details = append(r.Details, Detail{name, clip(message)})
 	}
 }

@@ -132,7 +132,8 @@ func (c *Collector) Start() (stop func()) {
 			}
 			if now := c.opt.Now(); now.Sub(retained) >= retentionInterval {
 				err := c.runRetention(ctx)
-				if retention.Report(ctx, err); err == nil {
+				retention.Report(ctx, err)
+				if err == nil {
 					retained = now
 				}
 			}
@@ -196,7 +197,8 @@ func (c *Collector) runRetention(ctx context.Context) error {
 	n := 0
 	err := c.ApplyRetention(ctx, false, func(e Expired) {
 		c.background.Expired(e)
-		if n++; n <= maxExpiredLogged {
+		n++
+		if n <= maxExpiredLogged {
 			c.opt.Logger.Info("deleted by a retention rule; undelete can restore it within the grace period",
 				"repository", e.Repository, "tag", e.Tag, "digest", e.Digest, "rule", e.Rule, "why", e.Why)
 		}
@@ -279,7 +281,8 @@ func (c *Collector) runOnce(ctx context.Context) {
 	}
 	level, how := slog.LevelInfo, []any{}
 	if err != nil {
-		if level = slog.LevelWarn; ctx.Err() != nil { // shutdown, or the end of the window
+		level = slog.LevelWarn
+		if ctx.Err() != nil { // shutdown, or the end of the window
 			level, err = slog.LevelInfo, context.Cause(ctx)
 		}
 		how = append(how, "ended", err)

@@ -89,7 +89,8 @@ func (c *Collector) collect(ctx context.Context, opt CollectOptions) (done Colle
 	}
 	if opt.Now {
 		more, err := c.EmptyTrashNow(ctx)
-		if done.Chunks += more; err != nil {
+		done.Chunks += more
+		if err != nil {
 			return done, err
 		}
 	}

@@ -82,7 +82,8 @@ type batcher struct {
 }
 
 func (b *batcher) add(review db.Review) error {
-	if b.reviews = append(b.reviews, review); len(b.reviews) < reviewBatch {
+	b.reviews = append(b.reviews, review)
+	if len(b.reviews) < reviewBatch {
 		return nil
 	}
 	return b.flush()
@@ -91,7 +92,8 @@ func (b *batcher) add(review db.Review) error {
 // flush processes the remaining reviews.
 func (b *batcher) flush() error {
 	reviews := b.reviews
-	if b.reviews = b.reviews[:0]; len(reviews) == 0 {
+	b.reviews = b.reviews[:0]
+	if len(reviews) == 0 {
 		return nil
 	}
 	return b.process(reviews)
@@ -129,7 +131,8 @@ func (c *Collector) Pending(ctx context.Context, found func(Decision)) (reviews 
 			}
 			r.markSeen(key)
 			reviews++
-			if last = format.StartOfHour(hour); first.IsZero() {
+			last = format.StartOfHour(hour)
+			if first.IsZero() {
 				first = last
 			}
 			switch {

@@ -488,7 +488,8 @@ var ErrPushInProgress = errors.New("a push or undelete that needs a blob may be 
 func (p *purge) condemnAndErase(ctx context.Context, key string, find func() (db.Uses, error)) (user string, err error) {
 	unused := func() (bool, error) {
 		u, err := find()
-		if user = u.Current; err == nil && user == "" && u.Pending != "" {
+		user = u.Current
+		if err == nil && user == "" && u.Pending != "" {
 			err = fmt.Errorf("%s: %w (announced by %s); try again later", key, ErrPushInProgress, userName(u.Pending))
 		}
 		return err == nil && user == "", err

@@ -142,7 +142,8 @@ func (r *retainer) run(ctx context.Context) (err error) {
 	}
 	for _, e := range expired { // oldest first; each manifest is handled with all its expired tags
 		tags := byDigest[e.Digest]
-		if delete(byDigest, e.Digest); len(tags) == 0 {
+		delete(byDigest, e.Digest)
+		if len(tags) == 0 {
 			continue
 		}
 		if err := r.expire(ctx, e.Digest, tags); err != nil {

@@ -49,7 +49,9 @@ func (k *statsKeeper) addRun(r Result, chunks, inTrash int, ended time.Time, too
 	defer k.mu.Unlock()
 	s := &k.stats
 	s.Runs++
-	s.Last, s.Took, s.LastFailed = ended, took, err != nil
+	s.Last = ended
+	s.Took = took
+	s.LastFailed = err != nil
 	if s.LastFailed {
 		s.Failures++
 	} else {

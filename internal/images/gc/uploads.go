@@ -68,7 +68,8 @@ func (c *Collector) freeSpace(ctx context.Context) (uploads int, bytes int64, er
 	var idle []*format.Record
 	all := int64(0)
 	err = c.eachUnfinished(ctx, func(u UnfinishedUpload, rec *format.Record) {
-		if all += u.Bytes; c.isIdle(rec) {
+		all += u.Bytes
+		if c.isIdle(rec) {
 			idle = append(idle, rec)
 		}
 	})

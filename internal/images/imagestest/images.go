@@ -23,7 +23,9 @@ import (
 func Index(t testing.TB, children ...v1.Descriptor) []byte {
 	t.Helper()
 	var x v1.Index
-	x.SchemaVersion, x.MediaType, x.Manifests = 2, v1.MediaTypeImageIndex, children
+	x.SchemaVersion = 2
+	x.MediaType = v1.MediaTypeImageIndex
+	x.Manifests = children
 	b, err := json.Marshal(x)
 	require.NoError(t, err)
 	return b

@@ -43,7 +43,8 @@ func (a *analysis) checkAllLists(ctx context.Context) error {
 		if gctx.Err() != nil {
 			break
 		}
-		if part = append(part, listFacts{name, facts}); len(part) == listsTogether {
+		part = append(part, listFacts{name, facts})
+		if len(part) == listsTogether {
 			start()
 		}
 	}

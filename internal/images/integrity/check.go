@@ -117,7 +117,8 @@ func (checker *Checker) Run(ctx context.Context, opt Options) error {
 		opt.Memory = 24 << 20
 	}
 	a := &analysis{Checker: checker, Options: opt, facts: facts{size: opt.Memory, inPasses: opt.InPasses}, suspects: make(map[string]bool), unowned: make(map[digest.Digest]bool)}
-	if a.laterPass = opt.ResumeFrom != ""; a.laterPass {
+	a.laterPass = opt.ResumeFrom != ""
+	if a.laterPass {
 		listKey, entry, _ := strings.Cut(opt.ResumeFrom, "\n")
 		a.facts.from = fact{[]byte(listKey), []byte(entry)}
 	}
@@ -348,7 +349,8 @@ func (a *analysis) report(f check.Finding, repair func() error) {
 			if errors.Is(err, kv.ErrStale) || errors.Is(err, db.ErrConflict) {
 				return
 			}
-			if f.Repaired = err == nil; err != nil {
+			f.Repaired = err == nil
+			if err != nil {
 				f.Error = err.Error()
 			}
 		}
@@ -373,7 +375,9 @@ type listEntry struct {
 
 func (e *listEntry) update(next *format.ListEntry) {
 	if next.Timestamp > e.ts || next.Timestamp == e.ts && (next.Dropped() || !e.dropped && next.Size > e.size) {
-		e.ts, e.size, e.dropped = next.Timestamp, next.Size, next.Dropped()
+		e.ts = next.Timestamp
+		e.size = next.Size
+		e.dropped = next.Dropped()
 	}
 }
 

@@ -86,7 +86,9 @@ func (f *facts) restartWithoutFile() bool {
 		return false
 	}
 	f.file.remove()
-	f.file, f.failed, f.inPasses = nil, nil, true
+	f.file = nil
+	f.failed = nil
+	f.inPasses = true
 	f.data, f.offsets = f.data[:0], f.offsets[:0]
 	clear(f.seen)
 	return true

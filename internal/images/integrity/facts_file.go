@@ -133,7 +133,8 @@ func (f *facts) gathered() error {
 	if f.file == nil || f.failed != nil {
 		return nil
 	}
-	if f.failed = f.write(); f.failed != nil {
+	f.failed = f.write()
+	if f.failed != nil {
 		return f.failed
 	}
 	if err := f.file.begin(); err != nil {

@@ -39,7 +39,8 @@ func (u *unmatched) add(e *format.ListEntry) {
 				delete(u.names, name) // if an older entry follows, that is detected later
 			}
 		}
-		if u.full = u.full || len(u.names) >= maxUnmatched; u.full {
+		u.full = u.full || len(u.names) >= maxUnmatched
+		if u.full {
 			return
 		}
 	}
@@ -198,7 +199,8 @@ func (a *analysis) checkCatalog(ctx context.Context, listKey []byte, wantReposit
 		}
 		stable := false
 		for e := range manifests.All() {
-			if stable = a.stable(e.Timestamp); stable {
+			stable = a.stable(e.Timestamp)
+			if stable {
 				break
 			}
 		}

@@ -62,7 +62,8 @@ func (a *analysis) checkSuspects(ctx context.Context) error {
 			if err != nil {
 				return err
 			}
-			if garbage[name] = would; would.Done == "" {
+			garbage[name] = would
+			if would.Done == "" {
 				delete(suspects, name)
 			}
 		}

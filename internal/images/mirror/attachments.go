@@ -44,7 +44,8 @@ func (c *attachments) add(repository string, d digest.Digest) {
 	if len(c.queue) >= maxPendingAttachments {
 		return
 	}
-	if c.queue = append(c.queue, attachment{repository, d}); !c.running {
+	c.queue = append(c.queue, attachment{repository, d})
+	if !c.running {
 		c.running = c.m.background(c.run)
 	}
 }

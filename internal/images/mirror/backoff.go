@@ -43,7 +43,8 @@ func (u *upstream) backOffKey(key string, interval time.Duration) {
 // isBackingOff reports whether requests about a cached item are suppressed, and whether a failure
 // is the reason.
 func (u *upstream) isBackingOff(key string) (active, failed bool) {
-	if failed, active = u.backoffs.Get(key); active {
+	failed, active = u.backoffs.Get(key)
+	if active {
 		return active, failed
 	}
 	_, active = u.backoffs.Get(allKeys)

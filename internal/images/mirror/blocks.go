@@ -76,7 +76,9 @@ func (b *blocks) current(ctx context.Context) *blockList {
 }
 
 func (l *blockList) fill(list []images.Block) {
-	l.names, l.digests, l.algorithms = make(map[string]*images.Block), make(map[digest.Digest]*images.Block), make(map[digest.Algorithm]bool)
+	l.names = make(map[string]*images.Block)
+	l.digests = make(map[digest.Digest]*images.Block)
+	l.algorithms = make(map[digest.Algorithm]bool)
 	for i := range list {
 		b := &list[i]
 		name, named, ok := strings.Cut(b.Image, "@")

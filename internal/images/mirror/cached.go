@@ -100,7 +100,9 @@ func (m *Mirror) addCachedPlatforms(ctx context.Context, repository string, entr
 		}
 		child, err := m.cache.manifest(ctx, repository, e.digest)
 		if errors.Is(err, images.ErrManifestUnknown) {
-			if child, err = m.legacyManifest(ctx, repository, e.digest), nil; child == nil {
+			child = m.legacyManifest(ctx, repository, e.digest)
+			err = nil
+			if child == nil {
 				continue
 			}
 		}

@@ -84,7 +84,11 @@ func (m *Mirror) download(repository string, d digest.Digest, size int64) *downl
 		m.mu.Lock()
 		delete(m.downloads, key)
 		m.mu.Unlock()
-		n.publish(func() { n.blob, n.err, n.ended = blob, err, true })
+		n.publish(func() {
+			n.blob = blob
+			n.err = err
+			n.ended = true
+		})
 	})
 	return n
 }
@@ -160,7 +164,8 @@ func (u *upload) grown(part *images.Blob) {
 	u.have = part.Size
 	if u.size < 0 || u.have < u.size {
 		u.publish(func() {
-			if u.part = part; u.firstAt.IsZero() {
+			u.part = part
+			if u.firstAt.IsZero() {
 				u.first, u.firstAt = part.Size, time.Now()
 			}
 		})
@@ -254,7 +259,8 @@ type part struct {
 }
 
 func (p *part) Read(b []byte) (int, error) {
-	if p.full = p.left == 0 || p.nonEmpty && !time.Now().Before(p.until); p.full {
+	p.full = p.left == 0 || p.nonEmpty && !time.Now().Before(p.until)
+	if p.full {
 		return 0, io.EOF
 	}
 	n, err := p.r.Read(b[:min(int64(len(b)), p.left)])
@@ -281,7 +287,8 @@ func (e *exactReader) Read(p []byte) (int, error) {
 	n, err := e.from.Read(p)
 	e.m.counters.received.Add(uint64(n))
 	if e.left > 0 {
-		if e.left -= int64(n); e.left > 0 && errors.Is(err, io.EOF) {
+		e.left -= int64(n)
+		if e.left > 0 && errors.Is(err, io.EOF) {
 			err = e.m.up.Failed(io.ErrUnexpectedEOF)
 		}
 	}
@@ -314,11 +321,16 @@ func (d *download) afterIfNear(ctx context.Context, offset int64, whole bool) (*
 func (d *download) await(ctx context.Context, offset int64, isFar func(have int64) bool) (*images.Blob, error) {
 	for {
 		d.mu.Lock()
-		part, changed, have := d.part, d.changed, int64(0)
+		part := d.part
+		changed := d.changed
+		have := int64(0)
 		if part != nil {
 			have = part.Size
 		}
-		blob, err, ended, far := d.blob, d.err, d.ended, isFar(have)
+		blob := d.blob
+		err := d.err
+		ended := d.ended
+		far := isFar(have)
 		d.mu.Unlock()
 		switch {
 		case blob != nil:

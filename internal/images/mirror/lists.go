@@ -50,7 +50,9 @@ func fetchList[T any](ctx context.Context, m *Mirror, limit time.Duration, key s
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.key, r.at, r.list = key, time.Now(), list
+	r.key = key
+	r.at = time.Now()
+	r.list = list
 	return list.([]T), nil
 }
 

@@ -54,7 +54,8 @@ func (m *Mirror) prefetch(ctx context.Context, list []Pull) {
 			case ctx.Err() != nil:
 				return
 			case err != nil:
-				if failure = fmt.Errorf("%s: %w", name, err); reasons[name] != err.Error() {
+				failure = fmt.Errorf("%s: %w", name, err)
+				if reasons[name] != err.Error() {
 					m.opt.Logger.Warn("cannot fetch an image of mirror.images; will try again", "image", name, "error", err)
 				}
 				reasons[name] = err.Error()

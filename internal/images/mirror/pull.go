@@ -332,7 +332,8 @@ func (m *Mirror) pullBlobs(ctx context.Context, repository string, of []*images.
 	add := func(n int64) {
 		mu.Lock()
 		defer mu.Unlock()
-		if cached += n; progress != nil {
+		cached += n
+		if progress != nil {
 			progress(cached, size)
 		}
 	}

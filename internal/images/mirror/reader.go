@@ -149,7 +149,8 @@ func (p *proxyReader) Read(b []byte) (int, error) {
 	}
 	n, err := p.from.Read(b[:min(int64(len(b)), p.left)])
 	p.m.counters.received.Add(uint64(n))
-	if p.left -= int64(n); p.left > 0 && errors.Is(err, io.EOF) {
+	p.left -= int64(n)
+	if p.left > 0 && errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF
 	}
 	if p.verifier != nil {

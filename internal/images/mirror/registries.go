@@ -128,7 +128,8 @@ func (r *Registries) source(ctx context.Context, repository string, unknown erro
 	if ns, ok := ctx.Value(otherRegistry{}).(string); ok {
 		return nil, "", fmt.Errorf("%s: %w here: %s is not among mirror.registries", repository, unknown, ns)
 	}
-	if m, name = r.find(ctx, repository); m == nil || !m.has(name) {
+	m, name = r.find(ctx, repository)
+	if m == nil || !m.has(name) {
 		return nil, r.FullName(ctx, repository), nil
 	}
 	return m, name, nil

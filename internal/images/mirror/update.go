@@ -104,7 +104,8 @@ func (m *Mirror) runUpdate(ctx context.Context, repository, tag string, have, ne
 			return err
 		}
 		before := len(fetched)
-		if maps.Copy(fetched, platforms); len(fetched) == before {
+		maps.Copy(fetched, platforms)
+		if len(fetched) == before {
 			break
 		}
 		err = m.fetchPlatforms(ctx, repository, next, fetched)
@@ -187,7 +188,8 @@ func (m *Mirror) isServable(ctx context.Context, u *update) bool {
 			return false
 		case <-time.After(progressWindow):
 		}
-		if windows++; m.counters.received.Load() == before {
+		windows++
+		if m.counters.received.Load() == before {
 			windows = 0
 		}
 	}

@@ -185,7 +185,9 @@ func (c *Cache) mirrored(ctx context.Context, selected func(repository string) b
 	}
 	// To count each digest only once, compare it with the previous entry. This works because the
 	// entries of one digest in different repositories are adjacent.
-	last, size, sum := "", uint64(0), uint64(0)
+	last := ""
+	size := uint64(0)
+	sum := uint64(0)
 	for e := range list.All() {
 		key := db.CountKey(e.Name)
 		if key != last {

@@ -84,7 +84,9 @@ func (c *Cache) evict(ctx context.Context, e eviction) (freed int64, err error) 
 	if err := c.records.VerifyBalanced(ctx); err != nil {
 		return 0, err
 	}
-	e.Cache, e.now, e.gone = c, c.opt.Now(), make(map[string]bool)
+	e.Cache = c
+	e.now = c.opt.Now()
+	e.gone = make(map[string]bool)
 	if err := e.readList(ctx); err != nil {
 		return 0, err
 	}

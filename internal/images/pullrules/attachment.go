@@ -114,7 +114,8 @@ func (w *attachmentWalk) index(ctx context.Context, m *images.Manifest, depth in
 }
 
 func (w *attachmentWalk) countRead() error {
-	if w.reads++; w.reads > maxReads {
+	w.reads++
+	if w.reads > maxReads {
 		return undecided("it has too many parts to check whether it is an attachment")
 	}
 	return nil

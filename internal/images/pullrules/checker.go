@@ -76,7 +76,9 @@ func New(store *images.Store, opt Options) *Checker {
 		opt.Now = time.Now
 	}
 	c := &Checker{opt: opt, images: store, scans: scans.New(store), verifier: signatures.NewVerifier(store, opt.Now), decoding: ctxlock.New()}
-	c.signedIndexes.Capacity, c.entries.Capacity, c.fixable.Capacity = 30_000, 30_000, 200_000
+	c.signedIndexes.Capacity = 30_000
+	c.entries.Capacity = 30_000
+	c.fixable.Capacity = 200_000
 	c.Configure(&policy.Rules{}, nil)
 	return c
 }
@@ -208,7 +210,8 @@ func (k *check) fail(ctx context.Context, d digest.Digest, f failure) []failure 
 		return nil
 	}
 	until, err := k.exceptedUntil(ctx, d)
-	if f.rule = k.rule; until.After(f.from) {
+	f.rule = k.rule
+	if until.After(f.from) {
 		f.from = until
 	}
 	if f.from.After(k.horizon) {
@@ -250,7 +253,9 @@ func (f *failure) violation(now time.Time, enforced bool) Violation {
 	case errors.As(f.err, &known):
 		v.Status, v.Reason = Undecided, known.Error()
 	case f.err != nil:
-		v.Status, v.Reason, v.Err = Undecided, "it could not be checked, because the storage failed or is busy", f.err
+		v.Status = Undecided
+		v.Reason = "it could not be checked, because the storage failed or is busy"
+		v.Err = f.err
 	}
 	if f.from.After(now) {
 		v.Status, v.From = Upcoming, f.from.UTC()

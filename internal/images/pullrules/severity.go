@@ -89,7 +89,8 @@ func (k *check) platforms(ctx context.Context, m *images.Manifest) (list []platf
 			if seen[entry.Digest] {
 				continue
 			}
-			if seen[entry.Digest] = true; len(seen) > maxReads {
+			seen[entry.Digest] = true
+			if len(seen) > maxReads {
 				return undecided(fmt.Sprintf("it lists more than %d manifests, which is too many to check", maxReads))
 			}
 			child, err := k.images.Manifest(ctx, k.repository, entry.Digest)

@@ -115,7 +115,8 @@ func (c *Checker) eachAncestor(ctx context.Context, repository string, d digest.
 			if seen[index] {
 				continue
 			}
-			if reads++; reads > maxReads {
+			reads++
+			if reads > maxReads {
 				return undecided(fmt.Sprintf("more than %d manifests refer to it, and only the newest were checked", maxReads))
 			}
 			listed, err := c.lists(ctx, repository, index, queue[0])
@@ -125,7 +126,9 @@ func (c *Checker) eachAncestor(ctx context.Context, repository string, d digest.
 			if !listed {
 				continue
 			}
-			if seen[index], queue = true, append(queue, index); !visit(index) {
+			seen[index] = true
+			queue = append(queue, index)
+			if !visit(index) {
 				return nil
 			}
 		}

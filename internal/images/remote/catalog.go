@@ -98,7 +98,8 @@ func (c *Client) descendants(ctx context.Context, parent string) ([]string, erro
 		children, err := c.list(ctx, names[i], "tags/list", func(content []byte) ([]string, error) {
 			var page struct{ Child []string }
 			err := jsonlimit.Unmarshal(content, &page, maxNames)
-			if supported = page.Child != nil; !supported && err == nil {
+			supported = page.Child != nil
+			if !supported && err == nil {
 				err = errLastPage
 			}
 			return page.Child, err

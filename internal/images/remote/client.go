@@ -93,7 +93,9 @@ func NewClient(opt ClientOptions) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	up.header, up.minProgress, up.loginHint = opt.Header, minClientProgress, cmp.Or(opt.LoginHint, up.loginHint)
+	up.header = opt.Header
+	up.minProgress = minClientProgress
+	up.loginHint = cmp.Or(opt.LoginHint, up.loginHint)
 	up.limits.ignoreQuota = true
 	return &Client{up: up, attempts: opt.Attempts, hint: opt.LoginHint}, nil
 }
@@ -119,7 +121,8 @@ func (c *Client) list(ctx context.Context, repository, path string, parse func([
 	err = c.call(ctx, listTimeout, func(ctx context.Context) error {
 		return c.up.resumePages(ctx, repository, path, &at, func(_ http.Header, content []byte) error {
 			page, err := parse(content)
-			if all = append(all, page...); len(all) > maxNames {
+			all = append(all, page...)
+			if len(all) > maxNames {
 				return jsonlimit.ErrTooManyValues
 			}
 			return err
@@ -155,7 +158,8 @@ func (c *Client) Resolve(ctx context.Context, repository, name string) (Tag, err
 		if err == nil {
 			resp.Body.Close()
 			tag.Pushed, _ = http.ParseTime(resp.Header.Get("Last-Modified"))
-			if tag.Digest = digest.Digest(resp.Header.Get("Docker-Content-Digest")); tag.Digest.Validate() == nil {
+			tag.Digest = digest.Digest(resp.Header.Get("Docker-Content-Digest"))
+			if tag.Digest.Validate() == nil {
 				return nil
 			}
 		} else if !isInconclusive(err) {
@@ -268,7 +272,8 @@ type boundedBlob struct {
 
 func (b *boundedBlob) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
-	if b.left -= int64(n); b.left < 0 {
+	b.left -= int64(n)
+	if b.left < 0 {
 		return 0, errors.New("the blob is longer than its manifest states")
 	}
 	return n, err
@@ -361,14 +366,18 @@ func (c *Client) call(ctx context.Context, timeout time.Duration, request func(c
 			if requested > 0 {
 				wait = requested
 			}
-			if limitedFor += wait; limitedFor > maxLimitWait || requested > requestTimeout || c.up.IsExhausted() {
+			limitedFor += wait
+			if limitedFor > maxLimitWait || requested > requestTimeout || c.up.IsExhausted() {
 				return fmt.Errorf("%w: %w", ErrRateLimited, err)
 			}
-		} else if failures++; failures >= c.attempts || requested > requestTimeout {
-			if c.isDown(ctx) {
-				return fmt.Errorf("%w: %w", ErrUnavailable, err)
+		} else {
+			failures++
+			if failures >= c.attempts || requested > requestTimeout {
+				if c.isDown(ctx) {
+					return fmt.Errorf("%w: %w", ErrUnavailable, err)
+				}
+				return err
 			}
-			return err
 		}
 		if err := sleep.For(ctx, wait); err != nil {
 			return err

@@ -179,7 +179,8 @@ func (u *Endpoint) refused(resp *http.Response) error {
 		return ErrProxyNotFound
 	}
 	text := http.StatusText(resp.StatusCode)
-	if detail = u.redact(detail, resp.Request.Header); detail != "" {
+	detail = u.redact(detail, resp.Request.Header)
+	if detail != "" {
 		text += ": " + detail[:min(len(detail), 200)]
 	}
 	err := fmt.Errorf("status %d %s", resp.StatusCode, strings.TrimSpace(text))

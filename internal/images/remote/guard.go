@@ -51,7 +51,8 @@ func (g *dialGuard) connect(ctx context.Context, network, address string) (net.C
 		if err == nil {
 			return conn, nil
 		}
-		if errs = append(errs, err); ctx.Err() != nil {
+		errs = append(errs, err)
+		if ctx.Err() != nil {
 			break
 		}
 	}

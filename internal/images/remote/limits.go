@@ -92,7 +92,8 @@ func (l *limits) observe(h http.Header) {
 		return
 	}
 	total, longer, _ := parseLimit(h.Get("Ratelimit-Limit"))
-	if window = max(window, longer); window == 0 {
+	window = max(window, longer)
+	if window == 0 {
 		window = exhaustedPause
 	}
 	l.mu.Lock()

@@ -181,7 +181,8 @@ func (b *body) Read(p []byte) (int, error) {
 	n, err := b.from.Read(p)
 	b.timer.Stop()
 	b.waited += time.Since(began)
-	if b.received += n; b.received >= b.up.minProgress {
+	b.received += n
+	if b.received >= b.up.minProgress {
 		b.waited, b.received = 0, 0
 	}
 	if err != nil && !errors.Is(err, io.EOF) {

@@ -173,7 +173,9 @@ func (x *Index) startUpdate() {
 	x.running, x.next = x.next, nil
 	x.updates++
 	if x.dictionary == nil || x.dictionary.isFull() && x.now().Sub(x.built) > rebuildInterval {
-		x.dictionary, x.built, x.repositories = newDictionary(x.opt.Memory), x.now(), make(map[string]entry)
+		x.dictionary = newDictionary(x.opt.Memory)
+		x.built = x.now()
+		x.repositories = make(map[string]entry)
 	}
 	u := &update{Index: x, number: x.updates, dictionary: x.dictionary}
 	x.wg.Go(func() {
@@ -185,7 +187,8 @@ func (x *Index) startUpdate() {
 		x.mu.Lock()
 		defer x.mu.Unlock()
 		close(x.running)
-		if x.running = nil; x.next != nil {
+		x.running = nil
+		if x.next != nil {
 			x.startUpdate()
 		}
 	})

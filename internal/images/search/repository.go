@@ -83,7 +83,9 @@ func (u *update) readRepository(ctx context.Context, name string, l lists, old *
 		r.manifests = append(r.manifests, manifest{digest: d})
 		m := &r.manifests[len(r.manifests)-1] // The slice has enough capacity, so m stays valid.
 		if previous := old.find(d); previous != nil {
-			m.digest, m.content, m.scan = previous.digest, previous.content, previous.scan
+			m.digest = previous.digest
+			m.content = previous.content
+			m.scan = previous.scan
 		}
 		attempt, _ := l.scans.Get(e.Name)
 		if attempt.Dropped() {

@@ -82,7 +82,8 @@ func (x *Index) Search(ctx context.Context, q Query, visible func(repository str
 	var page []found
 	for _, r := range v.repositories {
 		if contains(r.name, q.repository) {
-			if results.RepositoryCount++; len(results.Repositories) < maxRepositories {
+			results.RepositoryCount++
+			if len(results.Repositories) < maxRepositories {
 				results.Repositories = append(results.Repositories, r.name)
 			}
 		}

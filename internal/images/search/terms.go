@@ -81,7 +81,8 @@ func (d *dictionary) encode(terms []term, previous termList) (termList, bool) {
 	for i, t := range terms {
 		number, known := d.numbers[t]
 		if !known {
-			if d.free -= len(t) + termOverhead; d.free < 0 {
+			d.free -= len(t) + termOverhead
+			if d.free < 0 {
 				return nil, false
 			}
 			number = uint32(len(d.terms))
@@ -97,7 +98,8 @@ func (d *dictionary) encode(terms []term, previous termList) (termList, bool) {
 	if bytes.Equal(list, previous) {
 		return previous, true
 	}
-	if d.free -= len(list); d.free < 0 {
+	d.free -= len(list)
+	if d.free < 0 {
 		return nil, false
 	}
 	return bytes.Clone(list), true

@@ -157,7 +157,8 @@ func (v *Verifier) candidates(ctx context.Context, q *Query) iter.Seq2[candidate
 			}
 			for _, x := range page {
 				isSignature := x.ArtifactType == TypeCosignReferrer || x.ArtifactType == TypeNotation || strings.HasPrefix(x.ArtifactType, TypeBundle)
-				if after = x.Digest; isSignature && !yield(candidate{x.Digest, InReferrers}, nil) {
+				after = x.Digest
+				if isSignature && !yield(candidate{x.Digest, InReferrers}, nil) {
 					return
 				}
 			}
@@ -176,7 +177,8 @@ func (v *Verifier) artifact(ctx context.Context, q *Query, d digest.Digest) (Art
 	if a, ok := v.artifacts.Get(key); ok && (a.isVerified() || now.Sub(a.read) < rereadAfter) {
 		return a.Artifact, nil
 	}
-	if q.MaxReads--; q.MaxReads < 0 {
+	q.MaxReads--
+	if q.MaxReads < 0 {
 		return Artifact{}, LimitError("the image has too many signatures to check at once")
 	}
 	m, err := v.images.Manifest(ctx, q.Repository, d)

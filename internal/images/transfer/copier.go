@@ -208,7 +208,9 @@ func (r *Repository) stored(ctx context.Context, d digest.Digest) (m *images.Man
 }
 
 func (r *Repository) put(ctx context.Context, p images.PutManifest) error {
-	p.By, p.Imported, p.Origin = r.copier.opt.By, true, r.origin(p.Digest)
+	p.By = r.copier.opt.By
+	p.Imported = true
+	p.Origin = r.origin(p.Digest)
 	return RetryStorage(ctx, func() error {
 		_, err := r.copier.target.PutManifest(ctx, r.to, p)
 		return err

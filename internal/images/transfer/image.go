@@ -98,7 +98,8 @@ func (im *image) manifest(ctx context.Context, d digest.Digest, mediaType string
 	}
 	err := im.store(ctx, d, mediaType, depth)
 	im.copier.manifests.Add(1)
-	if im.visited[d] = err; err == nil {
+	im.visited[d] = err
+	if err == nil {
 		im.subjects = append(im.subjects, d)
 	}
 	return err

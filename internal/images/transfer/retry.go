@@ -14,7 +14,9 @@ const FirstPause = 50 * time.Millisecond
 // error. The backoff grows exponentially up to 10 s, which gives a node time to restart.
 func Retry(ctx context.Context, firstBackoff time.Duration, isPermanent func(error) bool, try func() error) error {
 	pause := backoff.NewExponentialBackOff()
-	pause.InitialInterval, pause.Multiplier, pause.MaxInterval = firstBackoff, 2, 10*time.Second
+	pause.InitialInterval = firstBackoff
+	pause.Multiplier = 2
+	pause.MaxInterval = 10 * time.Second
 	_, err := backoff.Retry(ctx, func() (struct{}, error) {
 		err := try()
 		if err != nil && (ctx.Err() != nil || isPermanent(err)) {

@@ -112,7 +112,8 @@ func (f *deletedFinder) checkManifest(ctx context.Context, repository string, d 
 	if one.Tags, err = f.images.DeletedTags(ctx, repository, d); err != nil {
 		return err
 	}
-	if one.Tags = slices.DeleteFunc(one.Tags, func(tag string) bool { return images.AttachedTo(tag) != "" }); len(one.Tags) > 0 {
+	one.Tags = slices.DeleteFunc(one.Tags, func(tag string) bool { return images.AttachedTo(tag) != "" })
+	if len(one.Tags) > 0 {
 		t, err := f.db.ReadTag(ctx, repository, one.Tags[0])
 		if err != nil {
 			return err

@@ -159,7 +159,8 @@ func (m *spaceMeter) run(ctx context.Context) error {
 func (m *spaceMeter) addRepositories(ctx context.Context, repositories []string, part int) error {
 	indexes := make([]int32, len(repositories)) // in m.list, or -1
 	for i, name := range repositories {
-		if indexes[i] = -1; m.requested(name) {
+		indexes[i] = -1
+		if m.requested(name) {
 			indexes[i] = m.listed
 			m.listed++
 			if part == 0 {
@@ -185,7 +186,9 @@ func (m *spaceMeter) addRepositories(ctx context.Context, repositories []string,
 			continue
 		}
 		sp := &m.list[indexes[i]]
-		if sp.Tags, sp.Manifests = u.Tags, u.Manifests; m.unique {
+		sp.Tags = u.Tags
+		sp.Manifests = u.Manifests
+		if m.unique {
 			sp.Unique = 0
 		}
 		m.total.Tags += u.Tags
@@ -239,7 +242,8 @@ func (m *spaceMeter) uncounted(review db.Review, part int) (db.ShortHash, bool) 
 
 // chooseSample sets m.weight from the number of uncounted blobs in the first partition.
 func (m *spaceMeter) chooseSample(ctx context.Context) error {
-	if m.weight = 1; m.sampleSize == 0 {
+	m.weight = 1
+	if m.sampleSize == 0 {
 		return nil
 	}
 	blobs := 0

@@ -138,7 +138,9 @@ func (g *throttle) verify(from origin, a attempt) error {
 	if err, known := g.cachedResult(a); known { // A concurrent request has verified it.
 		return err
 	}
-	own, all, of := from.buckets("user "+a.user, perUser), from.buckets("all", perClient), g.attemptsOf(a)
+	own := from.buckets("user "+a.user, perUser)
+	all := from.buckets("all", perClient)
+	of := g.attemptsOf(a)
 	if wait := of.counts.wait(own); wait > 0 {
 		return throttledError{wait}
 	}

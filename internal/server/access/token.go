@@ -125,7 +125,10 @@ func (t *tokens) sign(ctx context.Context, audience jwt.Audience, id Identity, s
 		c.ID = rand.Text() // A random ID distinguishes sessions that start in the same second.
 	}
 	c.Audience = audience
-	c.Issuer, c.Subject, c.IssuedAt, c.Expiry = issuerName, id.Name, jwt.NewNumericDate(now), jwt.NewNumericDate(expires)
+	c.Issuer = issuerName
+	c.Subject = id.Name
+	c.IssuedAt = jwt.NewNumericDate(now)
+	c.Expiry = jwt.NewNumericDate(expires)
 	token, err = jwt.Signed(signer).Claims(c).Serialize()
 	return token, expires, err
 }

@@ -55,7 +55,8 @@ func (a *Authorizer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			refuseToken(w, http.StatusBadRequest, "invalid_request", "the form cannot be read")
 			return
 		}
-		if query = r.PostForm; query.Get("grant_type") != "password" {
+		query = r.PostForm
+		if query.Get("grant_type") != "password" {
 			refuseToken(w, http.StatusBadRequest, "unsupported_grant_type", "grant_type must be password")
 			return
 		}

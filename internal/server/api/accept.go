@@ -25,7 +25,8 @@ func parseAccept(values []string) (ranges []mediaRange) {
 			for strings.HasPrefix(s, ";") {
 				var key, value string
 				s = s[1:]
-				if i = strings.IndexAny(s, "=;,"); i < 0 {
+				i = strings.IndexAny(s, "=;,")
+				if i < 0 {
 					i = len(s)
 				}
 				key, s = strings.ToLower(strings.TrimSpace(s[:i])), s[i:]
@@ -39,13 +40,15 @@ func parseAccept(values []string) (ranges []mediaRange) {
 					}
 				}
 			}
-			if i = strings.IndexByte(s, ','); i >= 0 {
+			i = strings.IndexByte(s, ',')
+			if i >= 0 {
 				s = s[i+1:]
 			} else {
 				s = ""
 			}
 			var ok bool
-			if r.typ, r.sub, ok = strings.Cut(name, "/"); ok && r.typ != "" && r.sub != "" && !strings.Contains(r.sub, "/") {
+			r.typ, r.sub, ok = strings.Cut(name, "/")
+			if ok && r.typ != "" && r.sub != "" && !strings.Contains(r.sub, "/") {
 				ranges = append(ranges, r)
 			}
 		}

@@ -143,7 +143,10 @@ func (c *call) createdBlob(b *images.Blob, e Event) error {
 	h := c.w.Header()
 	h.Set("Location", c.blobLocation(c.digest))
 	h.Set("Docker-Content-Digest", c.digest.String())
-	e.Digest, e.Size, e.MediaType, e.Blob = c.digest, b.Size, blobType, true
+	e.Digest = c.digest
+	e.Size = b.Size
+	e.MediaType = blobType
+	e.Blob = true
 	c.event(e)
 	return c.empty(http.StatusCreated)
 }

@@ -63,7 +63,8 @@ func parseForwarded(s string) map[string]string {
 			continue
 		}
 		key, s = strings.ToLower(strings.TrimSpace(s[:i])), strings.TrimLeft(s[i+1:], " \t")
-		if value, s = cutValue(s, ";,"); key != "" {
+		value, s = cutValue(s, ";,")
+		if key != "" {
 			pairs[key] = value
 		}
 		s = strings.TrimLeft(s, " \t")
@@ -105,7 +106,8 @@ func first(list string) string {
 }
 
 func scheme(s string) string {
-	switch s = strings.ToLower(s); s {
+	s = strings.ToLower(s)
+	switch s {
 	case "http", "https":
 		return s
 	}

@@ -356,7 +356,10 @@ func (c *call) allowed(except ...string) string {
 func (c *call) change() context.Context { return context.WithoutCancel(c.r.Context()) }
 
 func (c *call) event(e Event) {
-	e.Repository, e.User, e.Rule, e.Follower = c.route.name, c.grant.User, c.grant.Rule, c.fromFollower()
+	e.Repository = c.route.name
+	e.User = c.grant.User
+	e.Rule = c.grant.Rule
+	e.Follower = c.fromFollower()
 	c.h.opt.Event(c.r, e)
 }
 

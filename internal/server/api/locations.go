@@ -30,7 +30,8 @@ func (c *call) location(path string, query url.Values) string {
 			u.Scheme, u.Host = o.scheme, o.host
 		}
 	case isHost(c.r.Host):
-		if u.Scheme = Direct(c.r); u.Scheme != "" {
+		u.Scheme = Direct(c.r)
+		if u.Scheme != "" {
 			u.Host = c.r.Host
 		}
 	}

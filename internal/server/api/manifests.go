@@ -65,7 +65,8 @@ func (c *call) getManifest() error {
 		h.Set("Content-Disposition", "attachment")
 		h.Set("Content-Length", strconv.Itoa(len(m.Content)))
 		c.w.WriteHeader(http.StatusOK)
-		if c.w.content(m.Content); c.w.err != nil {
+		c.w.content(m.Content)
+		if c.w.err != nil {
 			return c.w.err
 		}
 	}

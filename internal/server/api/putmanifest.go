@@ -87,7 +87,8 @@ func isEmpty(s string) bool { return s == "" }
 // type of HTML forms, because curl sends that type by default.
 func requestType(r *http.Request) string {
 	t, _, _ := strings.Cut(r.Header.Get("Content-Type"), ";")
-	if t = strings.TrimSpace(t); strings.EqualFold(t, "application/x-www-form-urlencoded") {
+	t = strings.TrimSpace(t)
+	if strings.EqualFold(t, "application/x-www-form-urlencoded") {
 		return ""
 	}
 	return t
@@ -102,7 +103,8 @@ func (c *call) putConditions(put *images.PutManifest) error {
 	failed := newProblem(http.StatusPreconditionFailed, codeDenied, "precondition failed for "+c.route.ref+"", c.detail())
 	match, none := c.r.Header.Values("If-Match"), c.r.Header.Values("If-None-Match")
 	if c.tag != "" && len(put.Tags) == 1 {
-		if put.IfMatch = conditionDigests(match, false); len(match) > 0 && len(put.IfMatch) == 0 {
+		put.IfMatch = conditionDigests(match, false)
+		if len(match) > 0 && len(put.IfMatch) == 0 {
 			return failed
 		}
 		put.IfNoneMatch = conditionDigests(none, true)

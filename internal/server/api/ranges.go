@@ -30,7 +30,8 @@ func parseRange(header string, size int64) (spans []span, openEnded bool, err er
 	}
 	sum, fits := int64(0), true
 	for part := range strings.SplitSeq(set, ",") {
-		if part = strings.Trim(part, " \t"); part == "" {
+		part = strings.Trim(part, " \t")
+		if part == "" {
 			continue // RFC 9110, 5.6.1: empty elements are ignored
 		}
 		from, to, ok := strings.Cut(part, "-")
@@ -65,7 +66,8 @@ func parseRange(header string, size int64) (spans []span, openEnded bool, err er
 		}
 		// Ignore the header if it has too many ranges, or if they add up to more than the content
 		// (RFC 9110, 14.2).
-		if fits = fits && len(spans) < maxSpans && s.length <= size-sum; fits {
+		fits = fits && len(spans) < maxSpans && s.length <= size-sum
+		if fits {
 			spans = append(spans, s)
 			sum += s.length
 		}

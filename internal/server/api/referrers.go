@@ -56,7 +56,9 @@ func (c *call) referrers() error {
 					return err
 				}
 				if size > 0 && size+len(text) > maxReferrersBytes {
-					page, more, size = page[:i], true, maxReferrersBytes
+					page = page[:i]
+					more = true
+					size = maxReferrersBytes
 					break
 				}
 				size += len(text)

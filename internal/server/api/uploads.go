@@ -109,7 +109,8 @@ func (c *call) checkUploadID(id string) (digest.Algorithm, error) {
 			return "", err
 		}
 		ends, a, ok := openState(key, c.route.name, id, token)
-		if algorithm = a; ok && c.h.opt.Now().Before(ends) {
+		algorithm = a
+		if ok && c.h.opt.Now().Before(ends) {
 			return algorithm, nil
 		}
 		foreign = !ok // Do not fail yet: the token may be from an earlier version, whose uploads can continue.

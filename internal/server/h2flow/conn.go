@@ -67,7 +67,8 @@ func (c *conn) Read(p []byte) (int, error) {
 	if n == 0 {
 		return n, err
 	}
-	if c.in.advance(p[:n]); c.in.atPayload() && c.in.frameType() == typeData {
+	c.in.advance(p[:n])
+	if c.in.atPayload() && c.in.frameType() == typeData {
 		for !c.reserve(c.in.length()) {
 			select {
 			case <-c.resume:
@@ -111,10 +112,12 @@ func (c *conn) Write(p []byte) (int, error) {
 	defer c.writing.Unlock()
 	credit, onlyUpdates := c.scan(p)
 	opening := min(credit, c.opening)
-	if c.opening -= opening; credit > opening {
+	c.opening -= opening
+	if credit > opening {
 		c.release(credit - opening)
 	}
-	if c.heldCredit += credit; onlyUpdates && c.heldCredit < maxHeldCredit && len(c.held)+len(p) <= maxHeldBytes {
+	c.heldCredit += credit
+	if onlyUpdates && c.heldCredit < maxHeldCredit && len(c.held)+len(p) <= maxHeldBytes {
 		c.hold(p)
 		return len(p), nil
 	}
@@ -156,7 +159,8 @@ func (c *conn) scan(p []byte) (credit int, onlyUpdates bool) {
 	for len(p) > 0 {
 		n := min(len(p), c.out.want())
 		c.out.advance(p[:n])
-		if p = p[n:]; c.out.complete() {
+		p = p[n:]
+		if c.out.complete() {
 			credit += c.out.connectionCredit()
 			onlyUpdates = onlyUpdates && c.out.frameType() == typeWindowUpdate
 		}

@@ -38,7 +38,9 @@ func BucketAt(c *config.Config, url string) (*layout.Bucket, error) {
 	}
 	opt := s3.Options{URL: url}
 	if own, err := s3.ParseURL(c.Bucket.URL); err != nil || own.Bucket == location.Bucket {
-		opt.Endpoint, opt.Region, opt.Credentials = c.Bucket.Endpoint, c.Bucket.Region, c.Bucket.Credentials
+		opt.Endpoint = c.Bucket.Endpoint
+		opt.Region = c.Bucket.Region
+		opt.Credentials = c.Bucket.Credentials
 	}
 	client, err := s3.New(opt)
 	if err != nil {

@@ -87,7 +87,9 @@ func (h *credentialHelper) get(ctx context.Context, refused bool) (user, passwor
 		if err != nil {
 			return "", "", fmt.Errorf("%s: %w", h.key, err)
 		}
-		h.user, h.password, h.asked = found.Username, found.Secret, time.Now()
+		h.user = found.Username
+		h.password = found.Secret
+		h.asked = time.Now()
 	}
 	return h.user, h.password, nil
 }

@@ -193,7 +193,9 @@ func (h *Handler) deleteImages(r *request) (*page, error) {
 			// already deleted, so the response must still list them.
 			h.opt.Logger.Error("not all selected images could be deleted", "repository", repository, "tag", one.Tag, "error", err)
 			problem := h.explain(r.Request, err)
-			status, v.Error, v.Left = problem.Status, problem.Message, len(list)-i
+			status = problem.Status
+			v.Error = problem.Message
+			v.Left = len(list) - i
 			break
 		}
 		if err != nil {

@@ -76,7 +76,8 @@ func parse(m *images.Manifest) *manifest {
 	parsed := &manifest{isIndex: db.IsIndex(m.MediaType)}
 	// The result of this decoding is discarded. The call only checks that the manifest is within
 	// the limit on JSON values.
-	if parsed.problem = decodeJSON(m.Content, new(struct{}), maxManifestEntries); parsed.problem != nil {
+	parsed.problem = decodeJSON(m.Content, new(struct{}), maxManifestEntries)
+	if parsed.problem != nil {
 		return parsed
 	}
 	doc, err := db.ParseDocument(m.Content, m.MediaType)
@@ -86,7 +87,8 @@ func parse(m *images.Manifest) *manifest {
 	}
 	// Clients use only the fields that belong to the media type, so the pages must ignore the other
 	// fields too.
-	if parsed.Annotations = doc.Annotations; parsed.isIndex {
+	parsed.Annotations = doc.Annotations
+	if parsed.isIndex {
 		parsed.Manifests = doc.Manifests
 	} else {
 		parsed.Config, parsed.Layers = doc.Config, doc.Layers

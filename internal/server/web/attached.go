@@ -52,7 +52,9 @@ func (h *Handler) attachments(ctx context.Context, t *target) ([]Attached, Notic
 		item.At, _ = time.Parse(time.RFC3339, item.Created) // The annotation can be any text.
 		g.Go(func() error {
 			a, err := h.artifact(ctx, t.repository, item.Digest)
-			item.Kind, item.Documents, omissions[i] = cmp.Or(a.kind, kindArtifact), a.documents, a.notices
+			item.Kind = cmp.Or(a.kind, kindArtifact)
+			item.Documents = a.documents
+			omissions[i] = a.notices
 			item.Signatures = a.verdicts(h.opt.Now(), item.Subject, item.location)
 			if errors.Is(err, images.ErrManifestUnknown) {
 				omissions[i].add("The attachment %s was not read, because it is not stored in this registry.", short(item.Digest))
@@ -85,7 +87,8 @@ func (h *Handler) findAttachments(ctx context.Context, t *target) (list []Attach
 		if isPlatform(e) || t.shown == "" || e.Annotations["vnd.docker.reference.digest"] != string(t.shown) {
 			continue
 		}
-		if cut = len(list) == maxAttached; cut {
+		cut = len(list) == maxAttached
+		if cut {
 			break
 		}
 		add(Attached{Digest: e.Digest, Subject: t.shown, ArtifactType: "BuildKit", Bytes: e.Size})

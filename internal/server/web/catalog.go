@@ -67,7 +67,8 @@ func (c *catalog) all(ctx context.Context) (names []string, err error) {
 		if next, more, err = c.images.Repositories(ctx, after, page); err != nil {
 			return nil, err
 		}
-		if names = append(names, next...); len(next) == 0 {
+		names = append(names, next...)
+		if len(next) == 0 {
 			break
 		}
 	}
@@ -147,7 +148,8 @@ func (c *catalog) current(ctx context.Context, names []string) ([]line, error) {
 	g.SetLimit(readsAtOnce)
 	for i, name := range names {
 		l, known := c.line(name)
-		if lines[i] = l; known && !l.changed {
+		lines[i] = l
+		if known && !l.changed {
 			continue
 		}
 		g.Go(func() error {

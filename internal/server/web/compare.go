@@ -200,7 +200,9 @@ func (h *Handler) readPackages(ctx context.Context, s *side) error {
 		if len(sboms) > 1 {
 			s.notices.add("%s has %d SBOMs. Only %s was compared.", s.reference(), len(sboms), short(d.Digest))
 		}
-		s.SBOM, s.Packages, s.packages = d.Digest, len(doc.Packages), make(map[string][]string)
+		s.SBOM = d.Digest
+		s.Packages = len(doc.Packages)
+		s.packages = make(map[string][]string)
 		for _, p := range doc.Packages {
 			name := p.Name
 			if p.Type != "" {
@@ -233,10 +235,14 @@ func missingBytes(from, to []Layer) (bytes int64) {
 func pairs(from, to []Layer) (same int, list []LayerPair) {
 	list = []LayerPair{}
 	for len(from) > 0 && len(to) > 0 && from[0].Digest == to[0].Digest {
-		from, to, same = from[1:], to[1:], same+1
+		from = from[1:]
+		to = to[1:]
+		same = same + 1
 	}
 	for len(from) > 0 && len(to) > 0 && from[len(from)-1].Digest == to[len(to)-1].Digest {
-		from, to, same = from[:len(from)-1], to[:len(to)-1], same+1
+		from = from[:len(from)-1]
+		to = to[:len(to)-1]
+		same = same + 1
 	}
 	for i := range max(len(from), len(to)) {
 		var pair LayerPair

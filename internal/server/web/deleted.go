@@ -59,7 +59,8 @@ func (h *Handler) deletedImages(r *request) (*page, error) {
 		if !r.viewer.mayPull(d.Repository) || !r.viewer.mayRestore(d.Repository) || !d.Until.After(h.opt.Now()) {
 			continue
 		}
-		if v.More = len(v.Images) == shownDeleted; v.More {
+		v.More = len(v.Images) == shownDeleted
+		if v.More {
 			break
 		}
 		v.Images = append(v.Images, DeletedImage{

@@ -58,7 +58,9 @@ func statusOf(r scans.Result) *ScanStatus {
 		}
 	}
 	if r.Failure != nil {
-		status.State, status.Failed, status.Failure = scanFailed, r.Failure.At, r.Failure.Reason
+		status.State = scanFailed
+		status.Failed = r.Failure.At
+		status.Failure = r.Failure.Reason
 	}
 	return status
 }
@@ -258,7 +260,8 @@ func (h *Handler) compareFindings(r *request, v *Comparison, from, to *target) e
 		return err
 	}
 	changes := &FindingChanges{Compared: before.Packages > 0 && after.Packages > 0, Added: []scan.Finding{}, Fixed: []scan.Finding{}}
-	if v.Findings = changes; !changes.Compared {
+	v.Findings = changes
+	if !changes.Compared {
 		return nil
 	}
 	changes.Added, changes.Fixed = scan.Subtract(current, old), scan.Subtract(old, current)

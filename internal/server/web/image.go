@@ -153,7 +153,8 @@ func (h *Handler) image(r *request) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	if v.Kind = a.kind; v.Kind != kindImage {
+	v.Kind = a.kind
+	if v.Kind != kindImage {
 		v.ArtifactType = m.ArtifactType
 	}
 	if subject := images.AttachedTo(t.tag); v.Subject == "" && subject != t.digest {
@@ -198,7 +199,8 @@ func (h *Handler) image(r *request) (*page, error) {
 // addSignatures fills in the results of signature verification. The artifact a is the summary of
 // the target.
 func (h *Handler) addSignatures(ctx context.Context, v *Image, t *target, a *artifact) (err error) {
-	if v.SignsSubject = len(a.Signatures) > 0; v.SignsSubject {
+	v.SignsSubject = len(a.Signatures) > 0
+	if v.SignsSubject {
 		var where signatures.Location
 		if v.Subject != "" {
 			where, err = h.verifier.Locate(ctx, t.repository, t.manifest, v.Subject)

@@ -40,7 +40,9 @@ func (h *Handler) confirmMove(r *request) (*page, error) {
 // move points a tag to an earlier image. If the form contains the digest that the user saw on the
 // confirmation page, the tag is moved only if it still points to that digest.
 func (h *Handler) move(r *request, repository string) (*page, error) {
-	tag, version, seen := r.PostForm.Get("tag"), digest.Digest(r.PostForm.Get("version")), digest.Digest(r.PostForm.Get("now"))
+	tag := r.PostForm.Get("tag")
+	version := digest.Digest(r.PostForm.Get("version"))
+	seen := digest.Digest(r.PostForm.Get("now"))
 	before, err := h.opt.Images.Tag(r.Context(), repository, tag)
 	if err != nil && !errors.Is(err, images.ErrTagUnknown) {
 		return nil, err

@@ -115,7 +115,8 @@ func (h *Handler) repository(r *request) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	if v.Pushed = lines[0].Pushed; lines[0].bytes >= 0 {
+	v.Pushed = lines[0].Pushed
+	if lines[0].bytes >= 0 {
 		v.Bytes, v.Partial = &lines[0].bytes, lines[0].partial
 	}
 	if len(v.Images) > 0 {

@@ -69,6 +69,8 @@ func (h *Handler) markSigned(ctx context.Context, repository string, line *TagLi
 	found, err := h.verifier.Search(ctx, signatures.Query{
 		Trust: h.opt.Trust(), Repository: repository, Subject: line.Digest, NoTag: !hasTag, MaxReferrers: maxAttached, MaxReads: maxRowSignatures,
 	})
-	line.Signed, line.Verified, line.Unchecked = found.Found, found.Verified, found.Incomplete != nil
+	line.Signed = found.Found
+	line.Verified = found.Verified
+	line.Unchecked = found.Incomplete != nil
 	return err
 }

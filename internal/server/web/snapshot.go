@@ -90,8 +90,12 @@ func (s *snapshot[T]) start() {
 		value, err := s.read(ctx)
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		if s.err = err; err == nil {
-			s.value, s.at, s.took, s.included = value, began, s.now().Sub(began), changes
+		s.err = err
+		if err == nil {
+			s.value = value
+			s.at = began
+			s.took = s.now().Sub(began)
+			s.included = changes
 		}
 		s.reading = nil
 		close(ended)

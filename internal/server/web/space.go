@@ -96,7 +96,8 @@ func (h *Handler) readSpace(ctx context.Context) (r spaceReport, err error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	err = h.opt.Collector.ApplyRetention(ctx, true, func(e gc.Expired) {
-		if r.expiringCut = len(r.expiring) == maxExpiring; r.expiringCut {
+		r.expiringCut = len(r.expiring) == maxExpiring
+		if r.expiringCut {
 			stop()
 		} else {
 			r.expiring = append(r.expiring, e)
@@ -177,7 +178,9 @@ func spaceLines(shares *usage.Shares, viewer *Viewer, notices *Notices) (namespa
 	namespaces, repositories = []SpaceLine{}, []SpaceLine{}
 	folderOf, repositoryOf := make([]int, len(shares.List)), make([]int, len(shares.List))
 	for i, s := range shares.List {
-		if folderOf[i], repositoryOf[i] = -1, -1; !viewer.Admin && !viewer.mayPull(s.Repository) {
+		folderOf[i] = -1
+		repositoryOf[i] = -1
+		if !viewer.Admin && !viewer.mayPull(s.Repository) {
 			continue
 		}
 		repositoryOf[i] = len(repositories)

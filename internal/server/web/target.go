@@ -47,7 +47,8 @@ func splitReference(s string) (repository, tag string, d digest.Digest) {
 // the error.
 func (h *Handler) target(r *request, reference, platform string) (t *target, err error) {
 	t = new(target)
-	if t.repository, t.tag, t.digest = splitReference(reference); images.CheckRepository(t.repository) != nil || !r.viewer.mayPull(t.repository) {
+	t.repository, t.tag, t.digest = splitReference(reference)
+	if images.CheckRepository(t.repository) != nil || !r.viewer.mayPull(t.repository) {
 		return nil, notFound("There is no such image, or you may not see it.")
 	}
 	if t.tag != "" {

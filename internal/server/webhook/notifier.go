@@ -70,7 +70,9 @@ const maxFindings = 100
 // package config, which validates ignore.actions.
 func (n *Notifier) Notify(r *http.Request, e api.Event) {
 	out := event{blob: e.Blob, Findings: e.Findings[:min(len(e.Findings), maxFindings)]}
-	out.Action, out.Source, out.Actor.Name = e.Action, n.source, e.User
+	out.Action = e.Action
+	out.Source = n.source
+	out.Actor.Name = e.User
 	if r != nil {
 		out.Request = notifications.NewRequestRecord(uuid.NewString(), r)
 	} else {
@@ -79,7 +81,10 @@ func (n *Notifier) Notify(r *http.Request, e api.Event) {
 	out.registry = api.PublicOrigin(r, n.public)
 	target := &out.Target
 	target.Repository, target.FromRepository = e.Repository, e.From
-	target.MediaType, target.Digest, target.Size, target.Length = e.MediaType, e.Digest, e.Size, e.Size
+	target.MediaType = e.MediaType
+	target.Digest = e.Digest
+	target.Size = e.Size
+	target.Length = e.Size
 	if e.Action != api.ActionDelete {
 		kind := "manifests"
 		if e.Blob {
@@ -94,7 +99,9 @@ func (n *Notifier) Notify(r *http.Request, e api.Event) {
 		tags = []string{""}
 	}
 	for _, tag := range tags {
-		out.ID, out.Timestamp, target.Tag = uuid.NewString(), time.Now(), tag
+		out.ID = uuid.NewString()
+		out.Timestamp = time.Now()
+		target.Tag = tag
 		for _, to := range n.endpoints {
 			to.queue(&out)
 		}

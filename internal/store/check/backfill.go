@@ -113,7 +113,9 @@ func (c *Checker) backfill(ctx context.Context, statesBefore quorum.SyncStates, 
 		// Copying needs quorum reads and votes, but the groups in sync are too few for a quorum.
 		// All groups together have every record that still exists, so use them as the quorum.
 		opt := c.store.Options()
-		opt.AllGroups, opt.IgnoreSyncStates, opt.Clock = true, true, c.groups.Clock
+		opt.AllGroups = true
+		opt.IgnoreSyncStates = true
+		opt.Clock = c.groups.Clock
 		allGroups, err := store.New(c.groups.Store, opt)
 		if err != nil {
 			return nil, err

@@ -18,7 +18,9 @@ func (c *Checker) LoadTrash(ctx context.Context) error {
 		return err
 	}
 	now := format.TrashHour(format.Timestamp(c.store.Options().Now().UnixNano()))
-	trashed, inFlight, tombstones := make(map[format.ContentID]bool), make(map[format.ContentID]bool), make(map[string]bool)
+	trashed := make(map[format.ContentID]bool)
+	inFlight := make(map[format.ContentID]bool)
+	tombstones := make(map[string]bool)
 	for h, err := range c.store.TrashHours(ctx, c.groups.Need, cursor, now+1) {
 		if err != nil {
 			return err
@@ -45,7 +47,9 @@ func (c *Checker) LoadTrash(ctx context.Context) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.trashed, c.inFlight, c.tombstones = trashed, inFlight, tombstones
+	c.trashed = trashed
+	c.inFlight = inFlight
+	c.tombstones = tombstones
 	return nil
 }
 

@@ -90,7 +90,8 @@ func (c *Checker) checkNamed(ctx context.Context, name string) (findings []Findi
 	// A record is written after its chunks, so it needs no grace period for this check.
 	if rec.State == format.StateLive && !c.opt.Incomplete {
 		lost, err := c.syncContent(ctx, rec)
-		if findings = append(findings, lost...); len(lost) > 0 || err != nil {
+		findings = append(findings, lost...)
+		if len(lost) > 0 || err != nil {
 			return findings, err
 		}
 	}

@@ -2,6 +2,7 @@ package check
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -305,7 +306,7 @@ func (c *Checker) list(ctx context.Context, r kv.Range, missing kv.MissingNodes)
 func sliceRange(slice, n int) (first, last wire.ID) {
 	bound := func(i int) uint64 { return uint64(i) << 32 / uint64(n) }
 	put := func(id *wire.ID, v uint64) {
-		id[0], id[1], id[2], id[3] = byte(v>>24), byte(v>>16), byte(v>>8), byte(v)
+		binary.BigEndian.PutUint32(id[:], uint32(v))
 	}
 	last = store.MaxID
 	put(&first, bound(slice))

@@ -207,7 +207,8 @@ func (c *Checker) syncNamed(ctx context.Context, p string) (findings []Finding, 
 		if cp.Record != nil {
 			cp.Raw = cp.Record.Encode()
 		}
-		if copies[i] = cp; cp.Newer(newest) {
+		copies[i] = cp
+		if cp.Newer(newest) {
 			newest = cp
 		}
 	}

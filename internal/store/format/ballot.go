@@ -132,7 +132,8 @@ func DecodeSuccession(b []byte) (*Succession, error) {
 	s.Version = Timestamp(f.uint())
 	s.Record = append([]byte(nil), f.bytes()...)
 	for range f.count() {
-		if s.Winners = append(s.Winners, f.uint()); f.bad {
+		s.Winners = append(s.Winners, f.uint())
+		if f.bad {
 			break
 		}
 	}

@@ -84,7 +84,8 @@ func cutOwners(b []byte) (one Owners, rest []byte, err error) {
 	}
 	one = Owners{ID: f.id(), Timestamp: Timestamp(f.uint()), Adopted: adopted}
 	for range f.count() {
-		if one.Paths = append(one.Paths, string(f.bytes())); f.bad {
+		one.Paths = append(one.Paths, string(f.bytes()))
+		if f.bad {
 			break
 		}
 	}

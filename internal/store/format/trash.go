@@ -62,7 +62,8 @@ func decodeTrash(b []byte) (e TrashEntry, err error) {
 	e.Timestamp = Timestamp(f.uint())
 	e.Content = f.content()
 	for range f.count() {
-		if e.Paths = append(e.Paths, string(f.bytes())); f.bad {
+		e.Paths = append(e.Paths, string(f.bytes()))
+		if f.bad {
 			break
 		}
 	}

@@ -53,7 +53,9 @@ func (gs *Groups) ReadBlocks(ctx context.Context, id format.ContentID, n, dataSi
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	answers := make(chan Answer[verifiedRange], len(groups))
-	order, asked, running := gs.health.order(n), 0, 0
+	order := gs.health.order(n)
+	asked := 0
+	running := 0
 	ask := func() {
 		at := order[asked]
 		asked, running = asked+1, running+1

@@ -80,7 +80,8 @@ func (h *health) drawBySpeed(order []int) {
 		}
 		at, j := rand.Float64()*total, i
 		for ; j < len(order)-1; j++ {
-			if at -= weight(order[j]); at < 0 {
+			at -= weight(order[j])
+			if at < 0 {
 				break
 			}
 		}

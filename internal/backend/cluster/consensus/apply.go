@@ -34,7 +34,8 @@ func apply(records Records, index uint64, changes []Change) ([]Outcome, error) {
 		}
 		// A change with the outcome Missing is still written: removing a missing record leaves a
 		// tombstone, so that a chunk with that key is not fetched later.
-		if outcomes[i] = c.decide(index, &old); outcomes[i] != Done && outcomes[i] != Missing {
+		outcomes[i] = c.decide(index, &old)
+		if outcomes[i] != Done && outcomes[i] != Missing {
 			continue
 		}
 		next := Record{Index: index, Removed: true, Timestamp: c.Timestamp, Flags: c.Flags}

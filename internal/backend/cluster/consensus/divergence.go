@@ -103,8 +103,11 @@ func (m *Member) admit(msg *pb.Message) (bool, error) {
 		return false, nil
 	}
 	p := m.peer(msg.GetFrom())
-	if p.legacy = !ok; p.legacy {
-		p.contradicts, p.objects, p.disputeTerm = false, false, 0
+	p.legacy = !ok
+	if p.legacy {
+		p.contradicts = false
+		p.objects = false
+		p.disputeTerm = 0
 	} else if agree, err := m.compare(msg, p, &theirs); !agree || err != nil {
 		return false, err
 	}
@@ -145,7 +148,8 @@ func (m *Member) compare(msg *pb.Message, p *peer, theirs *summary) (agree bool,
 		}
 	}
 	if theirs.has(abridged) {
-		if theirs.epochs = own.epochs.upTo(p.lastEpoch.first); theirs.epochs.last() != p.lastEpoch {
+		theirs.epochs = own.epochs.upTo(p.lastEpoch.first)
+		if theirs.epochs.last() != p.lastEpoch {
 			// The reply tells the sender to send its whole history.
 			reply()
 			return false, nil
@@ -196,7 +200,9 @@ func (m *Member) checkOwnLeadership() error {
 // older release that sends no log summaries. However, the check cannot detect that two leaders have
 // used the same term.
 func (m *Member) replacesCommitted(msg *pb.Message) uint64 {
-	index, term, entries := msg.GetIndex(), msg.GetLogTerm(), msg.GetEntries()
+	index := msg.GetIndex()
+	term := msg.GetLogTerm()
+	entries := msg.GetEntries()
 	for index <= m.log.committed() {
 		if own, err := m.log.Term(index); err == nil && own != term {
 			return index
@@ -204,7 +210,9 @@ func (m *Member) replacesCommitted(msg *pb.Message) uint64 {
 		if len(entries) == 0 {
 			break
 		}
-		index, term, entries = entries[0].GetIndex(), entries[0].GetTerm(), entries[1:]
+		index = entries[0].GetIndex()
+		term = entries[0].GetTerm()
+		entries = entries[1:]
 	}
 	return 0
 }

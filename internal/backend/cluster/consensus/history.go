@@ -124,7 +124,8 @@ func appendNumbers(b []byte, numbers ...uint64) []byte {
 func parseNumbers(b []byte, numbers ...*uint64) ([]byte, error) {
 	for _, n := range numbers {
 		var size int
-		if *n, size = binary.Uvarint(b); size <= 0 {
+		*n, size = binary.Uvarint(b)
+		if size <= 0 {
 			return nil, errMalformed
 		}
 		b = b[size:]
@@ -171,6 +172,8 @@ func (l *log) loadHistory() bool {
 	if err != nil {
 		return false
 	}
-	l.history, l.historyStamp, l.horizon = epochs.upTo(l.state.applied.index), stamp, h
+	l.history = epochs.upTo(l.state.applied.index)
+	l.historyStamp = stamp
+	l.horizon = h
 	return true
 }

@@ -116,7 +116,9 @@ func openLog(records Records, capacity uint64, voters []uint64) (*log, error) {
 func (l *log) reset() {
 	l.applied = l.state.applied
 	l.first, l.terms = l.applied.index+1, []uint64{l.applied.term}
-	l.recent, l.recentSize, l.lastChange = nil, 0, 0
+	l.recent = nil
+	l.recentSize = 0
+	l.lastChange = 0
 }
 
 // scan rebuilds the in-memory log from the slots on disk. It reads forwards and then backwards from
@@ -340,7 +342,8 @@ func (l *log) Entries(lo, hi, maxSize uint64) (entries []*pb.Entry, err error) {
 			l.failure = err
 			return nil, err
 		}
-		if size += uint64(proto.Size(e)); size > maxSize && len(entries) > 0 {
+		size += uint64(proto.Size(e))
+		if size > maxSize && len(entries) > 0 {
 			break
 		}
 		entries = append(entries, e)
@@ -381,7 +384,9 @@ func (l *log) restore(s *pb.Snapshot) error {
 			return err
 		}
 	}
-	l.state.applied, l.history, l.historyStamp = positionOf(s.GetMetadata()), epochs, 0
+	l.state.applied = positionOf(s.GetMetadata())
+	l.history = epochs
+	l.historyStamp = 0
 	l.reset()
 	return nil
 }

@@ -124,8 +124,12 @@ func (m *Member) accept(term uint64, data []byte) error {
 		return nil
 	}
 	if r.term != term {
-		r.term, r.accepted, r.old = term, map[uint64]struct{}{}, nil
-		r.oldEnd, r.expiredEnd, r.uncommitted = 0, 0, 0
+		r.term = term
+		r.accepted = map[uint64]struct{}{}
+		r.old = nil
+		r.oldEnd = 0
+		r.expiredEnd = 0
+		r.uncommitted = 0
 	}
 	// Limit the uncommitted bytes here instead of using Raft's own limit. Raft would admit a large
 	// entry only when all earlier entries are committed, and under steady writes that may never

@@ -269,7 +269,9 @@ func (r *Runner) RepairRecord(k Key, rec Record, index uint64) error {
 
 // call starts a proposal or a read with a new ID, and waits for its answer.
 func (r *Runner) call(ctx context.Context, ask func(m *Member, id uint64) error) answer {
-	id, done, began := rand.Uint64(), make(chan answer, 1), time.Now()
+	id := rand.Uint64()
+	done := make(chan answer, 1)
+	began := time.Now()
 	err := r.post(ctx, func(m *Member) {
 		r.waiting[id] = done
 		if err := ask(m, id); err != nil {

@@ -130,7 +130,8 @@ func (m *Member) ReportSnapshot(task *SnapshotTask, err error) {
 		default:
 			t.parts++
 			t.next, t.pending = task.part.To, t.pending[len(task.keys):]
-			if t.sent = task.part.Last && len(t.pending) == 0; t.sent {
+			t.sent = task.part.Last && len(t.pending) == 0
+			if t.sent {
 				t.sentAt = m.ticks
 				m.sendSnapshot(t)
 			} else {

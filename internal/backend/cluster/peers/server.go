@@ -174,7 +174,8 @@ func (s *connections) track(c net.Conn, state http.ConnState) {
 	switch {
 	case state == http.StateNew:
 		s.all.Add(1)
-		if s.unauthenticated = append(s.unauthenticated, c); len(s.unauthenticated) > maxUnauthenticated {
+		s.unauthenticated = append(s.unauthenticated, c)
+		if len(s.unauthenticated) > maxUnauthenticated {
 			abort(s.unauthenticated[0])
 			s.unauthenticated = slices.Delete(s.unauthenticated, 0, 1)
 		}
@@ -182,7 +183,8 @@ func (s *connections) track(c net.Conn, state http.ConnState) {
 		delete(s.members, c)
 		s.all.Done()
 	case !known: // The connection has made its first request, so it is authenticated.
-		if s.members[c] = struct{}{}; len(s.members) > maxConnections {
+		s.members[c] = struct{}{}
+		if len(s.members) > maxConnections {
 			abort(c)
 		}
 	}

@@ -55,7 +55,8 @@ func (s *KV) Batch(ctx context.Context, group uint32, parts []kv.Part) {
 	err := s.readBarrier(ctx, parts[0].Key)
 	for i := range parts {
 		if p := &parts[i]; p.Write == nil {
-			if p.Err = err; err == nil {
+			p.Err = err
+			if err == nil {
 				p.Value, p.Err = s.readRepaired(ctx, s.ID(p.Key), func() (kv.Value, error) { return s.own.Read(ctx, group, p.Key, p.Offset, p.Size) })
 			}
 		}

@@ -116,7 +116,8 @@ func (l *chunkList) nextPage(ctx context.Context, s *KV) (err error) {
 	if err != nil {
 		return err
 	}
-	if l.ended = len(l.ids) == 0; !l.ended {
+	l.ended = len(l.ids) == 0
+	if !l.ended {
 		l.from = idspace.Next(l.ids[len(l.ids)-1])
 	}
 	return nil

@@ -96,7 +96,8 @@ func (s *KV) CompareNextRange(ctx context.Context, pass *Comparison, enforce boo
 	if enforce {
 		s.reportOutvoted(ctx, v, first)
 	}
-	if pass.Next = idspace.Next(v.last); v.last == lastID || diverged && enforce {
+	pass.Next = idspace.Next(v.last)
+	if v.last == lastID || diverged && enforce {
 		pass.Finished = time.Now()
 		s.lastComparison.Store(new(*pass))
 	}

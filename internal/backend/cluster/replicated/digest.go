@@ -111,9 +111,14 @@ func (s *KV) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
 		// A record that ForgetID has emptied is treated as removed, because another member may have
 		// stored a chunk under the same ID.
 		if r.Exists && r.UserFlags != format.FlagsMoved {
-			e.Live, e.Timestamp, e.Flags, e.Size = true, uint64(kv.TimestampOf(r.Timestamp)), r.UserFlags, r.Size
+			e.Live = true
+			e.Timestamp = uint64(kv.TimestampOf(r.Timestamp))
+			e.Flags = r.UserFlags
+			e.Size = r.Size
 			b, err := data()
-			if e.Sum, read = crc32.Checksum(b, castagnoli), read+len(b); err != nil {
+			e.Sum = crc32.Checksum(b, castagnoli)
+			read = read + len(b)
+			if err != nil {
 				// Skip the record, because damage is not divergence. Readers and KV.verify repair
 				// the damage.
 				e.Index = notComparable

@@ -59,7 +59,9 @@ func changeOf(r consensus.Record) engine.Change {
 		Flags: wire.RecordUncommitted, UseReserve: true, Reclaim: true,
 	}
 	if !r.Removed {
-		c.Flags, c.Data, c.Size = checksummed, [][]byte{r.Data}, uint64(len(r.Data))
+		c.Flags = checksummed
+		c.Data = [][]byte{r.Data}
+		c.Size = uint64(len(r.Data))
 	}
 	return c
 }
@@ -90,7 +92,8 @@ func (r records) Scan(from consensus.Key, f func(consensus.Key, consensus.Record
 	var failed error
 	err := r.scanStates(wire.ID(from), lastID, func(id wire.ID, s nodelink.Record, data func() ([]byte, error)) bool {
 		if s.Exists {
-			if s.Data, failed = data(); failed != nil {
+			s.Data, failed = data()
+			if failed != nil {
 				if unreadable(failed) {
 					r.damaged(id)
 				}

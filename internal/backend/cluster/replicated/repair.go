@@ -194,7 +194,9 @@ func (s *KV) repair(ctx context.Context, id wire.ID) error {
 		return maybeElsewhere(err)
 	}
 	for a := range hedged(ctx, sources, hedgeAfter, ask) {
-		r, index, err := a.value.record, a.value.index, a.err
+		r := a.value.record
+		index := a.value.index
+		err := a.err
 		switch {
 		case err != nil:
 		case index == 0 && r.Index == 0:

@@ -127,10 +127,15 @@ func New(n *node.Node, group uint32, opts local.Options) (*KV, error) {
 // EraseRecords may be called earlier.
 func (s *KV) Start(cfg Config) error {
 	s.memberID.Store(cfg.ID)
-	s.peers, s.log, s.rejoin = cfg.Peers, cfg.Logger, cfg.Rejoin
+	s.peers = cfg.Peers
+	s.log = cfg.Logger
+	s.rejoin = cfg.Rejoin
 	s.tasks = cmp.Or(cfg.Tasks, task.NewRunner(cfg.Logger))
 	s.removal, s.rebuildable = cfg.Removal, cfg.Rebuildable
-	s.onlyMember, s.members, s.excluded, s.reachable = cfg.OnlyMember, cfg.Members, cfg.Excluded, cfg.Reachable
+	s.onlyMember = cfg.OnlyMember
+	s.members = cfg.Members
+	s.excluded = cfg.Excluded
+	s.reachable = cfg.Reachable
 	s.failFastAfter = cmp.Or(cfg.FailFastAfter, defaultFailFastAfter)
 	s.config = consensus.Config{ID: cfg.ID, Voters: cfg.Voters, LogCapacity: cfg.LogCapacity, Records: records{s.records, s.ctx, cfg.Bootstrap, s.repairLater}}
 	if err := s.runOrSalvage(); err != nil {

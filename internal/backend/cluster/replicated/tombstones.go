@@ -39,7 +39,8 @@ func (s *KV) sweepOnce(ctx context.Context, records, chunks time.Duration) error
 		var old []consensus.Key
 		n := 0
 		err := s.records.Scan(ctx, from, lastID, func(id wire.ID, r nodelink.Record, _ func() ([]byte, error)) bool {
-			if n++; n > sweepBatch {
+			n++
+			if n > sweepBatch {
 				from = id
 				return false
 			}

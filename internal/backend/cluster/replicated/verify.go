@@ -77,7 +77,8 @@ func (s *KV) replaceDamaged(ctx context.Context, damaged []wire.ID, retryFor tim
 		err := s.restore(attempt, damaged[i], true)
 		cancel()
 		if err != nil && !kv.IsLost(err) {
-			if deadline = cmp.Or(deadline, time.Now().Add(retryFor)); time.Now().Before(deadline) {
+			deadline = cmp.Or(deadline, time.Now().Add(retryFor))
+			if time.Now().Before(deadline) {
 				if s.chunks.backfill.awaited.Swap(uint64(len(damaged)-i)) == 0 {
 					s.log.Warn("an unreachable machine may have the only intact copy of some data; start it before the removal continues", "within", retryFor)
 				}

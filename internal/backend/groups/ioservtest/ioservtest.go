@@ -56,7 +56,8 @@ func Start(t testing.TB, groups ...uint32) *Cluster {
 		at, of := 0, 0
 		for j, g := range groups {
 			if g == group {
-				if of++; j < i {
+				of++
+				if j < i {
 					at++
 				}
 			}

@@ -188,7 +188,9 @@ func timestamped(r *recipe) { r.tsa = r.trusted }
 // valid for only ten minutes at that time.
 func expired(r *recipe) {
 	start := r.now.AddDate(-1, 0, 0)
-	r.certificate.NotBefore, r.certificate.NotAfter, r.signedAt = start, start.Add(10*time.Minute), start.Add(time.Minute)
+	r.certificate.NotBefore = start
+	r.certificate.NotAfter = start.Add(10 * time.Minute)
+	r.signedAt = start.Add(time.Minute)
 }
 
 // keyless changes the recipe so that the certificate is like those of the public Sigstore service.

@@ -72,7 +72,9 @@ func (p *pki) addIntermediate() {
 		Subject: pkix.Name{CommonName: "intermediate"}, NotBefore: p.ca.NotBefore, NotAfter: p.ca.NotAfter, IsCA: true, BasicConstraintsValid: true,
 		MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageCodeSigning},
 	}, key.Public())
-	p.root, p.ca, p.caKey = p.ca, intermediate, key
+	p.root = p.ca
+	p.ca = intermediate
+	p.caKey = key
 }
 
 // chain returns the certificate of the issuing CA, followed by the root if that is another one.

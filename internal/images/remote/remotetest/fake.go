@@ -242,7 +242,8 @@ func (f *Fake) harborAPI(w http.ResponseWriter, r *http.Request) {
 	}
 	page, _ := strconv.Atoi(r.FormValue("page"))
 	size, _ := strconv.Atoi(r.FormValue("page_size"))
-	if size = cmp.Or(size, 10); size > 100 {
+	size = cmp.Or(size, 10)
+	if size > 100 {
 		refuse(w, http.StatusUnprocessableEntity, "UNPROCESSABLE_ENTITY")
 		return
 	}

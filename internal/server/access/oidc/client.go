@@ -52,7 +52,8 @@ type limitedBody struct {
 
 func (b *limitedBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
-	if b.left -= n; b.left < 0 {
+	b.left -= n
+	if b.left < 0 {
 		return 0, fmt.Errorf("the response has more than %d bytes", maxResponse)
 	}
 	return n, err

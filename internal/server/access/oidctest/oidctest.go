@@ -93,7 +93,9 @@ func (i *Issuer) certificate(name string) tls.Certificate {
 func (i *Issuer) serve(w http.ResponseWriter, r *http.Request) {
 	i.mu.Lock()
 	i.requests++
-	down, handler, document := i.down, i.Handler, i.document
+	down := i.down
+	handler := i.Handler
+	document := i.document
 	i.mu.Unlock()
 	switch {
 	case down:

@@ -105,7 +105,9 @@ func (h *Handler) page(path string) string {
 	if err != nil || len(path) > maxNext || !strings.HasPrefix(to.Path, "/"+strings.TrimPrefix(first.Path, "/")) || strings.Contains(to.Path+"/", "/../") {
 		return first.String()
 	}
-	to.Scheme, to.User, to.Host = first.Scheme, first.User, first.Host
+	to.Scheme = first.Scheme
+	to.User = first.User
+	to.Host = first.Host
 	return to.String()
 }
 

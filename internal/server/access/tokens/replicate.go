@@ -72,7 +72,8 @@ func (s *Store) MergeRobots(ctx context.Context, document []byte, changed func(t
 		if err == nil && !t.pastRetention(s.opt.Now()) {
 			restored, err = s.Restore(ctx, stored)
 		}
-		if failed = cmp.Or(failed, err); restored {
+		failed = cmp.Or(failed, err)
+		if restored {
 			t.ID = t.hash[:idLength]
 			changed(&t.Token, false)
 			s.scheduleCleanup()
@@ -90,7 +91,8 @@ func (s *Store) mergeRevocations(ctx context.Context, revoked map[string]uint64,
 		switch e, _ := lists[0].Get(id); {
 		case lists[0].Has(id) && IsRobot(string(e.Value)):
 			t, err := s.remove(ctx, id)
-			if failed = cmp.Or(failed, err); t != nil {
+			failed = cmp.Or(failed, err)
+			if t != nil {
 				changed(t, true)
 				continue
 			}

@@ -97,7 +97,8 @@ func (s *Store) limitPersonal(ctx context.Context, name string) error {
 		if e.Dropped() || string(e.Value) != name {
 			continue
 		}
-		if left--; left >= 0 {
+		left--
+		if left >= 0 {
 			continue
 		}
 		if _, err := s.remove(ctx, e.Name); err != nil {

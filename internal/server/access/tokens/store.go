@@ -154,7 +154,9 @@ func (s *Store) Create(ctx context.Context, t Token) (Token, string, error) {
 	}
 	secret := newSecret()
 	id, hash := hashOf(secret)
-	t.ID, t.Created, t.Used = id, now.UTC().Truncate(time.Second), time.Time{}
+	t.ID = id
+	t.Created = now.UTC().Truncate(time.Second)
+	t.Used = time.Time{}
 	if !t.Expires.IsZero() {
 		t.Expires = t.Expires.UTC().Truncate(time.Second)
 	}

@@ -131,7 +131,8 @@ func (s *Mem) do(ctx context.Context, group uint32, op, key string, f func(m Val
 	var after error
 	if s.fault != nil {
 		var before error
-		if before, after = s.fault(group, op, key); before != nil {
+		before, after = s.fault(group, op, key)
+		if before != nil {
 			return before
 		}
 	}

@@ -46,7 +46,9 @@ var register = porcupine.Model{
 	},
 	Init: func() any { return "" },
 	Step: func(state, input, output any) (bool, any) {
-		op, now, found := input.(operation), state.(string), output.(string)
+		op := input.(operation)
+		now := state.(string)
+		found := output.(string)
 		switch {
 		case op.read:
 			return found == now, now

@@ -22,7 +22,8 @@ func CheckRevisions(t *testing.T, watcher kv.Watcher, writer kv.Store) {
 	seen := []uint64{0, revision()}
 	for i := range 30 {
 		w := text("abc", format.Timestamp(time.Now().UnixNano()))
-		if w.Append = i%5 < 2; i%5 == 4 {
+		w.Append = i%5 < 2
+		if i%5 == 4 {
 			require.NoError(t, writer.Remove(c.ctx, group, c.key))
 		} else {
 			require.NoError(t, c.write(w))

@@ -74,7 +74,10 @@ func (c *Client) do(ctx context.Context, group uint32, requests ...*request) {
 	s, who := c.sim, c.sender(ctx)
 	s.mu.Lock()
 	for _, r := range requests {
-		r.client, r.who, r.group, r.done = c, who, int(group)-1, make(chan error, 1)
+		r.client = c
+		r.who = who
+		r.group = int(group) - 1
+		r.done = make(chan error, 1)
 		if c.dead {
 			r.err = ErrKilled
 		}
