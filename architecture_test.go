@@ -133,6 +133,8 @@ var libraries = map[string][]string{
 	"internal/base/plantedtest": {"github.com/stretchr/testify"},                                      // for tests
 	"internal/s3/s3test":        {"github.com/johannesboyne/gofakes3", "github.com/stretchr/testify"}, // for tests
 
+	"internal/base/problem/problemtest": {"github.com/stretchr/testify"}, // for tests
+
 	"internal/store/kv/kvtest": {"github.com/anishathalye/porcupine", "github.com/stretchr/testify"}, // for tests
 
 	"internal/formats/signature/signaturetest": {"github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "github.com/stretchr/testify"}, // for tests

@@ -1,12 +1,14 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 
 	"github.com/sirupsen/logrus"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/systemd"
 )
@@ -30,20 +32,34 @@ func (s *Server) Reload() error {
 	defer s.reloading.Unlock()
 	s.logWarning(systemd.Reloading())
 	var errs []error
+	var problems []problem.Problem
 	done := make([]string, 0, len(s.reloaders))
 	for _, r := range s.reloaders {
 		if err := r.reload(); err != nil {
 			s.log.Error("reload failed: this part is unchanged", "part", r.name, "error", err.Error())
 			errs = append(errs, fmt.Errorf("reload: %s: %w", r.name, err))
+			problems = append(problems, reloadFailed.New(fmt.Sprintf("The reload of %s failed, so the previous settings still apply: %v", r.name, err),
+				"Correct the error, and reload the registry again with SIGHUP."))
 			continue
 		}
 		done = append(done, r.name)
 	}
+	s.failedReloads.Store(&problems)
 	if len(done) > 0 {
 		s.log.Info("reloaded", "parts", done)
 	}
 	s.logWarning(systemd.Ready(s.status()))
 	return errors.Join(errs...)
+}
+
+var reloadFailed = problem.Define("config-reload-failed", problem.Warning)
+
+// reloadProblems reports the parts that the last reload has left unchanged.
+func (s *Server) reloadProblems(context.Context) ([]problem.Problem, error) {
+	if problems := s.failedReloads.Load(); problems != nil {
+		return *problems, nil
+	}
+	return nil, nil
 }
 
 // reloadConfiguration applies the log level, the policies, and the trusted keys from the

@@ -12,12 +12,14 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/distribution/distribution/v3/health"
 	"go.opentelemetry.io/otel"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/search"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
@@ -49,12 +51,14 @@ type Server struct {
 	requestLog observer // the access log or the terminal summary; nil if both are off
 	ready      *readiness
 	metrics    *registryMetrics
+	monitor    *monitor
 	pages      *web.Handler
 	search     *search.Index
 	flush      func() error // sends the last traces; nil without tracing
 
-	reloading sync.Mutex // serializes Reload
-	reloaders []reloader
+	reloading     sync.Mutex // serializes Reload
+	reloaders     []reloader
+	failedReloads atomic.Pointer[[]problem.Problem] // the result of the last reload
 }
 
 const (
@@ -135,6 +139,7 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 		cluster: server.storage.Cluster, servesStale: servesStale(&s.Storage),
 	}
 	server.ready.tasks, server.ready.readOnly = server.host.records.Tasks(), options.ReadOnly(s.Config)
+	server.monitor = server.newMonitor()
 	server.metrics = newRegistryMetrics(s, server.storage, server.host, server.ready)
 	server.pages = server.newPages(parts)
 	server.host.event = func(method string, e api.Event) {
@@ -280,6 +285,9 @@ func (s *Server) close() error {
 	}
 	if s.requests.watch != nil {
 		s.requests.watch.close()
+	}
+	if s.monitor != nil {
+		s.monitor.close()
 	}
 	if s.pages != nil {
 		s.pages.Close()

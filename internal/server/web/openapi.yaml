@@ -353,6 +353,17 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/Cluster"}}}
         default: {$ref: "#/components/responses/Error"}
 
+  /ui/status:
+    get:
+      operationId: getStatus
+      summary: List the problems of the registry
+      description: It requires the permission admin, and covers every machine of a cluster.
+      responses:
+        "200":
+          description: Success, even if the registry has problems.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Status"}}}
+        default: {$ref: "#/components/responses/Error"}
+
   /ui/login:
     get:
       operationId: listProviders
@@ -1033,6 +1044,30 @@ components:
       properties:
         bytes: {type: integer}
         until: {type: string, format: date-time, description: When all of them can be removed.}
+    Status:
+      description: The problems of the registry.
+      type: object
+      required: [verdict, problems, machines]
+      properties:
+        verdict: {type: string, description: "One of ok, warning, and critical."}
+        problems: {type: array, items: {$ref: "#/components/schemas/StatusProblem"}}
+        machines: {type: array, items: {$ref: "#/components/schemas/StatusMachine"}}
+    StatusProblem:
+      description: Something that an operator should fix.
+      type: object
+      required: [code, severity, cause, remedy]
+      properties:
+        code: {type: string, description: A stable name. Later versions add codes.}
+        severity: {type: string, description: Either warning or critical.}
+        machines: {type: array, items: {type: string}, description: The machines of a cluster that have reported the problem.}
+        cause: {type: string}
+        remedy: {type: string}
+    StatusMachine:
+      description: A machine that the status covers.
+      type: object
+      properties:
+        name: {type: string, description: It is absent without a cluster.}
+        version: {type: string, description: It is absent if the machine has not reported its version.}
     Cluster:
       description: The state of the storage.
       type: object

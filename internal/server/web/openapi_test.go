@@ -24,6 +24,7 @@ import (
 	"github.com/stretchr/testify/require"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
@@ -249,6 +250,10 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		o.Tokens = new(clerk)
 		o.PullRules = pullrules.New(o.Images.(*images.Store), pullrules.Options{})
 		o.PullRules.Configure(&policy.Rules{Pull: []policy.PullRule{{Name: "signed", Repositories: policy.Patterns{"team/app"}, Signers: []string{"release"}}}}, nil)
+		o.Status = func(context.Context) problem.Status {
+			p := problem.Problem{Code: "storage-full", Severity: problem.Critical, Machines: []string{"reg1"}}
+			return problem.NewStatus([]problem.Problem{p}, []problem.Machine{{Name: "reg1", Version: "1.0"}})
+		}
 		o.Cluster = func(context.Context) Cluster {
 			return Cluster{Status: "ok", Needed: 1, Replicas: []Replica{{1, "up"}}, Nodes: []Node{{Address: "reg1:1025", Groups: []uint32{1}}}, Collected: time.Now()}
 		}
@@ -272,7 +277,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		}
 	}
 	for _, path := range []string{
-		"/ui/", "/ui/space", "/ui/cluster", "/ui/access", "/ui/login", "/ui/free?scope=team/", "/ui/image/team/app@" + string(attachment.Digest),
+		"/ui/", "/ui/space", "/ui/cluster", "/ui/status", "/ui/access", "/ui/login", "/ui/free?scope=team/", "/ui/image/team/app@" + string(attachment.Digest),
 		"/ui/delete?repository=team/app&tag=1&tag=missing", "/ui/undelete?repository=team/app&tag=latest&version=" + string(first.Digest),
 	} {
 		c.call(200, path, "")

@@ -4,6 +4,7 @@ import (
 	"reflect"
 	"testing"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/search"
 )
@@ -14,6 +15,7 @@ var documentTypes = map[string]any{
 	"/ui/cluster": Cluster{}, "/ui/access": Access{}, "/ui/delete": Deletion{}, "/ui/login": Login{}, "/ui/undelete": Move{}, "/ui/packages": Packages{}, "/ui/compare": Comparison{},
 	"/ui/search": SearchPage{}, "/ui/findings": FindingsPage{}, "/ui/scans": search.DueImages{}, "POST /ui/scans": ScanStatus{},
 	"/ui/free": FreePlan{}, "POST /ui/free": Freed{}, "an error": Problem{}, "something deleted": Gone{},
+	"/ui/status":      problem.Status{},
 	"/ui/refusals":    Refusals{},
 	"POST /ui/delete": DeleteResult{}, "POST /ui/undelete": RestoreResult{}, "POST /ui/tokens/create": NewToken{}, "POST /ui/tokens/revoke": RevokedToken{}, "POST /ui/login": Session{},
 }

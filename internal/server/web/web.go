@@ -22,6 +22,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/memo"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
@@ -92,6 +93,9 @@ type Options struct {
 	Version string
 	// Cluster returns the state of the storage. If it is nil, the "Cluster" page is not served.
 	Cluster func(ctx context.Context) Cluster
+	// Status checks the registry for problems, and RecentStatus returns a recent result without
+	// delay. If they are nil, the "Status" page is not served.
+	Status, RecentStatus func(ctx context.Context) problem.Status
 	// Bucket returns the status of the backup. It is nil without a bucket.
 	Bucket func() bucket.Status
 	// Cache returns the usage of the mirror cache. It is nil without a mirror.
@@ -192,6 +196,7 @@ func New(opt Options) *Handler {
 	h.page("GET /ui/free", h.confirmFree)
 	h.action("/ui/free", parameters{"repository": listField}, h.free)
 	h.page("GET /ui/cluster", h.cluster)
+	h.page("GET /ui/status", h.status)
 	h.page("GET /ui/delete", h.confirmDelete)
 	h.action("/ui/delete", parameters{"repository": textField, "tag": listField, "untag": listField, "digest": listField}, h.deleteImages)
 	h.page("GET /ui/undelete", h.confirmMove)

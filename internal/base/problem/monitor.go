@@ -1,0 +1,140 @@
+package problem
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+)
+
+// Source detects the problems of one feature.
+type Source struct {
+	// Name is the subject of the check, such as "the backup".
+	Name string
+	// Check returns the current problems, or an error if it cannot tell. It is never called
+	// concurrently, and must return when its context ends.
+	Check func(context.Context) ([]Problem, error)
+	// Interval is how long Monitor.Recent reuses a result. Leave it at 0 if Check only reads
+	// memory.
+	Interval time.Duration
+	// Shared is true if the problems belong to the whole registry, so that it suffices to ask one
+	// member of a cluster. By default, every member is asked.
+	Shared bool
+}
+
+// checkTimeout limits one call of Source.Check, which continues when its caller stops waiting.
+const checkTimeout = 5 * time.Minute
+
+var checkFailed = Define("status-incomplete", Warning)
+
+// Monitor runs sources on demand, and caches their results. It does no work between calls, and is
+// safe for concurrent use.
+type Monitor struct {
+	ctx  context.Context // ends when the Monitor is closed
+	stop context.CancelFunc
+	wg   sync.WaitGroup
+
+	mu     sync.Mutex // guards the results in checks
+	checks []*check
+}
+
+// check is a source with its last result.
+type check struct {
+	Source
+	problems []Problem // the result of the last successful run
+	err      error
+	ended    time.Time     // zero before the first run has ended
+	running  chan struct{} // closed when the current run ends; nil if there is none
+}
+
+func (c *check) isRecent() bool { return time.Since(c.ended) < c.Interval }
+
+// NewMonitor returns a Monitor of the sources. The caller must call Close.
+func NewMonitor(sources ...Source) *Monitor {
+	m := new(Monitor)
+	m.ctx, m.stop = context.WithCancel(context.Background())
+	for _, s := range sources {
+		m.checks = append(m.checks, &check{Source: s})
+	}
+	return m
+}
+
+// Close ends the running checks.
+func (m *Monitor) Close() {
+	m.mu.Lock()
+	m.stop()
+	m.mu.Unlock()
+	m.wg.Wait()
+}
+
+// Check runs all sources concurrently, and waits for them until ctx ends. A source that fails is a
+// problem. So is a source that has not finished by then, unless it has a recent result.
+func (m *Monitor) Check(ctx context.Context) []Problem {
+	m.refresh(ctx, func(*check) bool { return true })
+	return m.results(ctx.Err() != nil)
+}
+
+// Recent is a cheap alternative to Check for pages and metrics. It runs only the sources whose
+// results are older than their intervals. If ctx ends first, it returns their previous results.
+func (m *Monitor) Recent(ctx context.Context) []Problem {
+	m.refresh(ctx, func(c *check) bool { return !c.isRecent() || c.err != nil && time.Since(c.ended) > retryInterval })
+	return m.results(false)
+}
+
+// retryInterval is how long Recent reuses an error, at most.
+const retryInterval = 15 * time.Second
+
+// refresh runs the selected checks, and waits until they or ctx have ended. Concurrent callers
+// share a run.
+func (m *Monitor) refresh(ctx context.Context, selected func(*check) bool) {
+	var runs []chan struct{}
+	m.mu.Lock()
+	for _, c := range m.checks {
+		if m.ctx.Err() != nil || !selected(c) {
+			continue
+		}
+		if c.running == nil {
+			c.running = make(chan struct{})
+			m.wg.Go(func() { m.run(c) })
+		}
+		runs = append(runs, c.running)
+	}
+	m.mu.Unlock()
+	for _, done := range runs {
+		select {
+		case <-done:
+		case <-ctx.Done():
+		}
+	}
+}
+
+func (m *Monitor) run(c *check) {
+	ctx, cancel := context.WithTimeout(m.ctx, checkTimeout)
+	defer cancel()
+	problems, err := c.Check(ctx)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if err == nil {
+		c.problems = problems
+	}
+	c.err = err
+	c.ended = time.Now()
+	close(c.running)
+	c.running = nil
+}
+
+func (m *Monitor) results(reportUnfinished bool) (problems []Problem) {
+	const remedy = "Fix any problem of the storage first, and then check the status again."
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, c := range m.checks {
+		problems = append(problems, c.problems...)
+		switch {
+		case c.err != nil:
+			problems = append(problems, checkFailed.New(fmt.Sprintf("The check of %s failed: %v", c.Name, c.err), remedy))
+		case reportUnfinished && c.running != nil && !c.isRecent():
+			problems = append(problems, checkFailed.New(fmt.Sprintf("The check of %s has not finished yet.", c.Name), remedy))
+		}
+	}
+	return problems
+}

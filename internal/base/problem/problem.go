@@ -1,0 +1,133 @@
+// Package problem defines the list of problems that answers the question "is this registry
+// healthy?". The command status, the web pages, and the metric elliptics_registry_problems all show
+// that list.
+//
+// A feature defines each Kind of problem that it can have, and provides a Source that detects them.
+// A Monitor runs the sources on demand.
+package problem
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// Severity says how urgent a problem is.
+type Severity string
+
+// The severities appear in JSON and in metric labels.
+const (
+	Critical Severity = "critical" // clients are failing, or data is being lost
+	Warning  Severity = "warning"  // the registry works, but needs an operator
+)
+
+// Kind is a class of problems with one code.
+type Kind struct {
+	// Code begins with the feature's name, as in "backup-failing". Scripts and alerts rely on it.
+	Code     string
+	Severity Severity
+}
+
+var kinds []Kind
+
+// Define registers a Kind. It must be called in the declaration of a package-level variable, and
+// panics if the code is already defined.
+func Define(code string, severity Severity) Kind {
+	if slices.ContainsFunc(kinds, func(k Kind) bool { return k.Code == code }) {
+		panic("problem: the code " + code + " is defined twice")
+	}
+	kinds = append(kinds, Kind{code, severity})
+	return Kind{code, severity}
+}
+
+// Kinds returns all kinds that the program defines.
+func Kinds() []Kind { return slices.Clone(kinds) }
+
+// maxText limits a cause and a remedy, in bytes, because they can quote another server.
+const maxText = 1000
+
+// New returns a problem of this kind. The cause says what is wrong, and the remedy says what to do.
+// Both are complete sentences without secrets; New adds a missing capital letter and full stop.
+// Only administrators see them.
+func (k Kind) New(cause, remedy string) Problem {
+	return Problem{Code: k.Code, Severity: k.Severity, Cause: sentence(cause), Remedy: sentence(remedy)}
+}
+
+func sentence(text string) string {
+	if len(text) > maxText {
+		text = text[:maxText] + "…"
+	}
+	text = strings.Join(strings.Fields(strings.ToValidUTF8(text, "?")), " ")
+	if text != "" && 'a' <= text[0] && text[0] <= 'z' {
+		text = strings.ToUpper(text[:1]) + text[1:]
+	}
+	return strings.TrimSuffix(text, ".") + "."
+}
+
+// Problem is something that an operator should fix.
+type Problem struct {
+	Code     string   `json:"code"`
+	Severity Severity `json:"severity"`
+	// Machines names the members of a cluster that have reported the problem. It is empty for a
+	// problem of the whole registry.
+	Machines []string `json:"machines,omitempty"`
+	Cause    string   `json:"cause"`
+	Remedy   string   `json:"remedy"`
+}
+
+// Machine is a process that a Status covers.
+type Machine struct {
+	Name    string `json:"name,omitempty"`    // empty unless the machine is a member of a cluster
+	Version string `json:"version,omitempty"` // empty if the machine has not reported its version
+}
+
+// Status is the state of a registry.
+type Status struct {
+	// Verdict is "ok", or the highest severity of the problems.
+	Verdict  string    `json:"verdict"`
+	Problems []Problem `json:"problems"`
+	Machines []Machine `json:"machines"`
+}
+
+// OK is the verdict of a registry without problems.
+const OK = "ok"
+
+// NewStatus lists the critical problems first, and merges a problem that several machines have
+// reported.
+func NewStatus(problems []Problem, machines []Machine) Status {
+	problems = slices.SortedStableFunc(slices.Values(problems), compare)
+	s := Status{Verdict: OK, Problems: []Problem{}, Machines: machines}
+	for _, p := range problems {
+		last := len(s.Problems) - 1
+		if last >= 0 && compare(s.Problems[last], p) == 0 {
+			s.Problems[last].Machines = slices.Sorted(slices.Values(slices.Concat(s.Problems[last].Machines, p.Machines)))
+		} else {
+			s.Problems = append(s.Problems, p)
+		}
+	}
+	if len(s.Problems) > 0 {
+		s.Verdict = string(s.Problems[0].Severity)
+	}
+	return s
+}
+
+func compare(a, b Problem) int {
+	// The name of Critical sorts before that of Warning.
+	return cmp.Or(cmp.Compare(a.Severity, b.Severity), cmp.Compare(a.Code, b.Code), cmp.Compare(a.Cause, b.Cause), cmp.Compare(a.Remedy, b.Remedy))
+}
+
+// Summary returns the verdict in words, such as "1 problem in 3 machines".
+func (s Status) Summary() string {
+	text := fmt.Sprintf("%d problems", len(s.Problems))
+	switch len(s.Problems) {
+	case 0:
+		text = "No problems"
+	case 1:
+		text = "1 problem"
+	}
+	if len(s.Machines) > 1 {
+		text += fmt.Sprintf(" in %d machines", len(s.Machines))
+	}
+	return text
+}

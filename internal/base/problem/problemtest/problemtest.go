@@ -1,0 +1,98 @@
+// Package problemtest checks the problems that a running registry reports.
+package problemtest
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
+)
+
+// timeout is how long a problem may take to appear or to disappear on a busy machine.
+const timeout = 90 * time.Second
+
+// Registry is a running registry.
+type Registry struct {
+	URL            string       // including any prefix
+	User, Password string       // an administrator; empty without authentication
+	Client         *http.Client // default: http.DefaultClient
+}
+
+// Rehearse waits until the registry reports a problem with the code, calls remedy, and waits until
+// the problem is gone. The function remedy should do what the problem advises. Every code needs a
+// test that passes it to Rehearse as a string literal.
+func (r Registry) Rehearse(t testing.TB, code string, remedy func(problem.Problem)) {
+	t.Helper()
+	remedy(r.Await(t, code))
+	r.await(t, code+" does not disappear", func(status problem.Status) bool { return index(status, code) < 0 })
+}
+
+// Await waits until the registry reports a problem with the code, and returns that problem.
+func (r Registry) Await(t testing.TB, code string) problem.Problem {
+	t.Helper()
+	status := r.await(t, code+" does not appear", func(status problem.Status) bool { return index(status, code) >= 0 })
+	p := status.Problems[index(status, code)]
+	require.NotEqual(t, ".", p.Cause, "%s has no cause", code)
+	require.NotEqual(t, ".", p.Remedy, "%s has no remedy", code)
+	t.Logf("%s %s %v: %s %s", p.Severity, p.Code, p.Machines, p.Cause, p.Remedy)
+	return p
+}
+
+// AwaitHealthy waits until the registry reports no problem.
+func (r Registry) AwaitHealthy(t testing.TB) {
+	t.Helper()
+	r.await(t, "the registry is not healthy", func(status problem.Status) bool { return status.Verdict == problem.OK })
+}
+
+// Status returns the current status.
+func (r Registry) Status(t testing.TB) problem.Status {
+	t.Helper()
+	status, err := r.get(t)
+	require.NoError(t, err)
+	return status
+}
+
+func index(status problem.Status, code string) int {
+	return slices.IndexFunc(status.Problems, func(p problem.Problem) bool { return p.Code == code })
+}
+
+// await tolerates failed requests, because a remedy may restart the registry.
+func (r Registry) await(t testing.TB, message string, done func(problem.Status) bool) problem.Status {
+	t.Helper()
+	for deadline := time.Now().Add(timeout); ; time.Sleep(100 * time.Millisecond) {
+		status, err := r.get(t)
+		if err == nil && done(status) {
+			return status
+		}
+		require.True(t, time.Now().Before(deadline), "%s; problems: %+v; error: %v", message, status.Problems, err)
+	}
+}
+
+func (r Registry) get(t testing.TB) (status problem.Status, err error) {
+	t.Helper()
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, r.URL+"/ui/status", nil)
+	require.NoError(t, err)
+	request.Header.Set("Accept", "application/json")
+	if r.Password != "" {
+		request.SetBasicAuth(r.User, r.Password)
+	}
+	response, err := cmp.Or(r.Client, http.DefaultClient).Do(request)
+	if err != nil {
+		return status, err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return status, fmt.Errorf("the registry responded with %s", response.Status)
+	}
+	err = json.NewDecoder(response.Body).Decode(&status)
+	secrettest.CheckLog(t, "the status", fmt.Sprint(status))
+	return status, err
+}
