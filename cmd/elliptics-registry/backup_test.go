@@ -25,6 +25,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
@@ -295,7 +296,7 @@ func restored(t *testing.T, path string) map[string]digest.Digest {
 	source, err := backup.Open(t.Context(), path)
 	require.NoError(t, err)
 	defer source.Close()
-	report, err := backup.NewImporter(source, s, backup.ImportOptions{}).Run(t.Context())
+	report, err := importer.New(source, s, importer.Options{}).Run(t.Context())
 	require.NoError(t, err)
 	require.Empty(t, report.Problems)
 	names, err := repositoriesIn(t.Context(), s, "")

@@ -20,6 +20,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/importer"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
@@ -71,7 +73,7 @@ type importFlags struct {
 	settings settingsFlags
 	report   cli.ReportFlags
 	rate     cli.ByteRate
-	options  backup.ImportOptions
+	options  importer.Options
 	registry registryFlags
 	choice   restore.Choice
 	tokens   bool
@@ -148,17 +150,17 @@ func (f *importFlags) run(cmd *cobra.Command, name string, repositories []string
 	if err != nil {
 		return explainPermission(err)
 	}
-	if len(names) > 0 && backup.IsUnnamed(names[len(names)-1]) { // names are sorted, and Unnamed sorts before any valid name
+	if len(names) > 0 && importer.IsUnnamed(names[len(names)-1]) { // names are sorted, and Unnamed sorts before any valid name
 		if len(repositories) != 1 {
 			return cli.Usagef("%s is a single layout without a name; choose one: import %s team/app", name, name)
 		}
 		f.options.Repositories, f.options.As = nil, repositories[0]
 	}
-	return f.importInto(cmd, func(store *images.Store) *backup.Importer { return backup.NewImporter(source, store, f.options) })
+	return f.importInto(cmd, func(store *images.Store) *importer.Importer { return importer.New(source, store, f.options) })
 }
 
 // importInto opens the registry's storage, and runs an importer on it.
-func (f *importFlags) importInto(cmd *cobra.Command, importer func(*images.Store) *backup.Importer) (err error) {
+func (f *importFlags) importInto(cmd *cobra.Command, newImporter func(*images.Store) *importer.Importer) (err error) {
 	load := f.settings.loadExisting
 	// Allow a missing store, because a restore may create the store.
 	if f.settings.given("data") || f.settings.given("config") || f.options.DryRun {
@@ -183,7 +185,7 @@ func (f *importFlags) importInto(cmd *cobra.Command, importer func(*images.Store
 		if f.tokens {
 			f.options.Tokens = tokens.New(s.Store(), tokens.Options{}).Restore
 		}
-		return f.runImport(cmd, importer(store))
+		return f.runImport(cmd, newImporter(store))
 	})
 }
 
@@ -205,13 +207,13 @@ func useTempStore(p *config.Parameters) (remove func() error, err error) {
 	return func() error { return os.RemoveAll(dir) }, nil
 }
 
-func (f *importFlags) runImport(cmd *cobra.Command, im *backup.Importer) error {
+func (f *importFlags) runImport(cmd *cobra.Command, im *importer.Importer) error {
 	show := cli.StartProgress(cmd, f.report.Quiet)
 	defer show.End()
 	show.Follow(func() cli.Stage { return transferStage("importing", im.Progress()) })
 	report, ended := im.Run(cmd.Context())
 	show.End()
-	if errors.Is(ended, backup.ErrNoRepository) {
+	if errors.Is(ended, importer.ErrNoRepository) {
 		return cli.ProblemsError{Err: ended}
 	}
 	if errors.Is(ended, context.Canceled) {
@@ -245,7 +247,7 @@ func checkJobs(n int) error {
 }
 
 // transferStage returns the progress of an import or an export.
-func transferStage(name string, p backup.Progress) cli.Stage {
+func transferStage(name string, p transfer.Progress) cli.Stage {
 	note := fmt.Sprintf("%d of %d repositories, %s", p.RepositoriesDone, p.Repositories, cli.Plural(int(p.Manifests), "manifest"))
 	if p.Problems > 0 {
 		note += fmt.Sprintf(", %s", cli.Plural(int(p.Problems), "problem"))
@@ -254,12 +256,12 @@ func transferStage(name string, p backup.Progress) cli.Stage {
 }
 
 // printImported prints the result of an import, by repository.
-func printImported(w io.Writer, r *backup.ImportReport, quiet bool) {
+func printImported(w io.Writer, r *importer.Report, quiet bool) {
 	verb := "imported"
 	if r.DryRun {
 		verb = "would import"
 	}
-	line := func(name string, i backup.ImportedRepository) {
+	line := func(name string, i importer.RepositoryReport) {
 		fmt.Fprintf(w, "%s: %s %s and %s, %s of blobs", name, verb, cli.Plural(i.Manifests, "manifest"), cli.Plural(i.Tags, "tag"), cli.Size(i.Bytes))
 		if i.Unchanged > 0 {
 			fmt.Fprintf(w, "; %s unchanged", cli.Plural(i.Unchanged, "tag"))

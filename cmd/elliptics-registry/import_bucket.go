@@ -5,11 +5,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distfs"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/importer"
 )
 
 // importBucket imports from this program's backup in a bucket, or from Distribution's storage.
@@ -18,7 +18,7 @@ func (f *importFlags) importBucket(cmd *cobra.Command, url string) (err error) {
 	if err != nil {
 		return err
 	}
-	var source backup.Source
+	var source importer.Source
 	var skipped []images.Problem
 	snapshot, err := restore.Open(cmd.Context(), b, restore.SourceOptions{Choice: f.choice, Repositories: f.options.Repositories})
 	switch {
@@ -38,8 +38,8 @@ func (f *importFlags) importBucket(cmd *cobra.Command, url string) (err error) {
 		}
 	}
 	defer func() { err = errors.Join(err, source.Close()) }()
-	return f.importInto(cmd, func(store *images.Store) *backup.Importer {
+	return f.importInto(cmd, func(store *images.Store) *importer.Importer {
 		limitMemory(memoryLimit)
-		return backup.NewBucketImporter(source, skipped, store, f.options)
+		return importer.NewForBucket(source, skipped, store, f.options)
 	})
 }

@@ -17,11 +17,11 @@ import (
 	"github.com/spf13/pflag"
 	docker "oras.land/oras-go/v2/registry/remote/credentials"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
 )
 
@@ -38,7 +38,7 @@ const (
 type registryFlags struct {
 	set                        *pflag.FlagSet
 	username, passwordFile, ca string
-	filter                     backup.Filter
+	filter                     importer.Filter
 }
 
 func (f *registryFlags) add(cmd *cobra.Command) {
@@ -79,8 +79,8 @@ func (f *importFlags) importRegistry(cmd *cobra.Command, address string) error {
 			fmt.Fprintln(cmd.ErrOrStderr(), "warning: --password-file:", file, credentials.PasswordMistake(password))
 		}
 	}
-	err = f.importInto(cmd, func(store *images.Store) *backup.Importer {
-		return backup.NewRegistryImporter(client, f.registry.filter, store, f.options)
+	err = f.importInto(cmd, func(store *images.Store) *importer.Importer {
+		return importer.NewForRegistry(client, f.registry.filter, store, f.options)
 	})
 	var untrusted *tls.CertificateVerificationError
 	switch {

@@ -17,8 +17,8 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/importer"
 )
 
 // privateRegistry serves two images over TLS. Its token server requires a password, and grants the
@@ -135,6 +135,6 @@ func TestExportSince(t *testing.T) {
 func TestImportEscapesNewlines(t *testing.T) {
 	t.Parallel()
 	var out strings.Builder
-	printImported(&out, &backup.ImportReport{Notes: []string{"a\nb"}, Problems: []backup.Problem{{Repository: "c\nd", Reason: "e\nf"}}}, false)
+	printImported(&out, &importer.Report{Notes: []string{"a\nb"}, Problems: []importer.Problem{{Repository: "c\nd", Reason: "e\nf"}}}, false)
 	require.Contains(t, out.String(), `note: a\nb`+"\n"+`failed: c\nd: e\nf`)
 }

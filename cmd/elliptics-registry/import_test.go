@@ -11,8 +11,8 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/importer"
 )
 
 // writeLayout writes an OCI layout with one complete image and one image whose layer is missing.
@@ -72,7 +72,7 @@ func TestImport(t *testing.T) {
 	require.Equal(t, cli.StatusProblems, r.status, r.errOut)
 	out := json.NewDecoder(strings.NewReader(r.out))
 	out.DisallowUnknownFields()
-	var report backup.ImportReport
+	var report importer.Report
 	require.NoError(t, out.Decode(&report))
 	require.Equal(t, 1, report.ProblemCount)
 

@@ -163,7 +163,7 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 	}
 	out := f.report.Text(t.cmd.OutOrStdout())
 	fmt.Fprintf(t.text(), "snapshot %s of %s\n", report.Snapshot, report.Time.Local().Format(time.RFC3339))
-	printImported(out, report.ImportReport, f.report.Quiet)
+	printImported(out, report.Report, f.report.Quiet)
 	if err == nil && f.options.Claim {
 		if _, err = t.sync(defaultSyncTimeout); err != nil {
 			err = fmt.Errorf("the registry is restored, and will claim the bucket once it can write to it: %w", err)

@@ -26,6 +26,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/follow"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/search"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
@@ -92,8 +93,8 @@ var jsonDocuments = map[string]struct {
 	"ls":                             {"ls shop/app", imageList{}},
 	"rm":                             {"rm shop/other:1.0", imageRemovalReport{}},
 	"export":                         {"export FILE-images", backup.ExportReport{}},
-	"import":                         {"", backup.ImportReport{}}, // TestImport runs it
-	"import-v1":                      {"", importv1.Report{}},     // TestImportV1 runs it
+	"import":                         {"", importer.Report{}}, // TestImport runs it
+	"import-v1":                      {"", importv1.Report{}}, // TestImportV1 runs it
 	"merge":                          {"merge --dry-run", fsck.MergeReport{}},
 	"mirror block":                   {"", blockEntry{}}, // TestMirror runs this command and the next two
 	"follow acknowledge":             {"", followChangeReport{}},

@@ -19,6 +19,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/ocilayout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 )
 
@@ -29,7 +30,7 @@ type capture struct {
 	*Exporter
 	moment  *images.Snapshot
 	layouts *ocilayout.Writer
-	state   *stateWriter
+	state   *statefile.Writer
 
 	mu       sync.Mutex
 	names    []string        // the names of the repositories that are not empty
@@ -38,6 +39,13 @@ type capture struct {
 	// ExportOptions.Since.
 	omitted map[digest.Digest]bool
 }
+
+// manifestsAtOnce limits how many manifests of one repository are read concurrently, and
+// repositoriesAtOnce limits the repositories.
+const (
+	manifestsAtOnce    = 8
+	repositoriesAtOnce = 4
+)
 
 // maxCaptures limits how often the first phase of an export (see capture) restarts because a tag
 // changes too quickly.
@@ -86,12 +94,12 @@ func (ex *Exporter) captureOnce(ctx context.Context, dir string, earlier []strin
 	if c.layouts, err = ocilayout.NewWriter(dir, earlier...); err != nil {
 		return nil, err
 	}
-	if c.state, err = createState(filepath.Join(dir, stateFile), c.moment.Time()); err != nil {
+	if c.state, err = statefile.Create(filepath.Join(dir, statefile.Name), c.moment.Time()); err != nil {
 		return nil, err
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, c.state.close())
+			err = errors.Join(err, c.state.Close())
 		}
 	}()
 	damaged, err := c.moment.Damaged(ctx)
@@ -108,7 +116,7 @@ func (ex *Exporter) captureOnce(ctx context.Context, dir string, earlier []strin
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(repositoriesAtOnce)
 	for _, name := range all {
-		if within(name, ex.opt.Repositories) {
+		if transfer.Within(name, ex.opt.Repositories) {
 			g.Go(func() error { return c.repository(gctx, name) })
 		}
 	}
@@ -122,7 +130,7 @@ func (ex *Exporter) captureOnce(ctx context.Context, dir string, earlier []strin
 	ex.mu.Lock()
 	ex.report.Moment, ex.report.Repositories = c.moment.Time().UTC().Truncate(time.Millisecond), len(c.names)
 	ex.mu.Unlock()
-	ex.progress.repositories.Store(int64(len(c.names)))
+	ex.progress.Repositories.Store(int64(len(c.names)))
 	return c, nil
 }
 
@@ -155,7 +163,7 @@ func (c *capture) repository(ctx context.Context, name string) error {
 			tags = append(tags, tag{t.Name, t.States[0]})
 			c.sawTag(t.States[0].Set)
 		}
-		return c.state.write(stateLine{Tag: &stateTag{Repository: name, Name: t.Name, States: t.States, Immutable: t.Decided}})
+		return c.state.Write(statefile.Line{Tag: &statefile.Tag{Repository: name, Name: t.Name, States: t.States, Immutable: t.Decided}})
 	})
 	if err != nil {
 		return err
@@ -240,9 +248,9 @@ func (r *repositoryCapture) manifest(ctx context.Context, d digest.Digest, child
 	if err := r.write(ctx, d, m.Content); err != nil {
 		return err
 	}
-	r.progress.manifests.Add(1)
+	r.progress.Manifests.Add(1)
 	if m.Origin != "" {
-		if err := r.state.write(stateLine{Mirrored: &stateMirrored{Repository: r.name, Digest: d, Origin: m.Origin}}); err != nil {
+		if err := r.state.Write(statefile.Line{Mirrored: &statefile.Mirrored{Repository: r.name, Digest: d, Origin: m.Origin}}); err != nil {
 			return err
 		}
 		r.capture.mu.Lock()
@@ -283,7 +291,7 @@ func (c *capture) eachRepository(ctx context.Context, f func(ctx context.Context
 	g.SetLimit(repositoriesAtOnce)
 	for _, name := range c.names {
 		g.Go(func() error {
-			defer c.progress.repositoriesDone.Add(1)
+			defer c.progress.RepositoriesDone.Add(1)
 			return f(gctx, name)
 		})
 	}
@@ -385,11 +393,11 @@ func (c *capture) copyBlob(ctx context.Context, name string, b *images.Blob) err
 // read copies the content of a blob.
 func (c *capture) read(ctx context.Context, b *images.Blob, w io.Writer) error {
 	r := b.Reader(ctx, 0, -1)
-	_, err := r.WriteTo(&countingWriter{ctx, w, c.limit, &c.progress.bytes})
+	_, err := r.WriteTo(&countingWriter{ctx, w, c.limit, &c.progress.Bytes})
 	return errors.Join(err, r.Close())
 }
 
-// end writes the final lines of the state file (see stateFile).
+// end writes the final lines of the state file (see statefile.Name).
 func (c *capture) end(ctx context.Context) error {
 	var err error
 	if c.opt.Tokens != nil && len(c.opt.Repositories) == 0 {
@@ -402,9 +410,9 @@ func (c *capture) end(ctx context.Context) error {
 	counts := c.report.ExportCounts
 	c.Exporter.mu.Unlock()
 	if err == nil {
-		err = c.state.write(stateLine{End: &counts})
+		err = c.state.Write(statefile.Line{End: &counts})
 	}
-	return errors.Join(err, c.state.close())
+	return errors.Join(err, c.state.Close())
 }
 
 // tokens writes the tokens to the state file. It reads all of them first, so that a retry writes no
@@ -417,7 +425,7 @@ func (c *capture) tokens(ctx context.Context) error {
 	})
 	for _, stored := range all {
 		if err == nil {
-			err = c.state.write(stateLine{Token: stored})
+			err = c.state.Write(statefile.Line{Token: stored})
 		}
 	}
 	return err
@@ -431,9 +439,9 @@ func (c *capture) blocks(ctx context.Context) error {
 		return err
 	})
 	for _, b := range list {
-		kept := &stateBlock{Image: b.Image, Digest: b.Digest, Parts: b.Parts, Reason: b.Reason, By: b.By}
-		if err == nil && within(kept.repository(), c.opt.Repositories) {
-			err = c.state.write(stateLine{Blocked: kept})
+		kept := &statefile.Block{Image: b.Image, Digest: b.Digest, Parts: b.Parts, Reason: b.Reason, By: b.By}
+		if err == nil && transfer.Within(kept.Repository(), c.opt.Repositories) {
+			err = c.state.Write(statefile.Line{Blocked: kept})
 		}
 	}
 	return err

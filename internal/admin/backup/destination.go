@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 )
 
 // destination is a directory that holds either one export or a series of snapshots:
@@ -148,7 +150,7 @@ func (d *destination) list() (names []string, err error) {
 	files, err := os.ReadDir(d.dir)
 	for _, f := range files {
 		_, terr := time.Parse(snapshotName, f.Name())
-		if _, err := os.Stat(filepath.Join(d.dir, f.Name(), stateFile)); terr == nil && err == nil {
+		if _, err := os.Stat(filepath.Join(d.dir, f.Name(), statefile.Name)); terr == nil && err == nil {
 			names = append(names, f.Name())
 		}
 	}

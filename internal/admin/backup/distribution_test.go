@@ -21,6 +21,8 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/sirupsen/logrus"
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/importer"
 )
 
 const (
@@ -123,7 +125,7 @@ func TestImportDistribution(t *testing.T) {
 
 	for _, inside := range []string{"", "docker", "docker/registry/v2"} {
 		target := registry(t)
-		report := runImport(t, openSource(t, filepath.Join(d.dir, inside)), target, ImportOptions{})
+		report := runImport(t, openSource(t, filepath.Join(d.dir, inside)), target, importer.Options{})
 		require.Empty(t, report.Problems)
 		all := contentsOf(t, target, second, signed, overwritten, deleted)
 		require.Equal(t, []string{"other", "team/app"}, keys(all))
@@ -137,7 +139,7 @@ func TestImportDistribution(t *testing.T) {
 
 		out, again := filepath.Join(t.TempDir(), "images"), registry(t)
 		runExport(t, target, out, ExportOptions{})
-		require.Empty(t, runImport(t, openSource(t, out), again, ImportOptions{}).Problems)
+		require.Empty(t, runImport(t, openSource(t, out), again, importer.Options{}).Problems)
 		require.Equal(t, all, contentsOf(t, again, second, signed, overwritten, deleted))
 	}
 }
@@ -172,7 +174,7 @@ func TestImportDamagedDistribution(t *testing.T) {
 	}
 
 	target := registry(t)
-	found := problems(runImport(t, openSource(t, d.dir), target, ImportOptions{}))
+	found := problems(runImport(t, openSource(t, d.dir), target, importer.Options{}))
 	require.Equal(t, []string{"app:dangling", "app:empty", "app:lost", "app:old"}, keys(found))
 	require.Contains(t, found["app:old"], "schema 1 is not supported")
 	require.Contains(t, found["app:empty"], `invalid digest: ""`)
@@ -204,7 +206,7 @@ func TestImportRegistry2(t *testing.T) {
 	}
 
 	s := registry(t)
-	report := runImport(t, openSource(t, dir), s, ImportOptions{})
+	report := runImport(t, openSource(t, dir), s, importer.Options{})
 	require.Empty(t, report.Problems)
 	require.Equal(t, 8, report.Total.Manifests)
 	all := contentsOf(t, s)
@@ -217,7 +219,7 @@ func TestImportRegistry2(t *testing.T) {
 	out := filepath.Join(t.TempDir(), "images")
 	runExport(t, s, out, ExportOptions{})
 	again := registry(t)
-	require.Equal(t, 8, runImport(t, openSource(t, out), again, ImportOptions{}).Total.Manifests)
+	require.Equal(t, 8, runImport(t, openSource(t, out), again, importer.Options{}).Total.Manifests)
 	require.Equal(t, all, contentsOf(t, again))
 }
 
@@ -232,7 +234,7 @@ func TestImportDamagedLinks(t *testing.T) {
 	require.NoError(t, os.Truncate(link, 0))
 
 	target := registry(t)
-	report := runImport(t, openSource(t, d.dir), target, ImportOptions{})
+	report := runImport(t, openSource(t, d.dir), target, importer.Options{})
 	require.Contains(t, problems(report)["app:bad"], "the link to "+string(bad.Digest)+" in app is damaged")
 	require.Equal(t, map[string]digest.Digest{"good": good.Digest}, contentsOf(t, target)["app"].Tags)
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/throttle"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/ocilayout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 )
 
@@ -56,7 +57,7 @@ type Exporter struct {
 	slots chan struct{}
 	limit *throttle.Limiter
 
-	progress progress
+	progress transfer.Counters
 	warned   sync.Once // logs why the progress has stalled
 
 	mu        sync.Mutex
@@ -76,7 +77,7 @@ func NewExporter(store *images.Store, opt ExportOptions) *Exporter {
 }
 
 // Progress returns the progress of the export. It is safe to call during Run.
-func (ex *Exporter) Progress() Progress { return ex.progress.now() }
+func (ex *Exporter) Progress() transfer.Progress { return ex.progress.Now() }
 
 // Run exports to a directory, or to a tar archive if destination ends with .tar. The report lists
 // everything that could not be exported. After a failed export to a directory, the next run reuses
@@ -193,7 +194,7 @@ func (ex *Exporter) toTar(ctx context.Context, name string) (err error) {
 	if err = errors.Join(err, c.end(ctx)); err != nil {
 		return err
 	}
-	err = errors.Join(out.File(stateFile, filepath.Join(dir, stateFile), 0o600), out.Close())
+	err = errors.Join(out.File(statefile.Name, filepath.Join(dir, statefile.Name), 0o600), out.Close())
 	if err == nil && !ex.opt.NoSync {
 		err = fsync.File(file)
 	}
@@ -213,7 +214,7 @@ func (ex *Exporter) verify(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
-	err = r.Verify(ctx, &countingWriter{ctx, io.Discard, nil, &ex.progress.verified}, func(name string, err error) {
+	err = r.Verify(ctx, &countingWriter{ctx, io.Discard, nil, &ex.progress.Verified}, func(name string, err error) {
 		ex.problem(Problem{Repository: name, Reason: err.Error()})
 	})
 	return errors.Join(err, r.Close())

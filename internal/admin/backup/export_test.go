@@ -21,6 +21,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/importer"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
@@ -64,7 +66,7 @@ func TestExportAndImport(t *testing.T) {
 		require.Equal(t, ExportCounts{Repositories: 3, Manifests: 7, Tags: 5, Blobs: 6, Bytes: report.Bytes}, report.ExportCounts)
 
 		next := registry(t)
-		imported := runImport(t, openSource(t, name), next, ImportOptions{})
+		imported := runImport(t, openSource(t, name), next, importer.Options{})
 		require.Empty(t, imported.Problems)
 		require.Equal(t, want, contentsOf(t, next, untagged...))
 		s = next // repeat the round trip with the imported registry
@@ -82,14 +84,16 @@ func TestBackupWithLosses(t *testing.T) {
 	}{
 		{"other: the backup lacks this repository", func(dir string) error { return os.RemoveAll(filepath.Join(dir, "other")) }},
 		{"the backup lacks 1 of its 4 repositories", func(dir string) error { return os.RemoveAll(filepath.Join(dir, "untagged")) }},
-		{"_registry.jsonl is truncated", func(dir string) error { return os.Truncate(filepath.Join(dir, stateFile), 0) }},
-		{"_registry.jsonl: invalid character", func(dir string) error { return os.WriteFile(filepath.Join(dir, stateFile), []byte("{broken\n"), 0o600) }},
+		{"_registry.jsonl is truncated", func(dir string) error { return os.Truncate(filepath.Join(dir, statefile.Name), 0) }},
+		{"_registry.jsonl: invalid character", func(dir string) error {
+			return os.WriteFile(filepath.Join(dir, statefile.Name), []byte("{broken\n"), 0o600)
+		}},
 	} {
 		dir := filepath.Join(t.TempDir(), "images")
 		require.Empty(t, runExport(t, s, dir, ExportOptions{}).Problems)
 		require.NoError(t, c.lose(dir))
 		for _, dry := range []bool{true, false} {
-			report := runImport(t, openSource(t, dir), registry(t), ImportOptions{DryRun: dry, Verify: true})
+			report := runImport(t, openSource(t, dir), registry(t), importer.Options{DryRun: dry, Verify: true})
 			require.Len(t, report.Problems, 1)
 			require.Contains(t, report.Problems[0].String(), c.want)
 		}
@@ -101,7 +105,7 @@ func TestExportOfEmptyRegistry(t *testing.T) {
 	for _, name := range []string{"images", "images.tar"} {
 		name = filepath.Join(t.TempDir(), name)
 		require.Empty(t, runExport(t, registry(t), name, ExportOptions{Verify: true}).Problems)
-		require.Empty(t, runImport(t, openSource(t, name), registry(t), ImportOptions{}).Problems)
+		require.Empty(t, runImport(t, openSource(t, name), registry(t), importer.Options{}).Problems)
 	}
 }
 
@@ -130,7 +134,7 @@ func TestSnapshots(t *testing.T) {
 	require.Len(t, names, 2, "nothing else is left")
 	require.NoError(t, os.RemoveAll(second.Path))
 	next := registry(t)
-	require.Empty(t, runImport(t, openSource(t, third.Path), next, ImportOptions{Verify: true}).Problems)
+	require.Empty(t, runImport(t, openSource(t, third.Path), next, importer.Options{Verify: true}).Problems)
 	require.Equal(t, contentsOf(t, s), contentsOf(t, next))
 
 	_, err = NewExporter(s, ExportOptions{}).Run(t.Context(), dir)
@@ -161,7 +165,7 @@ func TestInterruptedExport(t *testing.T) {
 	again := runExport(t, s, dir, ExportOptions{Snapshots: true})
 	require.Equal(t, 21, report.Blobs+again.Blobs, "each blob was copied once")
 	next := registry(t)
-	runImport(t, openSource(t, again.Path), next, ImportOptions{})
+	runImport(t, openSource(t, again.Path), next, importer.Options{})
 	require.Equal(t, contentsOf(t, s), contentsOf(t, next))
 	require.NoDirExists(t, filepath.Join(dir, unfinishedDir))
 }
@@ -213,7 +217,7 @@ func TestExportCleansUpAfterKilledExport(t *testing.T) {
 	require.NoError(t, err)
 	require.Len(t, files, 1)
 	next := registry(t)
-	runImport(t, openSource(t, name), next, ImportOptions{})
+	runImport(t, openSource(t, name), next, importer.Options{})
 	require.Equal(t, contentsOf(t, s), contentsOf(t, next))
 }
 
@@ -246,7 +250,7 @@ func TestBackupOfMirror(t *testing.T) {
 		require.Empty(t, report.Problems)
 		require.Equal(t, 1, report.Partial)
 		target := registry(t)
-		require.Empty(t, runImport(t, openSource(t, name), target, ImportOptions{}).Problems)
+		require.Empty(t, runImport(t, openSource(t, name), target, importer.Options{}).Problems)
 		for d, origin := range map[digest.Digest]string{mirrored.Digest: "docker.io", pushed.Digest: ""} {
 			m, err := target.Manifest(t.Context(), hub.repository, d)
 			require.NoError(t, err)
@@ -277,8 +281,8 @@ func TestRestoredState(t *testing.T) {
 	}})
 	next := open(t, kvtest.NewMem(1), images.Options{Rules: rules})
 	var tokens []string
-	restore := func() *ImportReport {
-		return runImport(t, openSource(t, report.Path), next, ImportOptions{Tokens: func(_ context.Context, stored []byte) (bool, error) {
+	restore := func() *importer.Report {
+		return runImport(t, openSource(t, report.Path), next, importer.Options{Tokens: func(_ context.Context, stored []byte) (bool, error) {
 			tokens = append(tokens, string(stored))
 			return len(tokens) == 1, nil
 		}})
@@ -289,7 +293,7 @@ func TestRestoredState(t *testing.T) {
 	after, err := next.History(t.Context(), "app", "latest")
 	require.NoError(t, err)
 	require.Len(t, after, 3)
-	require.Equal(t, by, after[0].By)
+	require.Equal(t, "(import)", after[0].By)
 	require.Equal(t, second.Digest, after[0].Digest)
 	for i, v := range before {
 		require.Equal(t, v.Digest, after[i+1].Digest)
@@ -328,7 +332,7 @@ func TestExportIsPointInTime(t *testing.T) {
 	require.NoError(t, err)
 	require.Empty(t, report.Problems)
 	next := registry(t)
-	runImport(t, openSource(t, dir), next, ImportOptions{})
+	runImport(t, openSource(t, dir), next, importer.Options{})
 	require.Equal(t, want, contentsOf(t, next))
 }
 
@@ -363,7 +367,7 @@ func TestExportOfBusyTags(t *testing.T) {
 	require.Equal(t, 2, moments)
 	require.Equal(t, 1, report.Tags)
 	next := registry(t)
-	runImport(t, openSource(t, dir), next, ImportOptions{})
+	runImport(t, openSource(t, dir), next, importer.Options{})
 	require.Equal(t, want, contentsOf(t, next)["app"].Tags["busy"])
 }
 
@@ -381,7 +385,7 @@ func TestExportOfADamagedRegistry(t *testing.T) {
 		require.Len(t, report.Problems, 1)
 		require.Regexp(t, `the referenced blob \S+ is lost`, report.Problems[0].Reason)
 		next := registry(t)
-		found := problems(runImport(t, openSource(t, name), next, ImportOptions{Verify: true}))
+		found := problems(runImport(t, openSource(t, name), next, importer.Options{Verify: true}))
 		require.Equal(t, []string{"app:bad"}, keys(found))
 		require.Equal(t, []string{"good"}, keys(contentsOf(t, next)["app"].Tags))
 	}
@@ -409,7 +413,7 @@ func TestTransferThroughFaults(t *testing.T) {
 	groups = kvtest.NewMem(1)
 	groups.SetFaults(faulty, nil)
 	next := open(t, groups, images.Options{})
-	require.Empty(t, runImport(t, openSource(t, dir), next, ImportOptions{}).Problems)
+	require.Empty(t, runImport(t, openSource(t, dir), next, importer.Options{}).Problems)
 	groups.SetFaults(nil, nil)
 	require.Equal(t, want, contentsOf(t, next))
 	require.Greater(t, requests.Load(), int64(500))
@@ -436,7 +440,7 @@ func TestExportRetriesLastReads(t *testing.T) {
 			return err
 		}})
 		require.Equal(t, 2, attempts)
-		restored := runImport(t, openSource(t, report.Path), registry(t), ImportOptions{Tokens: func(context.Context, []byte) (bool, error) { return true, nil }})
+		restored := runImport(t, openSource(t, report.Path), registry(t), importer.Options{Tokens: func(context.Context, []byte) (bool, error) { return true, nil }})
 		require.Equal(t, 1, restored.Tokens)
 	})
 }

@@ -23,6 +23,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
@@ -184,17 +185,17 @@ func readBlob(t testing.TB, s *images.Store, name string, d digest.Digest) []byt
 }
 
 // runImport imports a source, and fails the test on a storage error.
-func runImport(t testing.TB, source Source, target *images.Store, opt ImportOptions) *ImportReport {
+func runImport(t testing.TB, source importer.Source, target *images.Store, opt importer.Options) *importer.Report {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	report, err := NewImporter(source, target, opt).Run(ctx)
+	report, err := importer.New(source, target, opt).Run(ctx)
 	require.NoError(t, err)
 	require.True(t, report.Complete)
 	return report
 }
 
-func openSource(t testing.TB, name string) Source {
+func openSource(t testing.TB, name string) importer.Source {
 	t.Helper()
 	s, err := Open(t.Context(), name)
 	require.NoError(t, err)
@@ -264,7 +265,7 @@ func (l *layout) manifest(m any, algorithm digest.Algorithm, names ...string) v1
 }
 
 // problems returns the reasons in a report, keyed by the affected image.
-func problems(r *ImportReport) map[string]string {
+func problems(r *importer.Report) map[string]string {
 	all := make(map[string]string)
 	for _, p := range r.Problems {
 		name := p.Repository

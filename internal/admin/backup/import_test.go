@@ -22,12 +22,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // counted is a Source that counts how many blobs are read from it.
 type counted struct {
-	Source
+	importer.Source
 	opened atomic.Int64
 }
 
@@ -63,10 +64,10 @@ func TestImportLayouts(t *testing.T) {
 
 	target := registry(t)
 	source := &counted{Source: openSource(t, dir)}
-	dry := runImport(t, source, target, ImportOptions{DryRun: true})
+	dry := runImport(t, source, target, importer.Options{DryRun: true})
 	require.Empty(t, contentsOf(t, target))
 
-	report := runImport(t, source, target, ImportOptions{})
+	report := runImport(t, source, target, importer.Options{})
 	require.Empty(t, report.Problems)
 	require.Equal(t, dry.Total, report.Total, "a dry run predicts the result")
 	require.Equal(t, 8, report.Total.Manifests)
@@ -86,8 +87,8 @@ func TestImportLayouts(t *testing.T) {
 	require.Equal(t, []digest.Digest{config.Digest, layer.Digest}, of.Manifests[twice.Digest].Blobs, "its layer is kept")
 
 	before := source.opened.Load()
-	again := runImport(t, source, target, ImportOptions{})
-	require.Equal(t, ImportedRepository{Unchanged: 7}, again.Total)
+	again := runImport(t, source, target, importer.Options{})
+	require.Equal(t, importer.RepositoryReport{Unchanged: 7}, again.Total)
 	require.LessOrEqual(t, source.opened.Load()-before, int64(9), "only manifests were read")
 	require.Equal(t, all, contentsOf(t, target, arm, signed))
 }
@@ -121,7 +122,7 @@ func TestImportProblems(t *testing.T) {
 	broken.write(v1.ImageIndexFile, "{")
 
 	target := registry(t)
-	for _, opt := range []ImportOptions{{DryRun: true, Verify: true}, {}} {
+	for _, opt := range []importer.Options{{DryRun: true, Verify: true}, {}} {
 		report := runImport(t, openSource(t, dir), target, opt)
 		found := problems(report)
 		require.Equal(t, []string{
@@ -146,7 +147,7 @@ func TestImportHollowIndexFromFiles(t *testing.T) {
 	l := newLayout(t, filepath.Join(dir, "app"))
 	l.manifest(indexOf(l.manifest(indexOf(missing), digest.SHA256)), digest.SHA256, "working", "new")
 	for _, dryRun := range []bool{true, false} {
-		report := runImport(t, openSource(t, dir), target, ImportOptions{Overwrite: true, DryRun: dryRun})
+		report := runImport(t, openSource(t, dir), target, importer.Options{Overwrite: true, DryRun: dryRun})
 		require.Equal(t, []string{"app:working"}, keys(problems(report)))
 		require.Equal(t, 1, report.Total.Tags)
 	}
@@ -162,12 +163,12 @@ func TestConcurrentImports(t *testing.T) {
 		l.manifest(image(config, l.blob(fmt.Sprint(i))), digest.SHA256, fmt.Sprint(i))
 	}
 	target := registry(t)
-	reports := make([]*ImportReport, 2)
+	reports := make([]*importer.Report, 2)
 	var g errgroup.Group
 	for i := range reports {
 		source := openSource(t, dir)
 		g.Go(func() (err error) {
-			reports[i], err = NewImporter(source, target, ImportOptions{}).Run(t.Context())
+			reports[i], err = importer.New(source, target, importer.Options{}).Run(t.Context())
 			return err
 		})
 	}
@@ -185,7 +186,7 @@ func TestImportFromLink(t *testing.T) {
 	l.manifest(image(l.blob("{}")), digest.SHA256, "1.0")
 	require.NoError(t, os.Symlink("images", filepath.Join(dir, "link")))
 	target := registry(t)
-	runImport(t, openSource(t, filepath.Join(dir, "link")), target, ImportOptions{})
+	runImport(t, openSource(t, filepath.Join(dir, "link")), target, importer.Options{})
 	require.Equal(t, []string{"app"}, keys(contentsOf(t, target)))
 }
 
@@ -199,16 +200,16 @@ func TestImportKeepsTags(t *testing.T) {
 	pushed := pusher{t, target, "app"}.image("mine", nil, "pushed")
 	source := openSource(t, dir)
 
-	report := runImport(t, source, target, ImportOptions{As: "app"})
+	report := runImport(t, source, target, importer.Options{As: "app"})
 	require.Equal(t, []Problem{{Repository: "app", Tag: "pushed", Digest: pushed.Digest, Reason: "it was pushed to this registry"}}, report.Kept)
 	require.Empty(t, report.Problems)
 	require.Equal(t, map[string]digest.Digest{"pushed": pushed.Digest, "imported": first.Digest}, contentsOf(t, target)["app"].Tags)
 
 	l.entries = nil
 	second := l.manifest(image(l.blob("{}"), l.blob("second")), digest.SHA256, "pushed", "imported")
-	runImport(t, source, target, ImportOptions{As: "app"})
+	runImport(t, source, target, importer.Options{As: "app"})
 	require.Equal(t, map[string]digest.Digest{"pushed": pushed.Digest, "imported": second.Digest}, contentsOf(t, target)["app"].Tags)
-	runImport(t, source, target, ImportOptions{As: "app", Overwrite: true})
+	runImport(t, source, target, importer.Options{As: "app", Overwrite: true})
 	require.Equal(t, map[string]digest.Digest{"pushed": second.Digest, "imported": second.Digest}, contentsOf(t, target)["app"].Tags)
 }
 
@@ -220,9 +221,9 @@ func TestImportSome(t *testing.T) {
 		l.manifest(image(l.blob("{}"), l.blob(name)), digest.SHA256, "1.0")
 	}
 	target := registry(t)
-	runImport(t, openSource(t, dir), target, ImportOptions{Repositories: []string{"team"}})
+	runImport(t, openSource(t, dir), target, importer.Options{Repositories: []string{"team"}})
 	require.Equal(t, []string{"team", "team/app"}, keys(contentsOf(t, target)))
-	_, err := NewImporter(openSource(t, dir), target, ImportOptions{Repositories: []string{"nowhere"}}).Run(t.Context())
+	_, err := importer.New(openSource(t, dir), target, importer.Options{Repositories: []string{"nowhere"}}).Run(t.Context())
 	require.ErrorContains(t, err, "no repository nowhere")
 }
 
@@ -246,7 +247,7 @@ func TestImportTar(t *testing.T) {
 	m := l.manifest(image(l.blob("{}"), l.blob(strings.Repeat("large ", 100_000))), digest.SHA256, "1.0")
 	name := writeTar(t, dir)
 	target := registry(t)
-	report := runImport(t, openSource(t, name), target, ImportOptions{As: "app"})
+	report := runImport(t, openSource(t, name), target, importer.Options{As: "app"})
 	require.Empty(t, report.Problems)
 	require.Equal(t, m.Digest, contentsOf(t, target)["app"].Tags["1.0"])
 
@@ -277,18 +278,18 @@ func TestImportResumes(t *testing.T) {
 	target := registry(t)
 	ctx, stop := context.WithCancel(t.Context())
 	source := &stopping{Source: openSource(t, dir), after: 9, stop: stop}
-	report, err := NewImporter(source, target, ImportOptions{As: "app"}).Run(ctx)
+	report, err := importer.New(source, target, importer.Options{As: "app"}).Run(ctx)
 	require.ErrorIs(t, err, context.Canceled)
 	require.False(t, report.Complete)
 	require.Empty(t, report.Problems, "an interruption is not reported as a problem of the source")
 	require.Less(t, report.Total.Tags, 6)
-	runImport(t, source, target, ImportOptions{As: "app"})
+	runImport(t, source, target, importer.Options{As: "app"})
 	require.Len(t, contentsOf(t, target)["app"].Tags, 6)
 }
 
 // stopping is a Source that cancels the import after some reads.
 type stopping struct {
-	Source
+	importer.Source
 	after int64
 	n     atomic.Int64
 	stop  func()
@@ -310,7 +311,7 @@ func TestImportForRetention(t *testing.T) {
 		l.manifest(image(l.blob("{}"), l.blob(name)), digest.SHA256, name)
 	}
 	groups := kvtest.NewMem(1)
-	runImport(t, openSource(t, dir), open(t, groups, images.Options{}), ImportOptions{As: "app"})
+	runImport(t, openSource(t, dir), open(t, groups, images.Options{}), importer.Options{As: "app"})
 	const day = 24 * time.Hour
 	expired := func(after time.Duration, rule policy.Retention) (tags []string) {
 		rule.Name, rule.Repositories, rule.Tags = "old", policy.Patterns{"**"}, policy.Patterns{"*"}
@@ -341,9 +342,9 @@ func TestImportArchiveWithOneTagTwice(t *testing.T) {
 		l.manifest(image(l.blob("{}"), l.blob("without a tag")), digest.SHA256) // an untagged image in the same archive
 		return writeTar(t, dir)
 	}
-	imported := func(name string) (tags map[string]digest.Digest, r *ImportReport) {
+	imported := func(name string) (tags map[string]digest.Digest, r *importer.Report) {
 		target, tags := registry(t), make(map[string]digest.Digest)
-		r = runImport(t, openSource(t, name), target, ImportOptions{As: "team"})
+		r = runImport(t, openSource(t, name), target, importer.Options{As: "team"})
 		for repository, of := range contentsOf(t, target) {
 			for tag, d := range of.Tags {
 				tags[repository+":"+tag] = d
@@ -380,7 +381,7 @@ func TestImportFromRunningZot(t *testing.T) {
 	}
 	for _, name := range []string{dir, writeTar(t, dir)} {
 		target := registry(t)
-		require.Empty(t, runImport(t, openSource(t, name), target, ImportOptions{}).Problems)
+		require.Empty(t, runImport(t, openSource(t, name), target, importer.Options{}).Problems)
 		require.Equal(t, []string{"app"}, keys(contentsOf(t, target)))
 	}
 }
@@ -439,7 +440,7 @@ func TestImportSparseTar(t *testing.T) {
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(index, append([]byte("\ufeff"), text...), 0o600)) // some editors add a byte-order mark
 	target := registry(t)
-	report := runImport(t, openSource(t, sparseTar(t, dir)), target, ImportOptions{Verify: true})
+	report := runImport(t, openSource(t, sparseTar(t, dir)), target, importer.Options{Verify: true})
 	require.Empty(t, report.Problems)
 	require.Contains(t, contentsOf(t, target)["app"].Tags, "1.0")
 }

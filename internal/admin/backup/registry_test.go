@@ -20,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -46,21 +47,21 @@ func TestImportFromRegistry(t *testing.T) {
 		app.image("a signature of the SBOM", &sbom)
 		source.push("other").image("for amd64", nil, "1.0")
 
-		dry := source.importTo(target, ImportOptions{DryRun: true})
+		dry := source.importTo(target, importer.Options{DryRun: true})
 		require.Empty(t, contentsOf(t, target))
 		require.Empty(t, source.takeRequests("GET /v2/team/app/blobs/"))
-		report := source.importTo(target, ImportOptions{})
+		report := source.importTo(target, importer.Options{})
 		require.Empty(t, report.Problems)
 		require.Equal(t, dry.Total, report.Total)
 		require.Equal(t, contentsOf(t, source.Store), contentsOf(t, target))
 		require.Len(t, source.takeRequests("/blobs/"), 5, "each blob is read once")
 
-		require.Equal(t, ImportedRepository{Unchanged: 4}, source.importTo(target, ImportOptions{}).Total)
+		require.Equal(t, importer.RepositoryReport{Unchanged: 4}, source.importTo(target, importer.Options{}).Total)
 		require.Empty(t, source.takeRequests("GET /v2/team/app/manifests/"), "registries count these as pulls")
 
 		app.image("a later signature", &index)
 		app.image("a new release", nil, "latest")
-		require.Equal(t, 2, source.importTo(target, ImportOptions{}).Total.Manifests)
+		require.Equal(t, 2, source.importTo(target, importer.Options{}).Total.Manifests)
 		require.Equal(t, contentsOf(t, source.Store), contentsOf(t, target))
 	})
 }
@@ -75,7 +76,7 @@ func TestImportReferrersFromFallbackTag(t *testing.T) {
 		deleted := v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: digest.FromString("deleted"), Size: 7}
 		source.fail("/referrers/", http.NotFound)
 		source.fail(images.DigestTag(img.Digest), respond(200, encode(t, indexOf(deleted, signature, img))))
-		require.Empty(t, source.importTo(target, ImportOptions{}).Problems)
+		require.Empty(t, source.importTo(target, importer.Options{}).Problems)
 		require.Equal(t, []digest.Digest{signature.Digest}, contentsOf(t, target)["app"].Manifests[img.Digest].Referrers)
 	})
 }
@@ -87,7 +88,7 @@ func TestImportIgnoresReferrerThatWasJustDeleted(t *testing.T) {
 			source.fail("/referrers/", nil)
 			respond(200, encode(t, indexOf(v1.Descriptor{Digest: digest.FromString("deleted")})), "Content-Type", v1.MediaTypeImageIndex)(w, r)
 		})
-		require.Empty(t, source.importTo(target, ImportOptions{}).Problems)
+		require.Empty(t, source.importTo(target, importer.Options{}).Problems)
 	})
 }
 
@@ -103,8 +104,8 @@ func TestImportFilters(t *testing.T) {
 		source.push("shop/ci/cache").image("a cache", nil, "v1")
 		source.push("other").image("another image", nil, "v1")
 		for _, dryRun := range []bool{true, false} {
-			filter := Filter{Tags: policy.Patterns{"v*"}, Exclude: policy.Patterns{"shop/ci/**"}}
-			report, err := source.importer(filter, target, ImportOptions{Repositories: []string{"shop"}, DryRun: dryRun}).Run(t.Context())
+			filter := importer.Filter{Tags: policy.Patterns{"v*"}, Exclude: policy.Patterns{"shop/ci/**"}}
+			report, err := source.importer(filter, target, importer.Options{Repositories: []string{"shop"}, DryRun: dryRun}).Run(t.Context())
 			require.NoError(t, err)
 			require.Empty(t, report.Problems)
 			require.Equal(t, 3, report.Total.Tags)
@@ -128,9 +129,9 @@ func TestImportWithoutCatalog(t *testing.T) {
 			withRemote(t, func(t *testing.T, source *sourceRegistry, target *images.Store) {
 				source.push("app").image("a layer", nil, "1.0")
 				source.fail("_catalog", catalog)
-				_, err := source.importer(Filter{}, target, ImportOptions{}).Run(t.Context())
+				_, err := source.importer(importer.Filter{}, target, importer.Options{}).Run(t.Context())
 				require.ErrorIs(t, err, remote.ErrNoCatalog)
-				report := source.importTo(target, ImportOptions{Repositories: []string{"app", "typo"}})
+				report := source.importTo(target, importer.Options{Repositories: []string{"app", "typo"}})
 				require.Equal(t, map[string]string{"typo": "unknown repository in 127.0.0.1:1"}, problems(report))
 				require.Contains(t, report.Notes[0], "does not list its repositories")
 				require.Equal(t, contentsOf(t, source.Store), contentsOf(t, target))
@@ -152,7 +153,7 @@ func TestImportFailsIfHarborsListBreaksOff(t *testing.T) {
 			}
 			respond(200, encode(t, slices.Repeat([]any{map[string]string{"name": "shop/app"}}, 100)))(w, r)
 		})
-		report := source.importTo(target, ImportOptions{Repositories: []string{"shop"}})
+		report := source.importTo(target, importer.Options{Repositories: []string{"shop"}})
 		require.Equal(t, []string{"shop/app"}, keys(contentsOf(t, target)))
 		require.Len(t, report.Problems, 1)
 		require.Contains(t, report.Problems[0].Reason, "does not list its repositories completely")
@@ -164,20 +165,20 @@ func TestImportOfNothingFails(t *testing.T) {
 		source.push("app").image("a layer", nil, "1.0")
 		source.push("untagged").image("another layer", nil)
 		for want, test := range map[string]struct {
-			filter Filter
+			filter importer.Filter
 			names  []string
 		}{
 			"untagged: the source has no selected tags": {names: []string{"app", "untagged"}},
-			`matches "v*"`:                    {filter: Filter{Tags: policy.Patterns{"1.*", "v*"}}},
-			"the source has no selected tags": {filter: Filter{Exclude: policy.Patterns{"app"}}},
+			`matches "v*"`:                    {filter: importer.Filter{Tags: policy.Patterns{"1.*", "v*"}}},
+			"the source has no selected tags": {filter: importer.Filter{Exclude: policy.Patterns{"app"}}},
 		} {
-			report, err := source.importer(test.filter, target, ImportOptions{Repositories: test.names}).Run(t.Context())
+			report, err := source.importer(test.filter, target, importer.Options{Repositories: test.names}).Run(t.Context())
 			require.NoError(t, err)
 			require.Len(t, report.Problems, 1, want)
 			require.Contains(t, report.Problems[0].String(), want)
 		}
 		export := openSource(t, runExport(t, source.Store, t.TempDir(), ExportOptions{}).Path)
-		report := runImport(t, export, target, ImportOptions{Repositories: []string{"app", "typo"}})
+		report := runImport(t, export, target, importer.Options{Repositories: []string{"app", "typo"}})
 		require.Equal(t, map[string]string{"typo": "the source has no such repository"}, problems(report))
 	})
 }
@@ -188,10 +189,10 @@ func TestImportedTagWaitsForItsSignature(t *testing.T) {
 			app := source.push("app")
 			app.image("a signature", nil, images.DigestTag(app.image("a layer", nil, "1.0").Digest)+".sig")
 			source.fail(request, respond(403, ""))
-			require.Contains(t, problems(source.importTo(target, ImportOptions{}))["app:1.0"], "its attached tag sha256-")
+			require.Contains(t, problems(source.importTo(target, importer.Options{}))["app:1.0"], "its attached tag sha256-")
 			require.Empty(t, contentsOf(t, target)["app"].Tags)
 			source.fail(request, nil)
-			require.Empty(t, source.importTo(target, ImportOptions{}).Problems)
+			require.Empty(t, source.importTo(target, importer.Options{}).Problems)
 		})
 	}
 }
@@ -232,7 +233,7 @@ func TestImportKeepsPushOrder(t *testing.T) {
 					time.Sleep(time.Second)
 				}
 				reveal(source)
-				report := source.importTo(target, ImportOptions{})
+				report := source.importTo(target, importer.Options{})
 				want := pushed
 				if name == "unknown" {
 					want = []string{"v2", "v9", "v10"}
@@ -307,7 +308,7 @@ func TestImportFromFaultyRegistry(t *testing.T) {
 			withRemote(t, func(t *testing.T, source *sourceRegistry, target *images.Store) {
 				app := source.push("app")
 				app.image("old layer", nil, "latest")
-				source.importTo(target, ImportOptions{})
+				source.importTo(target, importer.Options{})
 				before := contentsOf(t, target)["app"]
 				child := app.image("new layer", nil)
 				app.put(indexOf(child), "latest")
@@ -318,14 +319,14 @@ func TestImportFromFaultyRegistry(t *testing.T) {
 				}[c.request]
 
 				source.fail(request, c.handler)
-				report := source.importTo(target, ImportOptions{})
+				report := source.importTo(target, importer.Options{})
 				require.Len(t, report.Problems, 1)
 				require.Equal(t, "app", report.Problems[0].Repository)
 				require.Contains(t, report.Problems[0].Reason, c.want)
 				require.Equal(t, contents{"app": before, "other": contentsOf(t, source.Store)["other"]}, contentsOf(t, target))
 
 				source.fail(request, nil)
-				require.Empty(t, source.importTo(target, ImportOptions{}).Problems)
+				require.Empty(t, source.importTo(target, importer.Options{}).Problems)
 				require.Equal(t, contentsOf(t, source.Store), contentsOf(t, target))
 			})
 		})
@@ -339,14 +340,14 @@ func TestImportSparseIndexFromRegistry(t *testing.T) {
 		arm := app.image("for arm64", nil)
 		app.put(indexOf(app.image("for amd64", nil), arm), "multi")
 		source.fail("/manifests/"+arm.Digest.String(), respond(404, manifestUnknown))
-		report := source.importTo(target, ImportOptions{})
+		report := source.importTo(target, importer.Options{})
 		require.Empty(t, report.Problems)
 		require.Equal(t, 1, report.Total.Sparse)
-		for _, report := range []*ImportReport{report, source.importTo(target, ImportOptions{})} {
+		for _, report := range []*importer.Report{report, source.importTo(target, importer.Options{})} {
 			require.Contains(t, strings.Join(report.Notes, "\n"), "app:multi is incomplete")
 		}
 		source.fail("/manifests/"+arm.Digest.String(), nil)
-		source.importTo(target, ImportOptions{})
+		source.importTo(target, importer.Options{})
 		require.Equal(t, contentsOf(t, source.Store), contentsOf(t, target))
 	})
 }
@@ -357,17 +358,17 @@ func TestImportRestoresLostLayer(t *testing.T) {
 	withRemote(t, func(t *testing.T, source *sourceRegistry, target *images.Store) {
 		app := source.push("app")
 		app.put(indexOf(app.image("a layer", nil)), "1.0")
-		source.importTo(target, ImportOptions{})
+		source.importTo(target, importer.Options{})
 		rec, err := target.DB().Records().Read(t.Context(), db.BlobKey(digest.FromString("a layer")))
 		require.NoError(t, err)
 		_, err = target.DB().SetState(t.Context(), rec, format.StateQuarantined, 1)
 		require.NoError(t, err)
 
 		source.fail("/blobs/", respond(404, `{"errors":[{"code":"BLOB_UNKNOWN"}]}`))
-		require.Contains(t, problems(source.importTo(target, ImportOptions{}))["app:1.0"], "is missing or damaged")
+		require.Contains(t, problems(source.importTo(target, importer.Options{}))["app:1.0"], "is missing or damaged")
 		source.fail("/blobs/", nil)
 		for _, dryRun := range []bool{true, false} {
-			require.Equal(t, ImportedRepository{Unchanged: 1, Blobs: 1, Bytes: 7}, source.importTo(target, ImportOptions{DryRun: dryRun}).Total)
+			require.Equal(t, importer.RepositoryReport{Unchanged: 1, Blobs: 1, Bytes: 7}, source.importTo(target, importer.Options{DryRun: dryRun}).Total)
 		}
 		require.Equal(t, contentsOf(t, source.Store), contentsOf(t, target))
 	})
@@ -391,7 +392,7 @@ func TestImportLimitsImages(t *testing.T) {
 			source.fail("GET /v2/wide/manifests/", respond(404, manifestUnknown))
 			source.handler.ServeHTTP(w, r)
 		})
-		report := source.importTo(target, ImportOptions{})
+		report := source.importTo(target, importer.Options{})
 		require.Contains(t, problems(report)["deep:1.0"], "more than 8 levels")
 		require.Contains(t, problems(report)["wide:1.0"], "more than 10000 manifests")
 		require.Zero(t, report.Total.Tags)
@@ -413,7 +414,7 @@ func TestImportDuringOutage(t *testing.T) {
 					source.fail("/blobs/", nil)
 					failure(w, r)
 				})
-				require.Equal(t, 1, source.importTo(target, ImportOptions{}).Total.Tags)
+				require.Equal(t, 1, source.importTo(target, importer.Options{}).Total.Tags)
 
 				source.push("app").image("a new layer", nil, "2.0")
 				source.fail("/blobs/", func(w http.ResponseWriter, r *http.Request) {
@@ -421,7 +422,7 @@ func TestImportDuringOutage(t *testing.T) {
 					source.fail("/blobs/", nil)
 					failure(w, r)
 				})
-				report, err := source.importer(Filter{}, target, ImportOptions{}).Run(t.Context())
+				report, err := source.importer(importer.Filter{}, target, importer.Options{}).Run(t.Context())
 				require.ErrorIs(t, err, remote.ErrUnavailable)
 				require.ErrorContains(t, err, "app: ")
 				require.False(t, report.Complete)
@@ -438,7 +439,7 @@ func TestImportResumesLargeBlob(t *testing.T) {
 	for name, test := range map[string]func(t *testing.T, source *sourceRegistry, target *images.Store){
 		"after broken connections": func(t *testing.T, source *sourceRegistry, target *images.Store) {
 			source.fail(request, source.cutAfter(2_000_000))
-			source.importTo(target, ImportOptions{})
+			source.importTo(target, importer.Options{})
 			require.Equal(t, []string{
 				request, request + " bytes=2000000-", request + " bytes=4000000-", request + " bytes=6000000-", request + " bytes=8000000-",
 			}, source.takeRequests(request))
@@ -447,10 +448,10 @@ func TestImportResumesLargeBlob(t *testing.T) {
 			ctx, interrupt := context.WithCancel(t.Context())
 			defer interrupt()
 			time.AfterFunc(6*time.Second, interrupt)
-			first := source.importer(Filter{}, target, ImportOptions{Rate: 1 << 20})
+			first := source.importer(importer.Filter{}, target, importer.Options{Rate: 1 << 20})
 			_, err := first.Run(ctx)
 			require.ErrorIs(t, err, context.Canceled, "the rate limit applies")
-			second := source.importer(Filter{}, target, ImportOptions{})
+			second := source.importer(importer.Filter{}, target, importer.Options{})
 			_, err = second.Run(t.Context())
 			require.NoError(t, err)
 			require.Less(t, second.Progress().Bytes, int64(len(layer)/2))
@@ -460,14 +461,14 @@ func TestImportResumesLargeBlob(t *testing.T) {
 				source.fail(request, respond(200, layer))
 				source.cutAfter(3<<20)(w, r)
 			})
-			source.importTo(target, ImportOptions{})
+			source.importTo(target, importer.Options{})
 		},
 		"after a damaged part": func(t *testing.T, source *sourceRegistry, target *images.Store) {
 			source.fail(request, func(w http.ResponseWriter, r *http.Request) {
 				source.fail(request, nil)
 				respond(200, strings.Repeat("x", 3<<20), "Content-Length", fmt.Sprint(len(layer)))(w, r)
 			})
-			source.importTo(target, ImportOptions{})
+			source.importTo(target, importer.Options{})
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -12,6 +12,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
@@ -93,7 +94,7 @@ func (r *sourceRegistry) takeRequests(part string) (found []string) {
 
 func (r *sourceRegistry) push(repository string) pusher { return pusher{r.t, r.Store, repository} }
 
-func (r *sourceRegistry) importer(filter Filter, target *images.Store, opt ImportOptions) *Importer {
+func (r *sourceRegistry) importer(filter importer.Filter, target *images.Store, opt importer.Options) *importer.Importer {
 	client, err := remote.NewClient(remote.ClientOptions{
 		URL: "http://127.0.0.1:1", Attempts: 3,
 		Credentials: func(context.Context, bool) (string, string, error) { return "robot", "secret", nil },
@@ -109,13 +110,13 @@ func (r *sourceRegistry) importer(filter Filter, target *images.Store, opt Impor
 	})
 	require.NoError(r.t, err)
 	r.t.Cleanup(client.Close)
-	return NewRegistryImporter(client, filter, target, opt)
+	return importer.NewForRegistry(client, filter, target, opt)
 }
 
 // importTo imports from the registry, and requires that the import is not aborted.
-func (r *sourceRegistry) importTo(target *images.Store, opt ImportOptions) *ImportReport {
+func (r *sourceRegistry) importTo(target *images.Store, opt importer.Options) *importer.Report {
 	r.t.Helper()
-	report, err := r.importer(Filter{}, target, opt).Run(r.t.Context())
+	report, err := r.importer(importer.Filter{}, target, opt).Run(r.t.Context())
 	require.NoError(r.t, err)
 	return report
 }

@@ -12,33 +12,15 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/ocilayout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 )
-
-// stateOmitted names a blob that an incremental export leaves out, and the earlier export that
-// contains the blob.
-type stateOmitted struct {
-	Digest digest.Digest `json:"digest"`
-	Export exportName    `json:"export"`
-}
-
-// exportName identifies an export in messages to the user.
-type exportName struct {
-	File   string    `json:"file"` // the export's file name, without the directory
-	Moment time.Time `json:"moment"`
-}
-
-// explain returns an error that tells the user to look for a missing blob in the export e.
-func (e exportName) explain() error {
-	return fmt.Errorf("%w, because it is in the earlier export %s of %s; import that export with --no-tags, and then this one again", transfer.ErrOmitted, e.File, e.Moment.Format(time.RFC3339))
-}
 
 // Base maps the blobs that an incremental export can leave out to the exports that have them.
 type Base map[digest.Digest]baseBlob
 
 // baseBlob is a blob of an earlier export.
 type baseBlob struct {
-	exportName
+	statefile.Export
 	size int64 // the size of its file, or unknownSize
 }
 
@@ -75,9 +57,9 @@ func ReadBase(ctx context.Context, name, destination string) (_ Base, err error)
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
-	base, self := Base{}, exportName{File: filepath.Base(target)}
+	base, self := Base{}, statefile.Export{File: filepath.Base(target)}
 	replaced, isNeeded := momentOf(ctx, destination), false
-	err = readState(ctx, r, func(l stateLine) error {
+	err = statefile.Read(ctx, r, func(l statefile.Line) error {
 		if l.Moment != nil {
 			self.Moment = *l.Moment
 		}
@@ -87,8 +69,8 @@ func ReadBase(ctx context.Context, name, destination string) (_ Base, err error)
 		}
 		return nil
 	})
-	if errors.Is(err, errNoState) {
-		return nil, fmt.Errorf("%s is not a complete export, because it has no %s", name, stateFile)
+	if errors.Is(err, statefile.ErrMissing) {
+		return nil, fmt.Errorf("%s is not a complete export, because it has no %s", name, statefile.Name)
 	}
 	if err != nil {
 		return nil, err
@@ -121,7 +103,7 @@ func momentOf(ctx context.Context, name string) (moment time.Time) {
 		return moment
 	}
 	defer func() { _ = r.Close() }()
-	_ = readState(ctx, r, func(l stateLine) error {
+	_ = statefile.Read(ctx, r, func(l statefile.Line) error {
 		if l.Moment != nil {
 			moment = *l.Moment
 		}
@@ -152,5 +134,5 @@ func (c *capture) omit(ref images.Reference) (bool, error) {
 	}
 	c.omitted[d] = true
 	c.count(func(n *ExportCounts) { n.Omitted++ })
-	return true, c.state.write(stateLine{Omitted: &stateOmitted{Digest: d, Export: earlier.exportName}})
+	return true, c.state.Write(statefile.Line{Omitted: &statefile.Omitted{Digest: d, Export: earlier.Export}})
 }

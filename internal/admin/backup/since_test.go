@@ -11,6 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -45,7 +46,7 @@ func TestExportSince(t *testing.T) {
 
 		target := registry(t)
 		apply := func(name string) map[string]string {
-			return problems(runImport(t, openSource(t, filepath.Join(dir, name+suffix)), target, ImportOptions{Verify: true}))
+			return problems(runImport(t, openSource(t, filepath.Join(dir, name+suffix)), target, importer.Options{Verify: true}))
 		}
 		require.Contains(t, apply("week3")["app:1"], "it is in the earlier export week1"+suffix+" of 20")
 		require.Empty(t, contentsOf(t, target))
@@ -60,8 +61,8 @@ func TestExportSince(t *testing.T) {
 
 func TestIncrementalImportAfterCleanup(t *testing.T) {
 	s, target, dir := registry(t), registry(t), t.TempDir()
-	var weeks []Source
-	export := func() Source {
+	var weeks []importer.Source
+	export := func() importer.Source {
 		name, opt := filepath.Join(dir, fmt.Sprint("week", len(weeks))), ExportOptions{}
 		if len(weeks) > 0 {
 			var err error
@@ -73,7 +74,7 @@ func TestIncrementalImportAfterCleanup(t *testing.T) {
 	}
 	app := pusher{t, s, "app"}
 	old := app.image("first", nil, "1", "latest")
-	require.Empty(t, runImport(t, export(), target, ImportOptions{}).Problems)
+	require.Empty(t, runImport(t, export(), target, importer.Options{}).Problems)
 	require.NoError(t, target.DeleteManifest(t.Context(), "app", old.Digest, ""))
 	rec, err := target.DB().Records().Read(t.Context(), db.BlobKey(digest.FromString("first")))
 	require.NoError(t, err)
@@ -81,7 +82,7 @@ func TestIncrementalImportAfterCleanup(t *testing.T) {
 	require.NoError(t, err)
 
 	app.image("second", nil, "2", "latest")
-	report := runImport(t, export(), target, ImportOptions{})
+	report := runImport(t, export(), target, importer.Options{})
 	require.Empty(t, report.Problems)
 	require.Equal(t, []string{"app:1 is skipped, because its image was deleted here after an earlier import"}, report.Notes)
 
@@ -89,14 +90,14 @@ func TestIncrementalImportAfterCleanup(t *testing.T) {
 	app.image("first", nil, "rollback")
 	latest := export()
 	for range 2 {
-		failed := problems(runImport(t, latest, target, ImportOptions{}))
+		failed := problems(runImport(t, latest, target, importer.Options{}))
 		require.Equal(t, []string{"app:rollback"}, keys(failed))
 		require.Regexp(t, "earlier export week0 .* with --no-tags", failed["app:rollback"])
 	}
 	before := contentsOf(t, target)["app"].Tags
-	require.Empty(t, runImport(t, weeks[0], target, ImportOptions{NoTags: true}).Problems)
+	require.Empty(t, runImport(t, weeks[0], target, importer.Options{NoTags: true}).Problems)
 	require.Equal(t, before, contentsOf(t, target)["app"].Tags)
-	require.Empty(t, runImport(t, latest, target, ImportOptions{}).Problems)
+	require.Empty(t, runImport(t, latest, target, importer.Options{}).Problems)
 	require.Equal(t, keys(contentsOf(t, s)["app"].Tags), keys(contentsOf(t, target)["app"].Tags))
 }
 
@@ -165,7 +166,7 @@ func TestExportSinceCopiesTruncatedBlob(t *testing.T) {
 
 func TestImportOfOlderExportWarns(t *testing.T) {
 	s, target := registry(t), registry(t)
-	var weeks []Source
+	var weeks []importer.Source
 	for _, layer := range []string{"a", "b", "c", "a"} {
 		pusher{t, s, "app"}.image(layer, nil, "latest")
 		weeks = append(weeks, openSource(t, runExport(t, s, t.TempDir(), ExportOptions{}).Path))
@@ -173,7 +174,7 @@ func TestImportOfOlderExportWarns(t *testing.T) {
 	previous := 0
 	for _, week := range []int{0, 2, 1, 0, 2, 3} { // The last step is a rollback in the source itself.
 		for _, dryRun := range []bool{true, false} {
-			report := runImport(t, weeks[week], target, ImportOptions{DryRun: dryRun})
+			report := runImport(t, weeks[week], target, importer.Options{DryRun: dryRun})
 			require.Empty(t, report.Problems)
 			require.Equal(t, 1, report.Total.Tags)
 			if week < previous {
@@ -196,9 +197,9 @@ func TestImportRefusesFollowedRepository(t *testing.T) {
 	owner.Source, owner.Repository = "hq", "app"
 	require.NoError(t, target.SetOwner(t.Context(), "app", owner))
 	for _, dryRun := range []bool{true, false} {
-		report := runImport(t, source, target, ImportOptions{DryRun: dryRun})
+		report := runImport(t, source, target, importer.Options{DryRun: dryRun})
 		require.Contains(t, problems(report)["app"], "follow promote hq")
-		require.Equal(t, ImportedRepository{}, report.Total)
+		require.Equal(t, importer.RepositoryReport{}, report.Total)
 	}
 	_, err = target.Blob(t.Context(), "app", digest.FromString("a layer"))
 	require.ErrorIs(t, err, images.ErrBlobUnknown)

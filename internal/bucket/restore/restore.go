@@ -12,10 +12,11 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/importer"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -31,7 +32,7 @@ type Options struct {
 	// CheckRoom can refuse a restore that copies all blobs, before anything is written. It receives
 	// their total size in bytes, and may be nil.
 	CheckRoom func(bytes int64) error
-	// Jobs, Rate, and Tokens are as in backup.ImportOptions.
+	// Jobs, Rate, and Tokens are as in importer.Options.
 	Jobs   int
 	Rate   int64
 	Tokens func(ctx context.Context, stored []byte) (restored bool, err error)
@@ -43,7 +44,7 @@ type Options struct {
 type Report struct {
 	Snapshot layout.Name `json:"snapshot"`
 	Time     time.Time   `json:"time"` // when the snapshot was taken
-	*backup.ImportReport
+	*importer.Report
 	// BackupTokens counts the tokens in the snapshot, whether or not they were restored.
 	BackupTokens int `json:"backup_tokens"`
 	// EvictedBlobs and EvictedBytes count the blobs that stayed in the bucket, and were not
@@ -59,7 +60,7 @@ type Restore struct {
 	store    *images.Store
 	bucket   *layout.Bucket
 	opt      Options
-	importer atomic.Pointer[backup.Importer]
+	importer atomic.Pointer[importer.Importer]
 	bytes    atomic.Int64
 }
 
@@ -71,11 +72,11 @@ func New(store *images.Store, b *layout.Bucket, opt Options) *Restore {
 // Progress returns the progress of the copy, and the total size of the snapshot's blobs in bytes.
 // Both are zero while the catalog is being read, and the size is zero with Options.CopyUpTo. It is
 // safe to call during Run.
-func (r *Restore) Progress() (_ backup.Progress, bytes int64) {
+func (r *Restore) Progress() (_ transfer.Progress, bytes int64) {
 	if im := r.importer.Load(); im != nil {
 		return im.Progress(), r.bytes.Load()
 	}
-	return backup.Progress{}, 0
+	return transfer.Progress{}, 0
 }
 
 // Run restores the chosen snapshot, or continues an interrupted restore. Until it succeeds, the
@@ -100,16 +101,16 @@ func (r *Restore) Run(ctx context.Context) (_ *Report, err error) {
 	if err := r.setOwners(ctx, source.followed, true); err != nil {
 		return nil, err
 	}
-	opt := backup.ImportOptions{Jobs: r.opt.Jobs, Rate: r.opt.Rate, Tokens: r.opt.Tokens}
+	opt := importer.Options{Jobs: r.opt.Jobs, Rate: r.opt.Rate, Tokens: r.opt.Tokens}
 	if r.opt.CopyUpTo > 0 {
 		opt.Evicted = func(d digest.Digest, size int64) *format.Evicted { return source.evicted(d, size, r.opt.CopyUpTo) }
 	} else {
 		r.bytes.Store(source.Bytes)
 	}
-	im := backup.NewBucketImporter(source, source.Skipped, r.store, opt)
+	im := importer.NewForBucket(source, source.Skipped, r.store, opt)
 	r.importer.Store(im)
 	report := &Report{Snapshot: source.Snapshot, Time: source.Time, BackupTokens: source.tokens}
-	if report.ImportReport, err = im.Run(ctx); err == nil {
+	if report.Report, err = im.Run(ctx); err == nil {
 		err = r.setOwners(ctx, source.followed, false)
 	}
 	if err == nil {

@@ -24,7 +24,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Source is a snapshot as a backup.Source. It offers only complete images, whose blobs are all in
+// Source is a snapshot as a importer.Source. It offers only complete images, whose blobs are all in
 // the bucket, and it gives each tag the newest of its states that is complete.
 type Source struct {
 	Snapshot layout.Name
@@ -128,12 +128,12 @@ func (s *Source) listObjects(ctx context.Context) error {
 // Close removes the temporary file.
 func (s *Source) Close() error { return s.spool.Close() }
 
-// Repositories implements backup.Source.
+// Repositories implements importer.Source.
 func (s *Source) Repositories(context.Context) ([]string, error) {
 	return slices.Sorted(maps.Keys(s.repositories)), nil
 }
 
-// Entries implements backup.Source.
+// Entries implements importer.Source.
 func (s *Source) Entries(_ context.Context, repository string, f func(d digest.Digest, mediaType, tag string) error) error {
 	r := s.repositories[repository]
 	for _, m := range r.manifests {
@@ -151,7 +151,7 @@ func (s *Source) Entries(_ context.Context, repository string, f func(d digest.D
 	return nil
 }
 
-// Open implements backup.Source.
+// Open implements importer.Source.
 func (s *Source) Open(ctx context.Context, repository string, d digest.Digest) (io.ReadCloser, int64, error) {
 	if m := s.repositories[repository].manifest(d); m != nil {
 		content, err := s.spool.read(m.content)

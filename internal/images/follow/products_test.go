@@ -11,11 +11,11 @@ import (
 
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote/remotetest"
 )
@@ -43,12 +43,12 @@ func (s *site) followProject(source *site, repositories ...string) *follow.Follo
 }
 
 // importProject imports into a new site with the login of one project.
-func importProject(t *testing.T, source *site, repositories ...string) (*site, *backup.ImportReport) {
+func importProject(t *testing.T, source *site, repositories ...string) (*site, *importer.Report) {
 	client, err := remote.NewClient(remote.ClientOptions{URL: source.url, Dial: source.dial, Credentials: projectLogin})
 	require.NoError(t, err)
 	defer client.Close()
 	target := newOfflineSite(t, source.clock, false)
-	report, err := backup.NewRegistryImporter(client, backup.Filter{}, target.Store, backup.ImportOptions{Repositories: repositories}).Run(t.Context())
+	report, err := importer.NewForRegistry(client, importer.Filter{}, target.Store, importer.Options{Repositories: repositories}).Run(t.Context())
 	require.NoError(t, err)
 	return target, report
 }

@@ -77,3 +77,9 @@ func (c *Coverage) Unmatched() (repositories, tags []string) { return c.reposito
 func unmatched(patterns policy.Patterns, name string) policy.Patterns {
 	return slices.DeleteFunc(patterns, func(p string) bool { return policy.Patterns{p}.Match(name) })
 }
+
+// Within reports whether the given repository equals, or is nested below, one of the listed
+// repositories. An empty list matches every name.
+func Within(name string, some []string) bool {
+	return len(some) == 0 || slices.ContainsFunc(some, func(s string) bool { return name == s || strings.HasPrefix(name, s+"/") })
+}

@@ -1,13 +1,15 @@
-package backup
+package importer
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -39,7 +41,7 @@ func (c *chain) read(ctx context.Context, target *images.Store) error {
 }
 
 // add processes a line of the export's state file.
-func (c *chain) add(l stateLine) {
+func (c *chain) add(l statefile.Line) {
 	if l.Moment != nil {
 		c.moment = *l.Moment
 	}
@@ -89,4 +91,9 @@ func (r *repositoryImport) recordExport(ctx context.Context) error {
 	e := format.Add(r.name, records.Now())
 	e.Size = uint64(r.chain.moment.UnixNano())
 	return transfer.RetryStorage(ctx, func() error { return records.Append(ctx, db.ImportedList, e) })
+}
+
+// explainOmitted returns an error that tells the user to look for a missing blob in the export e.
+func explainOmitted(e statefile.Export) error {
+	return fmt.Errorf("%w, because it is in the earlier export %s of %s; import that export with --no-tags, and then this one again", transfer.ErrOmitted, e.File, e.Moment.Format(time.RFC3339))
 }

@@ -1,4 +1,7 @@
-package backup
+// Package importer copies images into a registry from files, from the backup in a bucket, or from
+// another running registry. The target may keep serving during an import. Package backup opens the
+// files, and its tests cover both packages.
+package importer
 
 import (
 	"cmp"
@@ -6,7 +9,6 @@ import (
 	"errors"
 	"fmt"
 	"path"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -17,13 +19,14 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// ImportOptions configure an import.
-type ImportOptions struct {
+// Options configure an import.
+type Options struct {
 	// Repositories selects the repositories to import, including those nested below them. If it is
 	// empty, all repositories are imported.
 	Repositories []string
@@ -68,7 +71,7 @@ type Importer struct {
 	source catalog
 	target *images.Store
 	copier *transfer.Copier
-	opt    ImportOptions
+	opt    Options
 	// atOnce limits the concurrent repositories, manifests, and tags. It grows with opt.Jobs,
 	// because small images would leave jobs idle, and because concurrent writes share a sync.
 	atOnce    int
@@ -84,22 +87,22 @@ type Importer struct {
 	// origins maps the mirrored manifests of a backup, as REPOSITORY@DIGEST, to their upstream
 	// registries.
 	origins  map[string]string
-	omitted  Base // blobs that an incremental export leaves out
+	omitted  map[digest.Digest]statefile.Export // blobs that an incremental export leaves out
 	chain    chain
 	badState bool // corruption of the state file was already reported
 
-	progress progress
+	progress transfer.Counters
 
 	mu                sync.Mutex
-	report            ImportReport
+	report            Report
 	moved             map[string]images.Tag // the previous states of the tags that were moved, by REPOSITORY:TAG
 	coverage          *transfer.Coverage
 	failedAttachments map[string]bool // attached tags with a problem, as REPOSITORY:TAG
 }
 
-// NewImporter returns an Importer that reads from files. Call its Run method to perform the import.
-func NewImporter(source Source, target *images.Store, opt ImportOptions) *Importer {
-	omitted := Base{}
+// New returns an Importer that reads from files. Call its Run method to perform the import.
+func New(source Source, target *images.Store, opt Options) *Importer {
+	omitted := map[digest.Digest]statefile.Export{}
 	im := newImporter(source, fileContent{source, omitted}, target, opt)
 	im.salvage = true
 	im.fromFiles = true
@@ -107,11 +110,11 @@ func NewImporter(source Source, target *images.Store, opt ImportOptions) *Import
 	return im
 }
 
-// NewBucketImporter is like NewImporter for files in a bucket. An outage of the bucket ends the
+// NewForBucket is like New for files in a bucket. An outage of the bucket ends the
 // import, so that no index is stored without its children. The report begins with the problems that
 // the caller has already found.
-func NewBucketImporter(source Source, known []Problem, target *images.Store, opt ImportOptions) *Importer {
-	im := NewImporter(source, target, opt)
+func NewForBucket(source Source, known []Problem, target *images.Store, opt Options) *Importer {
+	im := New(source, target, opt)
 	im.salvage = false
 	for _, p := range known {
 		im.problem(p)
@@ -119,8 +122,8 @@ func NewBucketImporter(source Source, known []Problem, target *images.Store, opt
 	return im
 }
 
-func newImporter(source catalog, content transfer.Source, target *images.Store, opt ImportOptions) *Importer {
-	im := &Importer{source: source, target: target, opt: opt, report: ImportReport{DryRun: opt.DryRun, Repositories: []ImportedRepository{}}}
+func newImporter(source catalog, content transfer.Source, target *images.Store, opt Options) *Importer {
+	im := &Importer{source: source, target: target, opt: opt, report: Report{DryRun: opt.DryRun, Repositories: []RepositoryReport{}}}
 	im.atOnce = max(manifestsAtOnce, opt.Jobs)
 	im.manifests = semaphore.NewWeighted(int64(max(im.atOnce, manifestsAtOnce*repositoriesAtOnce)))
 	purged := transfer.SkipPurged
@@ -140,8 +143,8 @@ func newImporter(source catalog, content transfer.Source, target *images.Store, 
 }
 
 // Progress returns the progress of the import. It is safe to call during Run.
-func (im *Importer) Progress() Progress {
-	p := im.progress.now()
+func (im *Importer) Progress() transfer.Progress {
+	p := im.progress.Now()
 	p.Bytes, p.Manifests = im.copier.Bytes(), im.copier.Manifests()
 	return p
 }
@@ -152,7 +155,7 @@ var ErrNoRepository = errors.New("the source has no repository")
 // Run performs the import. It returns an error if the storage fails or the source is entirely
 // unreadable; another run then resumes the import. The report lists individual items that could not
 // be imported.
-func (im *Importer) Run(ctx context.Context) (*ImportReport, error) {
+func (im *Importer) Run(ctx context.Context) (*Report, error) {
 	names, err := im.source.Repositories(ctx)
 	if err != nil {
 		return &im.report, err
@@ -172,7 +175,7 @@ func (im *Importer) Run(ctx context.Context) (*ImportReport, error) {
 	if err := im.readState(ctx, names); err != nil {
 		return &im.report, err
 	}
-	im.progress.repositories.Store(int64(len(selected)))
+	im.progress.Repositories.Store(int64(len(selected)))
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(im.atOnce)
 	for _, name := range selected {
@@ -190,12 +193,6 @@ func (im *Importer) Run(ctx context.Context) (*ImportReport, error) {
 	return &im.report, err
 }
 
-// within reports whether the given repository equals, or is nested below, one of the listed
-// repositories. An empty list matches every name.
-func within(name string, some []string) bool {
-	return len(some) == 0 || slices.ContainsFunc(some, func(s string) bool { return name == s || strings.HasPrefix(name, s+"/") })
-}
-
 // repositoryImport is the state of importing one repository.
 type repositoryImport struct {
 	*Importer
@@ -209,7 +206,7 @@ type repositoryImport struct {
 	mu      sync.Mutex
 	refused map[digest.Digest]string // reasons why manifests could not be imported
 	deleted map[digest.Digest]bool   // refused manifests that were deleted here after an earlier import
-	done    ImportedRepository
+	done    RepositoryReport
 	pulled  []digest.Digest // manifests that this import has tagged
 }
 
@@ -228,7 +225,7 @@ func (im *Importer) repository(ctx context.Context, from string) error {
 		r.name = path.Join(im.opt.As, from)
 	}
 	r.done.Repository = r.name
-	defer im.progress.repositoriesDone.Add(1)
+	defer im.progress.RepositoriesDone.Add(1)
 	if err := im.checkWritable(ctx, r.name); isProblem(ctx, err) {
 		im.problem(Problem{Repository: r.name, Reason: err.Error()})
 		return nil
@@ -445,7 +442,7 @@ func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 			r.note(fmt.Sprintf("%s:%s is incomplete, because the source lacks some of the images in its index", r.name, t.name))
 		}
 		if now.Digest == t.digest {
-			r.count(func(done *ImportedRepository) { done.Unchanged++ })
+			r.count(func(done *RepositoryReport) { done.Unchanged++ })
 			return nil
 		}
 		kept = now.Digest != "" && now.By != by && !r.opt.Overwrite
@@ -470,7 +467,7 @@ func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 	if now.Digest != "" {
 		r.recordMove(r.name, now)
 	}
-	r.count(func(done *ImportedRepository) { done.Tags++ })
+	r.count(func(done *RepositoryReport) { done.Tags++ })
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.pulled = append(r.pulled, t.digest)
@@ -502,7 +499,7 @@ func (r *repositoryImport) currentTag(ctx context.Context, name string) (now ima
 	return now, err
 }
 
-func (r *repositoryImport) count(f func(done *ImportedRepository)) {
+func (r *repositoryImport) count(f func(done *RepositoryReport)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	f(&r.done)

@@ -1,4 +1,4 @@
-package backup
+package importer
 
 import (
 	"cmp"
@@ -12,10 +12,11 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 )
 
-// readState reads the state file of a backup (see stateFile) to learn which manifests are mirrored.
+// readState reads the state file of a backup (see statefile.Name) to learn which manifests are mirrored.
 // It also reports repositories that the backup should have but lacks.
 func (im *Importer) readState(ctx context.Context, presentRepositories []string) error {
 	im.origins = make(map[string]string)
@@ -28,16 +29,16 @@ func (im *Importer) readState(ctx context.Context, presentRepositories []string)
 	if err := im.chain.read(ctx, im.target); err != nil {
 		return err
 	}
-	err := readState(ctx, im.source, func(l stateLine) error {
+	err := statefile.Read(ctx, im.source, func(l statefile.Line) error {
 		im.chain.add(l)
-		if m := l.Mirrored; m != nil && within(m.Repository, im.opt.Repositories) {
+		if m := l.Mirrored; m != nil && transfer.Within(m.Repository, im.opt.Repositories) {
 			im.origins[m.Repository+"@"+string(m.Digest)] = m.Origin
 		}
-		if t := l.Tag; t != nil && len(t.States) > 0 && !there[t.Repository] && within(t.Repository, im.opt.Repositories) {
+		if t := l.Tag; t != nil && len(t.States) > 0 && !there[t.Repository] && transfer.Within(t.Repository, im.opt.Repositories) {
 			missing[t.Repository] = true
 		}
 		if o := l.Omitted; o != nil {
-			im.omitted[o.Digest] = baseBlob{o.Export, unknownSize}
+			im.omitted[o.Digest] = o.Export
 			im.salvage = false // Do not drop children whose blobs are missing: the earlier export still has them.
 		}
 		if l.End != nil {
@@ -48,7 +49,7 @@ func (im *Importer) readState(ctx context.Context, presentRepositories []string)
 	switch {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
-	case errors.Is(err, errNoState):
+	case errors.Is(err, statefile.ErrMissing):
 		return nil
 	case err != nil:
 		im.badState = true
@@ -85,7 +86,7 @@ func (im *Importer) noteRollbacks(ctx context.Context) {
 	}
 	var moment time.Time
 	// Ignore the error: any damage to the file was reported when it was first read.
-	_ = readState(ctx, im.source, func(l stateLine) error {
+	_ = statefile.Read(ctx, im.source, func(l statefile.Line) error {
 		if l.Moment != nil {
 			moment = *l.Moment
 		}
@@ -106,11 +107,11 @@ func (im *Importer) noteRollbacks(ctx context.Context) {
 func (im *Importer) restoreState(ctx context.Context) error {
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(im.atOnce)
-	err := readState(gctx, im.source, func(l stateLine) error {
-		if t := l.Tag; t != nil && within(t.Repository, im.opt.Repositories) && !im.opt.NoTags {
+	err := statefile.Read(gctx, im.source, func(l statefile.Line) error {
+		if t := l.Tag; t != nil && transfer.Within(t.Repository, im.opt.Repositories) && !im.opt.NoTags {
 			g.Go(func() error { return im.tagState(gctx, t) })
 		}
-		if b := l.Blocked; b != nil && within(b.repository(), im.opt.Repositories) {
+		if b := l.Blocked; b != nil && transfer.Within(b.Repository(), im.opt.Repositories) {
 			return transfer.RetryStorage(gctx, func() error { return im.block(gctx, b) })
 		}
 		if l.Token == nil || im.opt.Tokens == nil {
@@ -128,7 +129,7 @@ func (im *Importer) restoreState(ctx context.Context) error {
 		return failed
 	}
 	switch {
-	case err == nil || errors.Is(err, errNoState) || im.badState:
+	case err == nil || errors.Is(err, statefile.ErrMissing) || im.badState:
 		return nil
 	case ctx.Err() != nil:
 		return err
@@ -139,8 +140,8 @@ func (im *Importer) restoreState(ctx context.Context) error {
 
 // block restores the entry that blocks an image in the mirror, unless the target already blocks
 // that image.
-func (im *Importer) block(ctx context.Context, b *stateBlock) error {
-	if err := images.CheckRepository(b.repository()); err != nil {
+func (im *Importer) block(ctx context.Context, b *statefile.Block) error {
+	if err := images.CheckRepository(b.Repository()); err != nil {
 		return err
 	}
 	blocks, err := im.target.Blocks(ctx)
@@ -150,7 +151,7 @@ func (im *Importer) block(ctx context.Context, b *stateBlock) error {
 	return im.target.Block(ctx, images.Block{Image: b.Image, Digest: b.Digest, Parts: b.Parts, Reason: b.Reason, By: b.By})
 }
 
-func (im *Importer) tagState(ctx context.Context, t *stateTag) error {
+func (im *Importer) tagState(ctx context.Context, t *statefile.Tag) error {
 	if err := cmp.Or(images.CheckRepository(t.Repository), images.CheckTag(t.Name)); err != nil {
 		return err
 	}

@@ -1,4 +1,4 @@
-package backup
+package importer
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 )
 
 // Filter narrows an import from a running registry. The zero value selects everything.
@@ -23,10 +24,10 @@ type Filter struct {
 	Exclude policy.Patterns
 }
 
-// NewRegistryImporter returns an Importer that reads from a running registry. Call its Run method
+// NewForRegistry returns an Importer that reads from a running registry. Call its Run method
 // to perform the import. Run fails with remote.ErrNoCatalog if opt.Repositories is empty and the
 // registry lists no repositories.
-func NewRegistryImporter(client *remote.Client, filter Filter, target *images.Store, opt ImportOptions) *Importer {
+func NewForRegistry(client *remote.Client, filter Filter, target *images.Store, opt Options) *Importer {
 	source := &registryCatalog{client: client}
 	source.importer = newImporter(source, client, target, opt)
 	source.importer.selection.Tags, source.importer.selection.Exclude = filter.Tags, filter.Exclude
@@ -58,7 +59,7 @@ func (c *registryCatalog) Repositories(ctx context.Context) (names []string, err
 	}
 	names = slices.Clone(c.listed)
 	for _, name := range requested {
-		if !slices.ContainsFunc(names, func(listed string) bool { return within(listed, []string{name}) }) {
+		if !slices.ContainsFunc(names, func(listed string) bool { return transfer.Within(listed, []string{name}) }) {
 			names = append(names, name)
 		}
 	}

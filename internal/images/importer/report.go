@@ -1,0 +1,137 @@
+package importer
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+)
+
+// Report says what an import has done or, in a dry run, would do.
+type Report struct {
+	DryRun       bool               `json:"dry_run"`
+	Complete     bool               `json:"complete"` // false if the import was interrupted; another run resumes it
+	Repositories []RepositoryReport `json:"repositories"`
+	Total        RepositoryReport   `json:"total"`
+	Tokens       int                `json:"tokens,omitempty"` // number of restored tokens
+	// Notes describes limitations of the source that did not make the import fail.
+	Notes []string `json:"notes,omitempty"`
+	// Kept lists the tags that were left unchanged because a client had pushed them to the target.
+	Kept []Problem `json:"kept,omitempty"`
+	// Problems lists the items that could not be imported, with the reasons.
+	Problems []Problem `json:"problems"`
+	// ProblemCount is the total number of problems. It exceeds the length of Problems if there are
+	// too many to list.
+	ProblemCount int `json:"problem_count"`
+}
+
+// RepositoryReport counts what an import has added to a repository.
+type RepositoryReport struct {
+	Repository string `json:"repository,omitempty"`
+	Manifests  int    `json:"manifests"`
+	Tags       int    `json:"tags"`      // tags that were set
+	Unchanged  int    `json:"unchanged"` // tags that already had the right digest
+	Blobs      int    `json:"blobs"`     // blobs that were transferred
+	Bytes      int64  `json:"bytes"`     // total size of the transferred blobs
+	// Sparse counts the manifests that are referenced by an index but missing from the source.
+	Sparse int `json:"sparse,omitempty"`
+}
+
+// Problem describes an item that was skipped, and the reason.
+type Problem = images.Problem
+
+// maxListed is the maximum number of entries in each list of a report.
+const maxListed = 10_000
+
+func (r *Report) add(done RepositoryReport) {
+	t := &r.Total
+	t.Manifests += done.Manifests
+	t.Tags += done.Tags
+	t.Unchanged += done.Unchanged
+	t.Blobs += done.Blobs
+	t.Bytes += done.Bytes
+	t.Sparse += done.Sparse
+	if len(r.Repositories) < maxListed {
+		r.Repositories = append(r.Repositories, done)
+	}
+}
+
+func (r *Report) sort() {
+	slices.SortFunc(r.Repositories, func(a, b RepositoryReport) int { return cmp.Compare(a.Repository, b.Repository) })
+	slices.SortFunc(r.Problems, Problem.Compare)
+	slices.SortFunc(r.Kept, Problem.Compare)
+	slices.Sort(r.Notes)
+}
+
+func (im *Importer) problem(p Problem) {
+	im.mu.Lock()
+	defer im.mu.Unlock()
+	im.progress.Problems.Add(1)
+	im.report.ProblemCount++
+	if p.Repository != "" {
+		im.coverage.AddRepository(p.Repository) // The problem explains why nothing was imported.
+	}
+	if images.AttachedTo(p.Tag) != "" {
+		im.failedAttachments[p.Repository+":"+p.Tag] = true
+	}
+	if len(im.report.Problems) < maxListed {
+		p.Repository, p.Tag, p.Reason = shorten(p.Repository), shorten(p.Tag), shorten(p.Reason)
+		im.report.Problems = append(im.report.Problems, p)
+	}
+}
+
+// hasFailed reports whether an attached tag is among the problems.
+func (im *Importer) hasFailed(repository, tag string) bool {
+	im.mu.Lock()
+	defer im.mu.Unlock()
+	return im.failedAttachments[repository+":"+tag]
+}
+
+// reportUnmatched adds a problem for each name or pattern that has selected nothing.
+func (im *Importer) reportUnmatched() {
+	repositories, tags := im.coverage.Unmatched()
+	if im.report.ProblemCount > 0 {
+		tags = nil // A repository that could not be listed may have such tags.
+	}
+	reason := "the source has no selected tags here, or does not show them to this login"
+	if im.fromFiles {
+		reason = "the source has no such repository"
+	}
+	for _, pattern := range slices.Clone(repositories) {
+		if name, given := strings.CutSuffix(pattern, "/**"); given {
+			im.problem(Problem{Repository: name, Reason: reason})
+		} else if !im.fromFiles && len(tags) == 0 {
+			im.problem(Problem{Reason: "the source has no selected tags, or does not show them to this login"})
+		}
+	}
+	for _, pattern := range tags {
+		im.problem(Problem{Reason: fmt.Sprintf("no tag in the selected repositories matches %q", pattern)})
+	}
+}
+
+// shorten limits the length of a text that may come from the source.
+func shorten(text string) string {
+	const limit = 2000
+	if len(text) <= limit {
+		return text
+	}
+	return strings.ToValidUTF8(text[:limit], "") + "..."
+}
+
+func (im *Importer) note(text string) {
+	im.mu.Lock()
+	defer im.mu.Unlock()
+	if text = shorten(text); len(im.report.Notes) < maxListed && !slices.Contains(im.report.Notes, text) {
+		im.report.Notes = append(im.report.Notes, text)
+	}
+}
+
+func (im *Importer) keep(p Problem) {
+	im.mu.Lock()
+	defer im.mu.Unlock()
+	if len(im.report.Kept) < maxListed {
+		im.report.Kept = append(im.report.Kept, p)
+	}
+}
