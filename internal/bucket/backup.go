@@ -170,7 +170,7 @@ func (b *Backup) writeReport(ctx context.Context, next report, acquire bool) err
 type leader struct {
 	*publisher
 	rounds, sweeps *task.Task
-	evictor        *evictor
+	evictor        *Evictor
 
 	mu                 sync.Mutex
 	report             report
@@ -182,7 +182,7 @@ type leader struct {
 func (l *leader) run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	l.changed, l.needSweep = make(chan struct{}, 1), make(chan struct{})
-	l.evictor = newEvictor(l.publisher)
+	l.evictor = l.newEvictor()
 	var wg sync.WaitGroup
 	if !l.opt.KeepInPlace {
 		wg.Go(func() { l.evictLoop(ctx) })
@@ -245,8 +245,7 @@ func (l *leader) publishLoop(ctx context.Context) {
 		}
 		capture := time.Since(captured) >= interval || request.value != l.report.Request ||
 			failed == nil && request.value != l.request && !l.isServing()
-		if failed == nil && time.Since(captured) >= evictInterval && len(l.evictor.roundWanted) > 0 {
-			<-l.evictor.roundWanted
+		if failed == nil && time.Since(captured) >= evictInterval && l.evictor.WantsRound() {
 			capture = true
 		}
 		if failed != nil && l.opt.Local > 0 && time.Since(captured) >= evictRetry {
@@ -317,7 +316,7 @@ func (l *leader) evictLoop(ctx context.Context) {
 	passes := l.opt.Tasks.Task("eviction")
 	defer passes.Skip()
 	for pause := time.Duration(0); sleep.For(ctx, pause) == nil; {
-		err := l.evictor.run(ctx)
+		err := l.evictor.Pass(ctx)
 		l.mu.Lock()
 		l.evictErr = err
 		l.mu.Unlock()

@@ -47,8 +47,8 @@ func newBlobWriter(store *images.Store, bucket *layout.Bucket, partSize int64) *
 	}
 }
 
-// write stores the content of a blob's record under a new key.
-func (w *blobWriter) write(ctx context.Context, d digest.Digest, rec *format.Record) error {
+// Upload stores the content of a blob's record under a new key.
+func (w *blobWriter) Upload(ctx context.Context, d digest.Digest, rec *format.Record) error {
 	r := w.store.ReadRecord(ctx, d, rec, 0, -1)
 	defer r.Close()
 	if rec.Size() > w.partSize {

@@ -75,7 +75,7 @@ func (s Status) answers(request uint64) (done bool, err error) {
 func (b *Backup) Claim(ctx context.Context, takeOver bool) (superseded []string, err error) {
 	_, err = update(ctx, b.store, stateRecord, func(s *state) (err error) {
 		if s.Restore != nil {
-			return s.unfinishedRestore()
+			return unfinishedRestore(s)
 		}
 		superseded, err = b.claim(ctx, s, takeOver)
 		return err
@@ -139,7 +139,7 @@ func (b *Backup) Drop(ctx context.Context, branch string, dryRun bool) (dropped 
 func (b *Backup) ownHistory(ctx context.Context) (*state, *layout.History, error) {
 	saved, err := load[state](ctx, b.store, stateRecord)
 	if err == nil {
-		err = saved.value.checkWriter()
+		err = checkWriter(&saved.value)
 	}
 	if err == nil {
 		_, _, err = identify(ctx, b.bucket, &saved.value)

@@ -10,22 +10,59 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// evictBatch is how many blobs share one listing of the sweeps.
-const evictBatch = 64
+const (
+	// evictBatch is how many blobs share one listing of the sweeps.
+	evictBatch = 64
+	// recentlyUsed is the time after its last use in which the backup is expected to take up a blob.
+	recentlyUsed = time.Minute
+	// The pause between two requests for a round doubles from minRoundPause to maxRoundPause.
+	minRoundPause = 500 * time.Millisecond
+	maxRoundPause = 30 * time.Second
+)
 
-var errTooLarge = errors.New("the evicted layers do not fit on the disk; set bucket.local again, or enlarge the disk")
+// evictOptions configure an Evictor. All functions are required.
+type evictOptions struct {
+	// Local is how many bytes of blobs above MaxResident stay on the disk. If it is 0, evicted
+	// blobs return.
+	Local int64
+	// MaxResident is the size in bytes up to which a blob is never evicted.
+	MaxResident int64
+	// Shortage returns how many bytes must leave the disk regardless of Local.
+	Shortage func(context.Context) int64
+	// Free returns how many more bytes the disk can hold.
+	Free func() int64
+	// MayEvict returns the reason why eviction must wait, or nil.
+	MayEvict func(begun bool) error
+	Now      func() time.Time
+}
 
-// evictor keeps the blobs on the disk within Options.Local.
-type evictor struct {
-	*Backup
-	uploads *uploader
-	// roundWanted asks the publisher for a round, because blobs cannot leave until they are backed
-	// up.
+// evictBackup tells an Evictor which blobs the backup protects.
+type evictBackup interface {
+	// Inventory returns a function that reports whether the bucket has a blob with the given size
+	// in bytes. It returns nil until a snapshot on the branch has confirmed the last listing.
+	Inventory(branch string) (has func(d digest.Digest, size int64) bool)
+	// IsPublished reports whether a snapshot names a blob, and the blob has been uploaded.
+	IsPublished(d digest.Digest, size int64) bool
+	// IsPending reports whether a blob is waiting for its upload.
+	IsPending(d digest.Digest) bool
+	// Unpublish makes IsPublished false for a blob, and reports whether a snapshot had named it.
+	Unpublish(d digest.Digest) bool
+	// Upload stores the content of a blob's record under a new key.
+	Upload(ctx context.Context, d digest.Digest, rec *format.Record) error
+}
+
+// Evictor keeps the blobs on the disk within Options.Local.
+type Evictor struct {
+	store  *images.Store
+	bucket *layout.Bucket
+	backup evictBackup
+	opt    evictOptions
+
 	roundWanted chan struct{}
 	lastRequest time.Time     // when the evictor last asked for a round
 	roundPause  time.Duration // the minimum time from lastRequest to the next request
@@ -36,12 +73,24 @@ type evictor struct {
 	condemned map[string]bool // the keys in sweeps
 }
 
-func newEvictor(p *publisher) *evictor {
-	return &evictor{Backup: p.Backup, uploads: p.uploads, roundWanted: make(chan struct{}, 1)}
+// newEvictor returns an Evictor. It does no I/O.
+func newEvictor(store *images.Store, b *layout.Bucket, backup evictBackup, opt evictOptions) *Evictor {
+	return &Evictor{store: store, bucket: b, backup: backup, opt: opt, roundWanted: make(chan struct{}, 1)}
 }
 
-// run performs one pass: a survey if one is due, and then the necessary evictions.
-func (e *evictor) run(ctx context.Context) error {
+// WantsRound reports whether a pass since the last call has found blobs that cannot leave the disk
+// until a round has backed them up. It is safe to call during Pass.
+func (e *Evictor) WantsRound() bool {
+	select {
+	case <-e.roundWanted:
+		return true
+	default:
+		return false
+	}
+}
+
+// Pass runs a survey if one is due, and then evicts as many blobs as necessary.
+func (e *Evictor) Pass(ctx context.Context) error {
 	s, err := load[state](ctx, e.store, stateRecord)
 	if err == nil && !s.value.Evicts && e.opt.Local > 0 {
 		return e.opt.MayEvict(false)
@@ -49,17 +98,18 @@ func (e *evictor) run(ctx context.Context) error {
 	if err != nil || !s.value.Evicts {
 		return err
 	}
-	inv := e.uploads.publishedInventory(s.value.Branch)
-	if inv == nil || s.value.SupersededBy != "" {
+	has := e.backup.Inventory(s.value.Branch)
+	if has == nil || s.value.SupersededBy != "" {
 		return nil
 	}
 	last, err := load[survey](ctx, e.store, surveyRecord)
 	if err != nil {
 		return err
 	}
-	began, shortage := e.opt.Now(), e.opt.Shortage(ctx)
+	began := e.opt.Now()
+	shortage := e.opt.Shortage(ctx)
 	if last.value.Branch != s.value.Branch || began.Sub(e.surveyed).Abs() > e.surveyInterval(last.value, shortage) {
-		if err := e.survey(ctx, s.value.Branch, inv); err != nil {
+		if err := e.survey(ctx, s.value.Branch, has); err != nil {
 			return err
 		}
 		e.surveyed = began
@@ -76,7 +126,7 @@ func (e *evictor) run(ctx context.Context) error {
 	return e.evictExcess(ctx, shortage)
 }
 
-func (e *evictor) surveyInterval(last survey, shortage int64) time.Duration {
+func (e *Evictor) surveyInterval(last survey, shortage int64) time.Duration {
 	if e.opt.Local == 0 || last.Lost > 0 || shortage > 0 {
 		return 10 * time.Minute
 	}
@@ -84,16 +134,15 @@ func (e *evictor) surveyInterval(last survey, shortage int64) time.Duration {
 }
 
 // evictExcess evicts the least recently used blobs among those that the backup has.
-func (e *evictor) evictExcess(ctx context.Context, shortage int64) error {
-	resident, err := e.store.DB().Records().List(ctx, residentList)
+func (e *Evictor) evictExcess(ctx context.Context, shortage int64) error {
+	resident, err := listResident(ctx, e.store)
 	if err != nil {
 		return err
 	}
-	var total int64
+	excess := -e.opt.Local
 	for entry := range resident.All() {
-		total += int64(entry.Size)
+		excess += int64(entry.Size)
 	}
-	excess := total - e.opt.Local
 	if excess <= 0 && shortage <= 0 {
 		e.roundPause = 0
 		return nil
@@ -101,20 +150,28 @@ func (e *evictor) evictExcess(ctx context.Context, shortage int64) error {
 	var chosen []format.ListEntry
 	needsRound := false
 	for _, entry := range slices.Backward(slices.Collect(resident.ByAge())) {
-		// Unless the disk is nearly full, a blob that the backup will soon have leaves before the
-		// blobs that were used later.
-		switch size := int64(entry.Size); {
-		case excess <= 0 && shortage <= 0, entry.Dropped():
-		case e.uploads.isPublished(entry.Name, size):
+		if excess <= 0 && shortage <= 0 {
+			break
+		}
+		d, err := db.UnpackDigest(entry.Name)
+		if err != nil || entry.Dropped() {
+			continue
+		}
+		// A blob that the backup will soon have counts against the excess already, so that no blob
+		// with a later use is evicted in its place. A shortage cannot wait for such a blob.
+		size := int64(entry.Size)
+		switch {
+		case e.backup.IsPublished(d, size):
 			chosen = append(chosen, entry)
-			excess = excess - size
-			shortage = shortage - size
-		case e.uploads.isPending(entry.Name):
 			excess -= size
-		case e.opt.Now().Sub(entry.Timestamp.Time()).Abs() < 2*interval:
-			// The next round will probably back up this recent blob. An older unpublished blob has
-			// no manifest yet.
-			excess, needsRound = excess-size, true
+			shortage -= size
+		case e.backup.IsPending(d):
+			excess -= size
+		case e.opt.Now().Sub(entry.Timestamp.Time()).Abs() < recentlyUsed:
+			// The next round will probably back up this blob. An older unpublished blob has no
+			// manifest.
+			excess -= size
+			needsRound = true
 		}
 	}
 	if !needsRound || len(chosen) > 0 {
@@ -133,23 +190,27 @@ func (e *evictor) evictExcess(ctx context.Context, shortage int64) error {
 
 // requestRound asks for a round, with exponential backoff. Some blobs, such as mirrored layers, are
 // in constant use but are never backed up.
-func (e *evictor) requestRound() {
-	if now := e.opt.Now(); now.Sub(e.lastRequest).Abs() >= e.roundPause {
-		e.lastRequest, e.roundPause = now, min(max(2*e.roundPause, evictInterval/2), interval)
-		signal(e.roundWanted)
+func (e *Evictor) requestRound() {
+	now := e.opt.Now()
+	if now.Sub(e.lastRequest).Abs() < e.roundPause {
+		return
+	}
+	e.lastRequest = now
+	e.roundPause = min(max(2*e.roundPause, minRoundPause), maxRoundPause)
+	select {
+	case e.roundWanted <- struct{}{}:
+	default:
 	}
 }
 
 // evict follows the rule "announce, then read" together with the sweeps, which read the records
 // after they have condemned objects. Either a sweep sees a record, or evict sees the condemnation.
-func (e *evictor) evict(ctx context.Context, entries []format.ListEntry) error {
-	records := e.store.DB().Records()
-	digests, names := make([]digest.Digest, len(entries)), make([]string, len(entries))
+func (e *Evictor) evict(ctx context.Context, entries []format.ListEntry) error {
+	digests := make([]digest.Digest, len(entries))
 	for i, entry := range entries {
-		digests[i], _ = db.UnpackDigest(entry.Name) // isPublished has found the name.
-		names[i] = db.BlobKey(digests[i])
+		digests[i], _ = db.UnpackDigest(entry.Name) // evictExcess has checked the name.
 	}
-	versions, err := records.ReadAll(ctx, names...)
+	versions, err := e.store.BlobRecords(ctx, digests)
 	if err != nil {
 		return err
 	}
@@ -158,7 +219,7 @@ func (e *evictor) evict(ctx context.Context, entries []format.ListEntry) error {
 		return err
 	}
 	var mu sync.Mutex
-	var gone []format.ListEntry
+	var dropped []format.ListEntry
 	var evicted survey
 	failed := e.bucket.Each(ctx, len(entries), func(ctx context.Context, i int) error {
 		rec := versions[i]
@@ -170,7 +231,7 @@ func (e *evictor) evict(ctx context.Context, entries []format.ListEntry) error {
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		gone = append(gone, format.Drop(entries[i].Name, entries[i].Timestamp))
+		dropped = append(dropped, format.Drop(entries[i].Name, entries[i].Timestamp))
 		if isResident {
 			evicted.add(rec)
 		}
@@ -178,15 +239,16 @@ func (e *evictor) evict(ctx context.Context, entries []format.ListEntry) error {
 	})
 	if evicted.Blobs > 0 {
 		_, err = update(ctx, e.store, surveyRecord, func(s *survey) error {
-			s.Blobs, s.Bytes = s.Blobs+evicted.Blobs, s.Bytes+evicted.Bytes
+			s.Blobs += evicted.Blobs
+			s.Bytes += evicted.Bytes
 			return nil
 		})
 	}
-	return errors.Join(failed, err, appendResident(ctx, e.store, gone))
+	return errors.Join(failed, err, appendResident(ctx, e.store, dropped))
 }
 
 // currentCondemnations lists the sweeps, and returns the condemned keys.
-func (e *evictor) currentCondemnations(ctx context.Context) (map[string]bool, error) {
+func (e *Evictor) currentCondemnations(ctx context.Context) (map[string]bool, error) {
 	sweeps, err := e.bucket.Sweeps(ctx)
 	if err != nil {
 		return nil, err
@@ -201,19 +263,16 @@ func (e *evictor) currentCondemnations(ctx context.Context) (map[string]bool, er
 	return e.condemned, nil
 }
 
-func (e *evictor) evictBlob(ctx context.Context, d digest.Digest, rec *format.Record, condemned map[string]bool) (done bool, err error) {
+func (e *Evictor) evictBlob(ctx context.Context, d digest.Digest, rec *format.Record, condemned map[string]bool) (done bool, err error) {
 	object, err := usableObject(ctx, e.bucket, d, rec.Size(), condemned)
 	if err != nil {
 		return false, err
 	}
 	if object == "" {
-		if e.uploads.unpublish(d) { // The backup counts on an object that is gone.
+		if e.backup.Unpublish(d) { // The backup counts on an object that was deleted.
 			_, err = requestSync(ctx, e.store)
 		}
 		return false, err
 	}
-	if err = e.store.DB().Records().Evict(ctx, rec, object); errors.Is(err, kv.ErrStale) {
-		return false, nil
-	}
-	return err == nil, err
+	return e.store.EvictBlob(ctx, rec, object)
 }

@@ -19,12 +19,12 @@ func (b *Backup) SetSizes(uploadPart int64, catalogPart int) {
 // Process lets a test take the steps of Backup.Run one by one. It ignores the lease.
 type Process struct {
 	p *publisher
-	e *evictor
+	e *Evictor
 }
 
 func NewProcess(b *Backup) *Process {
 	p := newPublisher(b)
-	return &Process{p, newEvictor(p)}
+	return &Process{p, p.newEvictor()}
 }
 
 // Round runs a round, and returns the status that it leads to.
@@ -71,21 +71,8 @@ func (s Status) Answers(request uint64) (bool, error) { return s.answers(request
 // SetMaxResident lowers MaxResident.
 func (b *Backup) SetMaxResident(size int64) { b.maxResident = size }
 
-// RecordUseNow is like RecordUse, but lowers MaxResident, and writes before Used returns.
-func (o *Objects) RecordUseNow(maxResident int64) {
-	o.RecordUse()
-	o.maxResident, o.background = maxResident, func(f func(context.Context)) { f(context.Background()) }
-}
-
 // Evict runs a pass of the evictor.
-func (p *Process) Evict(ctx context.Context) error { return p.e.run(ctx) }
+func (p *Process) Evict(ctx context.Context) error { return p.e.Pass(ctx) }
 
 // WantsRound reports whether the evictor has asked for a round since the last call.
-func (p *Process) WantsRound() bool {
-	select {
-	case <-p.e.roundWanted:
-		return true
-	default:
-		return false
-	}
-}
+func (p *Process) WantsRound() bool { return p.e.WantsRound() }

@@ -13,7 +13,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
-	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -74,14 +73,11 @@ func (i Inspector) List(ctx context.Context) (has func(d digest.Digest, size int
 func (i Inspector) Quarantine(ctx context.Context, d digest.Digest, rec *format.Record, loss error) (bool, error) {
 	i.loss.Lock()
 	defer i.loss.Unlock()
-	switch err := (object{i.Objects, d, rec}).replaceOrQuarantine(ctx, errors.Is(loss, errDamagedObject)); {
-	case errors.Is(err, images.ErrBlobUnknown):
+	quarantined, err := object{i.Objects, d, rec}.replaceOrQuarantine(ctx, errors.Is(loss, errDamagedObject))
+	if quarantined {
 		return true, nil
-	case errors.Is(err, store.ErrEvicted):
-		return false, nil
-	default:
-		return false, err
 	}
+	return false, err
 }
 
 // lossError means that the bucket has no intact object for a blob.

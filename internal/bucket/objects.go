@@ -75,7 +75,8 @@ func (o *Objects) Check(ctx context.Context) error {
 		return fmt.Errorf("%w: %w", images.ErrBucketUnavailable, err)
 	}
 	// A name is reserved before its snapshot is written, so this state knows each listed snapshot.
-	if s, err = load[state](kv.AsOf(ctx, time.Now()), o.store, stateRecord); err != nil {
+	s, err = load[state](kv.AsOf(ctx, time.Now()), o.store, stateRecord)
+	if err != nil {
 		return err
 	}
 	if s.value.Branch != branch || len(h.Of(branch)) == 0 || s.value.isShared(h) || h.SupersededBy(branch) != "" {
@@ -125,9 +126,12 @@ func (o object) Failed(ctx context.Context, cause error) error {
 	}
 	if o.loss.TryLock() {
 		defer o.loss.Unlock()
-		if err := o.replaceOrQuarantine(ctx, damaged); errors.Is(err, store.ErrEvicted) || errors.Is(err, images.ErrBlobUnknown) {
-			return err
-		} else if err != nil {
+		switch quarantined, err := o.replaceOrQuarantine(ctx, damaged); {
+		case quarantined:
+			return errors.Join(fmt.Errorf("%s: %w: its object in the bucket is missing or damaged", o.digest, images.ErrBlobUnknown), err)
+		case err == nil:
+			return store.ErrEvicted // The reader reads the record again.
+		default:
 			cause = err
 		}
 	}
@@ -135,53 +139,55 @@ func (o object) Failed(ctx context.Context, cause error) error {
 	return fmt.Errorf("%w: cannot read %s/%s: %s", images.ErrBucketUnavailable, o.bucket, o.key(), cause.Error())
 }
 
-// replaceOrQuarantine moves the record to another object, and then fails with store.ErrEvicted. If
-// there is no other object, it quarantines the blob, and fails with images.ErrBlobUnknown.
-func (o object) replaceOrQuarantine(ctx context.Context, damaged bool) error {
+// replaceOrQuarantine moves the record to another object of the blob. If there is none, it
+// quarantines the blob. It changes nothing if the record has a newer version.
+func (o object) replaceOrQuarantine(ctx context.Context, damaged bool) (quarantined bool, err error) {
+	other, err := o.findReplacement(ctx, damaged)
+	if err != nil {
+		return false, err
+	}
+	if other != "" {
+		_, err := o.store.SetObject(ctx, o.rec, other)
+		return false, err
+	}
+	quarantined, err = o.store.QuarantineEvicted(ctx, o.rec)
+	if !quarantined {
+		return false, err
+	}
+	o.log.Error("an evicted blob is quarantined, because its object is missing or damaged; push its image again", "object", o.key())
+	_, syncErr := requestSync(ctx, o.store) // The backup still counts on the object.
+	// While blobs are lost, frequent surveys look for objects that have reappeared.
+	_, err = update(ctx, o.store, surveyRecord, func(s *survey) error { s.Lost++; return nil })
+	return true, errors.Join(syncErr, err)
+}
+
+// findReplacement returns the ID of another usable object of the blob, or "". If this object is
+// damaged, findReplacement first condemns it.
+func (o object) findReplacement(ctx context.Context, damaged bool) (string, error) {
 	s, err := o.ownState(ctx)
 	if err != nil {
-		return err
+		return "", err
 	}
 	if damaged {
 		if err := o.confirmDamage(ctx); err != nil {
-			return err
+			return "", err
 		}
 	}
 	sweeps, condemned, err := o.bucket.Condemned(ctx)
 	if err != nil {
-		return err
+		return "", err
 	}
 	if damaged && !condemned[o.key()] {
 		// Unless the object is condemned, the backup would rely on it again after the next push.
-		if s.checkWriter() != nil || s.SupersededBy != "" {
-			return blobcache.ErrDamaged
+		if !s.mayWrite() {
+			return "", blobcache.ErrDamaged
 		}
 		if err := o.bucket.Condemn(ctx, sweeps, []string{o.key()}); err != nil {
-			return err
+			return "", err
 		}
 	}
 	condemned[o.key()] = true
-	other, err := usableObject(ctx, o.bucket, o.digest, o.rec.Size(), condemned)
-	if err != nil {
-		return err
-	}
-	next := *o.rec
-	if other != "" {
-		next.Evicted = &format.Evicted{Size: o.rec.Size(), Object: other}
-	} else {
-		next.State = format.StateQuarantined
-	}
-	switch err := o.store.DB().Records().Replace(kv.UseReserve(ctx), &next, o.rec); {
-	case errors.Is(err, kv.ErrStale), err == nil && other != "":
-		return store.ErrEvicted
-	case err != nil:
-		return err
-	}
-	o.store.DB().Options().Logger.Error("an evicted blob is quarantined, because its object is missing or damaged; push its image again", "object", o.key())
-	_, syncErr := requestSync(ctx, o.store) // The backup still counts on the object.
-	// While blobs are lost, frequent surveys look for objects that have reappeared.
-	_, err = update(ctx, o.store, surveyRecord, func(s *survey) error { s.Lost++; return nil })
-	return errors.Join(fmt.Errorf("%s: %w: its object in the bucket is missing or damaged", o.digest, images.ErrBlobUnknown), syncErr, err)
+	return usableObject(ctx, o.bucket, o.digest, o.rec.Size(), condemned)
 }
 
 // confirmDamage downloads the object again, and succeeds only if it is damaged or missing. A single

@@ -50,9 +50,9 @@ var plantedBugs = []struct{ name, file, old, new string }{
 	{"evicted blobs are missing during an outage", "objects.go", `return fmt.Errorf("%w: %w", images.ErrBucketUnavailable, cause)`, "if BUG { return images.ErrBlobUnknown }; OLD"},
 	{"evicted blobs are trusted before the branch is checked", "objects.go", "if o.checked.Load() == branch {", "if BUG || o.checked.Load() == branch {"},
 	{"evicted blobs are trusted before the survey", "objects.go", "surveyed.value.Branch != branch", "!BUG && OLD"},
-	{"evicted blobs are not compared with the listing", "survey.go", "!e.uploads.has(inv, d, rec.Size())", "!BUG && OLD"},
+	{"evicted blobs are not compared with the listing", "survey.go", "!has(d, rec.Size())", "!BUG && OLD"},
 	{"evicted blobs are served without a check of the digest", "blobcache/reader.go", "!r.verifier.Verified()", "!BUG && OLD"},
-	{"evicted blobs do not return", "survey.go", "found.add(rec)\n\t\t\tif e.opt.Local == 0", "OLD && !BUG"},
+	{"evicted blobs do not return", "survey.go", "e.opt.Local == 0", "OLD && !BUG"},
 }
 
 // Without -sim.planted, this test only checks that the planted bugs still apply to the source code.

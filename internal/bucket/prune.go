@@ -6,7 +6,6 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
 const pruneInterval = time.Minute
@@ -16,7 +15,7 @@ const pruneInterval = time.Minute
 func (o *Objects) PruneCache(ctx context.Context) {
 	for sleep.For(ctx, pruneInterval) == nil {
 		for _, d := range o.cache.Digests() {
-			rec, err := o.store.DB().Records().Read(ctx, db.BlobKey(d))
+			rec, err := o.store.BlobRecord(ctx, d)
 			if err != nil && !images.IsLost(err) {
 				break // The storage is unavailable, and the next pass tries again.
 			}

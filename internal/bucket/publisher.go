@@ -61,6 +61,12 @@ func newPublisher(b *Backup) *publisher {
 	return &publisher{Backup: b, uploads: newUploader(newBlobWriter(b.store, b.bucket, b.partSize), evictAbove, maxPause)}
 }
 
+func (p *publisher) newEvictor() *Evictor {
+	return newEvictor(p.store, p.bucket, p.uploads, evictOptions{
+		Local: p.opt.Local, MaxResident: p.maxResident, Shortage: p.opt.Shortage, Free: p.opt.Free, MayEvict: p.opt.MayEvict, Now: p.opt.Now,
+	})
+}
+
 // forget makes the next round list the bucket and read the whole registry.
 func (p *publisher) forget() {
 	p.inventory = nil
@@ -136,7 +142,7 @@ func (p *publisher) begin(ctx context.Context, request uint64) error {
 		p.forget()
 		p.uploads.forgetCorrupt()
 	}
-	return current.value.checkWriter()
+	return checkWriter(&current.value)
 }
 
 func (p *publisher) isServing() bool {

@@ -60,7 +60,7 @@ func (b *Backup) Purge(ctx context.Context, request Purge) (done Purged, err err
 		if len(objects) == 0 {
 			continue
 		}
-		switch kept, err := hasBlob(ctx, b.store, d); {
+		switch kept, err := b.store.KnowsBlob(ctx, d); {
 		case err != nil:
 			return done, err
 		case kept && (!request.DryRun || !slices.Contains(request.Gone, d)):
@@ -100,7 +100,7 @@ func (b *Backup) destroy(ctx context.Context, keys []string) error {
 	}
 	// That content may also have been evicted before the condemnation.
 	for _, key := range keys {
-		kept, err := hasBlob(ctx, b.store, layout.BlobDigest(key))
+		kept, err := b.store.KnowsBlob(ctx, layout.BlobDigest(key))
 		if err == nil && !kept {
 			err = b.bucket.Delete(ctx, key)
 		}

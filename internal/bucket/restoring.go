@@ -5,12 +5,9 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/opencontainers/go-digest"
-
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // restoreState marks a store that a restore has begun to fill.
@@ -21,7 +18,7 @@ type restoreState struct {
 // ErrUnfinished means that a restore into the store was interrupted, so that images are missing.
 var ErrUnfinished = errors.New("the restore into this data directory has not finished")
 
-func (s *state) unfinishedRestore() error {
+func unfinishedRestore(s *state) error {
 	return fmt.Errorf(`%w; run "restore %s" again to continue it`, ErrUnfinished, s.URL)
 }
 
@@ -81,24 +78,4 @@ func (b *Backup) FinishRestore(ctx context.Context, claim bool) (superseded []st
 		return err
 	})
 	return superseded, err
-}
-
-// CountEvicted updates the status's count of evicted blobs, which a survey does only once a day,
-// and never in a drill. If the registry evicts, it reads the records of all blobs.
-func CountEvicted(ctx context.Context, store *images.Store) error {
-	saved, err := load[state](ctx, store, stateRecord)
-	if err != nil || !saved.value.Evicts {
-		return err
-	}
-	var found survey
-	err = store.EachBlobRecord(ctx, func(_ digest.Digest, rec *format.Record) error {
-		if rec.Evicted != nil && db.Visible(rec) {
-			found.add(rec)
-		}
-		return nil
-	})
-	if err == nil {
-		_, err = update(ctx, store, surveyRecord, func(s *survey) error { s.Blobs, s.Bytes = found.Blobs, found.Bytes; return nil })
-	}
-	return err
 }

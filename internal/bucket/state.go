@@ -79,6 +79,9 @@ func (s *state) startBranch(branch string, h *layout.History) {
 	s.Complete = layout.Name{}
 }
 
+// mayWrite reports whether the registry may change the bucket.
+func (s *state) mayWrite() bool { return s.Restore == nil && !s.Drill && s.SupersededBy == "" }
+
 // isHourOver reports whether the next snapshot begins a new hour. A clock that was set back counts
 // too, or else the hour would last until that clock had caught up.
 func (s *state) isHourOver(now time.Time) bool { return now.Sub(s.HourBegan).Abs() >= time.Hour }

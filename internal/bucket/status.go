@@ -138,10 +138,10 @@ var (
 )
 
 // checkWriter returns an error if the registry must not write to the bucket.
-func (s *state) checkWriter() error {
+func checkWriter(s *state) error {
 	switch {
 	case s.Restore != nil:
-		return s.unfinishedRestore()
+		return unfinishedRestore(s)
 	case s.Drill:
 		return errDrill
 	}
@@ -174,18 +174,17 @@ func readStatus(ctx context.Context, store *images.Store, now time.Time) (Status
 	s.Evicts = st.Evicts
 	s.EvictionError = r.EvictionError
 	if st.Evicts {
-		surveyed, err := load[survey](ctx, store, surveyRecord)
+		s.EvictedBlobs, s.EvictedBytes, err = countEvicted(ctx, store)
 		if err != nil {
 			return Status{}, err
 		}
-		s.EvictedBlobs, s.EvictedBytes = surveyed.value.Blobs, surveyed.value.Bytes
 	}
 	if s.URL != st.URL { // The state describes the previous bucket.
 		s.Synced, s.Snapshot = time.Time{}, ""
 	}
 	switch {
 	case st.Restore != nil:
-		return s, st.unfinishedRestore()
+		return s, unfinishedRestore(st)
 	case st.Drill:
 		s.State = StateDrill
 		s.ReadOnly = errDrill.Error()

@@ -3,6 +3,7 @@ package bucket
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/opencontainers/go-digest"
@@ -10,7 +11,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // survey is the result of reading the records of all blobs.
@@ -26,31 +26,38 @@ type survey struct {
 	Lost int `json:"lost,omitempty"`
 }
 
-func (s *survey) add(rec *format.Record) { s.Blobs, s.Bytes = s.Blobs+1, s.Bytes+rec.Size() }
+func (s *survey) add(rec *format.Record) {
+	s.Blobs++
+	s.Bytes += rec.Size()
+}
 
-// survey compares the evicted blobs with the inventory, and corrects residentList. Without
-// Options.Local, it then copies the evicted blobs back to the disk, if they all fit.
-func (e *evictor) survey(ctx context.Context, branch string, inv *inventory) error {
-	records := e.store.DB().Records()
-	resident, err := records.List(ctx, residentList)
+// survey compares the evicted blobs with the objects that the bucket has, and corrects
+// residentList. Without Options.Local, it then copies the evicted blobs back to the disk, if they
+// all fit.
+func (e *Evictor) survey(ctx context.Context, branch string, has func(d digest.Digest, size int64) bool) error {
+	resident, err := listResident(ctx, e.store)
 	if err != nil {
 		return err
 	}
-	found, isResident := survey{Branch: branch}, make(map[string]bool)
+	found := survey{Branch: branch}
+	isResident := make(map[string]bool)
 	var corrections []format.ListEntry
-	var doubtful, evicted []digest.Digest
+	var doubtful, returning []digest.Digest
+	count := func(d digest.Digest, rec *format.Record) {
+		found.add(rec)
+		if e.opt.Local == 0 {
+			returning = append(returning, d)
+		}
+	}
 	err = e.store.EachBlobRecord(ctx, func(d digest.Digest, rec *format.Record) error {
-		switch name := db.PackDigest(d); {
-		case rec.Evicted != nil && rec.Exists():
-			if db.Unreadable(rec) || !e.uploads.has(inv, d, rec.Size()) {
-				doubtful = append(doubtful, d)
-				break
-			}
-			found.add(rec)
-			if e.opt.Local == 0 {
-				evicted = append(evicted, d)
-			}
-		case rec.State == format.StateLive && rec.Size() > e.maxResident:
+		isEvicted := rec.Evicted != nil && rec.Exists()
+		switch {
+		case isEvicted && (db.Unreadable(rec) || !has(d, rec.Size())):
+			doubtful = append(doubtful, d)
+		case isEvicted:
+			count(d, rec)
+		case rec.State == format.StateLive && rec.Size() > e.opt.MaxResident:
+			name := db.PackDigest(d)
 			isResident[name] = true
 			if !resident.Has(name) {
 				old, _ := resident.Get(name)
@@ -78,11 +85,11 @@ func (e *evictor) survey(ctx context.Context, branch string, inv *inventory) err
 		case db.Unreadable(rec):
 			found.Lost++
 		case rec.Exists() && rec.Evicted != nil:
-			found.add(rec)
-			evicted = append(evicted, d)
+			count(d, rec)
 		}
 	}
-	if _, err := update(ctx, e.store, surveyRecord, func(s *survey) error { *s = found; return nil }); err != nil || e.opt.Local > 0 {
+	_, err = update(ctx, e.store, surveyRecord, func(s *survey) error { *s = found; return nil })
+	if err != nil || e.opt.Local > 0 {
 		return err
 	}
 	// Filling the disk would stop all pushes, and the operator may only have forgotten the setting.
@@ -90,16 +97,15 @@ func (e *evictor) survey(ctx context.Context, branch string, inv *inventory) err
 	if e.tooLarge {
 		return nil
 	}
-	return e.reload(ctx, evicted, found.Lost)
+	return e.reload(ctx, returning, found.Lost)
 }
 
 // ensureObject makes sure that an evicted blob has an object that is not condemned, or else is
 // quarantined. It lifts a quarantine if the object has reappeared, and returns the resulting
 // record.
-func (e *evictor) ensureObject(ctx context.Context, d digest.Digest) (*format.Record, error) {
-	records := e.store.DB().Records()
+func (e *Evictor) ensureObject(ctx context.Context, d digest.Digest) (*format.Record, error) {
 	for range 4 {
-		rec, err := records.Read(ctx, db.BlobKey(d))
+		rec, err := e.store.BlobRecord(ctx, d)
 		if err != nil || !rec.Exists() || rec.Evicted == nil {
 			return rec, err
 		}
@@ -113,49 +119,46 @@ func (e *evictor) ensureObject(ctx context.Context, d digest.Digest) (*format.Re
 		case db.Unreadable(rec) == (object == ""):
 			return rec, nil
 		case object != "":
-			next := *rec
-			next.State, next.Evicted = format.StateLive, &format.Evicted{Size: rec.Size(), Object: object}
-			err = records.Replace(kv.UseReserve(ctx), &next, rec)
+			_, err = e.store.SetObject(ctx, rec, object)
 		default:
-			// The read copies a condemned object that still exists, and quarantines the blob
-			// otherwise.
-			err = e.uploads.write(ctx, d, rec)
+			// The upload copies a condemned object that still exists. Otherwise, its read
+			// quarantines the blob.
+			err = e.backup.Upload(ctx, d, rec)
 		}
-		if err != nil && !errors.Is(err, kv.ErrStale) && !errors.Is(err, images.ErrBlobUnknown) {
+		if err != nil && !errors.Is(err, images.ErrBlobUnknown) {
 			return nil, err
 		}
 	}
-	return nil, errAgain
+	return nil, fmt.Errorf("the record of %s keeps changing; the next pass tries again", d)
 }
 
-// reload copies evicted blobs back to the disk, and records when no evicted record is left.
-func (e *evictor) reload(ctx context.Context, evicted []digest.Digest, lost int) error {
-	slices.Sort(evicted)
-	for batch := range slices.Chunk(evicted, reloadJobs) {
-		reloaded := make([]int64, len(batch))
-		err := e.bucket.Each(ctx, len(batch), func(ctx context.Context, i int) (err error) {
-			reloaded[i], err = e.store.Reload(ctx, batch[i])
-			return err
-		})
-		if err != nil {
-			return err
-		}
-		_, err = update(ctx, e.store, surveyRecord, func(s *survey) error {
-			for _, size := range reloaded {
-				s.Blobs, s.Bytes = max(0, s.Blobs-1), max(0, s.Bytes-size)
-			}
-			return nil
-		})
-		if err != nil {
-			return err
-		}
+// countEvicted returns the number of evicted blobs, and their total size in bytes. The figures can
+// include blobs that were removed or pushed again since the last survey.
+func countEvicted(ctx context.Context, store *images.Store) (blobs int, bytes int64, err error) {
+	last, err := load[survey](ctx, store, surveyRecord)
+	return last.value.Blobs, last.value.Bytes, err
+}
+
+// CountEvicted updates the count of evicted blobs, which a survey does only once a day, and never
+// in a drill. If the registry evicts, it reads the records of all blobs.
+func CountEvicted(ctx context.Context, store *images.Store) error {
+	saved, err := load[state](ctx, store, stateRecord)
+	if err != nil || !saved.value.Evicts {
+		return err
 	}
-	if lost > 0 {
+	var found survey
+	err = store.EachBlobRecord(ctx, func(_ digest.Digest, rec *format.Record) error {
+		if rec.Evicted != nil && db.Visible(rec) {
+			found.add(rec)
+		}
 		return nil
+	})
+	if err != nil {
+		return err
 	}
-	_, err := update(ctx, e.store, stateRecord, func(s *state) error { s.Evicts = false; return nil })
+	_, err = update(ctx, store, surveyRecord, func(s *survey) error {
+		s.Blobs, s.Bytes = found.Blobs, found.Bytes
+		return nil
+	})
 	return err
 }
-
-// reloadJobs is how many blobs return to the disk at once.
-const reloadJobs = 8

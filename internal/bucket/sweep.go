@@ -10,10 +10,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
-	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 const (
@@ -80,7 +77,7 @@ func (b *Backup) sweep(ctx context.Context) error {
 	// A push may have brought a blob back, and the blob may have been evicted before the
 	// condemnation.
 	for _, d := range slices.Sorted(maps.Keys(s.blobs)) {
-		if kept, err := hasBlob(ctx, s.store, d); err != nil {
+		if kept, err := s.store.KnowsBlob(ctx, d); err != nil {
 			return err
 		} else if kept {
 			s.keep(d)
@@ -116,22 +113,13 @@ func (s *sweep) selectObjects(ctx context.Context, cutoff time.Time, condemned m
 		if !isOld(o) {
 			return nil
 		}
-		kept, err := hasBlob(ctx, s.store, d)
+		// The object may be the last intact copy of a damaged blob, or be needed after an undelete.
+		kept, err := s.store.KnowsBlob(ctx, d)
 		if err == nil && !kept {
 			s.garbage[o.Key], s.blobs[d] = true, append(s.blobs[d], o.Key)
 		}
 		return err
 	})
-}
-
-// hasBlob reports whether the registry has a record of a blob, even a damaged one. The object may
-// then be the last intact copy, or be needed again after an undelete.
-func hasBlob(ctx context.Context, store *images.Store, d digest.Digest) (bool, error) {
-	rec, err := store.DB().Records().Read(ctx, db.BlobKey(d))
-	if images.IsLost(err) {
-		return true, nil
-	}
-	return rec != nil && rec.State != format.StateTombstone, err
 }
 
 // keep removes the objects of a blob from the candidates.
@@ -193,7 +181,7 @@ func (s *sweep) isMissing(ctx context.Context, d digest.Digest) (bool, error) {
 	if d == "" {
 		return false, nil
 	}
-	if kept, err := hasBlob(ctx, s.store, d); err != nil || !kept {
+	if kept, err := s.store.KnowsBlob(ctx, d); err != nil || !kept {
 		return false, err
 	}
 	objects, err := s.bucket.ObjectsOf(ctx, d)

@@ -142,7 +142,7 @@ func (u *uploader) need(ctx context.Context, d digest.Digest, statedSize int64) 
 
 // readRecord returns the record of a blob, or fails with catalog.ErrLost if it has no content.
 func (u *uploader) readRecord(ctx context.Context, d digest.Digest) (*format.Record, error) {
-	rec, err := u.store.DB().Records().Read(ctx, db.BlobKey(d))
+	rec, err := u.store.BlobRecord(ctx, d)
 	if images.IsLost(err) || err == nil && !db.Visible(rec) && !db.Revivable(rec) {
 		return nil, catalog.ErrLost
 	}
@@ -281,7 +281,7 @@ func (u *uploader) attempt(ctx context.Context, up *upload, inv *inventory) erro
 	if err != nil {
 		return err
 	}
-	err = u.write(ctx, up.digest, rec)
+	err = u.Upload(ctx, up.digest, rec)
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	switch {

@@ -2,6 +2,7 @@ package bucket
 
 import (
 	"context"
+	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -31,8 +33,11 @@ const (
 
 // usage records the pushes and pulls of one process in residentList.
 type usage struct {
-	store *images.Store
-	// Tests lower maxResident, and replace background with a direct call.
+	store     *images.Store
+	log       *slog.Logger
+	now       func() time.Time
+	timestamp func() format.Timestamp
+	// RecordUseNow replaces these two fields.
 	maxResident int64
 	background  func(f func(context.Context))
 
@@ -45,9 +50,9 @@ type usage struct {
 }
 
 func newUsage(store *images.Store) *usage {
-	records := store.DB().Records()
+	records, opt := store.DB().Records(), store.DB().Options()
 	return &usage{
-		store: store, maxResident: MaxResident, recent: make(map[digest.Digest]bool),
+		store: store, log: opt.Logger, now: opt.Now, timestamp: records.Now, maxResident: MaxResident, recent: make(map[digest.Digest]bool),
 		background: func(f func(context.Context)) { records.Background(records.Options().Timeout, f) },
 	}
 }
@@ -57,6 +62,14 @@ func (u *usage) RecordUse() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	u.enabled = true
+}
+
+// RecordUseNow is the variant of RecordUse for simulations. It records blobs above the given size
+// in bytes, and writes each use before Used returns.
+func (u *usage) RecordUseNow(maxResident int64) {
+	u.RecordUse()
+	u.maxResident = maxResident
+	u.background = func(f func(context.Context)) { f(context.Background()) }
 }
 
 // Used implements images.Bucket.
@@ -70,15 +83,17 @@ func (u *usage) Used(d digest.Digest, size int64, pushed bool) {
 func (u *usage) enqueue(d digest.Digest, size int64, pushed bool) (start bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if now := u.store.DB().Options().Now(); now.Sub(u.since).Abs() > usagePrecision || len(u.recent) == maxRecentUses {
+	if now := u.now(); now.Sub(u.since).Abs() > usagePrecision || len(u.recent) == maxRecentUses {
 		u.since = now
 		clear(u.recent)
 	}
 	if !u.enabled || u.recent[d] && !pushed || len(u.queue) == maxRecentUses {
 		return false
 	}
-	u.recent[d], u.queue = true, append(u.queue, residentEntry(d, size, u.store.DB().Records().Now()))
-	start, u.writing = !u.writing, true
+	u.recent[d] = true
+	u.queue = append(u.queue, residentEntry(d, size, u.timestamp()))
+	start = !u.writing
+	u.writing = true
 	return start
 }
 
@@ -92,15 +107,20 @@ func (u *usage) write(ctx context.Context) {
 	for {
 		u.mu.Lock()
 		entries := u.queue
-		u.queue, u.writing = nil, len(entries) > 0
+		u.queue = nil
+		u.writing = len(entries) > 0
 		u.mu.Unlock()
 		if len(entries) == 0 {
 			return
 		}
 		if err := appendResident(ctx, u.store, entries); err != nil {
-			u.store.DB().Options().Logger.Debug("cannot record the use of blobs", "error", err)
+			u.log.Debug("cannot record the use of blobs", "error", err)
 		}
 	}
+}
+
+func listResident(ctx context.Context, from *images.Store) (*store.List, error) {
+	return from.DB().Records().List(ctx, residentList)
 }
 
 func appendResident(ctx context.Context, store *images.Store, entries []format.ListEntry) error {
