@@ -15,6 +15,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -111,7 +112,7 @@ func (t *bucketTool) backup() (*bucket.Backup, error) {
 		return nil, err
 	}
 	limitMemory(memoryLimit)
-	bucket.Attach(t.store, b, nil)
+	evict.Attach(t.store, b, nil)
 	return bucket.New(t.store, b, bucket.Options{
 		KeepInPlace: true,
 		Tokens:      tokens.New(t.store.DB().Records(), tokens.Options{}).Save, Exclusive: t.isAlone(), Logger: slog.Default(),

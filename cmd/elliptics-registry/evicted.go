@@ -8,7 +8,7 @@ import (
 	"log/slog"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
-	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -27,7 +27,7 @@ func attachBucket(settings *config.Settings, store *images.Store) (fsck.Bucket, 
 	if b == nil {
 		return nil, errNoBucketSection
 	}
-	inspector := bucket.Inspect(store, b)
+	inspector := evict.Inspect(store, b)
 	if settings.Config.Bucket.Local > 0 {
 		inspector.RecordUse()
 	}
@@ -58,7 +58,7 @@ func printEvicted(w io.Writer, e fsck.Evicted) {
 
 // recountEvicted corrects the figures of du and of the status after a command has removed blobs.
 func recountEvicted(ctx context.Context, store *images.Store) {
-	if err := bucket.CountEvicted(ctx, store); err != nil {
+	if err := evict.Recount(ctx, store); err != nil {
 		slog.Warn("cannot count the blobs that are only in the bucket; the registry does so within a day", "error", err)
 	}
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
-	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -30,7 +30,7 @@ import (
 
 const (
 	evictedLayers    = 4
-	evictedLayerSize = bucket.MaxResident + 1
+	evictedLayerSize = evict.MaxResident + 1
 	evictedBytes     = evictedLayers * evictedLayerSize
 )
 

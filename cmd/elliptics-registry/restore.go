@@ -13,6 +13,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
@@ -128,7 +129,7 @@ func (f *restoreFlags) run(cmd *cobra.Command, args []string) error {
 		return cli.UsageError{Err: err}
 	}
 	if settings.Config.Bucket.Local > 0 {
-		f.options.CopyUpTo = bucket.MaxResident
+		f.options.CopyUpTo = evict.MaxResident
 	}
 	// A cluster is restored as one server, and policies must not refuse images that they once
 	// accepted.

@@ -12,7 +12,9 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
@@ -20,9 +22,9 @@ import (
 type Options struct {
 	// History is how far back a restore can go. If it is 0, nothing expires or is swept.
 	History time.Duration
-	// Local is how many bytes of blobs above MaxResident stay on the disk. If it is 0, all blobs
-	// stay, and evicted blobs return. The store must read from the bucket in either case; see
-	// Attach.
+	// Local is how many bytes of blobs above evict.MaxResident stay on the disk. If it is 0, all
+	// blobs stay, and evicted blobs return. The store must read from the bucket in either case; see
+	// evict.Attach.
 	Local int64
 	// KeepInPlace turns off both eviction and the return of blobs.
 	KeepInPlace bool
@@ -99,7 +101,7 @@ func New(store *images.Store, bucket *layout.Bucket, opt Options) *Backup {
 	if opt.MayEvict == nil {
 		opt.MayEvict = func(bool) error { return nil }
 	}
-	b := &Backup{store: store, bucket: bucket, opt: opt, holder: bucket.NewID(), partSize: defaultPartSize, maxResident: MaxResident}
+	b := &Backup{store: store, bucket: bucket, opt: opt, holder: bucket.NewID(), partSize: defaultPartSize, maxResident: evict.MaxResident}
 	b.status.Store(&Status{URL: bucket.String(), State: StateStopped})
 	return b
 }
@@ -152,7 +154,7 @@ var errLeased = errors.New("another process is backing up the registry")
 
 // writeReport stores a report, and thereby renews the lease or, with acquire, takes a free lease.
 func (b *Backup) writeReport(ctx context.Context, next report, acquire bool) error {
-	_, err := update(ctx, b.store, reportRecord, func(r *report) error {
+	_, err := reportRecord.Update(ctx, b.store, func(r *report) error {
 		now := b.opt.Now()
 		if r.Holder != b.holder && (!acquire || r.isLeased(now) && !b.opt.Exclusive) {
 			return errLeased
@@ -170,7 +172,7 @@ func (b *Backup) writeReport(ctx context.Context, next report, acquire bool) err
 type leader struct {
 	*publisher
 	rounds, sweeps *task.Task
-	evictor        *Evictor
+	evictor        *evict.Evictor
 
 	mu                 sync.Mutex
 	report             report
@@ -201,7 +203,7 @@ func (l *leader) run(ctx context.Context) {
 	// Release the lease, so that another member need not wait. A failure only makes it wait.
 	release, stop := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer stop()
-	_, _ = update(release, l.store, reportRecord, func(r *report) error {
+	_, _ = reportRecord.Update(release, l.store, func(r *report) error {
 		if r.Holder != l.holder {
 			return errLeased
 		}
@@ -239,12 +241,12 @@ func (l *leader) publishLoop(ctx context.Context) {
 	var captured time.Time
 	var failed error
 	for sleepTime := time.Duration(0); sleep.For(ctx, sleepTime) == nil; sleepTime = pollInterval {
-		request, err := load[uint64](ctx, l.store, requestRecord)
+		request, err := state.LastRequest(ctx, l.store)
 		if err != nil {
-			request.value = l.request // The next round reports the failure of the storage.
+			request = l.request // The next round reports the failure of the storage.
 		}
-		capture := time.Since(captured) >= interval || request.value != l.report.Request ||
-			failed == nil && request.value != l.request && !l.isServing()
+		capture := time.Since(captured) >= interval || request != l.report.Request ||
+			failed == nil && request != l.request && !l.isServing()
 		if failed == nil && time.Since(captured) >= evictInterval && l.evictor.WantsRound() {
 			capture = true
 		}
@@ -263,8 +265,8 @@ func (l *leader) publishLoop(ctx context.Context) {
 		if capture {
 			captured = time.Now()
 		}
-		failed = l.publisher.run(ctx, request.value, capture)
-		l.finishRound(ctx, request.value, failed)
+		failed = l.publisher.run(ctx, request, capture)
+		l.finishRound(ctx, request, failed)
 	}
 }
 

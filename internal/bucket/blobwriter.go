@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -27,6 +28,9 @@ const (
 	// maxResumable limits how many unfinished multipart uploads are remembered.
 	maxResumable = 16
 )
+
+// uploadsRecord lists the unfinished multipart uploads.
+const uploadsRecord state.Key[[]s3.Upload] = "bucket:uploads"
 
 // errMismatch means that the stored content of a blob does not match its digest.
 var errMismatch = errors.New("the content does not match its digest")
@@ -95,13 +99,13 @@ func (w *blobWriter) writeLarge(ctx context.Context, d digest.Digest, r io.Reade
 
 // resume returns a multipart upload for a blob, with the ETags of the parts that it already has.
 func (w *blobWriter) resume(ctx context.Context, d digest.Digest) (s3.Upload, map[int]string, error) {
-	known, err := load[[]s3.Upload](ctx, w.store, uploadsRecord)
+	known, err := uploadsRecord.Load(ctx, w.store)
 	if err != nil {
 		return s3.Upload{}, nil, err
 	}
-	if i := slices.IndexFunc(known.value, isUploadOf(d)); i >= 0 {
-		if stored, err := w.bucket.Parts(ctx, known.value[i]); err == nil || ctx.Err() != nil {
-			return known.value[i], stored, err
+	if i := slices.IndexFunc(known.Value, isUploadOf(d)); i >= 0 {
+		if stored, err := w.bucket.Parts(ctx, known.Value[i]); err == nil || ctx.Err() != nil {
+			return known.Value[i], stored, err
 		}
 		// Servers differ in how they refuse an unknown ID. If the bucket is unreachable instead,
 		// the next request fails too, and the upload stays remembered.
@@ -120,9 +124,8 @@ func isUploadOf(d digest.Digest) func(s3.Upload) bool {
 // remember records the unfinished upload of a blob, or forgets it if u is nil. The bucket cannot be
 // asked instead, because MinIO does not list uploads by prefix.
 func (w *blobWriter) remember(ctx context.Context, d digest.Digest, u *s3.Upload) error {
-	_, err := update(ctx, w.store, uploadsRecord, func(uploads *[]s3.Upload) error {
-		*uploads = slices.DeleteFunc(*uploads, isUploadOf(d))
-		if u != nil {
+	_, err := uploadsRecord.Update(ctx, w.store, func(uploads *[]s3.Upload) error {
+		if *uploads = slices.DeleteFunc(*uploads, isUploadOf(d)); u != nil {
 			*uploads = append((*uploads)[max(0, len(*uploads)+1-maxResumable):], *u)
 		}
 		return nil

@@ -9,6 +9,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
@@ -20,7 +21,7 @@ var ErrStopped = errors.New("no process is backing up this registry")
 // Status.Problems. It fails as soon as the backup fails, or with ErrStopped. It calls progress
 // several times a second.
 func Sync(ctx context.Context, store *images.Store, progress func(Status)) (Status, error) {
-	request, err := requestSync(ctx, store)
+	request, err := state.RequestSync(ctx, store)
 	if err != nil {
 		return Status{}, err
 	}
@@ -44,16 +45,6 @@ func Sync(ctx context.Context, store *images.Store, progress func(Status)) (Stat
 	}
 }
 
-// requestSync records a call of Sync, and returns its number. No snapshot has served that number
-// yet, even if the counter was lost.
-func requestSync(ctx context.Context, store *images.Store) (uint64, error) {
-	saved, err := load[state](ctx, store, stateRecord)
-	if err != nil {
-		return 0, err
-	}
-	return update(ctx, store, requestRecord, func(n *uint64) error { *n = max(*n, saved.value.Synced.Request) + 1; return nil })
-}
-
 // answers reports whether the status is the result of the given call of Sync.
 func (s Status) answers(request uint64) (done bool, err error) {
 	switch {
@@ -73,7 +64,7 @@ func (s Status) answers(request uint64) (done bool, err error) {
 // effect with the next snapshot; see Sync. Other registries on the bucket then become read-only.
 // Unless takeOver is set, Claim fails with ErrForeign for the backup of an unrelated registry.
 func (b *Backup) Claim(ctx context.Context, takeOver bool) (superseded []string, err error) {
-	_, err = update(ctx, b.store, stateRecord, func(s *state) (err error) {
+	_, err = state.Update(ctx, b.store, func(s *state.State) (err error) {
 		if s.Restore != nil {
 			return unfinishedRestore(s)
 		}
@@ -83,7 +74,7 @@ func (b *Backup) Claim(ctx context.Context, takeOver bool) (superseded []string,
 	return superseded, err
 }
 
-func (b *Backup) claim(ctx context.Context, s *state, takeOver bool) (superseded []string, err error) {
+func (b *Backup) claim(ctx context.Context, s *state.State, takeOver bool) (superseded []string, err error) {
 	id, written, err := identify(ctx, b.bucket, s)
 	if takeOver && (errors.Is(err, ErrForeign) || errors.Is(err, ErrEvictedMissing)) {
 		if err = nil; !written {
@@ -101,10 +92,8 @@ func (b *Backup) claim(ctx context.Context, s *state, takeOver bool) (superseded
 	s.Supersedes = slices.Concat(h.Known(), s.Supersedes, []string{s.Branch})
 	slices.Sort(s.Supersedes)
 	s.Supersedes = slices.DeleteFunc(slices.Compact(s.Supersedes), func(branch string) bool { return branch == "" })
-	s.URL = b.bucket.String()
-	s.ID = id
-	s.Drill = false
-	s.startBranch(newBranch(b.bucket), h)
+	s.URL, s.ID, s.Drill = b.bucket.String(), id, false
+	s.StartBranch(newBranch(b.bucket), h)
 	return h.Open(), nil
 }
 
@@ -136,20 +125,20 @@ func (b *Backup) Drop(ctx context.Context, branch string, dryRun bool) (dropped 
 }
 
 // ownHistory lists the snapshots, after checking that this registry may delete from the bucket.
-func (b *Backup) ownHistory(ctx context.Context) (*state, *layout.History, error) {
-	saved, err := load[state](ctx, b.store, stateRecord)
+func (b *Backup) ownHistory(ctx context.Context) (*state.State, *layout.History, error) {
+	saved, err := state.Load(ctx, b.store)
 	if err == nil {
-		err = checkWriter(&saved.value)
+		err = checkWriter(&saved.Value)
 	}
 	if err == nil {
-		_, _, err = identify(ctx, b.bucket, &saved.value)
+		_, _, err = identify(ctx, b.bucket, &saved.Value)
 	}
 	if err != nil {
 		return nil, nil, err
 	}
 	h, err := b.bucket.History(ctx)
-	if err == nil && h.SupersededBy(saved.value.Branch) != "" {
+	if err == nil && h.SupersededBy(saved.Value.Branch) != "" {
 		err = errSuperseded
 	}
-	return &saved.value, h, err
+	return &saved.Value, h, err
 }

@@ -30,11 +30,7 @@
 //
 // # Eviction
 //
-// With Options.Local, the leaseholder replaces the records of the least recently used blobs with
-// records that name an object (evict.go). It first reads a record, and then lists the sweeps. A
-// sweep reads the records after it has condemned objects, so one of the two sees the other. A daily
-// survey (survey.go) compares the evicted records with a listing, and every process reads evicted
-// blobs through Objects.
+// Package evict keeps blobs only in the bucket. It follows the same rule against the sweeps.
 //
 // # Tests
 //

@@ -15,6 +15,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/blobcache"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
@@ -54,7 +55,7 @@ func TestDamageInTransitCondemnsNothing(t *testing.T) {
 	c := newScenario(t)
 	layer, key := c.evictLayer()
 	intact, downloads := c.bucket.objects[key], 0
-	bucket.Attach(c.r.clients, layout.New(hookedClient{simClient{c.sim, nil}, c.checker.String(), func(request string) error {
+	evict.Attach(c.r.clients, layout.New(hookedClient{simClient{c.sim, nil}, c.checker.String(), func(request string) error {
 		if request == "GET "+key {
 			o := intact
 			if downloads++; downloads == 1 {
@@ -145,7 +146,7 @@ func TestPurgedBlobLeavesTheCache(t *testing.T) {
 		cache, err := blobcache.New(dir, 1<<20)
 		require.NoError(t, err)
 		defer cache.Close()
-		go bucket.Attach(c.r.clients, c.checker, cache).PruneCache(t.Context())
+		go evict.Attach(c.r.clients, c.checker, cache).PruneCache(t.Context())
 		filesAfterAWhile := func() []os.DirEntry {
 			time.Sleep(90 * time.Second)
 			files, err := os.ReadDir(dir)

@@ -3,6 +3,8 @@ package bucket
 import (
 	"context"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
@@ -19,7 +21,7 @@ func (b *Backup) SetSizes(uploadPart int64, catalogPart int) {
 // Process lets a test take the steps of Backup.Run one by one. It ignores the lease.
 type Process struct {
 	p *publisher
-	e *Evictor
+	e *evict.Evictor
 }
 
 func NewProcess(b *Backup) *Process {
@@ -29,11 +31,11 @@ func NewProcess(b *Backup) *Process {
 
 // Round runs a round, and returns the status that it leads to.
 func (p *Process) Round(ctx context.Context, capture bool) (Status, error) {
-	request, err := load[uint64](ctx, p.p.store, requestRecord)
+	request, err := state.LastRequest(ctx, p.p.store)
 	if err != nil {
 		return Status{}, err
 	}
-	r := p.p.describe(request.value, p.p.run(ctx, request.value, capture))
+	r := p.p.describe(request, p.p.run(ctx, request, capture))
 	if p.p.cleanupErr != nil {
 		r.CleanupError = p.p.cleanupErr.Error()
 	}
@@ -63,7 +65,7 @@ func (p *Process) SweepDue() bool { return p.p.sweepDue }
 func (p *Process) Sweep(ctx context.Context) error { return p.p.sweep(ctx) }
 
 func RequestSync(ctx context.Context, store *images.Store) (uint64, error) {
-	return requestSync(ctx, store)
+	return state.RequestSync(ctx, store)
 }
 
 func (s Status) Answers(request uint64) (bool, error) { return s.answers(request) }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 )
 
 // ErrForeign means that the bucket holds the backup of a different registry.
@@ -17,7 +18,7 @@ var ErrEvictedMissing = errors.New("does not have this registry's evicted layers
 
 // identify returns the ID under which a registry with the given state may write to the bucket, and
 // whether registry.json already has that ID. It changes nothing.
-func identify(ctx context.Context, b *layout.Bucket, s *state) (id string, written bool, err error) {
+func identify(ctx context.Context, b *layout.Bucket, s *state.State) (id string, written bool, err error) {
 	if id, err = b.ID(ctx); err != nil || id != "" && id == s.ID {
 		return id, true, err
 	}
@@ -46,9 +47,9 @@ func identify(ctx context.Context, b *layout.Bucket, s *state) (id string, writt
 // CheckOwner returns an error if this registry may not write to the bucket. The error matches
 // ErrForeign if the bucket holds another registry's backup. CheckOwner changes nothing.
 func (b *Backup) CheckOwner(ctx context.Context) error {
-	s, err := load[state](ctx, b.store, stateRecord)
+	s, err := state.Load(ctx, b.store)
 	if err == nil {
-		_, _, err = identify(ctx, b.bucket, &s.value)
+		_, _, err = identify(ctx, b.bucket, &s.Value)
 	}
 	return err
 }

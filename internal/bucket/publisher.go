@@ -8,7 +8,9 @@ import (
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/catalog"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -18,8 +20,8 @@ type publisher struct {
 	*Backup
 	uploads *uploader
 
-	state   *record[state] // as of the start of the round, with the round's own changes
-	request uint64         // the call of Sync that is being served
+	state   *state.Record[state.State] // as of the start of the round, with the round's own changes
+	request uint64                     // the call of Sync that is being served
 
 	inventory *inventory // nil after forget
 	listed    time.Time  // when the inventory was listed
@@ -38,13 +40,15 @@ type publisher struct {
 
 // pending is a checkpoint that becomes true when the blobs of a scan have been uploaded.
 type pending struct {
-	checkpoint
+	state.Checkpoint
 	scan uint64
 }
 
 const (
 	// maxWaiting limits publisher.waiting. Snapshots normally expire from it long before.
 	maxWaiting = 1000
+	// maxProblems limits how many problems a checkpoint lists.
+	maxProblems = 20
 	// relistAfter is the age at which the inventory is listed again even without a sweep, to find
 	// objects that somebody else has deleted.
 	relistAfter = sweepInterval + 2*time.Hour
@@ -61,8 +65,8 @@ func newPublisher(b *Backup) *publisher {
 	return &publisher{Backup: b, uploads: newUploader(newBlobWriter(b.store, b.bucket, b.partSize), evictAbove, maxPause)}
 }
 
-func (p *publisher) newEvictor() *Evictor {
-	return newEvictor(p.store, p.bucket, p.uploads, evictOptions{
+func (p *publisher) newEvictor() *evict.Evictor {
+	return evict.New(p.store, p.bucket, p.uploads, evict.Options{
 		Local: p.opt.Local, MaxResident: p.maxResident, Shortage: p.opt.Shortage, Free: p.opt.Free, MayEvict: p.opt.MayEvict, Now: p.opt.Now,
 	})
 }
@@ -115,7 +119,7 @@ func (p *publisher) round(ctx context.Context, request uint64, capture bool) err
 	if err := p.advance(ctx); err != nil {
 		return err
 	}
-	if s := &p.state.value; p.opt.Local > 0 && !s.Evicts && p.opt.MayEvict(false) == nil {
+	if s := &p.state.Value; p.opt.Local > 0 && !s.Evicts && p.opt.MayEvict(false) == nil {
 		s.Evicts = true
 		if err := p.save(ctx); err != nil {
 			return err
@@ -127,11 +131,11 @@ func (p *publisher) round(ctx context.Context, request uint64, capture bool) err
 
 // begin loads the state, and discards the cached listings if they may be outdated.
 func (p *publisher) begin(ctx context.Context, request uint64) error {
-	current, err := load[state](ctx, p.store, stateRecord)
+	current, err := state.Load(ctx, p.store)
 	if err != nil {
 		return err
 	}
-	if p.state == nil || p.state.timestamp() != current.timestamp() || p.opt.Now().Sub(p.listed).Abs() > relistAfter {
+	if p.state == nil || p.state.Timestamp() != current.Timestamp() || p.opt.Now().Sub(p.listed).Abs() > relistAfter {
 		p.forget()
 	}
 	// Sync proves its result from scratch. Another call waits for a running proof, which it could
@@ -142,16 +146,16 @@ func (p *publisher) begin(ctx context.Context, request uint64) error {
 		p.forget()
 		p.uploads.forgetCorrupt()
 	}
-	return checkWriter(&current.value)
+	return checkWriter(&current.Value)
 }
 
 func (p *publisher) isServing() bool {
-	return p.request > p.state.value.Synced.Request && len(p.waiting) > 0
+	return p.request > p.state.Value.Synced.Request && len(p.waiting) > 0
 }
 
 // save stores the state, provided that no other process has changed it since the round began.
 func (p *publisher) save(ctx context.Context) error {
-	err := p.state.save(ctx)
+	err := p.state.Save(ctx)
 	if errors.Is(err, kv.ErrStale) {
 		return errAgain // The next round finds the new version, and forgets the bucket.
 	}
@@ -160,17 +164,14 @@ func (p *publisher) save(ctx context.Context) error {
 
 // connect checks that the registry may write to the bucket, and lists the bucket.
 func (p *publisher) connect(ctx context.Context) error {
-	s := &p.state.value
+	s := &p.state.Value
 	id, written, err := identify(ctx, p.bucket, s)
 	if err != nil {
 		return err
 	}
 	if s.ID != id || s.URL != p.bucket.String() || s.Branch == "" {
 		// Another bucket may be an incomplete copy, so its snapshots prove nothing.
-		s.ID = id
-		s.URL = p.bucket.String()
-		s.Synced = (checkpoint{})
-		if s.Branch == "" {
+		if s.ID, s.URL, s.Synced = id, p.bucket.String(), (state.Checkpoint{}); s.Branch == "" {
 			s.Branch = newBranch(p.bucket)
 		}
 		if err := p.save(ctx); err != nil {
@@ -217,7 +218,7 @@ func (p *publisher) observe(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	s := &p.state.value
+	s := &p.state.Value
 	emptied := p.history != nil && hasLostNewest(p.history, h, s.Branch)
 	p.history = h
 	by := h.SupersededBy(s.Branch)
@@ -227,11 +228,11 @@ func (p *publisher) observe(ctx context.Context) error {
 	case by != "":
 		p.forget()
 		return errSuperseded
-	case s.isShared(h):
+	case s.IsShared(h):
 		p.opt.Logger.Warn("another copy of this registry has written to the bucket; continuing on a new branch", "branch", s.Branch)
-		s.startBranch(newBranch(p.bucket), h)
+		s.StartBranch(newBranch(p.bucket), h)
 	case emptied, !s.Synced.Snapshot.IsZero() && !h.Has(s.Synced.Snapshot):
-		s.Synced = checkpoint{}
+		s.Synced = state.Checkpoint{}
 	default:
 		return nil
 	}
@@ -252,7 +253,7 @@ func hasLostNewest(before, after *layout.History, branch string) bool {
 // capture scans the registry, and publishes a snapshot if anything has changed or an hour is over.
 func (p *publisher) capture(ctx context.Context) error {
 	if p.catalog == nil {
-		p.catalog = catalog.New(p.store, catalog.Options{Salt: p.state.value.ID, Need: p.uploads.need, Tokens: p.opt.Tokens, PartSize: p.catalogPart})
+		p.catalog = catalog.New(p.store, catalog.Options{Salt: p.state.Value.ID, Need: p.uploads.need, Tokens: p.opt.Tokens, PartSize: p.catalogPart})
 	}
 	began, scan := p.opt.Now(), p.uploads.beginScan()
 	if err := p.catalog.Scan(ctx); err != nil {
@@ -260,13 +261,13 @@ func (p *publisher) capture(ctx context.Context) error {
 	}
 	parts, problems := p.catalog.Parts(), p.catalog.Problems()
 	unchanged := slices.EqualFunc(parts, p.headParts, func(a catalog.Part, b layout.Part) bool { return a.Fingerprint == b.Fingerprint })
-	if !unchanged || p.head.IsZero() || len(problems) != p.problems || p.state.value.isHourOver(began) {
+	if !unchanged || p.head.IsZero() || len(problems) != p.problems || p.state.Value.IsHourOver(began) {
 		if err := p.publish(ctx, parts); err != nil {
 			return err
 		}
 	}
-	p.uploads.setPublished(p.state.value.Branch, scan)
-	next := pending{checkpoint{p.head, began, p.request, slices.Clone(problems[:min(len(problems), maxProblems)]), len(problems)}, scan}
+	p.uploads.setPublished(p.state.Value.Branch, scan)
+	next := pending{state.Checkpoint{Snapshot: p.head, Time: began, Request: p.request, Problems: slices.Clone(problems[:min(len(problems), maxProblems)]), ProblemCount: len(problems)}, scan}
 	if last := len(p.waiting) - 1; last >= 0 && (p.waiting[last].Snapshot == p.head || last == maxWaiting) {
 		p.waiting = p.waiting[:last]
 	}
@@ -276,7 +277,7 @@ func (p *publisher) capture(ctx context.Context) error {
 
 // publish writes a snapshot of the last scan, and then checks that no sweep has overlooked it.
 func (p *publisher) publish(ctx context.Context, parts []catalog.Part) (err error) {
-	s := &p.state.value
+	s := &p.state.Value
 	snapshot := &layout.Snapshot{Time: p.opt.Now().UTC(), Supersedes: s.Supersedes, Complete: s.Complete, Problems: len(p.catalog.Problems())}
 	snapshot.Manifests, snapshot.Tags = p.catalog.Count()
 	if snapshot.Parts, err = p.writeParts(ctx, parts); errors.Is(err, catalog.ErrChanged) {
@@ -287,7 +288,7 @@ func (p *publisher) publish(ctx context.Context, parts []catalog.Part) (err erro
 	}
 	// Saving fails if another process has reserved a name since this round began. A higher sequence
 	// number therefore always belongs to a later scan.
-	name := s.reserve(p.bucket.NewID(), p.opt.Now(), p.history)
+	name := s.Reserve(p.bucket.NewID(), p.opt.Now(), p.history)
 	if err := p.save(ctx); err != nil {
 		return err
 	}
@@ -345,12 +346,10 @@ func (p *publisher) advance(ctx context.Context) error {
 		p.rescan()
 		return errAgain
 	}
-	s, advanced := &p.state.value, false
+	s, advanced := &p.state.Value, false
 	for ; len(p.waiting) > 0 && p.waiting[0].scan <= done; p.waiting = p.waiting[1:] {
-		if c := p.waiting[0].checkpoint; p.history.Has(c.Snapshot) {
-			s.Synced = c
-			advanced = true
-			if c.ProblemCount == 0 {
+		if c := p.waiting[0].Checkpoint; p.history.Has(c.Snapshot) {
+			if s.Synced, advanced = c, true; c.ProblemCount == 0 {
 				s.Complete = c.Snapshot
 			}
 		}
@@ -363,9 +362,8 @@ func (p *publisher) advance(ctx context.Context) error {
 
 // expire deletes old snapshots, and finds out whether a sweep is due.
 func (p *publisher) expire(ctx context.Context) error {
-	s := &p.state.value
-	p.sweepDue = false
-	if p.opt.History == 0 || len(p.history.Open()) != 1 || s.Synced.Snapshot.IsZero() {
+	s := &p.state.Value
+	if p.sweepDue = false; p.opt.History == 0 || len(p.history.Open()) != 1 || s.Synced.Snapshot.IsZero() {
 		return nil
 	}
 	for _, name := range p.history.Expired(s.Branch, p.opt.History, s.Complete, s.Synced.Snapshot) {

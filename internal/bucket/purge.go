@@ -9,6 +9,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 )
 
 // Purge selects the blobs to delete from the bucket, regardless of the snapshots that need them.
@@ -95,7 +96,7 @@ func (b *Backup) destroy(ctx context.Context, keys []string) error {
 		return err
 	}
 	// If the content was pushed again a moment ago, the publisher must notice soon.
-	if _, err := requestSync(ctx, b.store); err != nil {
+	if _, err := state.RequestSync(ctx, b.store); err != nil {
 		return err
 	}
 	// That content may also have been evicted before the condemnation.

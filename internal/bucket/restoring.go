@@ -5,20 +5,17 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
-// restoreState marks a store that a restore has begun to fill.
-type restoreState struct {
-	Snapshot layout.Name `json:"snapshot"`
-}
-
 // ErrUnfinished means that a restore into the store was interrupted, so that images are missing.
 var ErrUnfinished = errors.New("the restore into this data directory has not finished")
 
-func unfinishedRestore(s *state) error {
+func unfinishedRestore(s *state.State) error {
 	return fmt.Errorf(`%w; run "restore %s" again to continue it`, ErrUnfinished, s.URL)
 }
 
@@ -27,8 +24,8 @@ var ErrNotEmpty = errors.New(`the data directory already holds a registry; resto
 
 // IsNew reports whether a store has neither repositories nor a backup.
 func IsNew(ctx context.Context, store *images.Store) (bool, error) {
-	saved, err := load[state](ctx, store, stateRecord)
-	if err != nil || saved.value.ID != "" {
+	saved, err := state.Load(ctx, store)
+	if err != nil || saved.Value.ID != "" {
 		return false, err
 	}
 	repositories, err := store.DB().Records().List(ctx, db.CatalogList)
@@ -38,12 +35,12 @@ func IsNew(ctx context.Context, store *images.Store) (bool, error) {
 // Restoring returns the snapshot of an unfinished restore, or the zero Name for a new store. It
 // fails with ErrNotEmpty for any other store.
 func (b *Backup) Restoring(ctx context.Context) (layout.Name, error) {
-	saved, err := load[state](ctx, b.store, stateRecord)
+	saved, err := state.Load(ctx, b.store)
 	if err != nil {
 		return layout.Name{}, err
 	}
-	if saved.value.Restore != nil {
-		return saved.value.Restore.Snapshot, nil
+	if saved.Value.Restore != nil {
+		return saved.Value.Restore.Snapshot, nil
 	}
 	isNew, err := IsNew(ctx, b.store)
 	if err == nil && !isNew {
@@ -55,8 +52,8 @@ func (b *Backup) Restoring(ctx context.Context) (layout.Name, error) {
 // BeginRestore marks the store as incomplete, until FinishRestore is called. With evicts, the
 // restore may add evicted blobs.
 func (b *Backup) BeginRestore(ctx context.Context, snapshot layout.Name, evicts bool) error {
-	_, err := update(ctx, b.store, stateRecord, func(s *state) error {
-		*s = state{URL: b.bucket.String(), Restore: &restoreState{snapshot}, Evicts: s.Evicts || evicts}
+	_, err := state.Update(ctx, b.store, func(s *state.State) error {
+		*s = state.State{URL: b.bucket.String(), Restore: &state.Restore{Snapshot: snapshot}, Evicts: s.Evicts || evicts}
 		return nil
 	})
 	return err
@@ -65,10 +62,10 @@ func (b *Backup) BeginRestore(ctx context.Context, snapshot layout.Name, evicts 
 // FinishRestore lets the store be served. With claim, it also does the work of Claim, and returns
 // the branches that were open. Otherwise, the store is a read-only drill.
 func (b *Backup) FinishRestore(ctx context.Context, claim bool) (superseded []string, err error) {
-	if err := CountEvicted(ctx, b.store); err != nil {
+	if err := evict.Recount(ctx, b.store); err != nil {
 		return nil, err
 	}
-	_, err = update(ctx, b.store, stateRecord, func(s *state) (err error) {
+	_, err = state.Update(ctx, b.store, func(s *state.State) (err error) {
 		s.Restore, s.Drill = nil, true
 		if claim {
 			superseded, err = b.claim(ctx, s, true)

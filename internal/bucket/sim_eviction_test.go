@@ -11,7 +11,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -208,7 +208,7 @@ func (s *sim) checkWayBack(r *simRegistry) {
 
 func (s *sim) attach(opened *images.Store, b *layout.Bucket) {
 	if s.evicts {
-		bucket.Attach(opened, b, nil).RecordUseNow(simMaxResident)
+		evict.Attach(opened, b, nil).RecordUseNow(simMaxResident)
 	}
 }
 

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
@@ -82,6 +84,8 @@ type Status struct {
 	served, attempted uint64 // numbers of calls of Sync
 }
 
+const reportRecord state.Key[report] = "bucket:report"
+
 // report is the lease, and the part of the status that only the leaseholder knows.
 type report struct {
 	URL     string    `json:"url,omitempty"` // the holder's bucket, which it may not have reached yet
@@ -120,7 +124,7 @@ func (p *publisher) describe(request uint64, err error) report {
 	open := p.history.Open()
 	for _, branch := range p.history.Branches() {
 		switch {
-		case branch == p.state.value.Branch:
+		case branch == p.state.Value.Branch:
 		case slices.Contains(open, branch):
 			r.Open = append(r.Open, branch)
 		default:
@@ -138,7 +142,7 @@ var (
 )
 
 // checkWriter returns an error if the registry must not write to the bucket.
-func checkWriter(s *state) error {
+func checkWriter(s *state.State) error {
 	switch {
 	case s.Restore != nil:
 		return unfinishedRestore(s)
@@ -156,15 +160,15 @@ func ReadStatus(ctx context.Context, store *images.Store) (Status, error) {
 func readStatus(ctx context.Context, store *images.Store, now time.Time) (Status, error) {
 	// The state is saved before the report of the same round, so this order never shows a finished
 	// round together with an older state.
-	last, err := load[report](ctx, store, reportRecord)
+	last, err := reportRecord.Load(ctx, store)
 	if err != nil {
 		return Status{}, err
 	}
-	saved, err := load[state](ctx, store, stateRecord)
+	saved, err := state.Load(ctx, store)
 	if err != nil {
 		return Status{}, err
 	}
-	r, st := &last.value, &saved.value
+	r, st := &last.Value, &saved.Value
 	s := Status{
 		URL: cmp.Or(r.URL, st.URL), Running: r.isLeased(now), Branch: st.Branch, Synced: st.Synced.Time, Snapshot: st.Synced.Snapshot.String(),
 		Problems: st.Synced.Problems, ProblemCount: st.Synced.ProblemCount, served: st.Synced.Request, attempted: r.Request,
@@ -174,7 +178,7 @@ func readStatus(ctx context.Context, store *images.Store, now time.Time) (Status
 	s.Evicts = st.Evicts
 	s.EvictionError = r.EvictionError
 	if st.Evicts {
-		s.EvictedBlobs, s.EvictedBytes, err = countEvicted(ctx, store)
+		s.EvictedBlobs, s.EvictedBytes, err = evict.Count(ctx, store)
 		if err != nil {
 			return Status{}, err
 		}

@@ -16,9 +16,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Bucket holds the content of evicted blobs. Package bucket implements it.
+// Bucket holds the content of evicted blobs. Package evict implements it.
 type Bucket interface {
-	// Open returns a reader for a range of an evicted blob. A negative length reads to the end.
+	// Open returns a reader for a range of an evicted blob. The range must lie within the blob.
 	Open(ctx context.Context, d digest.Digest, rec *format.Record, offset, length int64) BlobReader
 	// Used notes a push or a read of a blob that is on the disk. It must not block.
 	Used(d digest.Digest, size int64, pushed bool)

@@ -11,6 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/blobcache"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -33,7 +34,7 @@ func (h *host) attachBucket(s *config.Settings, b *layout.Bucket, storage *backe
 		return fmt.Errorf("bucket.local: %w", err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	objects := bucket.Attach(h.store, b, cache)
+	objects := evict.Attach(h.store, b, cache)
 	var upkeep sync.WaitGroup
 	upkeep.Go(func() { cache.YieldSpace(ctx, storage.Spare) })
 	upkeep.Go(func() { objects.PruneCache(ctx) })

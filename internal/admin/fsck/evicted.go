@@ -14,7 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Bucket holds the content of evicted blobs. bucket.Inspector implements and describes it.
+// Bucket holds the content of evicted blobs. evict.Inspector implements and describes it.
 type Bucket interface {
 	images.Bucket
 	List(ctx context.Context) (has func(d digest.Digest, size int64) bool, err error)

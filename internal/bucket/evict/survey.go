@@ -1,4 +1,4 @@
-package bucket
+package evict
 
 import (
 	"context"
@@ -8,10 +8,13 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
+
+const surveyRecord state.Key[survey] = "bucket:survey"
 
 // survey is the result of reading the records of all blobs.
 type survey struct {
@@ -88,7 +91,7 @@ func (e *Evictor) survey(ctx context.Context, branch string, has func(d digest.D
 			count(d, rec)
 		}
 	}
-	_, err = update(ctx, e.store, surveyRecord, func(s *survey) error { *s = found; return nil })
+	_, err = surveyRecord.Update(ctx, e.store, func(s *survey) error { *s = found; return nil })
 	if err != nil || e.opt.Local > 0 {
 		return err
 	}
@@ -132,18 +135,18 @@ func (e *Evictor) ensureObject(ctx context.Context, d digest.Digest) (*format.Re
 	return nil, fmt.Errorf("the record of %s keeps changing; the next pass tries again", d)
 }
 
-// countEvicted returns the number of evicted blobs, and their total size in bytes. The figures can
+// Count returns the number of evicted blobs, and their total size in bytes. The figures can
 // include blobs that were removed or pushed again since the last survey.
-func countEvicted(ctx context.Context, store *images.Store) (blobs int, bytes int64, err error) {
-	last, err := load[survey](ctx, store, surveyRecord)
-	return last.value.Blobs, last.value.Bytes, err
+func Count(ctx context.Context, store *images.Store) (blobs int, bytes int64, err error) {
+	last, err := surveyRecord.Load(ctx, store)
+	return last.Value.Blobs, last.Value.Bytes, err
 }
 
-// CountEvicted updates the count of evicted blobs, which a survey does only once a day, and never
+// Recount updates the count of evicted blobs, which a survey does only once a day, and never
 // in a drill. If the registry evicts, it reads the records of all blobs.
-func CountEvicted(ctx context.Context, store *images.Store) error {
-	saved, err := load[state](ctx, store, stateRecord)
-	if err != nil || !saved.value.Evicts {
+func Recount(ctx context.Context, store *images.Store) error {
+	saved, err := state.Load(ctx, store)
+	if err != nil || !saved.Value.Evicts {
 		return err
 	}
 	var found survey
@@ -156,7 +159,7 @@ func CountEvicted(ctx context.Context, store *images.Store) error {
 	if err != nil {
 		return err
 	}
-	_, err = update(ctx, store, surveyRecord, func(s *survey) error {
+	_, err = surveyRecord.Update(ctx, store, func(s *survey) error {
 		s.Blobs, s.Bytes = found.Blobs, found.Bytes
 		return nil
 	})

@@ -1,4 +1,4 @@
-package bucket
+package evict
 
 import (
 	"context"
@@ -6,6 +6,8 @@ import (
 	"slices"
 
 	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 )
 
 // reloadJobs is how many blobs return to the disk at once.
@@ -25,7 +27,7 @@ func (e *Evictor) reload(ctx context.Context, evicted []digest.Digest, lost int)
 		if err != nil {
 			return err
 		}
-		_, err = update(ctx, e.store, surveyRecord, func(s *survey) error {
+		_, err = surveyRecord.Update(ctx, e.store, func(s *survey) error {
 			for _, size := range reloaded {
 				s.Blobs = max(0, s.Blobs-1)
 				s.Bytes = max(0, s.Bytes-size)
@@ -39,6 +41,6 @@ func (e *Evictor) reload(ctx context.Context, evicted []digest.Digest, lost int)
 	if lost > 0 {
 		return nil
 	}
-	_, err := update(ctx, e.store, stateRecord, func(s *state) error { s.Evicts = false; return nil })
+	_, err := state.Update(ctx, e.store, func(s *state.State) error { s.Evicts = false; return nil })
 	return err
 }

@@ -1,4 +1,4 @@
-package bucket
+package evict
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -25,8 +26,8 @@ const (
 	maxRoundPause = 30 * time.Second
 )
 
-// evictOptions configure an Evictor. All functions are required.
-type evictOptions struct {
+// Options configure an Evictor. All functions are required.
+type Options struct {
 	// Local is how many bytes of blobs above MaxResident stay on the disk. If it is 0, evicted
 	// blobs return.
 	Local int64
@@ -41,8 +42,8 @@ type evictOptions struct {
 	Now      func() time.Time
 }
 
-// evictBackup tells an Evictor which blobs the backup protects.
-type evictBackup interface {
+// Backup tells an Evictor which blobs the backup protects.
+type Backup interface {
 	// Inventory returns a function that reports whether the bucket has a blob with the given size
 	// in bytes. It returns nil until a snapshot on the branch has confirmed the last listing.
 	Inventory(branch string) (has func(d digest.Digest, size int64) bool)
@@ -60,8 +61,8 @@ type evictBackup interface {
 type Evictor struct {
 	store  *images.Store
 	bucket *layout.Bucket
-	backup evictBackup
-	opt    evictOptions
+	backup Backup
+	opt    Options
 
 	roundWanted chan struct{}
 	lastRequest time.Time     // when the evictor last asked for a round
@@ -73,8 +74,8 @@ type Evictor struct {
 	condemned map[string]bool // the keys in sweeps
 }
 
-// newEvictor returns an Evictor. It does no I/O.
-func newEvictor(store *images.Store, b *layout.Bucket, backup evictBackup, opt evictOptions) *Evictor {
+// New returns an Evictor. It does no I/O.
+func New(store *images.Store, b *layout.Bucket, backup Backup, opt Options) *Evictor {
 	return &Evictor{store: store, bucket: b, backup: backup, opt: opt, roundWanted: make(chan struct{}, 1)}
 }
 
@@ -91,25 +92,25 @@ func (e *Evictor) WantsRound() bool {
 
 // Pass runs a survey if one is due, and then evicts as many blobs as necessary.
 func (e *Evictor) Pass(ctx context.Context) error {
-	s, err := load[state](ctx, e.store, stateRecord)
-	if err == nil && !s.value.Evicts && e.opt.Local > 0 {
+	s, err := state.Load(ctx, e.store)
+	if err == nil && !s.Value.Evicts && e.opt.Local > 0 {
 		return e.opt.MayEvict(false)
 	}
-	if err != nil || !s.value.Evicts {
+	if err != nil || !s.Value.Evicts {
 		return err
 	}
-	has := e.backup.Inventory(s.value.Branch)
-	if has == nil || s.value.SupersededBy != "" {
+	has := e.backup.Inventory(s.Value.Branch)
+	if has == nil || s.Value.SupersededBy != "" {
 		return nil
 	}
-	last, err := load[survey](ctx, e.store, surveyRecord)
+	last, err := surveyRecord.Load(ctx, e.store)
 	if err != nil {
 		return err
 	}
 	began := e.opt.Now()
 	shortage := e.opt.Shortage(ctx)
-	if last.value.Branch != s.value.Branch || began.Sub(e.surveyed).Abs() > e.surveyInterval(last.value, shortage) {
-		if err := e.survey(ctx, s.value.Branch, has); err != nil {
+	if last.Value.Branch != s.Value.Branch || began.Sub(e.surveyed).Abs() > e.surveyInterval(last.Value, shortage) {
+		if err := e.survey(ctx, s.Value.Branch, has); err != nil {
 			return err
 		}
 		e.surveyed = began
@@ -238,7 +239,7 @@ func (e *Evictor) evict(ctx context.Context, entries []format.ListEntry) error {
 		return nil
 	})
 	if evicted.Blobs > 0 {
-		_, err = update(ctx, e.store, surveyRecord, func(s *survey) error {
+		_, err = surveyRecord.Update(ctx, e.store, func(s *survey) error {
 			s.Blobs += evicted.Blobs
 			s.Bytes += evicted.Bytes
 			return nil
@@ -270,7 +271,7 @@ func (e *Evictor) evictBlob(ctx context.Context, d digest.Digest, rec *format.Re
 	}
 	if object == "" {
 		if e.backup.Unpublish(d) { // The backup counts on an object that was deleted.
-			_, err = requestSync(ctx, e.store)
+			_, err = state.RequestSync(ctx, e.store)
 		}
 		return false, err
 	}

@@ -1,4 +1,4 @@
-package bucket
+package evict
 
 import (
 	"context"
@@ -14,6 +14,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/blobcache"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -52,17 +53,17 @@ func (o *Objects) Open(ctx context.Context, d digest.Digest, rec *format.Record,
 // Check implements images.Bucket. A disk that was rolled back may name objects that have been swept
 // since. Its branch then has snapshots that it does not know, so it starts a new branch.
 func (o *Objects) Check(ctx context.Context) error {
-	s, err := load[state](ctx, o.store, stateRecord)
+	s, err := state.Load(ctx, o.store)
 	if err != nil {
 		return err
 	}
-	surveyed, err := load[survey](ctx, o.store, surveyRecord)
+	surveyed, err := surveyRecord.Load(ctx, o.store)
 	if err != nil {
 		return err
 	}
-	branch := s.value.Branch
+	branch := s.Value.Branch
 	errUnchecked := fmt.Errorf(`%w: the evicted layers are being compared with %s; "bucket status" shows any obstacle`, images.ErrBucketUnavailable, o.bucket)
-	if surveyed.value.Branch != branch {
+	if surveyed.Value.Branch != branch {
 		return errUnchecked
 	}
 	if o.checked.Load() == branch {
@@ -75,11 +76,11 @@ func (o *Objects) Check(ctx context.Context) error {
 		return fmt.Errorf("%w: %w", images.ErrBucketUnavailable, err)
 	}
 	// A name is reserved before its snapshot is written, so this state knows each listed snapshot.
-	s, err = load[state](kv.AsOf(ctx, time.Now()), o.store, stateRecord)
+	s, err = state.Load(kv.AsOf(ctx, time.Now()), o.store)
 	if err != nil {
 		return err
 	}
-	if s.value.Branch != branch || len(h.Of(branch)) == 0 || s.value.isShared(h) || h.SupersededBy(branch) != "" {
+	if s.Value.Branch != branch || len(h.Of(branch)) == 0 || s.Value.IsShared(h) || h.SupersededBy(branch) != "" {
 		return errUnchecked
 	}
 	o.checked.Store(branch)
@@ -88,16 +89,16 @@ func (o *Objects) Check(ctx context.Context) error {
 
 // ownState returns the state of the backup, and fails unless the bucket holds that backup. A server
 // answers in the same way for a wrong prefix as for a missing object.
-func (o *Objects) ownState(ctx context.Context) (*state, error) {
-	s, err := load[state](ctx, o.store, stateRecord)
+func (o *Objects) ownState(ctx context.Context) (*state.State, error) {
+	s, err := state.Load(ctx, o.store)
 	if err != nil {
 		return nil, err
 	}
 	id, err := o.bucket.ID(ctx)
-	if err == nil && (id == "" || id != s.value.ID) {
-		err = fmt.Errorf("this is not the registry's bucket; set bucket.url to %s", s.value.URL)
+	if err == nil && (id == "" || id != s.Value.ID) {
+		err = fmt.Errorf("this is not the registry's bucket; set bucket.url to %s", s.Value.URL)
 	}
-	return &s.value, err
+	return &s.Value, err
 }
 
 // object is the object that one version of an evicted record names. It implements blobcache.Source.
@@ -155,9 +156,9 @@ func (o object) replaceOrQuarantine(ctx context.Context, damaged bool) (quaranti
 		return false, err
 	}
 	o.log.Error("an evicted blob is quarantined, because its object is missing or damaged; push its image again", "object", o.key())
-	_, syncErr := requestSync(ctx, o.store) // The backup still counts on the object.
+	_, syncErr := state.RequestSync(ctx, o.store) // The backup still counts on the object.
 	// While blobs are lost, frequent surveys look for objects that have reappeared.
-	_, err = update(ctx, o.store, surveyRecord, func(s *survey) error { s.Lost++; return nil })
+	_, err = surveyRecord.Update(ctx, o.store, func(s *survey) error { s.Lost++; return nil })
 	return true, errors.Join(syncErr, err)
 }
 
@@ -179,7 +180,7 @@ func (o object) findReplacement(ctx context.Context, damaged bool) (string, erro
 	}
 	if damaged && !condemned[o.key()] {
 		// Unless the object is condemned, the backup would rely on it again after the next push.
-		if !s.mayWrite() {
+		if !s.MayWrite() {
 			return "", blobcache.ErrDamaged
 		}
 		if err := o.bucket.Condemn(ctx, sweeps, []string{o.key()}); err != nil {

@@ -1,0 +1,130 @@
+// Package state stores what a registry knows about its backup, in the registry's own records.
+package state
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+)
+
+const (
+	stateKey   Key[State]  = "bucket:state"
+	requestKey Key[uint64] = "bucket:request" // the number of the last request for a sync
+)
+
+// Load reads the state of the backup.
+func Load(ctx context.Context, store *images.Store) (*Record[State], error) {
+	return stateKey.Load(ctx, store)
+}
+
+// Update changes the state of the backup; see Key.Update.
+func Update(ctx context.Context, store *images.Store, change func(*State) error) (State, error) {
+	return stateKey.Update(ctx, store, change)
+}
+
+// State is the registry's relation to its bucket. It is copied and rolled back with the images.
+type State struct {
+	URL string `json:"url,omitempty"`
+	ID  string `json:"id,omitempty"` // see layout.Bucket.ID
+
+	Branch     string   `json:"branch,omitempty"`
+	Supersedes []string `json:"supersedes,omitempty"`
+	// SupersededBy is the branch of another registry that has claimed the bucket.
+	SupersededBy string `json:"superseded_by,omitempty"`
+	// Reserved holds the last names that this registry has reserved on its branch, oldest first.
+	Reserved  []layout.Name `json:"reserved,omitempty"`
+	Sequence  uint64        `json:"sequence,omitempty"`
+	HourBegan time.Time     `json:"hour_began,omitzero"` // see layout.PerHour
+
+	// Synced is the last snapshot whose uploads have finished, and Complete is the last such
+	// snapshot without problems. Neither expires.
+	Synced   Checkpoint  `json:"synced,omitzero"`
+	Complete layout.Name `json:"complete,omitzero"`
+
+	// Evicts is set before the first eviction, and cleared when no evicted record is left.
+	Evicts bool `json:"evicts,omitempty"`
+
+	// Drill marks a restored copy that must never write to the bucket.
+	Drill bool `json:"drill,omitempty"`
+	// Restore is set until a restore into this store has finished.
+	Restore *Restore `json:"restore,omitempty"`
+}
+
+// Restore marks a store that a restore has begun to fill.
+type Restore struct {
+	Snapshot layout.Name `json:"snapshot"`
+}
+
+// Checkpoint says that a snapshot contains every change that was acknowledged before a time.
+type Checkpoint struct {
+	Snapshot layout.Name `json:"snapshot"`
+	Time     time.Time   `json:"time"`
+	// Request is the number of the last call of Sync before that time.
+	Request uint64 `json:"request,omitempty"`
+	// Problems lists the first items that the snapshot may lack, and ProblemCount counts all of
+	// them.
+	Problems     []images.Problem `json:"problems,omitempty"`
+	ProblemCount int              `json:"problem_count,omitempty"`
+}
+
+// maxReserved limits State.Reserved.
+const maxReserved = 32
+
+// StartBranch continues on a new branch, after all snapshots of the history.
+func (s *State) StartBranch(branch string, h *layout.History) {
+	s.Branch = branch
+	s.SupersededBy = ""
+	s.Sequence = max(s.Sequence, h.LastSequence())
+	s.Reserved = nil
+	s.Synced = Checkpoint{}
+	s.Complete = layout.Name{}
+}
+
+// MayWrite reports whether the registry may change the bucket.
+func (s *State) MayWrite() bool { return s.Restore == nil && !s.Drill && s.SupersededBy == "" }
+
+// IsHourOver reports whether the next snapshot begins a new hour. A clock that was set back counts
+// too, or else the hour would last until that clock had caught up.
+func (s *State) IsHourOver(now time.Time) bool { return now.Sub(s.HourBegan).Abs() >= time.Hour }
+
+// Reserve returns the name of the next snapshot. An hour counts only if the history has a snapshot
+// of it, so that an outage of the bucket does not make the history expire.
+func (s *State) Reserve(id string, now time.Time, h *layout.History) layout.Name {
+	next := s.Sequence + 1
+	if hour := s.Sequence / layout.PerHour; s.IsHourOver(now) {
+		s.HourBegan = now
+		if hour <= h.LastSequence()/layout.PerHour {
+			next = (hour + 1) * layout.PerHour
+		}
+	}
+	s.Sequence = next
+	name := layout.Name{Branch: s.Branch, Sequence: s.Sequence, ID: id}
+	s.Reserved = append(slices.Clone(s.Reserved[max(0, len(s.Reserved)+1-maxReserved):]), name)
+	return name
+}
+
+// IsShared reports whether another copy of this registry has written to its branch.
+func (s *State) IsShared(h *layout.History) bool {
+	return slices.ContainsFunc(h.Of(s.Branch), func(e layout.Entry) bool {
+		return len(s.Reserved) == 0 || e.Sequence >= s.Reserved[0].Sequence && !slices.Contains(s.Reserved, e.Name)
+	})
+}
+
+// RequestSync records a request for a sync, and returns its number. No snapshot has served that number
+// yet, even if the counter was lost.
+func RequestSync(ctx context.Context, store *images.Store) (uint64, error) {
+	saved, err := Load(ctx, store)
+	if err != nil {
+		return 0, err
+	}
+	return requestKey.Update(ctx, store, func(n *uint64) error { *n = max(*n, saved.Value.Synced.Request) + 1; return nil })
+}
+
+// LastRequest returns the number of the last call of RequestSync.
+func LastRequest(ctx context.Context, store *images.Store) (uint64, error) {
+	last, err := requestKey.Load(ctx, store)
+	return last.Value, err
+}
