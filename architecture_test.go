@@ -71,6 +71,7 @@ var libraries = map[string][]string{
 	"internal/server/options":             {"github.com/docker/docker-credential-helpers"},
 	"internal/server/webhook":             {"github.com/distribution/distribution/v3", "github.com/google/uuid"},
 	"internal/server/metrics":             {"github.com/prometheus/client_golang"},
+	"internal/server/certs":               {"golang.org/x/crypto", "golang.org/x/net"},
 	"internal/server/h2flow":              {"golang.org/x/sync"},
 	"internal/backend/cluster/consensus":  {"go.etcd.io/raft/v3", "google.golang.org/protobuf"},
 	"internal/backend/cluster/replicated": {"golang.org/x/sync"},

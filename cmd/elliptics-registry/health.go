@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
 )
 
 func healthCommand() *cobra.Command {
@@ -173,6 +174,9 @@ func askHealth(ctx context.Context, s *config.Settings) (*server.Condition, erro
 		condition = nil // The response is from another program, or from a proxy.
 	} else if len(condition.Reasons) > 0 {
 		why = strings.Join(condition.Reasons, "; ")
+	}
+	if resp.TLS != nil && certs.IsPlaceholder(resp.TLS.PeerCertificates[0]) {
+		return condition, fmt.Errorf("health: the registry at %s has no certificate from Let's Encrypt; its log names the cause", address)
 	}
 	if resp.StatusCode == http.StatusOK {
 		return condition, nil

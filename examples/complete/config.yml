@@ -43,8 +43,9 @@ http:
   #  clientauth: require-and-verify-client-cert
   #  minimumtls: tls1.2
   #  ciphersuites: [TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256]
+  #  redirect: :80          # plain HTTP on this address is redirected to HTTPS
   #  letsencrypt:           # instead of certificate and key
-  #    cachefile: /var/lib/elliptics-registry/letsencrypt
+  #    cachefile: /var/lib/elliptics-registry/letsencrypt   # a directory
   #    email: alice@example.com
   #    hosts: [registry.example.com]
   #    directoryurl: https://acme-v02.api.letsencrypt.org/directory

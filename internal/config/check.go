@@ -102,6 +102,9 @@ func (d *decoder) checkHTTP(h *HTTP) {
 			d.bad("http.debug.addr", h.Debug.Addr, "another address than http.addr")
 		}
 	}
+	if h.TLS.Redirect != "" {
+		d.hostPort("http.tls.redirect", h.TLS.Redirect)
+	}
 	if p := h.Debug.Prometheus.Path; p != "" && !strings.HasPrefix(p, "/") {
 		d.bad("http.debug.prometheus.path", p, "a path, such as /metrics")
 	}

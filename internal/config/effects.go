@@ -76,7 +76,7 @@ func (d *decoder) checkEffects(c *Config) {
 func (d *decoder) checkHTTPEffects(c *Config) {
 	h, t := &c.HTTP, &c.HTTP.TLS
 	hasTLS := t.Certificate != "" || t.LetsEncrypt.CacheFile != ""
-	d.noEffect(!hasTLS, "without certificate or letsencrypt, so there is no TLS", "http.tls.", "minimumtls", "ciphersuites")
+	d.noEffect(!hasTLS, "without certificate or letsencrypt, so there is no TLS", "http.tls.", "minimumtls", "ciphersuites", "redirect")
 	d.noEffect(hasTLS && t.MinimumTLS == "tls1.3", "with TLS 1.3, whose cipher suites are fixed", "http.tls.", "ciphersuites")
 	d.noEffect(len(t.ClientCAs) == 0, "without clientcas, so no client is asked for a certificate", "http.tls.", "clientauth")
 	verifies := t.ClientAuth != "request-client-cert" && t.ClientAuth != "require-any-client-cert"

@@ -180,6 +180,8 @@ type TLS struct {
 		Hosts        []string `is:"words"`
 		DirectoryURL string
 	}
+	// Redirect is an address, such as :80, on which plain HTTP requests are redirected to HTTPS.
+	Redirect string
 }
 
 // Notifications is the notifications section.

@@ -67,7 +67,7 @@ func Warnings(s *config.Settings) []string {
 	var w warnings
 	log := slog.New(&w)
 	_, _ = newHostParts(s, log) // Check reports the errors.
-	_, _ = tlsConfig(s.Config, log, func(string, func() error) {})
+	_, _ = newServerTLS(s.Config, log)
 	if s.Storage.Secret != "" {
 		if keys, err := peers.ReadSecrets(s.Storage.Secret); err == nil && keys.Warning() != "" {
 			log.Warn(keys.Warning())

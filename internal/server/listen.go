@@ -3,17 +3,18 @@ package server
 import (
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
+	"io/fs"
 	"log/slog"
 	"net"
 	"net/http"
 
 	"github.com/distribution/distribution/v3/registry/listener"
-	"golang.org/x/crypto/acme"
-	"golang.org/x/crypto/acme/autocert"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/systemd"
 )
 
@@ -37,9 +38,9 @@ func applicationProtocols(c *config.Config) []string {
 	return []string{"http/1.1", "h2"}
 }
 
-// listen listens on http.addr, with TLS unless conf is nil. If the service manager has passed a
+// listen listens on http.addr, with TLS unless t is nil. If the service manager has passed a
 // socket, that socket is used instead of http.addr.
-func listen(c *config.Config, conf *tls.Config) (net.Listener, error) {
+func listen(c *config.Config, t *serverTLS) (net.Listener, error) {
 	ln, err := systemd.Listener()
 	if err != nil {
 		return nil, err
@@ -48,21 +49,33 @@ func listen(c *config.Config, conf *tls.Config) (net.Listener, error) {
 		ln, err = listener.NewListener(c.HTTP.Net, c.HTTP.Addr)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("http.addr: cannot listen on %s: %w; choose another address with --listen or http.addr", c.HTTP.Addr, err)
+		return nil, listenError("http.addr", c.HTTP.Addr, err, "choose another address with --listen or http.addr")
 	}
-	if conf != nil {
-		ln = tls.NewListener(ln, conf)
+	if t != nil {
+		ln = tls.NewListener(ln, t.config)
 	}
 	return ln, nil
 }
 
-// tlsConfig loads the files in the http.tls section. It returns nil if TLS is not configured. The
-// certificate is reloaded when its files change, and by the function that is registered with
-// onReload.
-func tlsConfig(c *config.Config, log *slog.Logger, onReload func(name string, reload func() error)) (*tls.Config, error) {
+// listenError adds a remedy to the error of listening on the address of a key.
+func listenError(key, address string, err error, remedy string) error {
+	if failed, ok := errors.AsType[*net.OpError](err); ok && failed.Net == "tcp" && errors.Is(err, fs.ErrPermission) {
+		remedy = `for a port below 1024, run as root or use "setcap cap_net_bind_service=+ep PROGRAM", or ` + remedy
+	}
+	return fmt.Errorf("%s: cannot listen on %s: %w; %s", key, address, err, remedy)
+}
+
+// serverTLS is the TLS configuration and the source of its certificates.
+type serverTLS struct {
+	config *tls.Config
+	files  *certificate   // nil with http.tls.letsencrypt
+	acme   *certs.Manager // nil with certificate files
+}
+
+// newServerTLS loads the files in the http.tls section. It returns nil if TLS is not configured.
+func newServerTLS(c *config.Config, log *slog.Logger) (_ *serverTLS, err error) {
 	t := c.HTTP.TLS
-	acmeCache := t.LetsEncrypt.CacheFile
-	if t.Certificate == "" && acmeCache == "" {
+	if t.Certificate == "" && t.LetsEncrypt.CacheFile == "" {
 		return nil, nil
 	}
 	conf := &tls.Config{MinVersion: config.TLSVersions[t.MinimumTLS], NextProtos: applicationProtocols(c)}
@@ -71,28 +84,23 @@ func tlsConfig(c *config.Config, log *slog.Logger, onReload func(name string, re
 			conf.CipherSuites = append(conf.CipherSuites, id)
 		}
 	}
-	if acmeCache != "" {
-		m := &autocert.Manager{
-			HostPolicy: autocert.HostWhitelist(t.LetsEncrypt.Hosts...),
-			Cache:      autocert.DirCache(acmeCache),
-			Email:      t.LetsEncrypt.Email,
-			Prompt:     autocert.AcceptTOS,
-		}
-		if url := t.LetsEncrypt.DirectoryURL; url != "" {
-			m.Client = &acme.Client{DirectoryURL: url}
-		}
-		conf.GetCertificate = m.GetCertificate
-		conf.NextProtos = append(conf.NextProtos, acme.ALPNProto)
-	} else {
-		cert := &certificate{file: t.Certificate, key: t.Key, log: log}
-		if err := cert.reload(); err != nil {
+	s := &serverTLS{config: conf}
+	if le := t.LetsEncrypt; le.CacheFile != "" {
+		s.acme, err = certs.New(certs.Options{Hosts: le.Hosts, Cache: le.CacheFile, Email: le.Email, DirectoryURL: le.DirectoryURL}, log)
+		if err != nil {
 			return nil, err
 		}
-		onReload("certificate", cert.reload)
-		conf.GetCertificate = cert.get
+		conf.GetCertificate = s.acme.GetCertificate
+		conf.NextProtos = append(conf.NextProtos, certs.Protocol)
+	} else {
+		s.files = &certificate{file: t.Certificate, key: t.Key, log: log}
+		if err := s.files.reload(); err != nil {
+			return nil, err
+		}
+		conf.GetCertificate = s.files.get
 	}
 	if len(t.ClientCAs) == 0 {
-		return conf, nil
+		return s, nil
 	}
 	conf.ClientCAs = x509.NewCertPool()
 	for _, file := range t.ClientCAs {
@@ -101,5 +109,14 @@ func tlsConfig(c *config.Config, log *slog.Logger, onReload func(name string, re
 		}
 	}
 	conf.ClientAuth = config.ClientAuth[t.ClientAuth]
-	return conf, nil
+	return s, nil
+}
+
+// reload reads the certificate files again, or repeats failed requests to the authority.
+func (s *serverTLS) reload() error {
+	if s.acme != nil {
+		s.acme.Retry()
+		return nil
+	}
+	return s.files.reload()
 }

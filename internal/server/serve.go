@@ -46,6 +46,10 @@ type Server struct {
 	version   string       // version of the program
 	announced string       // path of listeningFile; "" if it was not written
 
+	tls          *serverTLS   // nil without TLS
+	redirects    *http.Server // nil without http.tls.redirect
+	stopRenewals func()       // nil without http.tls.letsencrypt
+
 	endChecks  context.CancelFunc
 	requests   requests
 	requestLog observer // the access log or the terminal summary; nil if both are off
@@ -77,7 +81,7 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 			"ignored", strings.Join(s.Ignored, "; "))
 	}
 	warn(s, log)
-	server := &Server{settings: s, config: s.Config, log: log, version: s.Version, failed: make(chan error, 2)}
+	server := &Server{settings: s, config: s.Config, log: log, version: s.Version, failed: make(chan error, 3)}
 	defer func() {
 		if err != nil {
 			_ = server.close()
@@ -178,11 +182,17 @@ func (s *Server) listen(settings *config.Settings, checks *health.Registry) erro
 	if err := backend.InUse(settings.Storage); err != nil {
 		return err
 	}
-	tls, err := tlsConfig(settings.Config, s.log, s.onReload)
-	if err != nil {
+	var err error
+	if s.tls, err = newServerTLS(settings.Config, s.log); err != nil {
 		return err
 	}
-	if s.listener, err = listen(settings.Config, tls); err != nil {
+	if s.tls != nil {
+		s.onReload("certificate", s.tls.reload)
+	}
+	if s.listener, err = listen(settings.Config, s.tls); err != nil {
+		return err
+	}
+	if err := s.listenForRedirects(); err != nil {
 		return err
 	}
 	s.debug, err = newDebugServer(settings, checks, debugState{
@@ -206,6 +216,9 @@ func (s *Server) listen(settings *config.Settings, checks *health.Registry) erro
 		ErrorLog:          slog.NewLogLogger(s.log.Handler(), slog.LevelDebug),
 	}
 	go func() { s.failed <- h2flow.Serve(s.http, s.listener) }()
+	if s.tls != nil && s.tls.acme != nil {
+		s.stopRenewals = s.tls.acme.Start()
+	}
 	if s.debug != nil {
 		guarded := s.debug.http.Handler
 		s.debug.http.Handler = s.starting.before(func() http.Handler { return guarded })
@@ -268,6 +281,12 @@ func (s *Server) Run(ctx context.Context) error {
 // storage and the tracer.
 func (s *Server) close() error {
 	var errs []error
+	if s.stopRenewals != nil {
+		s.stopRenewals()
+	}
+	if s.redirects != nil {
+		errs = append(errs, s.redirects.Close())
+	}
 	if s.http != nil {
 		errs = append(errs, s.http.Close())
 	}

@@ -1,0 +1,79 @@
+package certs
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"golang.org/x/crypto/acme"
+)
+
+// maxReason limits the length of the authority's reason in characters. A proxy may respond with an
+// entire web page.
+const maxReason = 400
+
+// Failure explains why an attempt failed. Both texts are single lines that start in lower case.
+type Failure struct {
+	Cause  string
+	Remedy string
+
+	retryAfter time.Duration // the delay that the authority asks for, or 0
+}
+
+// explain returns the cause of an error and its likely remedy.
+func explain(err error, name string, opt Options) *Failure {
+	if _, ok := errors.AsType[cacheError](err); ok {
+		return &Failure{
+			Cause:  fmt.Sprintf("cannot store the certificate for %s: %v", name, err),
+			Remedy: "make http.tls.letsencrypt.cachefile a directory that the registry's user can write",
+		}
+	}
+	f := new(Failure)
+	reason := err.Error()
+	switch problem := problemOf(err); {
+	case problem != nil:
+		reason = "the authority says: " + cmp.Or(problem.Detail, problem.ProblemType)
+		f.Remedy = remedy(problem, name)
+		f.retryAfter, _ = acme.RateLimit(problem)
+	case errors.Is(err, errAlreadyDue):
+		f.Remedy = "correct the clock of this machine"
+	default:
+		f.Remedy = "check that this machine can reach the authority at " + cmp.Or(opt.DirectoryURL, acme.LetsEncryptURL)
+	}
+	f.Cause = fmt.Sprintf("cannot obtain a certificate for %s: %.*s", name, maxReason, strings.Join(strings.Fields(reason), " "))
+	return f
+}
+
+// problemOf returns the authority's problem document (RFC 8555, section 6.7) in an error, or nil.
+func problemOf(err error) *acme.Error {
+	if failed, ok := errors.AsType[*acme.AuthorizationError](err); ok {
+		err = errors.Join(failed.Errors...)
+	}
+	if failed, ok := errors.AsType[*acme.OrderError](err); ok {
+		return failed.Problem
+	}
+	problem, _ := errors.AsType[*acme.Error](err)
+	return problem
+}
+
+func remedy(problem *acme.Error, name string) string {
+	switch strings.TrimPrefix(problem.ProblemType, "urn:ietf:params:acme:error:") {
+	case "dns":
+		return "create an A or AAAA record for " + name + " with the public address of this machine"
+	case "connection":
+		return "check that the DNS records of " + name + " point to this machine, and that its port 443 is open to the internet"
+	case "tls", "unauthorized", "incorrectResponse":
+		return "check that port 443 of " + name + " reaches this registry, and not another server or a proxy that terminates TLS"
+	case "rateLimited":
+		return "wait until the rate limit ends, and keep http.tls.letsencrypt.cachefile on a disk that survives restarts"
+	case "caa":
+		return "allow the authority in the CAA records of " + name
+	case "rejectedIdentifier":
+		return "use a public domain name in http.tls.letsencrypt.hosts, or use certificate files"
+	case "invalidContact", "unsupportedContact":
+		return "correct or remove http.tls.letsencrypt.email"
+	}
+	return "check http.tls.letsencrypt.directoryurl and the authority's status page"
+}

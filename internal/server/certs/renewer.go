@@ -1,0 +1,191 @@
+package certs
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"log/slog"
+	"math/rand/v2"
+	"sync"
+	"time"
+)
+
+const (
+	// Failed attempts are repeated with exponential backoff, which stays within the five failed
+	// validations per hour that Let's Encrypt allows.
+	firstBackoff = time.Minute
+	maxBackoff   = time.Hour
+	// maxRetryAfter limits the delay that a rate limit can ask for.
+	maxRetryAfter = 24 * time.Hour
+	// checkInterval limits each sleep, because timers ignore a suspension or a change of the clock.
+	checkInterval  = time.Hour
+	attemptTimeout = 5 * time.Minute
+)
+
+var errAlreadyDue = errors.New("the new certificate is already due for renewal")
+
+// renewer keeps one certificate valid.
+type renewer struct {
+	authority *authority
+	name      string
+	rsa       bool
+	log       *slog.Logger
+	jitter    float64       // in [0, 1); keeps machines that share a cache from renewing together
+	wake      chan struct{} // ends the current sleep
+	attempted chan struct{} // closed after the first attempt
+
+	mu      sync.Mutex
+	current *tls.Certificate // nil at first; may have expired
+	failure *Failure
+}
+
+func newRenewer(a *authority, name string, rsa bool, log *slog.Logger) *renewer {
+	r := &renewer{
+		authority: a, name: name, rsa: rsa, log: log, jitter: rand.Float64(),
+		wake: make(chan struct{}, 1), attempted: make(chan struct{}),
+	}
+	r.current, _ = a.load(context.Background(), r.cacheKey()) // The first attempt replaces an unusable file.
+	return r
+}
+
+func (r *renewer) cacheKey() string {
+	if r.rsa {
+		return r.name + "+rsa"
+	}
+	return r.name
+}
+
+// run renews the certificate until ctx ends.
+func (r *renewer) run(ctx context.Context) {
+	endFirstAttempt := sync.OnceFunc(func() { close(r.attempted) })
+	defer endFirstAttempt()
+	if r.rsa {
+		select {
+		case <-r.wake: // A client needs the certificate.
+		case <-ctx.Done():
+			return
+		}
+	}
+	backoff := firstBackoff
+	for {
+		leaf, err := r.refresh(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		var delay time.Duration
+		if err == nil {
+			r.setFailure(nil)
+			delay = min(r.untilRenewal(leaf), checkInterval)
+			backoff = firstBackoff
+		} else {
+			failure := explain(err, r.name, r.authority.options)
+			r.setFailure(failure)
+			delay = max(backoff, min(failure.retryAfter, maxRetryAfter))
+			backoff = min(2*backoff, maxBackoff)
+			r.log.Error(failure.Cause+"; "+failure.Remedy, "retry_in", delay.Round(time.Second).String())
+		}
+		endFirstAttempt()
+		select {
+		case <-time.After(delay):
+		case <-r.wake:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// refresh makes sure that the certificate is not due for renewal, and that it is in the cache.
+func (r *renewer) refresh(ctx context.Context) (*x509.Certificate, error) {
+	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	defer cancel()
+	// Another machine that shares the cache may have renewed the certificate.
+	if cached, err := r.authority.load(ctx, r.cacheKey()); err == nil && r.isFresh(cached) {
+		r.setCertificate(cached)
+		return cached.Leaf, nil
+	}
+	cert := r.certificate()
+	if !r.isFresh(cert) {
+		var err error
+		if cert, err = r.authority.obtain(ctx, r.name, r.rsa); err != nil {
+			return nil, err
+		}
+		r.setCertificate(cert) // It is served even if the cache cannot be written.
+		r.log.Info("obtained a certificate", "name", r.name, "expires", cert.Leaf.NotAfter.Format(time.RFC3339))
+	}
+	if !r.isFresh(cert) {
+		return nil, errAlreadyDue
+	}
+	return cert.Leaf, r.authority.store(ctx, r.cacheKey(), cert)
+}
+
+func (r *renewer) isFresh(cert *tls.Certificate) bool {
+	return cert != nil && cert.Leaf.VerifyHostname(r.name) == nil && r.untilRenewal(cert.Leaf) > 0
+}
+
+// untilRenewal returns the time until a certificate is due: when a third of its lifetime is left,
+// but at most 30 days before it expires.
+func (r *renewer) untilRenewal(leaf *x509.Certificate) time.Duration {
+	margin := min(leaf.NotAfter.Sub(leaf.NotBefore)/3, 30*24*time.Hour)
+	jitter := time.Duration(r.jitter * float64(margin/100))
+	return time.Until(leaf.NotAfter) - margin + jitter
+}
+
+// await returns the certificate, or nil if there is no valid one after the first attempt.
+func (r *renewer) await(ctx context.Context) *tls.Certificate {
+	select {
+	case <-r.attempted:
+		return r.certificate()
+	default:
+	}
+	if r.rsa {
+		r.wakeUp()
+	}
+	if r.certificate() == nil {
+		select {
+		case <-r.attempted:
+		case <-ctx.Done():
+		}
+	}
+	return r.certificate()
+}
+
+func (r *renewer) wakeUp() {
+	select {
+	case r.wake <- struct{}{}:
+	default:
+	}
+}
+
+// certificate returns the current certificate, or nil if it is missing or has expired.
+func (r *renewer) certificate() *tls.Certificate {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.current == nil || time.Now().After(r.current.Leaf.NotAfter) {
+		return nil
+	}
+	return r.current
+}
+
+func (r *renewer) setCertificate(cert *tls.Certificate) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.current = cert
+}
+
+func (r *renewer) setFailure(f *Failure) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.failure = f
+}
+
+func (r *renewer) status() Status {
+	s := Status{Name: r.name}
+	if cert := r.certificate(); cert != nil {
+		s.Leaf = cert.Leaf
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	s.Failure = r.failure
+	return s
+}

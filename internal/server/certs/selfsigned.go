@@ -1,0 +1,40 @@
+package certs
+
+import (
+	"crypto/rand"
+	"crypto/x509"
+	"net"
+	"time"
+)
+
+// selfSignedLifetime is just below the 825 days that macOS accepts.
+const selfSignedLifetime = 820 * 24 * time.Hour
+
+// maxCommonName is the limit of RFC 5280 for a common name, in bytes.
+const maxCommonName = 64
+
+// SelfSigned creates a certificate and its key in PEM, for a domain name or an IP address. The
+// certificate is not a CA, so a client that trusts it trusts no other name.
+func SelfSigned(host string) (certPEM, keyPEM []byte, err error) {
+	key, err := newKey(false)
+	if err != nil {
+		return nil, nil, err
+	}
+	now := time.Now()
+	template := &x509.Certificate{
+		NotBefore: now.Add(-time.Hour), NotAfter: now.Add(selfSignedLifetime), BasicConstraintsValid: true,
+		KeyUsage: x509.KeyUsageDigitalSignature, ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
+	}
+	template.Subject.CommonName = host[:min(len(host), maxCommonName)]
+	if ip := net.ParseIP(host); ip != nil {
+		template.IPAddresses = []net.IP{ip}
+	} else {
+		template.DNSNames = []string{host}
+	}
+	der, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
+	if err != nil {
+		return nil, nil, err
+	}
+	keyPEM, err = encode(key, nil)
+	return encodeCertificate(der), keyPEM, err
+}
