@@ -40,8 +40,11 @@ type storeContents struct {
 		Repository, Location, Rest, Digest string
 		Stored                             int
 	}
-	Tokens []struct{ Secret, Allowed, Forbidden string }
-	Follow *followCounts
+	Tokens  []struct{ Secret, Allowed, Forbidden string }
+	Follow  *followCounts
+	Revoked string
+	Pages   []storePage
+	Backup  *storeBackup
 }
 
 // followCounts holds the numbers that "follow status" reports for a source.
@@ -52,7 +55,8 @@ type storeAnswer struct {
 	Size                             int
 }
 
-// storeOf unpacks the registry directory written by the given commit.
+// storeOf unpacks the registry directory written by the given commit. If the registry has a
+// bucket, storeOf also starts an S3 server with its objects.
 func storeOf(t *testing.T, commit string) (dir string, contents storeContents) {
 	t.Helper()
 	from := filepath.Join("..", "..", "testdata", "stores", commit)
@@ -69,6 +73,9 @@ func storeOf(t *testing.T, commit string) (dir string, contents storeContents) {
 	for archive := tar.NewReader(z); ; {
 		h, err := archive.Next()
 		if errors.Is(err, io.EOF) {
+			if contents.Backup != nil {
+				contents.Backup.serve(t, dir)
+			}
 			return dir, contents
 		}
 		require.NoError(t, err)
@@ -81,7 +88,7 @@ func storeOf(t *testing.T, commit string) (dir string, contents storeContents) {
 		_, err = io.ReadFull(archive, content)
 		require.NoError(t, err)
 		if filepath.Base(name) == "registry.yml" { // absolute paths, for commands that run in another directory
-			content = regexp.MustCompile(`(embedded|path|secret): `).ReplaceAll(content, []byte("${0}"+filepath.Dir(name)+"/"))
+			content = regexp.MustCompile(`(embedded|path|secret|credentials): `).ReplaceAll(content, []byte("${0}"+filepath.Dir(name)+"/"))
 			content = bytes.Replace(content, []byte("embedded: "), []byte("reviewwindow: "+distantWindow()+", embedded: "), 1)
 		}
 		require.NoError(t, os.WriteFile(name, content, 0o600))
@@ -191,11 +198,11 @@ func requireUpload(t *testing.T, address string, want storeContents) {
 
 // Stores that were written by commit ee2d9e7 or later open with all their data: images, tag
 // histories, referrers, immutable tags, restorable deletions, and an unfinished upload. For stores
-// of commit d687163 or later, this includes tokens and mirrored images, and for b4c51f11, followed
-// repositories.
+// of commit d687163 or later, this includes tokens and mirrored images. Commit b4c51f11 adds
+// followed repositories, and d4bd9191 adds evicted layers, scan results, and purges.
 func TestStoreOfEarlierVersion(t *testing.T) {
 	t.Parallel()
-	for _, commit := range []string{"ee2d9e7", "d687163", "fa26b40", "b4c51f11"} {
+	for _, commit := range []string{"ee2d9e7", "d687163", "fa26b40", "b4c51f11", "d4bd9191"} {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
 			dir, want := storeOf(t, commit)
@@ -206,7 +213,7 @@ func TestStoreOfEarlierVersion(t *testing.T) {
 
 // forEachArchivedCluster runs a test on the unpacked directory of each archived cluster.
 func forEachArchivedCluster(t *testing.T, test func(t *testing.T, dir string, want storeContents)) {
-	for _, commit := range []string{"fa26b40", "b4c51f11"} {
+	for _, commit := range []string{"fa26b40", "b4c51f11", "d4bd9191"} {
 		t.Run(commit, func(t *testing.T) {
 			t.Parallel()
 			dir, want := storeOf(t, commit+"-cluster")
@@ -264,10 +271,14 @@ func testEarlierCluster(t *testing.T, dir string, want storeContents) {
 		r := runIn(t, filepath.Join(dir, "reg3"), "cluster", "status")
 		return strings.Contains(r.out, "Any one machine can fail") && !slices.ContainsFunc(addresses, func(a string) bool { return !strings.Contains(r.out, a) })
 	}, storeTimeout, 200*time.Millisecond)
+	requirePages(t, registries[2], want.Pages)
 	for _, address := range registries {
 		requireAnswers(t, address, want.Answers)
 	}
 	requireUpload(t, registries[1], want)
+	if want.Backup != nil {
+		requireBackupContinues(t, filepath.Join(dir, "reg3"), registries[2], want)
+	}
 	inStore(t, filepath.Join(dir, "reg3"), "fsck", "--digests")
 }
 
@@ -286,17 +297,13 @@ func testEarlierStore(t *testing.T, dir, sourceDir string, want storeContents) {
 		require.NoError(t, os.WriteFile(file, bytes.Replace(text, []byte(`"http://127.0.0.1:2"`), []byte(source), 1), 0o600))
 	}
 	address, stop := serveStore(t, dir)
+	requirePages(t, address, want.Pages) // first, because pulls change the pages
 	requireAnswers(t, address, want.Answers)
 	require.NotEmpty(t, want.Histories)
 	for tag, history := range want.Histories {
 		require.JSONEq(t, string(history), run("history", "--json", tag), tag)
 	}
-	for _, token := range want.Tokens {
-		resp, body := askStoreAs(t, token.Secret, http.MethodGet, address+token.Allowed, "", "Accept", ociImage, "Accept", ociIndex)
-		require.Equal(t, http.StatusOK, resp.StatusCode, "%s", body)
-		resp, body = askStoreAs(t, token.Secret, http.MethodGet, address+token.Forbidden, "", "Accept", ociImage, "Accept", ociIndex)
-		require.Contains(t, []int{http.StatusUnauthorized, http.StatusForbidden}, resp.StatusCode, "%s", body)
-	}
+	requireTokens(t, address, want)
 
 	resp, body := askStore(t, http.MethodPut, address+"/v2/team/app/manifests/v1", `{"schemaVersion":2,"mediaType":"`+ociIndex+`","manifests":[]}`, "Content-Type", ociIndex)
 	require.Equal(t, http.StatusForbidden, resp.StatusCode, "the tag is immutable: %s", body)
@@ -310,8 +317,67 @@ func testEarlierStore(t *testing.T, dir, sourceDir string, want storeContents) {
 		requireFollowing(t, dir, address, source, want)
 	}
 
+	if want.Backup != nil {
+		requireBackupContinues(t, dir, address, want)
+	}
+
 	run("fsck", "--digests", "--offline")
 	stop()
+}
+
+// requireTokens checks that each token has its recorded permissions.
+func requireTokens(t *testing.T, address string, want storeContents) {
+	t.Helper()
+	for _, token := range want.Tokens {
+		resp, body := askStoreAs(t, token.Secret, http.MethodGet, address+token.Allowed, "", "Accept", ociImage, "Accept", ociIndex)
+		require.Equal(t, http.StatusOK, resp.StatusCode, "%s", body)
+		resp, body = askStoreAs(t, token.Secret, http.MethodGet, address+token.Forbidden, "", "Accept", ociImage, "Accept", ociIndex)
+		require.Contains(t, []int{http.StatusUnauthorized, http.StatusForbidden}, resp.StatusCode, "%s", body)
+	}
+	if want.Revoked != "" {
+		resp, body := askStoreAs(t, want.Revoked, http.MethodGet, address+"/v2/", "")
+		require.Equal(t, http.StatusUnauthorized, resp.StatusCode, "%s", body)
+	}
+}
+
+// storePage holds recorded fields of a JSON page.
+type storePage struct {
+	Path   string
+	Fields map[string]any
+}
+
+// requirePages compares pages with the recorded ones. It waits for the search index.
+func requirePages(t *testing.T, address string, pages []storePage) {
+	t.Helper()
+	for _, want := range pages {
+		require.EventuallyWithT(t, func(c *assert.CollectT) {
+			_, body := askStore(t, http.MethodGet, address+want.Path, "")
+			var got any
+			require.NoError(c, json.Unmarshal(body, &got), "%s", body)
+			require.Equal(c, want.Fields, withoutNewFields(got, want.Fields), want.Path)
+		}, time.Minute, 50*time.Millisecond)
+	}
+}
+
+// withoutNewFields removes the fields that the recorded JSON value lacks from a value.
+func withoutNewFields(value, recorded any) any {
+	switch value := value.(type) {
+	case map[string]any:
+		fields, _ := recorded.(map[string]any)
+		for name := range value {
+			if field, ok := fields[name]; ok {
+				withoutNewFields(value[name], field)
+			} else {
+				delete(value, name)
+			}
+		}
+	case []any:
+		items, _ := recorded.([]any)
+		for i := range min(len(value), len(items)) {
+			withoutNewFields(value[i], items[i])
+		}
+	}
+	return value
 }
 
 // requireFollowing checks that an archived follower continues where it stopped. It copies a new

@@ -22,6 +22,8 @@ func writeCluster(program, dir string) Contents {
 	defer stopUpstream()
 	source := startSource(program, dir)
 	defer source.stop()
+	bucket := startBucket()
+	defer bucket.Close()
 	check(os.WriteFile(filepath.Join(dir, "cluster.secret"), output(program, dir, "cluster", "secret"), 0o600))
 
 	var (
@@ -36,7 +38,7 @@ func writeCluster(program, dir string) Contents {
 		dirs[i] = filepath.Join(dir, fmt.Sprint("reg", i+1))
 		configs[i] = strings.Replace(config, "embedded: data", storage, 1)
 		check(os.Mkdir(dirs[i], 0o700))
-		configure(dirs[i], source.connect(strings.ReplaceAll(configs[i], nobody, upstream)))
+		configure(dirs[i], bucket.connect(source.connect(strings.ReplaceAll(configs[i], nobody, upstream))))
 		wg.Go(func() { stops[i] = members[i].start(program, dirs[i]) })
 	}
 	wg.Wait()
@@ -44,16 +46,20 @@ func writeCluster(program, dir string) Contents {
 	// Restart each member, so that the cluster's history has several leaders.
 	for i := range members {
 		stops[i]()
-		members[i].base = ""
 		stops[i] = members[i].start(program, dirs[i])
 		waitUntilInSync(program, dirs[0])
 	}
-	members[0].fill(program, dirs[0], source)
+	members[0].fill(program, dirs[0], source, bucket)
+	stops[0]()
+	stops[0] = members[0].start(program, dirs[0])
+	waitUntilInSync(program, dirs[0])
+	members[0].recordPages()
 	waitUntilInSync(program, dirs[0])
 	for _, stop := range stops {
 		wg.Go(stop)
 	}
 	wg.Wait()
+	bucket.save(dir)
 	for i := range dirs {
 		configure(dirs[i], configs[i])
 	}

@@ -41,6 +41,10 @@ type Contents struct {
 	Tokens []Token `json:"tokens,omitempty"`
 	// Follow holds the status of the followed source.
 	Follow *FollowCounts `json:"follow,omitempty"`
+	// Revoked is the secret of a revoked token.
+	Revoked string  `json:"revoked,omitempty"`
+	Pages   []Page  `json:"pages,omitempty"`
+	Backup  *Backup `json:"backup,omitempty"`
 }
 
 // Token is an access token that may only pull from some repositories.
@@ -93,7 +97,7 @@ policy:
 mirror:
   registries:
     - {name: upstream.example.com, url: "` + nobody + `", username: ` + user + `, password: ` + password + `, private: ["**"]}
-` + followConfig
+` + followConfig + bucketConfig
 	nobody = "http://127.0.0.1:1" // nothing listens here, which simulates an upstream that is down
 )
 
@@ -146,19 +150,26 @@ func writeStandalone(program, dir string) Contents {
 	defer stopUpstream()
 	source := startSource(program, dir)
 	defer source.stop()
-	configure(dir, source.connect(strings.ReplaceAll(config, nobody, upstream)))
+	bucket := startBucket()
+	defer bucket.Close()
+	configure(dir, bucket.connect(source.connect(strings.ReplaceAll(config, nobody, upstream))))
 	w := new(writer)
 	stop := w.start(program, dir)
-	w.fill(program, dir, source)
+	w.fill(program, dir, source, bucket)
 	stop()
+	stop = w.start(program, dir)
+	w.recordPages()
+	stop()
+	bucket.save(dir)
 	configure(dir, config)
 	return w.found
 }
 
-// configure writes the configuration and the htpasswd file of a registry.
+// configure writes the configuration of a registry, and the files that it names.
 func configure(dir, text string) {
 	check(os.WriteFile(filepath.Join(dir, "registry.yml"), []byte(text), 0o600))
 	check(os.WriteFile(filepath.Join(dir, "users"), []byte(users), 0o600))
+	check(os.WriteFile(filepath.Join(dir, "credentials"), []byte(credentials), 0o600))
 }
 
 // output runs the program in dir and returns its standard output.
@@ -170,16 +181,21 @@ func output(program, dir string, args ...string) []byte {
 	return out
 }
 
-// fill follows the source, pushes the images, records their histories, and creates the tokens.
-func (w *writer) fill(program, dir string, s *source) {
+// fill uses every feature that stores data, and records the results.
+func (w *writer) fill(program, dir string, s *source, b *bucketServer) {
 	w.found.Histories = make(map[string]json.RawMessage)
+	w.pushEvictable()
 	w.follow(program, dir, s)
+	w.purge(program, dir, b)
+	w.scan()
 	w.push()
 	for _, tag := range []string{"library/hello:latest", "library/hello:moved", "team/app:v1"} {
 		w.found.Histories[tag] = output(program, dir, "history", "--json", "--config", "registry.yml", tag)
 	}
 	w.token(program, dir, "robot:ci", "team/**", "/v2/team/app/manifests/v1", "/v2/library/hello/manifests/1.0")
 	w.token(program, dir, user, "library/*", "/v2/library/hello/manifests/1.0", "/v2/team/app/manifests/v1")
+	w.revokedToken(program, dir)
+	w.awaitEviction(program, dir)
 }
 
 func check(err error) {
@@ -201,6 +217,7 @@ func (w *writer) start(program, dir string) (stop func()) {
 	out, err := cmd.StdoutPipe()
 	check(err)
 	check(cmd.Start())
+	w.base = ""
 	lines := bufio.NewScanner(out)
 	for w.base == "" && lines.Scan() {
 		if m := regexp.MustCompile(`push to +(localhost:\d+),`).FindStringSubmatch(lines.Text()); m != nil {
@@ -235,6 +252,15 @@ func mirrored(program string) (address string, stop func()) {
 func (w *writer) token(program, dir, owner, repositories, allowed, forbidden string) {
 	secret := output(program, dir, "token", "create", "--config", "registry.yml", "--for", owner, "--repositories", repositories, "--actions", "pull")
 	w.found.Tokens = append(w.found.Tokens, Token{Secret: strings.TrimSpace(string(secret)), Allowed: allowed, Forbidden: forbidden})
+}
+
+// revokedToken creates a token, and revokes it after it has reached the bucket.
+func (w *writer) revokedToken(program, dir string) {
+	var token struct{ ID, Secret string }
+	check(json.Unmarshal(output(program, dir, "token", "create", "--config", "registry.yml", "--for", "robot:leaked", "--json"), &token))
+	syncBucket(program, dir)
+	output(program, dir, "token", "revoke", "--config", "registry.yml", token.ID)
+	w.found.Revoked = token.Secret
 }
 
 // push fills the registry, and records its responses.

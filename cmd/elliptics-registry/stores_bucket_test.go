@@ -1,0 +1,140 @@
+package main
+
+import (
+	"bytes"
+	"encoding/json"
+	"io/fs"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
+)
+
+const archivedBucket = "s3://images/production"
+
+// storeBackup describes the bucket of an archived store.
+type storeBackup struct {
+	EvictedBlobs int           `json:"evicted_blobs"`
+	Earlier      string        // a snapshot from before the last purge
+	Purged       []storeAnswer // an image that only this snapshot has
+}
+
+// serve starts an S3 server with the objects in dir/bucket, and enters its address in all
+// configurations below dir.
+func (*storeBackup) serve(t *testing.T, dir string) {
+	server := s3test.NewServer(t)
+	client := server.Client(t)
+	require.NoError(t, fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error {
+		key, isObject := strings.CutPrefix(name, "bucket/")
+		if err != nil || entry.IsDir() || !isObject && entry.Name() != "registry.yml" {
+			return err
+		}
+		content, err := os.ReadFile(filepath.Join(dir, name))
+		if err != nil {
+			return err
+		}
+		if isObject {
+			return client.Put(t.Context(), key, content)
+		}
+		return os.WriteFile(filepath.Join(dir, name), bytes.ReplaceAll(content, []byte("http://127.0.0.1:3"), []byte(server.Options.Endpoint)), 0o600)
+	}))
+}
+
+// requireBackupContinues checks that an archived registry still writes to its bucket, that its
+// evicted layers are intact, and that it remembers what was purged.
+func requireBackupContinues(t *testing.T, dir, address string, want storeContents) {
+	t.Helper()
+	var status bucket.Status
+	require.NoError(t, json.Unmarshal([]byte(inStore(t, dir, "bucket", "sync", "--json")), &status))
+	require.True(t, strings.HasPrefix(want.Backup.Earlier, status.Branch), "the branch changed to %s", status.Branch)
+	require.Empty(t, status.OpenBranches)
+	require.Equal(t, want.Backup.EvictedBlobs, status.EvictedBlobs)
+	inStore(t, dir, "fsck", "--download")
+
+	r := runIn(t, dir, "import", archivedBucket, "library/leak", "--snapshot", want.Backup.Earlier)
+	require.Contains(t, r.out+r.errOut, "purged")
+	requireMissing(t, address, want.Backup.Purged)
+}
+
+func requireMissing(t *testing.T, address string, answers []storeAnswer) {
+	t.Helper()
+	for _, a := range answers {
+		resp, _ := askStore(t, http.MethodGet, address+a.Path, "", "Accept", ociImage)
+		require.Equal(t, http.StatusNotFound, resp.StatusCode, a.Path)
+	}
+}
+
+// replacementOf returns an empty directory with the configuration of an archived registry, changed
+// to that of a single server. The disk keeps all layers unless evict is true.
+func replacementOf(t *testing.T, original string, evict bool) (dir string) {
+	dir = t.TempDir()
+	text, err := os.ReadFile(filepath.Join(original, "registry.yml"))
+	require.NoError(t, err)
+	text = regexp.MustCompile(`embedded: .*, namespace`).ReplaceAll(text, []byte("embedded: "+dir+"/data, namespace"))
+	if !evict {
+		text = bytes.Replace(text, []byte(", local: 16MiB"), nil, 1)
+	}
+	require.NoError(t, os.WriteFile(filepath.Join(dir, "registry.yml"), text, 0o600))
+	return dir
+}
+
+// A bucket that an earlier version wrote restores everything that was backed up.
+func TestBucketOfEarlierVersion(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		archive, registry string
+		evict             bool
+	}{{"d4bd9191", ".", false}, {"d4bd9191-cluster", "reg1", true}} {
+		t.Run(c.archive, func(t *testing.T) {
+			t.Parallel()
+			archive, want := storeOf(t, c.archive)
+			dir := replacementOf(t, filepath.Join(archive, c.registry), c.evict)
+			inStore(t, dir, "restore", archivedBucket, "--claim", "--tokens")
+			address, stop := serveStore(t, dir)
+			defer stop()
+
+			requireAnswers(t, address, slices.DeleteFunc(slices.Clone(want.Answers), func(a storeAnswer) bool {
+				return strings.Contains(a.Path+a.Body, "upstream.example.com") || a.Path == "/v2/_catalog" // Mirrored images are not backed up.
+			}))
+			requireMissing(t, address, want.Backup.Purged)
+			requireTokens(t, address, want)
+			for _, tag := range []string{"library/hello:latest", "library/hello:moved", "hq/shop/app:moved"} {
+				require.Equal(t, historyDigests(t, string(want.Histories[tag])), historyDigests(t, inStore(t, dir, "history", "--json", tag)), tag)
+			}
+			resp, body := askStore(t, http.MethodPost, address+"/v2/hq/shop/app/blobs/uploads/", "")
+			require.Contains(t, string(body), "follows shop/app", resp.Status)
+			resp, body = askStore(t, http.MethodPost, address+"/v2/hq/shop/promoted/blobs/uploads/", "")
+			require.Equal(t, http.StatusAccepted, resp.StatusCode, "%s", body)
+			inStore(t, dir, "bucket", "sync")
+			inStore(t, dir, "fsck", "--digests", "--download")
+		})
+	}
+}
+
+// An older snapshot in such a bucket restores too.
+func TestOlderSnapshotOfEarlierVersion(t *testing.T) {
+	t.Parallel()
+	archive, want := storeOf(t, "d4bd9191")
+	dir := replacementOf(t, archive, false)
+	inStore(t, dir, "restore", archivedBucket, "--drill", "--snapshot", want.Backup.Earlier)
+	address, stop := serveStore(t, dir)
+	defer stop()
+	requireAnswers(t, address, want.Backup.Purged)
+}
+
+// historyDigests returns the digests that a tag has had. It drops repetitions, because a restore
+// may set the tag once more.
+func historyDigests(t *testing.T, history string) (digests []struct{ Digest string }) {
+	t.Helper()
+	require.NoError(t, json.Unmarshal([]byte(history), &digests))
+	require.NotEmpty(t, digests)
+	return slices.Compact(digests)
+}
