@@ -5,7 +5,9 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -84,6 +86,9 @@ func convertOld(root *yaml.Node) (_ *Converted, err error) {
 	if o.settings, err = o.evaluate("", settings); err != nil {
 		return nil, err
 	}
+	if err := o.checkSections(); err != nil {
+		return nil, err
+	}
 	elliptics, err := o.storage()
 	if err != nil {
 		return nil, err
@@ -100,6 +105,48 @@ type oldFile struct {
 	env       func(string) (string, bool)
 	variables map[string]string // the variable that each key with an _env: value refers to
 	includes  int               // number of flavors included so far
+}
+
+// checkSections refuses the sections of the current format, in the chosen flavor or beside the
+// flavors. Ignoring a section such as auth would leave the registry open.
+func (o *oldFile) checkSections() error {
+	sections := fieldsOf(reflect.TypeFor[Config]())
+	found := maps.Clone(o.settings)
+	for key, value := range o.file {
+		if !isFlavor(value) && !isSection(found[key]) {
+			found[key] = value
+		}
+	}
+	for _, key := range sortedKeys(found) {
+		if f, ok := sections[strings.ToLower(key)]; ok && f.typ != reflect.TypeFor[Ignored]() && isSection(found[key]) {
+			return lineErrorf(`%s: a file of docker-registry 0.9 cannot have this section; `+
+				`remove it, convert the file with "convert-config", and add the section to the result`, key)
+		}
+	}
+	return nil
+}
+
+// isSection reports whether a value is a mapping or a list with some content.
+func isSection(v any) bool {
+	switch v := v.(type) {
+	case map[string]any:
+		return !empty(v)
+	case []any:
+		return len(v) > 0
+	}
+	return false
+}
+
+// isFlavor reports whether a top-level value has keys of docker-registry. A flavor may have any
+// name, such as "mirror".
+func isFlavor(v any) bool {
+	flavor, _ := v.(map[string]any)
+	for key := range flavor {
+		if strings.HasPrefix(key, optionPrefix) || slices.Contains([]string{"storage", "loglevel", "mirroring", "include", "_include"}, key) {
+			return true
+		}
+	}
+	return false
 }
 
 // choose returns the settings of the chosen flavor.
@@ -349,7 +396,7 @@ func (o *oldFile) inFlavor() string {
 var known = map[string]string{
 	"storage": "", "flavor": "", "loglevel": "", "secret_key": "", familyOption: "", "issue": "",
 	"debug":                     "see log.level",
-	"standalone":                "this registry never uses an index",
+	"standalone":                "this registry never uses an index, so nobody has to log in until you configure auth",
 	"index_endpoint":            "this registry never uses an index",
 	"disable_token_auth":        "see auth.token",
 	"privileged_key":            "see auth.htpasswd and auth.token",

@@ -230,6 +230,27 @@ func TestOldConfigurationsThatAreRefused(t *testing.T) {
 	}
 }
 
+// No section of the current format is ignored in an old file, wherever it stands.
+func TestOldFileRefusesCurrentSections(t *testing.T) {
+	environment(t)
+	const flavor = "storage: elliptics, elliptics_nodes: a:1:2"
+	for _, section := range []string{
+		"auth: {htpasswd: {realm: r, path: users}}", "Auth: {token: {realm: r}}", "http: {tls: {certificate: c, key: k}}",
+		"policy: {access: [{name: a}]}", "signatures: [{name: a}]", "bucket: {url: 's3://images'}", "log: {audit: stdout}",
+	} {
+		name, _, _ := strings.Cut(section, ":")
+		for _, layout := range []string{"{%s, %s}", "dev: {%s, %s}", "dev: {%s}\n%s", "dev: {%s}\ncommon: {%s}"} {
+			_, err := config.Load(file(t, fmt.Sprintf(layout, flavor, section)))
+			require.ErrorContains(t, err, name+": a file of docker-registry 0.9 cannot have this section", layout)
+		}
+	}
+	_, err := config.Load(file(t, "dev: {"+flavor+"}\nstorage: {maintenance: {readonly: {enabled: true}}}"))
+	require.ErrorContains(t, err, "convert-config")
+
+	_, err = config.Load(file(t, "dev: {"+flavor+", bucket: images, auth: {}, redis: {host: a}}\nmirror: {"+flavor+"}"))
+	require.NoError(t, err, "a flavor can have the name of a section")
+}
+
 func TestOlderThanMergeKeys(t *testing.T) {
 	text, err := os.ReadFile("testdata/old/before-merge-keys.yml")
 	require.NoError(t, err)
