@@ -109,6 +109,8 @@ var libraries = map[string][]string{
 	"internal/distribution/distlog":       {"github.com/sirupsen/logrus"},
 	"internal/server/otlp":                {"github.com/cenkalti/backoff/v5", "go.opentelemetry.io/otel", "go.opentelemetry.io/proto/otlp", "google.golang.org/protobuf"},
 	"internal/backend/cluster/peers":      {"go.etcd.io/raft/v3", "google.golang.org/protobuf"},
+	"internal/config/oldconfig":           {"go.yaml.in/yaml"},
+	"internal/config/yamldoc":             {"go.yaml.in/yaml"},
 	"internal/config/policy":              {"github.com/bmatcuk/doublestar/v4"},
 	"internal/server/systemd":             {"github.com/coreos/go-systemd/v22"},
 	"internal/config/suggest":             {"github.com/agnivade/levenshtein"},

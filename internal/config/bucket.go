@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/yamldoc"
 )
 
 // Bucket is the bucket section: the S3 bucket that the registry is continuously backed up to. Empty
@@ -48,7 +50,7 @@ func (d *decoder) checkBucket(c *Config) {
 // section stays refused, because its users assume that the disk is disposable.
 func s3Advice(section *yaml.Node) string {
 	value := func(key string) string {
-		s, _ := text(get(section, key))
+		s, _ := yamldoc.Text(yamldoc.Get(section, key))
 		return s
 	}
 	name, settings := cmp.Or(value("bucket"), "BUCKET"), ""

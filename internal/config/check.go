@@ -16,6 +16,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/yamldoc"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
 
@@ -39,17 +40,17 @@ func (d *decoder) check(c *Config, root *yaml.Node) {
 	if n := c.Metrics.Repositories; n < 0 || n > maxRepositories {
 		d.bad("metrics.repositories", n, fmt.Sprintf("a number up to %d", maxRepositories))
 	}
-	d.checkMiddleware(get(root, "middleware"))
-	if enabledEntries(get(get(root, "log"), "hooks")) {
+	d.checkMiddleware(yamldoc.Get(root, "middleware"))
+	if enabledEntries(yamldoc.Get(yamldoc.Get(root, "log"), "hooks")) {
 		d.warn("log.hooks", "ignored: this registry does not send mail; see deploy/monitoring for alerts")
 	}
 }
 
 // enabledEntries reports whether a list has an entry that is not disabled.
 func enabledEntries(list *yaml.Node) bool {
-	return !isNull(list) && slices.ContainsFunc(list.Content, func(entry *yaml.Node) bool {
-		s, _ := text(get(entry, "disabled"))
-		disabled, _ := parseBool(s)
+	return !yamldoc.IsNull(list) && slices.ContainsFunc(list.Content, func(entry *yaml.Node) bool {
+		s, _ := yamldoc.Text(yamldoc.Get(entry, "disabled"))
+		disabled, _ := yamldoc.ParseBool(s)
 		return !disabled
 	})
 }
@@ -58,7 +59,7 @@ func enabledEntries(list *yaml.Node) bool {
 // may do what. Storage middleware only changes where clients download content from, so it is
 // ignored with a warning.
 func (d *decoder) checkMiddleware(section *yaml.Node) {
-	if isNull(section) {
+	if yamldoc.IsNull(section) {
 		return
 	}
 	if section.Kind != yaml.MappingNode {

@@ -18,7 +18,9 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config/oldconfig"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/yamldoc"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 )
 
@@ -88,8 +90,8 @@ func (s *Settings) NeedRestart(newer *Settings) []string {
 
 // changedKeys returns the keys in a section whose values differ between two YAML documents.
 func changedKeys(old, newer *yaml.Node, section string) (keys []string) {
-	if isNull(old) || isNull(newer) || old.Kind != yaml.MappingNode || newer.Kind != yaml.MappingNode {
-		if !reflect.DeepEqual(native(old), native(newer)) {
+	if yamldoc.IsNull(old) || yamldoc.IsNull(newer) || old.Kind != yaml.MappingNode || newer.Kind != yaml.MappingNode {
+		if !reflect.DeepEqual(yamldoc.Native(old), yamldoc.Native(newer)) {
 			keys = []string{section}
 		}
 		return keys
@@ -101,7 +103,7 @@ func changedKeys(old, newer *yaml.Node, section string) (keys []string) {
 		}
 	}
 	for _, name := range sortedKeys(names) {
-		keys = append(keys, changedKeys(get(old, name), get(newer, name), strings.TrimPrefix(section+"."+name, "."))...)
+		keys = append(keys, changedKeys(yamldoc.Get(old, name), yamldoc.Get(newer, name), strings.TrimPrefix(section+"."+name, "."))...)
 	}
 	return keys
 }
@@ -110,23 +112,23 @@ func changedKeys(old, newer *yaml.Node, section string) (keys []string) {
 // node in dataDir. If dataDir is empty, the directory comes from the environment or else is
 // DefaultData.
 func Default(dataDir string) (*Settings, error) {
-	root, err := readDocument([]byte("version: 0.1\nlog: {level: warn}\nhttp: {addr: '" + DefaultListen + "'}\nstorage: {delete: {enabled: true}, " + Name + ": {}}\n"))
+	root, err := yamldoc.Parse([]byte("version: 0.1\nlog: {level: warn}\nhttp: {addr: '" + DefaultListen + "'}\nstorage: {delete: {enabled: true}, " + Name + ": {}}\n"))
 	if err != nil {
 		return nil, err
 	}
 	s, wrong := read(root, os.Environ(), func(root *yaml.Node) {
-		p := get(get(root, "storage"), Name)
-		if p == nil || !isNull(get(p, "nodes")) { // The environment has replaced the storage section or named external nodes.
+		p := yamldoc.Get(yamldoc.Get(root, "storage"), Name)
+		if p == nil || !yamldoc.IsNull(yamldoc.Get(p, "nodes")) { // The environment has replaced the storage section or named external nodes.
 			return
 		}
-		if isNull(p) {
+		if yamldoc.IsNull(p) {
 			p = &yaml.Node{Kind: yaml.MappingNode}
-			put(get(root, "storage"), Name, p)
+			yamldoc.Put(yamldoc.Get(root, "storage"), Name, p)
 		}
 		if dataDir != "" {
-			put(p, "embedded", toNode(dataDir))
-		} else if isNull(get(p, "embedded")) {
-			put(p, "embedded", toNode(DefaultData))
+			yamldoc.Put(p, "embedded", yamldoc.ToNode(dataDir))
+		} else if yamldoc.IsNull(yamldoc.Get(p, "embedded")) {
+			yamldoc.Put(p, "embedded", yamldoc.ToNode(DefaultData))
 		}
 	})
 	if len(wrong) > 0 {
@@ -140,7 +142,7 @@ func Default(dataDir string) (*Settings, error) {
 // 0.9. The error has one line for each unknown key or invalid value, with its line number in the
 // file.
 func Load(path string) (*Settings, error) {
-	text, err := readFile(path)
+	text, err := yamldoc.ReadFile(path)
 	if err != nil {
 		return nil, fmt.Errorf("configuration: %w", err)
 	}
@@ -149,22 +151,22 @@ func Load(path string) (*Settings, error) {
 
 // parse reads the text of a configuration file.
 func parse(path string, text []byte, environ []string) (*Settings, error) {
-	root, err := readDocument(text)
+	root, err := yamldoc.Parse(text)
 	if err != nil {
 		return nil, inFile(path, err)
 	}
-	old := isOld(root)
+	old := oldconfig.Detect(root)
 	var ignored []string
 	if old {
 		c, err := convertOld(root)
 		if err != nil {
 			return nil, inFile(path, err)
 		}
-		if root, err = readDocument(c.Text); err != nil {
+		if root, err = yamldoc.Parse(c.Text); err != nil {
 			return nil, inFile(path, err)
 		}
 		ignored = c.Ignored
-		environ = slices.DeleteFunc(slices.Clone(environ), isOldVariable)
+		environ = slices.DeleteFunc(slices.Clone(environ), oldconfig.IsAddressVariable)
 	}
 	s, wrong := read(root, environ, nil)
 	if old {
@@ -185,7 +187,10 @@ func parse(path string, text []byte, environ []string) (*Settings, error) {
 // inFile adds the file name to each mistake.
 func inFile(path string, err error) error {
 	var m mistakes
-	if !errors.As(err, &m) {
+	var syntax *yamldoc.Error
+	if errors.As(err, &syntax) {
+		m = mistakes{{line: syntax.Line, text: syntax.Text}}
+	} else if !errors.As(err, &m) {
 		m = mistakes{{text: err.Error()}}
 	}
 	return errors.New(m.in(path))
@@ -214,12 +219,12 @@ func read(root *yaml.Node, environ []string, complete func(*yaml.Node)) (*Settin
 	}
 	c := &Config{Metrics: Metrics{Repositories: defaultRepositories}}
 	c.Storage.Maintenance.UploadPurging.Enabled = true
-	switch version, _ := text(get(root, "version")); version {
+	switch version, _ := yamldoc.Text(yamldoc.Get(root, "version")); version {
 	case "":
 		return nil, mistakes{{text: "version: missing; expected version: " + fileVersion}}
 	case fileVersion:
 	default:
-		return nil, mistakes{{line: get(root, "version").Line, key: "version", text: fmt.Sprintf("bad value %q; expected %s", version, fileVersion)}}
+		return nil, mistakes{{line: yamldoc.Get(root, "version").Line, key: "version", text: fmt.Sprintf("bad value %q; expected %s", version, fileVersion)}}
 	}
 	d.section(root, reflect.ValueOf(c).Elem(), field{typ: reflect.TypeFor[Config]()}, "")
 	d.decoded = len(d.wrong)
@@ -252,10 +257,10 @@ var errZot = errors.New("this is a configuration of zot, which cannot be used or
 
 // isZot reports whether a document is zot's config.json.
 func isZot(root *yaml.Node) bool {
-	if root == nil || root.Kind != yaml.MappingNode || get(root, "version") != nil {
+	if root == nil || root.Kind != yaml.MappingNode || yamldoc.Get(root, "version") != nil {
 		return false
 	}
-	return get(root, "distSpecVersion") != nil || get(get(root, "storage"), "rootDirectory") != nil
+	return yamldoc.Get(root, "distSpecVersion") != nil || yamldoc.Get(yamldoc.Get(root, "storage"), "rootDirectory") != nil
 }
 
 // applyDefaults sets each missing value to its default.

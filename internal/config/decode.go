@@ -16,6 +16,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/yamldoc"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 )
 
@@ -132,7 +133,7 @@ func (d *decoder) missing(key, why string) { d.refuse(key, "missing"+why) }
 func (d *decoder) has(key string) bool { _, ok := d.places[key]; return ok }
 
 // given reports whether a key has a value.
-func (d *decoder) given(key string) bool { return d.has(key) && !isNull(d.places[key].value) }
+func (d *decoder) given(key string) bool { return d.has(key) && !yamldoc.IsNull(d.places[key].value) }
 
 // loginPrefix matches an address without a scheme that begins with USER:PASSWORD@.
 var loginPrefix = regexp.MustCompile(`^[^:/@]+:[^@]+@[^:]+(:[0-9]+)?(/|$)`)
@@ -141,7 +142,7 @@ var loginPrefix = regexp.MustCompile(`^[^:/@]+:[^@]+@[^:]+(:[0-9]+)?(/|$)`)
 // secret.
 func shown(key string, value any) string {
 	if n, ok := value.(*yaml.Node); ok {
-		s, isText := text(n)
+		s, isText := yamldoc.Text(n)
 		if !isText {
 			return ""
 		}
@@ -164,7 +165,7 @@ func shown(key string, value any) string {
 
 // decode decodes the value of a key. A null value counts as a missing key.
 func (d *decoder) decode(n *yaml.Node, to reflect.Value, f field, key string) {
-	if isNull(n) && to.Type() != reflect.TypeFor[ellipticsKeys]() {
+	if yamldoc.IsNull(n) && to.Type() != reflect.TypeFor[ellipticsKeys]() {
 		return
 	}
 	switch v := to.Addr().Interface().(type) {
@@ -186,7 +187,7 @@ func (d *decoder) decode(n *yaml.Node, to reflect.Value, f field, key string) {
 		*v = d.duration(n, f.is, key)
 		return
 	case *Size:
-		s, ok := text(n)
+		s, ok := yamldoc.Text(n)
 		size, isSize := ParseSize(s)
 		if _, bare := parseNumber(s); bare && size > 0 && size < minBareSize {
 			d.tolerate(key, fmt.Sprintf("%s is %[1]s bytes; write the unit, as in 500GiB or %[1]sB", strings.TrimSpace(s)))
@@ -220,7 +221,7 @@ func (d *decoder) decode(n *yaml.Node, to reflect.Value, f field, key string) {
 			d.decode(item, to.Index(i), field{typ: to.Type().Elem()}, at)
 		}
 	case reflect.Map: // log.fields
-		m, ok := native(n).(map[string]any)
+		m, ok := yamldoc.Native(n).(map[string]any)
 		if !ok {
 			d.bad(key, n, expected(f))
 		}
@@ -235,11 +236,11 @@ var thousandWithDot = regexp.MustCompile(`^[1-9][0-9]{0,2}\.000$`)
 
 // scalar decodes a string, a number, or a boolean.
 func (d *decoder) scalar(n *yaml.Node, to reflect.Value, f field, key string) {
-	s, ok := text(n)
+	s, ok := yamldoc.Text(n)
 	switch to.Kind() {
 	case reflect.Bool:
 		var b bool
-		if b, ok = parseBool(s); ok {
+		if b, ok = yamldoc.ParseBool(s); ok {
 			to.SetBool(b)
 		}
 	case reflect.Int:
@@ -275,7 +276,7 @@ func (d *decoder) kind(s string, f field, key string) string {
 	if strings.IndexAny(s, "“”„«»") == 0 {
 		d.tolerate(key, "typographic quotes are part of the value; use straight quotes")
 	}
-	if strings.ContainsAny(s, invisible) {
+	if strings.ContainsAny(s, yamldoc.Invisible) {
 		d.warn(key, "the value has a no-break space or another invisible character; replace it unless it belongs there")
 	}
 	if k.read == nil {
@@ -294,10 +295,25 @@ func (d *decoder) kind(s string, f field, key string) string {
 	return read
 }
 
+// itemOf returns the syntax of the list items for an "is" struct tag.
+func itemOf(is string) yamldoc.ItemSyntax {
+	switch is {
+	case "repositories", "tags", "userrepositories", "robots":
+		return yamldoc.Pattern
+	case "path", "regexp":
+		return yamldoc.FreeText
+	case "clients":
+		return yamldoc.Client
+	case "claims":
+		return yamldoc.Claim
+	}
+	return yamldoc.Word
+}
+
 // list decodes a list of strings.
 func (d *decoder) list(n *yaml.Node, f field, key string) []string {
-	list, ok := readList(n, itemOf(f.is))
-	if joined := splitAtColon(n); f.is == "clients" && joined != "" {
+	list, ok := yamldoc.List(n, itemOf(f.is))
+	if joined := yamldoc.SplitAtColon(n); f.is == "clients" && joined != "" {
 		d.refuse(key, fmt.Sprintf("YAML reads a colon with a space after it as a key with a value; write %q without the space", joined))
 	} else if !ok {
 		d.bad(key, n, expected(f))
@@ -327,7 +343,7 @@ func (d *decoder) lineOf(key string, i, entries int) int {
 // checkSplit warns about a scalar that could be either one name with a space or two names.
 func (d *decoder) checkSplit(names []string, f field, key string) {
 	for i, name := range names {
-		if f.is == "claims" && strings.ContainsAny(name, separators) {
+		if f.is == "claims" && strings.ContainsAny(name, yamldoc.Separators) {
 			d.warn(key, fmt.Sprintf("%q is one value; write several as a list, such as [a, b]", name))
 		}
 		if f.is == "clients" && i > 0 && !strings.Contains(name, ":") && strings.HasPrefix(names[i-1], "group:") && strings.Count(names[i-1], ":") > 1 {
@@ -352,7 +368,7 @@ func (d *decoder) headers(n *yaml.Node, key string) http.Header {
 	h := make(http.Header)
 	for i := 0; i < len(n.Content); i += 2 {
 		name, value := n.Content[i].Value, n.Content[i+1]
-		if isNull(value) {
+		if yamldoc.IsNull(value) {
 			if !headerName.MatchString(name) { // The name may be a whole header with its secret.
 				d.tolerate(key, "a header has no value, so it is not sent; write X-Name: [value], without quotes around the name")
 			}
@@ -360,7 +376,7 @@ func (d *decoder) headers(n *yaml.Node, key string) http.Header {
 		}
 		at := key + "." + name
 		d.places[at] = place{n.Content[i].Line, d.variables[value], value}
-		list, ok := texts(value)
+		list, ok := yamldoc.Texts(value)
 		switch {
 		case !headerName.MatchString(name):
 			d.refuse(at, "not a valid header name; use letters, digits, and hyphens, such as X-Name")
@@ -387,7 +403,7 @@ func (d *decoder) groups(n *yaml.Node, f field, key string) map[string][]string 
 		at := key + "." + name
 		d.places[at] = place{n.Content[i].Line, d.variables[value], value}
 		var members []string
-		if !isNull(value) {
+		if !yamldoc.IsNull(value) {
 			members = d.list(value, field{typ: f.typ.Elem(), is: f.is}, at)
 		}
 		groups[name] = members
@@ -405,7 +421,7 @@ const nanosecondsFrom = 100_000_000
 
 // duration decodes a duration with a unit.
 func (d *decoder) duration(n *yaml.Node, is, key string) time.Duration {
-	s, ok := text(n)
+	s, ok := yamldoc.Text(n)
 	if bare, isNumber := parseNumber(s); ok && isNumber {
 		switch {
 		case bare == 0:
@@ -448,7 +464,7 @@ func withLikelyUnit(n int64, is, key string) string {
 func (d *decoder) section(n *yaml.Node, to reflect.Value, f field, key string) {
 	fields := fieldsOf(to.Type())
 	if n.Kind != yaml.MappingNode {
-		s, _ := text(n)
+		s, _ := yamldoc.Text(n)
 		if name, _, ok := strings.Cut(s, ":"); ok && fields[name].typ != nil { // Do not show the value, which may be a secret.
 			d.refuse(key, fmt.Sprintf("the space after the colon is missing; write %s: value", name))
 			return
@@ -476,7 +492,7 @@ func (d *decoder) section(n *yaml.Node, to reflect.Value, f field, key string) {
 			d.decode(value, to.FieldByIndex(f.index), f, at)
 		case key == "storage" && name == "s3":
 			d.refuse(at, s3Advice(value))
-		case key == "storage" && get(n, Name) == nil && !near:
+		case key == "storage" && yamldoc.Get(n, Name) == nil && !near:
 			d.refuse(at, "this registry stores images in Elliptics; set storage."+Name+".nodes or storage."+Name+".embedded to a new location, and "+importAdvice)
 		case i > 0 && belongsBelow(fields[n.Content[i-2].Value], n.Content[i-1], name):
 			d.refuse(at, fmt.Sprintf("unknown key; did you mean %s%s.%[3]s? Then indent the line", below, n.Content[i-2].Value, name))

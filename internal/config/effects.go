@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/yamldoc"
 )
 
 // This file reports keys that are valid, but have no effect because of other keys. They do not
@@ -21,7 +23,7 @@ func (d *decoder) isSet(key string) bool {
 	if n.Kind != yaml.ScalarNode {
 		return len(n.Content) > 0
 	}
-	on, isBool := parseBool(n.Value)
+	on, isBool := yamldoc.ParseBool(n.Value)
 	return n.Value != "" && (on || !isBool)
 }
 

@@ -13,6 +13,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/yamldoc"
 )
 
 // variablePrefix starts the name of each environment variable that overrides a key. The key's path
@@ -98,8 +99,8 @@ func (o *overrider) set(f field, current *yaml.Node, rest []string, currentKey s
 				key = m.Content[i].Value
 			}
 		}
-		v, err := o.set(field{typ: f.typ.Elem()}, get(m, key), rest[1:], currentKey+"."+key)
-		put(m, key, v)
+		v, err := o.set(field{typ: f.typ.Elem()}, yamldoc.Get(m, key), rest[1:], currentKey+"."+key)
+		yamldoc.Put(m, key, v)
 		return m, err
 	case reflect.Struct:
 		key := strings.ToLower(name)
@@ -108,9 +109,9 @@ func (o *overrider) set(f field, current *yaml.Node, rest []string, currentKey s
 			return current, o.unknown(f.typ, rest, currentKey)
 		}
 		m := o.section(current)
-		v, err := o.set(below, get(m, key), rest[1:], strings.TrimPrefix(currentKey+"."+key, "."))
+		v, err := o.set(below, yamldoc.Get(m, key), rest[1:], strings.TrimPrefix(currentKey+"."+key, "."))
 		if err == nil {
-			put(m, key, v)
+			yamldoc.Put(m, key, v)
 		}
 		return m, err
 	}
@@ -120,9 +121,9 @@ func (o *overrider) set(f field, current *yaml.Node, rest []string, currentKey s
 // item applies the variable to an entry of a list, or appends a new entry.
 func (o *overrider) item(f field, current *yaml.Node, rest []string, currentKey string) (*yaml.Node, error) {
 	list := current
-	if isNull(current) || current.Kind != yaml.SequenceNode {
+	if yamldoc.IsNull(current) || current.Kind != yaml.SequenceNode {
 		list = &yaml.Node{Kind: yaml.SequenceNode}
-		if !isNull(current) {
+		if !yamldoc.IsNull(current) {
 			list.Content = []*yaml.Node{current}
 		}
 	}
@@ -209,8 +210,8 @@ func (o *overrider) section(now *yaml.Node) *yaml.Node {
 	}
 	m := &yaml.Node{Kind: yaml.MappingNode}
 	o.variables[m] = o.name
-	if name, ok := text(now); ok && name != "" {
-		put(m, name, toNode(nil))
+	if name, ok := yamldoc.Text(now); ok && name != "" {
+		yamldoc.Put(m, name, yamldoc.ToNode(nil))
 	}
 	return m
 }
@@ -226,20 +227,20 @@ func (o *overrider) value(f field, where string) (*yaml.Node, error) {
 	var n *yaml.Node
 	switch {
 	case o.payload == "null":
-		n = toNode(nil)
+		n = yamldoc.ToNode(nil)
 	case f.typ.Kind() == reflect.Interface: // the free-form values of log.fields
 		n = &yaml.Node{Kind: yaml.ScalarNode, Value: o.payload}
-		if read, err := readDocument([]byte(o.payload)); err == nil && read != nil {
+		if read, err := yamldoc.Parse([]byte(o.payload)); err == nil && read != nil {
 			n = read
 		}
 	case isScalar(f.typ):
-		n = toNode(unquoted(o.payload))
+		n = yamldoc.ToNode(yamldoc.Unquote(o.payload))
 	default:
-		read, err := readDocument([]byte(o.payload))
+		read, err := yamldoc.Parse([]byte(o.payload))
 		isList := f.typ.Kind() == reflect.Slice && isScalar(f.typ.Elem())
 		switch {
 		case isList && (err != nil || read == nil || read.Kind != yaml.SequenceNode):
-			n = toNode(unquoted(o.payload))
+			n = yamldoc.ToNode(yamldoc.Unquote(o.payload))
 		case err != nil || read == nil:
 			return nil, errors.New(where + ": bad value; expected " + expected(f) + ", in YAML")
 		case read.Kind == yaml.ScalarNode && f.typ.Kind() == reflect.Struct: // such as REGISTRY_STORAGE=elliptics
@@ -267,17 +268,4 @@ func (o *overrider) mark(n *yaml.Node) {
 	for _, below := range n.Content {
 		o.mark(below)
 	}
-}
-
-// unquoted removes the quotes around an entire value. That is needed because "docker run
-// --env-file" passes such quotes on literally.
-func unquoted(s string) string {
-	if len(s) < 2 || s[0] != s[len(s)-1] || s[0] != '"' && s[0] != '\'' {
-		return s
-	}
-	var inner string
-	if yaml.Unmarshal([]byte(s), &inner) != nil {
-		return s
-	}
-	return inner
 }

@@ -28,7 +28,7 @@ func FuzzConfiguration(f *testing.F) {
 		if strings.ContainsRune(flavor, 0) {
 			return // not a valid environment variable value
 		}
-		t.Setenv(flavorVariable, flavor)
+		t.Setenv("SETTINGS_FLAVOR", flavor)
 		isOld, _ := IsOld(text)
 		if isOld {
 			c, err := ConvertOld(text)

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/yamldoc"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
 
@@ -84,7 +85,7 @@ func (d *decoder) checkOIDC(c *Config) {
 				if strings.ContainsAny(value, "*?") || strings.HasPrefix(value, "^") {
 					d.warn(at+"claims."+claim, fmt.Sprintf("%q is compared exactly, not as a pattern; list each accepted value", value))
 				}
-				if b, ok := parseBool(value); ok { // Accept both the literal spelling and the canonical true or false.
+				if b, ok := yamldoc.ParseBool(value); ok { // Accept both the literal spelling and the canonical true or false.
 					o.Claims[claim] = append(o.Claims[claim], strconv.FormatBool(b))
 				}
 			}

@@ -19,6 +19,8 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/oldconfig"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/yamldoc"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
@@ -161,23 +163,23 @@ var (
 // environment variables (REGISTRY_STORAGE_ELLIPTICS_NODES) require.
 var parameters = map[string]parameter{
 	"nodes": {listForm, "a list of host:port:family, such as [db1:1025:2, db2:1025:2] or separated by spaces", func(p *Parameters, n *yaml.Node) error {
-		list, ok := words(n)
+		list, ok := yamldoc.Words(n)
 		p.Nodes = list
 		return unexpectedIf(!ok || len(list) == 0)
 	}},
 	"embedded": {textForm, "the path of a data directory", func(p *Parameters, n *yaml.Node) error { return setPath(&p.Embedded, n) }},
 	"listen": {textForm, "a loopback address for the embedded node, such as 127.0.0.1:1025", func(p *Parameters, n *yaml.Node) error {
-		p.Listen, _ = text(n)
+		p.Listen, _ = yamldoc.Text(n)
 		host, _, err := net.SplitHostPort(p.Listen)
 		ip := net.ParseIP(host)
 		return unexpectedIf(err != nil || host != "localhost" && !ip.IsLoopback())
 	}},
 	"sync": {textForm, "always, interval or none", func(p *Parameters, n *yaml.Node) error {
-		p.Sync, _ = text(n)
+		p.Sync, _ = yamldoc.Text(n)
 		return unexpectedIf(!slices.Contains([]string{"always", "interval", "none"}, p.Sync))
 	}},
 	"cluster": {listForm, "a list of machines, such as [one, two, three] or separated by commas or spaces", func(p *Parameters, n *yaml.Node) error {
-		list, ok := words(n)
+		list, ok := yamldoc.Words(n)
 		for _, word := range list {
 			p.Cluster = append(p.Cluster, strings.FieldsFunc(word, func(r rune) bool { return r == ',' })...)
 		}
@@ -185,12 +187,12 @@ var parameters = map[string]parameter{
 	}},
 	"secret": {textForm, "the path of a file with the secret of the cluster", func(p *Parameters, n *yaml.Node) error { return setPath(&p.Secret, n) }},
 	"clusterlisten": {textForm, "an address for the other machines of the cluster, such as 10.0.0.1:5010", func(p *Parameters, n *yaml.Node) error {
-		p.ClusterListen, _ = text(n)
+		p.ClusterListen, _ = yamldoc.Text(n)
 		_, port, err := net.SplitHostPort(p.ClusterListen)
 		return unexpectedIf(err != nil || port == "")
 	}},
 	"stalereads": {textForm, "none, digests or all", func(p *Parameters, n *yaml.Node) error {
-		s, _ := text(n)
+		s, _ := yamldoc.Text(n)
 		p.StaleReads = StaleReads(s)
 		return unexpectedIf(!slices.Contains([]StaleReads{StaleNone, StaleDigests, StaleAll}, p.StaleReads))
 	}},
@@ -200,7 +202,7 @@ var parameters = map[string]parameter{
 		return err
 	}},
 	"namespace": {textForm, "a name without NUL bytes", func(p *Parameters, n *yaml.Node) error {
-		p.Namespace, _ = text(n)
+		p.Namespace, _ = yamldoc.Text(n)
 		return unexpectedIf(p.Namespace == "" || strings.Contains(p.Namespace, "\x00"))
 	}},
 	"waittimeout":  {textForm, "a positive duration, such as 5s or 5 (seconds)", func(p *Parameters, n *yaml.Node) error { return setSeconds(&p.WaitTimeout, n, 0) }},
@@ -209,7 +211,7 @@ var parameters = map[string]parameter{
 	"stalltimeout": {textForm, "a positive duration, such as 1m or 60 (seconds)", func(p *Parameters, n *yaml.Node) error { return setSeconds(&p.StallTimeout, n, 0) }},
 	"keepdeleted":  {textForm, "a duration of at least 3h, such as 24h", func(p *Parameters, n *yaml.Node) error { return setSeconds(&p.KeepDeleted, n, 3*timescale.Hour) }},
 	"reviewwindow": {textForm, "hours of the day, such as 22:00-06:00", func(p *Parameters, n *yaml.Node) error {
-		s, _ := text(n)
+		s, _ := yamldoc.Text(n)
 		w, ok := parseWindow(s)
 		p.ReviewWindow = &w
 		return unexpectedIf(!ok)
@@ -226,12 +228,12 @@ var parameters = map[string]parameter{
 	"loglevel":               {textForm, wantLevel, func(p *Parameters, n *yaml.Node) error { return setLevel(&p.LogLevel, n) }},
 	"logfile":                {textForm, "the path of a file, /dev/stderr or /dev/stdout", func(p *Parameters, n *yaml.Node) error { return setPath(&p.LogFile, n) }},
 	"hosts": {listForm, "a list of names, as [registry.example.org], or [\"*\"] for any", func(p *Parameters, n *yaml.Node) error {
-		list, ok := words(n)
+		list, ok := yamldoc.Words(n)
 		p.Hosts = list
 		return unexpectedIf(!ok || len(list) == 0 || slices.ContainsFunc(list, badHost))
 	}},
 	"nodeflags": {listForm, "a list of " + strings.Join(flagNames(), ", "), func(p *Parameters, n *yaml.Node) error {
-		list, ok := words(n)
+		list, ok := yamldoc.Words(n)
 		p.NodeFlags = list
 		return unexpectedIf(!ok)
 	}},
@@ -244,7 +246,7 @@ func badHost(name string) bool {
 }
 
 func setPath(to *string, n *yaml.Node) (err error) {
-	s, ok := text(n)
+	s, ok := yamldoc.Text(n)
 	if !ok || s == "" {
 		return errUnexpected
 	}
@@ -253,7 +255,7 @@ func setPath(to *string, n *yaml.Node) (err error) {
 }
 
 func groupList(n *yaml.Node) (groups []uint32, err error) {
-	list, ok := words(n)
+	list, ok := yamldoc.Words(n)
 	if !ok || len(list) == 0 {
 		return nil, errUnexpected
 	}
@@ -286,7 +288,7 @@ func checkNode(node string) error {
 const nodePort = "1025"
 
 func setNumber(to *int, n *yaml.Node, maximum int64) error {
-	s, _ := text(n)
+	s, _ := yamldoc.Text(n)
 	i, ok := parseNumber(s)
 	*to = int(i)
 	return unexpectedIf(!ok || i < 1 || i > maximum)
@@ -295,7 +297,7 @@ func setNumber(to *int, n *yaml.Node, maximum int64) error {
 // setSeconds parses a duration with a unit. As in the old Python driver, a whole number without a
 // unit means seconds.
 func setSeconds(to *time.Duration, n *yaml.Node, minimum time.Duration) error {
-	s, _ := text(n)
+	s, _ := yamldoc.Text(n)
 	d, ok := ParseDuration(s)
 	if seconds, isNumber := parseNumber(s); isNumber {
 		d, ok = time.Duration(seconds)*time.Second, seconds < math.MaxInt64/int64(time.Second)
@@ -305,7 +307,7 @@ func setSeconds(to *time.Duration, n *yaml.Node, minimum time.Duration) error {
 }
 
 func setSize[T int | int64](to *T, n *yaml.Node, minimum, maximum int64) error {
-	s, _ := text(n)
+	s, _ := yamldoc.Text(n)
 	size, ok := ParseSize(s)
 	*to = T(size)
 	return unexpectedIf(!ok || size < minimum || size > maximum)
@@ -324,7 +326,7 @@ var clientLogLevels = map[string]slog.Level{
 const wantLevel = "data, error, warning, info, notice or debug, or the old numbers 0 (data), 1 (error), 2 (info), 3 (notice), 4 (debug)"
 
 func setLevel(to **slog.Level, n *yaml.Node) error {
-	s, _ := text(n)
+	s, _ := yamldoc.Text(n)
 	s = strings.ToLower(strings.TrimSpace(s))
 	if i, isNumber := parseNumber(s); isNumber {
 		s = strconv.FormatInt(i, 10)
@@ -334,36 +336,6 @@ func setLevel(to **slog.Level, n *yaml.Node) error {
 	return unexpectedIf(!ok)
 }
 
-// oldNames maps the option names of the Python driver, which are also accepted, to the current
-// keys.
-var oldNames = map[string]string{
-	"elliptics_nodes":                     "nodes",
-	"elliptics_groups":                    "groups",
-	"elliptics_wait_timeout":              "waittimeout",
-	"elliptics_check_timeout":             "checktimeout",
-	"elliptics_io_thread_num":             "iothreadnum",
-	"elliptics_net_thread_num":            "netthreadnum",
-	"elliptics_nonblocking_io_thread_num": "nonblockingiothreadnum",
-	"elliptics_verbosity":                 "verbosity",
-	"elliptics_loglevel":                  "loglevel",
-	"elliptics_logfile":                   "logfile",
-	"elliptics_namespace":                 "namespace",
-	"elliptics_node_flags":                "nodeflags",
-}
-
-// unset reports whether the Python driver treated this value as unset, and used its default.
-func unset(name string, n *yaml.Node) bool {
-	if isNull(n) {
-		return true
-	}
-	s, ok := text(n)
-	if !ok || s == "" {
-		return ok
-	}
-	quoted := n.Style != 0
-	return !quoted && (strings.EqualFold(s, "false") || s == "0" && name != "verbosity" && name != "loglevel") // 0 is a valid log level.
-}
-
 // ParseParameters reads the values of storage.elliptics from a map that another YAML parser
 // produced, such as Distribution's. The error names each key that is unknown or has an invalid
 // value, and what was expected.
@@ -371,17 +343,17 @@ func ParseParameters(m map[string]any) (Parameters, error) {
 	d := &decoder{}
 	section := &yaml.Node{Kind: yaml.MappingNode}
 	for _, key := range sortedKeys(m) {
-		name, old := oldNames[key]
+		name, old := oldconfig.OptionKeys[key]
 		if !old {
 			name = key
 		}
-		if _, isText := m[key].(string); m[key] != nil && !isText && (!old || !unset(name, toNode(m[key]))) && slices.Contains(textParameters, name) {
+		if _, isText := m[key].(string); m[key] != nil && !isText && (!old || !oldconfig.IsUnset(name, yamldoc.ToNode(m[key]))) && slices.Contains(textParameters, name) {
 			// Require quotes, because the original text is lost: the other parser turns 0123 into
 			// 83, and 1.10 into 1.1.
-			d.bad(prefix+key, toNode(m[key]), parameters[name].want+", in quotes")
+			d.bad(prefix+key, yamldoc.ToNode(m[key]), parameters[name].want+", in quotes")
 			continue
 		}
-		put(section, key, toNode(m[key]))
+		yamldoc.Put(section, key, yamldoc.ToNode(m[key]))
 	}
 	if len(d.wrong) > 0 {
 		return Parameters{}, d.wrong
@@ -399,11 +371,11 @@ var textParameters = []string{"namespace", "embedded", "logfile"}
 // parameters reads the values below storage.elliptics.
 func (d *decoder) parameters(n *yaml.Node, prefix string) Parameters {
 	var p Parameters
-	if !isNull(n) && n.Kind != yaml.MappingNode {
+	if !yamldoc.IsNull(n) && n.Kind != yaml.MappingNode {
 		d.bad(strings.TrimSuffix(prefix, "."), n, "the keys nodes or embedded, and others, below it")
 		return p
 	}
-	if isNull(n) {
+	if yamldoc.IsNull(n) {
 		n = &yaml.Node{Kind: yaml.MappingNode}
 	}
 	before := len(d.wrong)
@@ -414,22 +386,22 @@ func (d *decoder) parameters(n *yaml.Node, prefix string) Parameters {
 		if d.places != nil {
 			d.places[prefix+key] = place{n.Content[i].Line, d.variables[value], value}
 		}
-		name, old := oldNames[key]
+		name, old := oldconfig.OptionKeys[key]
 		if !old {
 			name = key
-		} else if unset(name, value) {
+		} else if oldconfig.IsUnset(name, value) {
 			continue
 		}
 		param, ok := parameters[name]
 		if !ok {
 			known := sortedKeys(parameters)
 			if strings.Contains(key, "_") {
-				known = append(known, sortedKeys(oldNames)...)
+				known = append(known, sortedKeys(oldconfig.OptionKeys)...)
 			}
 			d.unknown(prefix+key, key, known)
 			continue
 		}
-		if isNull(value) {
+		if yamldoc.IsNull(value) {
 			continue // Treat the key as missing.
 		}
 		alone := new(Parameters)
@@ -514,7 +486,7 @@ func ParameterKeys() []string { return sortedKeys(parameters) }
 
 // ParseGroups parses a list of groups in any syntax that storage.elliptics.groups accepts.
 func ParseGroups(s string) ([]uint32, error) {
-	groups, err := groupList(toNode(s))
+	groups, err := groupList(yamldoc.ToNode(s))
 	if errors.Is(err, errUnexpected) {
 		err = fmt.Errorf("bad value %q; expected %s", s, parameters["groups"].want)
 	}

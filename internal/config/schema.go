@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/oldconfig"
 )
 
 // Schema returns a JSON Schema (draft 2020-12) of the configuration file, for editors and other
@@ -23,7 +25,7 @@ func Schema() []byte {
 	storage := properties["storage"].(map[string]any)
 	storage["type"], storage["required"] = "object", []string{Name}
 	elliptics := storage["properties"].(map[string]any)[Name].(map[string]any)["properties"].(map[string]any)
-	for old, name := range oldNames {
+	for old, name := range oldconfig.OptionKeys {
 		elliptics[old] = elliptics[name]
 	}
 	out, err := json.MarshalIndent(root, "", "  ")

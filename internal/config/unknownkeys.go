@@ -7,6 +7,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/yamldoc"
 )
 
 // importAdvice is the advice at the end of errors about the storage settings of another registry
@@ -52,7 +53,7 @@ func (d *decoder) placeOf(name string) (found string) {
 // belongsBelow reports whether a key is not indented enough. That is the case if the line before it
 // opens an empty section, and the key is valid in that section.
 func belongsBelow(section field, value *yaml.Node, name string) bool {
-	if section.typ == nil || section.typ.Kind() != reflect.Struct || !isNull(value) {
+	if section.typ == nil || section.typ.Kind() != reflect.Struct || !yamldoc.IsNull(value) {
 		return false
 	}
 	_, ok := fieldsOf(section.typ)[name]

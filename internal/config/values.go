@@ -15,56 +15,12 @@ import (
 	"time"
 
 	"github.com/dustin/go-humanize"
-	"go.yaml.in/yaml/v3"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
 // Each kind of value has a single parser, which is used for configuration files, environment
 // variables, and flags alike.
-
-// text returns a scalar as it was written. For example, it does not parse 1.10 or 007 as a number,
-// or !secret as a YAML tag.
-func text(n *yaml.Node) (string, bool) {
-	if n == nil || n.Kind != yaml.ScalarNode || isNull(n) {
-		return "", false
-	}
-	s := n.Value
-	if n.Style&(yaml.DoubleQuotedStyle|yaml.SingleQuotedStyle|yaml.LiteralStyle|yaml.FoldedStyle) == 0 {
-		s = strings.Trim(s, invisible) // Pasted text often has invisible characters.
-	}
-	if strings.HasPrefix(n.Tag, "!") && !strings.HasPrefix(n.Tag, "!!") {
-		s = strings.TrimSpace(n.Tag + " " + s)
-	}
-	return s, true
-}
-
-// texts reads the values of a header, which may contain spaces and commas. A single value needs no
-// list.
-func texts(n *yaml.Node) (list []string, ok bool) {
-	if n.Kind != yaml.SequenceNode {
-		s, ok := text(n)
-		return []string{s}, ok
-	}
-	for _, item := range n.Content {
-		s, ok := text(item)
-		if !ok {
-			return nil, false
-		}
-		list = append(list, s)
-	}
-	return list, true
-}
-
-func parseBool(s string) (value, ok bool) {
-	switch strings.ToLower(strings.TrimSpace(s)) {
-	case "true", "yes", "on", "y":
-		return true, true
-	case "false", "no", "off", "n":
-		return false, true
-	}
-	return false, false
-}
 
 // parseNumber parses an integer in any YAML syntax. It refuses 010, which is 8 in some versions of
 // YAML and 10 in others.
@@ -121,70 +77,6 @@ func ParseSize(s string) (int64, bool) {
 	}
 	n, err := humanize.ParseBytes(s)
 	return int64(n), err == nil && n <= math.MaxInt64
-}
-
-// native converts a value to the Go type that corresponds to its YAML type, unless the conversion
-// would change how the value is spelled. For example, 5000 becomes a number, but 1.10 stays a
-// string.
-func native(n *yaml.Node) any {
-	switch {
-	case isNull(n):
-		return nil
-	case n.Kind == yaml.SequenceNode:
-		list := make([]any, 0, len(n.Content))
-		for _, item := range n.Content {
-			list = append(list, native(item))
-		}
-		return list
-	case n.Kind == yaml.MappingNode:
-		m := make(map[string]any, len(n.Content)/2)
-		for i := 0; i < len(n.Content); i += 2 {
-			m[n.Content[i].Value] = native(n.Content[i+1])
-		}
-		return m
-	}
-	s, _ := text(n)
-	switch n.Tag {
-	case "!!int":
-		if i, err := strconv.Atoi(s); err == nil && strconv.Itoa(i) == s {
-			return i
-		}
-	case "!!float":
-		if f, err := strconv.ParseFloat(s, 64); err == nil && strconv.FormatFloat(f, 'f', -1, 64) == s {
-			return f
-		}
-	case "!!bool":
-		if b, ok := parseBool(s); ok {
-			return b
-		}
-	}
-	return s
-}
-
-// toNode converts a value that another YAML parser has decoded into a YAML node.
-func toNode(v any) *yaml.Node {
-	var items []any
-	switch v := v.(type) {
-	case nil:
-		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!null"}
-	case string:
-		return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Style: yaml.DoubleQuotedStyle, Value: v}
-	case []any:
-		items = v
-	case []string:
-		for _, s := range v {
-			items = append(items, s)
-		}
-	case map[string]any, map[any]any:
-		return &yaml.Node{Kind: yaml.MappingNode}
-	default:
-		return &yaml.Node{Kind: yaml.ScalarNode, Value: fmt.Sprint(v)}
-	}
-	list := &yaml.Node{Kind: yaml.SequenceNode}
-	for _, item := range items {
-		list.Content = append(list.Content, toNode(item))
-	}
-	return list
 }
 
 // kind describes a class of string values. A field selects its kind with its "is" tag.

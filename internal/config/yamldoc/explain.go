@@ -1,4 +1,4 @@
-package config
+package yamldoc
 
 import (
 	"fmt"
@@ -11,7 +11,7 @@ var (
 	errorLine  = regexp.MustCompile(`^line ([0-9]+): `)
 	codeFence  = regexp.MustCompile("^\\s*(```|~~~)")
 	tabIndent  = regexp.MustCompile(`^ *\t\s*[^\s#]`)
-	oddSpacing = regexp.MustCompile(`^[^#]*[` + invisible + `]`)
+	oddSpacing = regexp.MustCompile(`^[^#]*[` + Invisible + `]`)
 	badAnchor  = regexp.MustCompile(`^unknown anchor '(.*)' referenced`)
 	yamlKey    = regexp.MustCompile(`^(?:"[^"]*"|'[^']*'|[^\s"'#\[{][^#]*?)\s*:(?:\s|$)`)
 	blockText  = regexp.MustCompile(`(?:^|[:\s-])[|>][-+0-9]*\s*(?:#.*)?$`)

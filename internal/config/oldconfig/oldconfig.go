@@ -1,4 +1,8 @@
-package config
+// Package oldconfig converts the configuration of docker-registry 0.9 and earlier, the Python
+// registry. Such a configuration contains named variants, called flavors, and the environment
+// variable SETTINGS_FLAVOR selects one. A flavor can include other flavors, and a value can refer
+// to the environment (_env:VARIABLE:default).
+package oldconfig
 
 import (
 	"bytes"
@@ -7,7 +11,6 @@ import (
 	"fmt"
 	"maps"
 	"os"
-	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,13 +19,11 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/yamldoc"
 )
 
-// This file converts the configuration of docker-registry 0.9 and earlier, the Python registry.
-// Such a configuration contains named variants, called flavors, and the environment variable
-// SETTINGS_FLAVOR selects one. A flavor can include other flavors, and a value can refer to the
-// environment (_env:VARIABLE:default). The converter is part of this package because Load accepts
-// such files.
+// storageName is the value of the key "storage" for the Elliptics driver.
+const storageName = "elliptics"
 
 // flavorVariable is the environment variable that selects the flavor. The default is defaultFlavor.
 const (
@@ -36,26 +37,19 @@ type Converted struct {
 	Text    []byte   // a configuration file of this registry
 	Flavor  string   // the selected flavor; "" for a file without flavors
 	Ignored []string // keys without an effect here, with the reason
+	// Options is a mapping with the options of the Elliptics driver, under their old names.
+	Options *yaml.Node
 }
 
-// IsOld reports whether a file is a configuration of docker-registry. Such a file has no "version"
-// key, and the "storage" key of the file or of one of its flavors is a plain name. IsOld fails if
-// the file is not valid YAML or is a configuration of zot.
-func IsOld(text []byte) (bool, error) {
-	root, err := readDocument(text)
-	if isZot(root) {
-		return false, errZot
-	}
-	return isOld(root), err
-}
-
-func isOld(root *yaml.Node) bool {
+// Detect reports whether a document is a configuration of docker-registry. Such a file has no
+// "version" key, and the "storage" key of the file or of one of its flavors is a plain name.
+func Detect(root *yaml.Node) bool {
 	namesStorage := func(n *yaml.Node) bool {
-		storage, ok := native(get(n, "storage")).(string)
+		storage, ok := yamldoc.Native(yamldoc.Get(n, "storage")).(string)
 		return ok && storage != ""
 	}
 	switch {
-	case root == nil || root.Kind != yaml.MappingNode || get(root, "version") != nil:
+	case root == nil || root.Kind != yaml.MappingNode || yamldoc.Get(root, "version") != nil:
 		return false
 	case namesStorage(root):
 		return true
@@ -63,19 +57,12 @@ func isOld(root *yaml.Node) bool {
 	return slices.ContainsFunc(root.Content, namesStorage)
 }
 
-// ConvertOld converts a configuration file of docker-registry. It resolves environment variables as
-// the old registry would. The error names each key that cannot be converted, using its old name.
-func ConvertOld(text []byte) (*Converted, error) {
-	root, err := readDocument(text)
-	if err != nil {
-		return nil, err
-	}
-	return convertOld(root)
-}
-
-func convertOld(root *yaml.Node) (_ *Converted, err error) {
+// Convert converts a configuration of docker-registry. It resolves environment variables as the old
+// registry would, and does not validate the values of options. It fails if the file has one of the
+// given sections of the current format.
+func Convert(root *yaml.Node, sections []string) (_ *Converted, err error) {
 	o := &oldFile{env: os.LookupEnv, variables: make(map[string]string)}
-	o.file, _ = native(root).(map[string]any)
+	o.file, _ = yamldoc.Native(root).(map[string]any)
 	if o.file == nil {
 		return nil, errors.New("this is not a configuration; expected keys with values")
 	}
@@ -86,14 +73,17 @@ func convertOld(root *yaml.Node) (_ *Converted, err error) {
 	if o.settings, err = o.evaluate("", settings); err != nil {
 		return nil, err
 	}
-	if err := o.checkSections(); err != nil {
+	if err := o.checkSections(sections); err != nil {
 		return nil, err
 	}
 	elliptics, err := o.storage()
 	if err != nil {
 		return nil, err
 	}
-	c := &Converted{Flavor: o.flavor, Ignored: o.ignored()}
+	c := &Converted{Flavor: o.flavor, Ignored: o.ignored(), Options: &yaml.Node{Kind: yaml.MappingNode}}
+	for _, key := range sortedKeys(elliptics) {
+		yamldoc.Put(c.Options, key, yamldoc.ToNode(elliptics[key]))
+	}
 	c.Text = o.print(elliptics, c.Ignored)
 	return c, nil
 }
@@ -109,8 +99,7 @@ type oldFile struct {
 
 // checkSections refuses the sections of the current format, in the chosen flavor or beside the
 // flavors. Ignoring a section such as auth would leave the registry open.
-func (o *oldFile) checkSections() error {
-	sections := fieldsOf(reflect.TypeFor[Config]())
+func (o *oldFile) checkSections(sections []string) error {
 	found := maps.Clone(o.settings)
 	for key, value := range o.file {
 		if !isFlavor(value) && !isSection(found[key]) {
@@ -118,7 +107,7 @@ func (o *oldFile) checkSections() error {
 		}
 	}
 	for _, key := range sortedKeys(found) {
-		if f, ok := sections[strings.ToLower(key)]; ok && f.typ != reflect.TypeFor[Ignored]() && isSection(found[key]) {
+		if slices.Contains(sections, strings.ToLower(key)) && isSection(found[key]) {
 			return lineErrorf(`%s: a file of docker-registry 0.9 cannot have this section; `+
 				`remove it, convert the file with "convert-config", and add the section to the result`, key)
 		}
@@ -250,7 +239,7 @@ func (o *oldFile) flavors() (names []string) {
 }
 
 func (o *oldFile) rank(flavor string) int {
-	if f, _ := o.inherit(flavor, nil); f["storage"] == Name {
+	if f, _ := o.inherit(flavor, nil); f["storage"] == storageName {
 		return 0
 	}
 	return 1
@@ -290,13 +279,13 @@ func (o *oldFile) evaluate(path string, m map[string]any) (map[string]any, error
 // unchanged.
 func fromVariable(value string) (any, error) {
 	value = strings.TrimSpace(value)
-	n, err := readDocument([]byte(value))
+	n, err := yamldoc.Parse([]byte(value))
 	if strings.HasPrefix(value, "[") || strings.HasPrefix(value, "{") {
-		return native(n), err
+		return yamldoc.Native(n), err
 	}
-	v := native(n)
+	v := yamldoc.Native(n)
 	if _, isText := v.(string); isText || err != nil || strings.HasPrefix(value, "#") {
-		return unquoted(value), nil
+		return yamldoc.Unquote(value), nil
 	}
 	return v, nil
 }
@@ -308,9 +297,9 @@ const optionPrefix = "elliptics_"
 func (o *oldFile) storage() (map[string]any, error) {
 	switch s := o.settings["storage"].(type) {
 	case nil:
-		return nil, lineErrorf("storage: missing%s; expected storage: %s", o.inFlavor(), Name)
+		return nil, lineErrorf("storage: missing%s; expected storage: %s", o.inFlavor(), storageName)
 	case string:
-		if s == Name {
+		if s == storageName {
 			break
 		}
 		hint := ""
@@ -323,7 +312,7 @@ func (o *oldFile) storage() (map[string]any, error) {
 	}
 	options := make(map[string]any)
 	for _, key := range sortedKeys(o.settings) {
-		if v := o.settings[key]; strings.HasPrefix(key, optionPrefix) && key != familyOption && !unset(oldNames[key], toNode(v)) {
+		if v := o.settings[key]; strings.HasPrefix(key, optionPrefix) && key != familyOption && !IsUnset(OptionKeys[key], yamldoc.ToNode(v)) {
 			options[key] = v
 		}
 	}
@@ -337,15 +326,6 @@ func (o *oldFile) storage() (map[string]any, error) {
 		return nil, lineErrorf("elliptics_nodes: %s is not set in the environment, and has no default", variable)
 	} else {
 		return nil, errors.New("elliptics_nodes: missing; expected a list of host:port:family")
-	}
-	section := &yaml.Node{Kind: yaml.MappingNode}
-	for _, key := range sortedKeys(options) {
-		put(section, key, toNode(options[key]))
-	}
-	d := &decoder{}
-	d.parameters(section, "")
-	if len(d.wrong) > 0 {
-		return nil, d.wrong
 	}
 	return options, nil
 }
@@ -369,8 +349,8 @@ func (o *oldFile) nodes(v any) (any, error) {
 		for _, host := range sortedKeys(m) {
 			list = append(list, fmt.Sprint(host, ":", m[host]))
 		}
-	} else if list, ok = words(toNode(v)); !ok && v != nil {
-		return v, nil // decoder.parameters rejects it later.
+	} else if list, ok = yamldoc.Words(yamldoc.ToNode(v)); !ok && v != nil {
+		return v, nil // The caller of Convert rejects it.
 	}
 	for i, n := range list {
 		if strings.Count(n, ":") == 1 {
@@ -489,9 +469,9 @@ func (o *oldFile) oldAddress() string {
 	return host + ":" + port
 }
 
-// isOldVariable reports whether an environment variable is one of those that set the old registry's
+// IsAddressVariable reports whether an environment variable is one of those that set the old registry's
 // address.
-func isOldVariable(variable string) bool {
+func IsAddressVariable(variable string) bool {
 	return strings.HasPrefix(variable, "REGISTRY_HOST=") || strings.HasPrefix(variable, "REGISTRY_PORT=")
 }
 
@@ -515,9 +495,9 @@ func (o *oldFile) print(options map[string]any, ignored []string) []byte {
 	} else {
 		line("  # secret: a long random text, the same in all registries on the cluster")
 	}
-	line("storage:\n  %s:", Name)
+	line("storage:\n  %s:", storageName)
 	for _, old := range sortedKeys(options) {
-		name := oldNames[old]
+		name := OptionKeys[old]
 		was := "was " + old
 		if variable, ok := o.variables[old]; ok {
 			was += fmt.Sprintf(", from %s; now REGISTRY_STORAGE_ELLIPTICS_%s overrides it", variable, strings.ToUpper(name))
@@ -555,6 +535,8 @@ func inline(v any) string {
 	}
 	return strings.TrimSpace(b.String())
 }
+
+func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
 
 // lineErrorf formats an error of one line, even if the names and values in it have line breaks.
 func lineErrorf(format string, args ...any) error {

@@ -1,4 +1,6 @@
-package config
+// Package yamldoc reads the YAML of a configuration as a tree of nodes. It keeps values as they were
+// written, and explains syntax errors by their likely cause. It knows no keys.
+package yamldoc
 
 import (
 	"bytes"
@@ -23,8 +25,8 @@ const (
 	maxNodes = 200_000
 )
 
-// readFile reads a configuration file.
-func readFile(path string) ([]byte, error) {
+// ReadFile reads a configuration file.
+func ReadFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -33,9 +35,9 @@ func readFile(path string) ([]byte, error) {
 	return io.ReadAll(io.LimitReader(f, maxFile+1))
 }
 
-// readDocument reads the YAML document of a configuration. The result has no aliases, merge keys,
+// Parse reads the YAML document of a configuration. The result has no aliases, merge keys,
 // or duplicate keys. The result is nil if the document is empty.
-func readDocument(text []byte) (*yaml.Node, error) {
+func Parse(text []byte) (*yaml.Node, error) {
 	if len(text) > maxFile {
 		return nil, fmt.Errorf("the file is larger than %d MiB, too large for a configuration", maxFile>>20)
 	}
@@ -54,7 +56,7 @@ func readDocument(text []byte) (*yaml.Node, error) {
 		}
 		content := next.Content[0]
 		switch {
-		case isNull(content):
+		case IsNull(content):
 		case document != nil:
 			return nil, atLine(content.Line, "a second YAML document begins here; remove the ---")
 		default:
@@ -81,9 +83,17 @@ func withoutVersion(text []byte) []byte {
 	return text
 }
 
+// Error is a mistake in one line of a document.
+type Error struct {
+	Line int // begins with 1
+	Text string
+}
+
+func (e *Error) Error() string { return fmt.Sprintf("line %d: %s", e.Line, e.Text) }
+
 // atLine returns an error that names a line of the file.
 func atLine(line int, format string, args ...any) error {
-	return mistakes{{line: line, text: fmt.Sprintf(format, args...)}}
+	return &Error{line, fmt.Sprintf(format, args...)}
 }
 
 // toUTF8 converts UTF-16 to UTF-8 and removes a byte-order mark.
@@ -102,9 +112,9 @@ func toUTF8(text []byte) ([]byte, error) {
 	return text, nil
 }
 
-// invisible lists characters that look like a space or have no width, but that YAML treats as
+// Invisible lists characters that look like a space or have no width, but that YAML treats as
 // letters.
-const invisible = "\u00a0\u2007\u202f\u200b\u2060\ufeff\u3000"
+const Invisible = "\u00a0\u2007\u202f\u200b\u2060\ufeff\u3000"
 
 // resolver copies a YAML document, and expands its aliases and merge keys.
 type resolver struct {
@@ -158,7 +168,7 @@ func (r *resolver) mapping(to *yaml.Node, content []*yaml.Node) error {
 		if first, size := utf8.DecodeRuneInString(key.Value); size > 1 && unicode.Is(unicode.Pd, first) {
 			return atLine(key.Line, "%c is a typographic dash; the items of a list begin with -", first)
 		}
-		if strings.ContainsAny(key.Value, invisible) {
+		if strings.ContainsAny(key.Value, Invisible) {
 			return atLine(key.Line, "the key %q has a no-break space or another invisible character; replace it with a space", key.Value)
 		}
 		value, err := r.resolve(content[i+1])
@@ -169,7 +179,7 @@ func (r *resolver) mapping(to *yaml.Node, content []*yaml.Node) error {
 			switch {
 			case value.Kind == yaml.SequenceNode:
 				merged = append(merged, value.Content...)
-			case !isNull(value):
+			case !IsNull(value):
 				merged = append(merged, value)
 			}
 			continue
@@ -194,10 +204,11 @@ func (r *resolver) mapping(to *yaml.Node, content []*yaml.Node) error {
 	return nil
 }
 
-func isNull(n *yaml.Node) bool { return n == nil || n.Kind == yaml.ScalarNode && n.Tag == "!!null" }
+// IsNull reports whether a value is missing or null.
+func IsNull(n *yaml.Node) bool { return n == nil || n.Kind == yaml.ScalarNode && n.Tag == "!!null" }
 
-// get returns the value of a key, or nil if the key is missing.
-func get(n *yaml.Node, key string) *yaml.Node {
+// Get returns the value of a key, or nil if the key is missing.
+func Get(n *yaml.Node, key string) *yaml.Node {
 	if n != nil && n.Kind == yaml.MappingNode {
 		for i := 0; i < len(n.Content); i += 2 {
 			if n.Content[i].Value == key {
@@ -208,8 +219,8 @@ func get(n *yaml.Node, key string) *yaml.Node {
 	return nil
 }
 
-// put sets the value of a key.
-func put(n *yaml.Node, key string, value *yaml.Node) {
+// Put sets the value of a key.
+func Put(n *yaml.Node, key string, value *yaml.Node) {
 	for i := 0; i < len(n.Content); i += 2 {
 		if n.Content[i].Value == key {
 			n.Content[i+1] = value

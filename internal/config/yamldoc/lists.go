@@ -1,4 +1,4 @@
-package config
+package yamldoc
 
 import (
 	"os"
@@ -13,46 +13,35 @@ import (
 // between the items, optionally in brackets. This holds for every key except headers and claims,
 // whose values are free text.
 
-// listItem is the syntax of list items, which determines where text is split.
-type listItem int
+var number = regexp.MustCompile(`^[0-9]+$`)
 
+// ItemSyntax is the syntax of list items, which determines where text is split.
+type ItemSyntax int
+
+// The syntaxes of list items.
 const (
-	aWord    listItem = iota // contains no spaces, commas, or quotes
-	aPattern                 // may contain separators in braces, as in {a,b}/*
-	freeText                 // may contain separators anywhere: paths, regular expressions
-	aClient                  // like freeText, because the groups of an OIDC issuer can have any name
-	aClaim                   // like freeText, but a scalar is split only if all parts are numbers
+	Word     ItemSyntax = iota // contains no spaces, commas, or quotes
+	Pattern                    // may contain separators in braces, as in {a,b}/*
+	FreeText                   // may contain separators anywhere: paths, regular expressions
+	Client                     // like FreeText, because the groups of an OIDC issuer can have any name
+	Claim                      // like FreeText, but a scalar is split only if all parts are numbers
 )
 
-func itemOf(is string) listItem {
-	switch is {
-	case "repositories", "tags", "userrepositories", "robots":
-		return aPattern
-	case "path", "regexp":
-		return freeText
-	case "clients":
-		return aClient
-	case "claims":
-		return aClaim
-	}
-	return aWord
-}
+// Words reads a list of words.
+func Words(n *yaml.Node) ([]string, bool) { return List(n, Word) }
 
-// words reads a list of words.
-func words(n *yaml.Node) ([]string, bool) { return readList(n, aWord) }
-
-// readList reads a list from a YAML sequence or a scalar. Only free-text items may be empty.
-func readList(n *yaml.Node, item listItem) (list []string, ok bool) {
+// List reads a list from a YAML sequence or a scalar. Only free-text items may be empty.
+func List(n *yaml.Node, item ItemSyntax) (list []string, ok bool) {
 	if n.Kind != yaml.SequenceNode {
-		s, ok := text(n)
+		s, ok := Text(n)
 		return splitList(s, item), ok
 	}
 	for _, one := range n.Content {
-		s, ok := text(one)
+		s, ok := Text(one)
 		switch {
-		case !ok || item < freeText && strings.TrimSpace(s) == "":
+		case !ok || item < FreeText && strings.TrimSpace(s) == "":
 			return nil, false
-		case item >= freeText:
+		case item >= FreeText:
 			list = append(list, s)
 		default:
 			list = append(list, splitItems(s, item)...)
@@ -62,14 +51,14 @@ func readList(n *yaml.Node, item listItem) (list []string, ok bool) {
 }
 
 // splitList splits a list that is written as a single string.
-func splitList(s string, item listItem) []string {
+func splitList(s string, item ItemSyntax) []string {
 	s = strings.TrimSpace(s)
-	if item == aClaim {
-		if n, err := readDocument([]byte(s)); err == nil && n != nil && n.Kind == yaml.SequenceNode {
-			list, _ := readList(n, item)
+	if item == Claim {
+		if n, err := Parse([]byte(s)); err == nil && n != nil && n.Kind == yaml.SequenceNode {
+			list, _ := List(n, item)
 			return list
 		}
-		if list := splitItems(s, aWord); !slices.ContainsFunc(list, func(word string) bool { return !number.MatchString(word) }) {
+		if list := splitItems(s, Word); !slices.ContainsFunc(list, func(word string) bool { return !number.MatchString(word) }) {
 			return list
 		}
 		return []string{s}
@@ -77,11 +66,11 @@ func splitList(s string, item listItem) []string {
 	if strings.HasPrefix(s, "[") && strings.HasSuffix(s, "]") {
 		// Distinguish a pattern such as [0-9] from a list such as [a, b] or ["a"].
 		inner := strings.TrimSpace(s[1 : len(s)-1])
-		if items := splitItems(inner, item); item == aWord || len(items) > 1 || strings.HasPrefix(inner, `"`) || strings.HasPrefix(inner, "'") {
+		if items := splitItems(inner, item); item == Word || len(items) > 1 || strings.HasPrefix(inner, `"`) || strings.HasPrefix(inner, "'") {
 			return items
 		}
 	}
-	if item == freeText && strings.ContainsAny(s, " ,;") {
+	if item == FreeText && strings.ContainsAny(s, " ,;") {
 		if _, err := os.Stat(s); err == nil { // an existing path with a space, such as /etc/my certificates/ca.pem
 			return []string{s}
 		}
@@ -89,24 +78,25 @@ func splitList(s string, item listItem) []string {
 	return splitItems(s, item)
 }
 
-const separators = ",; \t\r\n"
+// Separators are the characters between the items of a list.
+const Separators = ",; \t\r\n"
 
 // splitItems splits text between its items.
-func splitItems(s string, item listItem) (items []string) {
-	if item == aWord {
-		for _, word := range strings.FieldsFunc(s, func(r rune) bool { return strings.ContainsRune(separators, r) }) {
+func splitItems(s string, item ItemSyntax) (items []string) {
+	if item == Word {
+		for _, word := range strings.FieldsFunc(s, func(r rune) bool { return strings.ContainsRune(Separators, r) }) {
 			items = append(items, strings.Trim(word, `"'`))
 		}
 		return items
 	}
 	open, closing := "{", "}"
-	if item >= freeText {
+	if item >= FreeText {
 		open, closing = "([{", ")]}"
 	}
 	var quote byte
 	depth, begin := 0, 0
 	end := func(at int) {
-		if one := strings.Trim(s[begin:at], separators); one != "" {
+		if one := strings.Trim(s[begin:at], Separators); one != "" {
 			items = append(items, strings.Trim(one, `"'`))
 		}
 		begin = at
@@ -118,13 +108,13 @@ func splitItems(s string, item listItem) (items []string) {
 			if c == quote {
 				quote = 0
 			}
-		case (c == '"' || c == '\'') && strings.Trim(s[begin:i], separators) == "":
+		case (c == '"' || c == '\'') && strings.Trim(s[begin:i], Separators) == "":
 			quote = c
 		case strings.IndexByte(open, c) >= 0:
 			depth++
 		case strings.IndexByte(closing, c) >= 0:
 			depth--
-		case depth <= 0 && strings.IndexByte(separators, c) >= 0 && (item == aPattern || separates(s, i) || item == aClient && separatesClients(s[begin:i], s[i+1:])):
+		case depth <= 0 && strings.IndexByte(Separators, c) >= 0 && (item == Pattern || separates(s, i) || item == Client && separatesClients(s[begin:i], s[i+1:])):
 			end(i)
 		}
 	}
@@ -139,7 +129,7 @@ func separates(s string, i int) bool {
 	if s[i] != ',' && s[i] != ';' {
 		return true
 	}
-	return i+1 == len(s) || strings.IndexByte(separators+"/~^", s[i+1]) >= 0
+	return i+1 == len(s) || strings.IndexByte(Separators+"/~^", s[i+1]) >= 0
 }
 
 // ofIssuer matches the prefix in a client name such as robot:ci or company:ann.
@@ -148,13 +138,13 @@ var ofIssuer = regexp.MustCompile(`^[a-z0-9-]+:`)
 // separatesClients reports whether a comma without a following space ends a client entry. A comma
 // inside a name from an OIDC issuer, such as cn=admins,dc=example, does not end the entry.
 func separatesClients(before, after string) bool {
-	return !strings.Contains(before, ":") || strings.HasPrefix(strings.Trim(before, separators), "robot:") || ofIssuer.MatchString(after)
+	return !strings.Contains(before, ":") || strings.HasPrefix(strings.Trim(before, Separators), "robot:") || ofIssuer.MatchString(after)
 }
 
-// splitAtColon finds the first list entry that YAML parsed as a mapping because of a space after
+// SplitAtColon finds the first list entry that YAML parsed as a mapping because of a space after
 // the colon, such as "group: leads". It returns the entry without that space, or "" if there is no
 // such entry.
-func splitAtColon(list *yaml.Node) string {
+func SplitAtColon(list *yaml.Node) string {
 	for _, entry := range list.Content {
 		if entry.Kind == yaml.MappingNode && len(entry.Content) == 2 && entry.Content[1].Value != "" {
 			return entry.Content[0].Value + ":" + entry.Content[1].Value
