@@ -101,12 +101,12 @@ func TestInvalidUploadsAreRefused(t *testing.T) {
 	for body, want := range map[string]string{
 		`{}`:                 "either",
 		`{"failure": "a"} x`: "not a valid scan result",
-		`{"report": {"scanner": "s", "packages": []}}`:                                    "must have the lists",
-		`{"report": {"scanner": "s", "packages": [], "findings": [], "finding": []}}`:     "unknown field",
-		`{"report": {"scanner": "s", "packages": [], "findings": [{"severity": "bad"}]}}`: "invalid severity",
-		`{"report": {"scanner": "s", "packages": [], "findings": [{"id": "CVE-1"}]}}`:     "does not name its package",
-		`{"report": {"packages": [` + strings.Repeat("{},", maxUploadEntries) + `{}]}}`:   "too many entries",
-		strings.Repeat(" ", scan.MaxBytes+1):                                              "larger than 32 MiB",
+		`{"report": {"scanner": "s", "packages": []}}`:                                                   "must have the lists",
+		`{"report": {"scanner": "s", "packages": [], "findings": [], "finding": []}}`:                    "unknown field",
+		`{"report": {"scanner": "s", "packages": [], "findings": [{"severity": "bad"}]}}`:                "invalid severity",
+		`{"report": {"scanner": "s", "packages": [], "findings": [{"id": "CVE-1", "severity": "low"}]}}`: "does not name its package",
+		`{"report": {"packages": [` + strings.Repeat("{},", maxUploadEntries) + `{}]}}`:                  "too many entries",
+		strings.Repeat(" ", scan.MaxBytes+1):                                                             "larger than 32 MiB",
 	} {
 		status, response := s.upload(image.Digest, body)
 		require.Equal(t, http.StatusBadRequest, status, response)

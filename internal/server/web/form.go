@@ -32,6 +32,7 @@ type fieldType struct {
 	list, number bool
 	blankInForm  bool // a browser sends the field even if the user left it empty
 	formOnly     bool
+	inEveryJSON  bool // a JSON body must have the field
 }
 
 var (
@@ -45,6 +46,12 @@ var (
 // orBlank returns a type that also accepts an empty value in a form, but not in JSON.
 func (t fieldType) orBlank() fieldType {
 	t.blankInForm = true
+	return t
+}
+
+// required returns a type that a JSON body must not omit.
+func (t fieldType) required() fieldType {
+	t.inEveryJSON = true
 	return t
 }
 
@@ -173,6 +180,11 @@ func (p parameters) decodeJSON(body []byte) (url.Values, error) {
 			return nil, want.mismatch(name)
 		}
 		form[name] = values
+	}
+	for _, name := range p.names() {
+		if p[name].inEveryJSON && !form.Has(name) {
+			return nil, badRequest("The parameter %q is required.", name)
+		}
 	}
 	return form, nil
 }

@@ -832,17 +832,30 @@ components:
       required: [scanner, packages, findings]
       properties:
         scanner: {type: string, minLength: 1, description: The scanner's name and version.}
-        database: {type: string, format: date-time, description: When the scanner's database was built.}
+        database: {type: [string, "null"], format: date-time, description: When the scanner's database was built.}
         packages: {type: array, maxItems: 50000, items: {$ref: "#/components/schemas/ScannedPackage"}, description: "All packages, including those without findings."}
-        findings: {type: array, maxItems: 50000, items: {$ref: "#/components/schemas/Finding"}}
+        findings: {type: array, maxItems: 50000, items: {$ref: "#/components/schemas/ScannedFinding"}}
     ScannedPackage:
       description: A package that a scanner has recognized.
       type: object
+      additionalProperties: false
       required: [name]
       properties:
         name: {type: string, minLength: 1}
-        version: {type: string}
-        type: {type: string, description: "The type of its package URL, such as deb or npm."}
+        version: {type: [string, "null"]}
+        type: {type: [string, "null"], description: "The type of its package URL, such as deb or npm."}
+    ScannedFinding:
+      description: A Finding as a scanner sends it.
+      type: object
+      additionalProperties: false
+      required: [id, severity, package]
+      properties:
+        id: {type: string, minLength: 1, maxLength: 100}
+        aliases: {type: [array, "null"], maxItems: 1000, items: {type: string, minLength: 1, maxLength: 100}}
+        severity: {type: string, enum: [critical, high, medium, low, unknown]}
+        package: {type: string, minLength: 1}
+        version: {type: [string, "null"]}
+        fix: {type: [string, "null"], description: The versions that fix the vulnerability.}
     DueImages:
       description: Up to 100 images that need a scan, with the most urgent first.
       type: object

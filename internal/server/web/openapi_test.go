@@ -44,6 +44,7 @@ type apiSchema struct {
 type apiOperation struct {
 	Parameters []struct {
 		Name, In string
+		Required bool
 		Schema   apiSchema
 	}
 	RequestBody struct {
@@ -295,6 +296,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	c.images.Pulled("team/app", first.Digest)
 	require.Contains(t, c.call(200, "/ui/refusals", ""), "not signed by release")
 	c.checkQueries()
+	c.checkRequiredQueries()
 	c.call(200, "/ui/undelete", fmt.Sprintf(`{"repository": "team/app", "tag": "latest", "version": %q, "now": %q}`, first.Digest, second.Digest))
 	c.call(200, "/ui/delete", `{"repository": "team/app", "tag": ["2"]}`)
 	require.Contains(t, c.call(404, "/ui/image/team/app:2", ""), `"deleted"`)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -100,7 +101,10 @@ func (r *request) readUpload() (upload scan.Upload, err error) {
 		return upload, badRequest("The request body is incomplete or larger than %d MiB.", scan.MaxBytes>>20)
 	}
 	_ = control.SetReadDeadline(time.Time{})
-	if err = jsonlimit.Unmarshal(body, new(struct{}), maxUploadEntries); err == nil {
+	// A missing severity would be decoded as "unknown", which no severity rule refuses.
+	type rating struct{ Severity *scan.Severity }
+	var ratings struct{ Report struct{ Findings []rating } }
+	if err = jsonlimit.Unmarshal(body, &ratings, maxUploadEntries); err == nil {
 		decoder := json.NewDecoder(bytes.NewReader(body))
 		decoder.DisallowUnknownFields()
 		err = decoder.Decode(&upload)
@@ -112,6 +116,8 @@ func (r *request) readUpload() (upload scan.Upload, err error) {
 		return upload, badRequest(`The request body must have either "report" or "failure".`)
 	case upload.Report != nil && (upload.Report.Packages == nil || upload.Report.Findings == nil):
 		return upload, badRequest(`A report must have the lists "packages" and "findings", even if they are empty.`)
+	case slices.Contains(ratings.Report.Findings, rating{}):
+		return upload, badRequest(`Every finding must have a "severity". Send "unknown" if the vulnerability has no rating.`)
 	}
 	return upload, nil
 }

@@ -1,0 +1,119 @@
+package web
+
+import (
+	"encoding/json"
+	"fmt"
+	"iter"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+)
+
+// badValues violate each kind of constraint that the OpenAPI file has.
+var badValues = []any{nil, "", "text", strings.Repeat("x", 101), 0, 1.5, 1e6, true, []any{}, []any{""}, []any{nil}, []any{map[string]any{}}, map[string]any{}}
+
+// mutations yields copies of a JSON value that differ in one place, each with a description.
+func mutations(value any) iter.Seq2[string, any] {
+	all := make(map[string]any)
+	for _, bad := range badValues {
+		all[fmt.Sprintf(" = %#.10v", bad)] = bad
+	}
+	switch value := value.(type) {
+	case []any:
+		for change, element := range mutations(value[0]) {
+			all["[0]"+change] = []any{element}
+		}
+	case map[string]any:
+		with := func(name string, member any) map[string]any {
+			changed := maps.Clone(value)
+			changed[name] = member
+			return changed
+		}
+		all[".misspelled added"] = with("misspelled", "text")
+		for name := range value {
+			without := maps.Clone(value)
+			delete(without, name)
+			all["."+name+" removed"] = without
+			for change, member := range mutations(value[name]) {
+				all["."+name+change] = with(name, member)
+			}
+		}
+	}
+	return maps.All(all)
+}
+
+func (c *apiClient) status(method, target string, body any) int {
+	encoded, err := json.Marshal(body)
+	require.NoError(c.t, err)
+	r := httptest.NewRequest(method, target, strings.NewReader(string(encoded)))
+	r.Header.Set("Content-Type", jsonType)
+	w := httptest.NewRecorder()
+	c.handler.ServeHTTP(w, r)
+	return w.Code
+}
+
+// Every body that the file forbids is refused. The examples have all fields that the file lists.
+func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
+	c := newAPIClient(t, func(o *Options) { o.Tokens = new(clerk) })
+	image := c.image("team/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("one")}, "1").Digest
+	examples := map[string][]string{
+		"/ui/scans/{reference}": {`{"failure": "no memory"}`, `{"report": {"scanner": "s", "database": "2026-01-01T00:00:00Z",
+			"packages": [{"name": "zlib", "version": "1", "type": "deb"}],
+			"findings": [{"id": "CVE-1", "aliases": ["GHSA-1"], "severity": "critical", "package": "zlib", "version": "1", "fix": "2"}]}}`},
+		"/ui/free":          {`{"repository": ["team/other"]}`},
+		"/ui/delete":        {`{"repository": "team/other", "tag": ["a"], "untag": ["b"], "digest": ["DIGEST"]}`},
+		"/ui/undelete":      {`{"repository": "team/other", "tag": ["a"], "digest": ["DIGEST"]}`, `{"repository": "team/other", "tag": "a", "version": "DIGEST", "now": "DIGEST"}`},
+		"/ui/tokens/create": {`{"name": "ci", "robot": "ci", "repositories": ["a"], "actions": "pull", "days": 7}`},
+		"/ui/tokens/revoke": {`{"id": "one"}`},
+		"/ui/login":         {`{"name": "alice", "password": "secret"}`},
+		"/ui/logout":        {`{}`},
+	}
+	for path, operations := range c.file.Paths {
+		operation, hasBody := operations["post"]
+		if !hasBody {
+			continue
+		}
+		schema, err := c.compiler.Compile("file:///openapi.yaml" + operation.RequestBody.Content[jsonType].Schema.Ref)
+		require.NoError(t, err)
+		target := strings.Replace(path, "{reference}", "team/app@"+string(image), 1)
+		fields := make(map[string]any)
+		for _, text := range examples[path] {
+			var example map[string]any
+			require.NoError(t, json.Unmarshal([]byte(strings.ReplaceAll(text, "DIGEST", string(image))), &example))
+			maps.Copy(fields, example)
+			require.NoError(t, schema.Validate(example))
+			require.NotEqual(t, http.StatusBadRequest, c.status(http.MethodPost, target, example), "%s %s", path, text)
+			for change, body := range mutations(example) {
+				if schema.Validate(body) != nil {
+					assert.Equal(t, http.StatusBadRequest, c.status(http.MethodPost, target, body), "%s with body%s", path, change)
+				}
+			}
+		}
+		require.ElementsMatch(t, c.handler.routes["POST "+strings.Replace(path, "}", "...}", 1)].names(), slices.Collect(maps.Keys(fields)), path)
+	}
+}
+
+// checkRequiredQueries repeats each successful GET request without each required parameter.
+func (c *apiClient) checkRequiredQueries() {
+	for operation, target := range c.succeeded {
+		path, isGet := strings.CutPrefix(operation, "GET ")
+		for _, p := range c.file.Paths[path]["get"].Parameters {
+			if !isGet || p.In != "query" || !p.Required {
+				continue
+			}
+			u, err := url.Parse(target)
+			require.NoError(c.t, err)
+			query := u.Query()
+			query.Del(p.Name)
+			u.RawQuery = query.Encode()
+			assert.Equal(c.t, 4, c.status(http.MethodGet, u.String(), nil)/100, "%s without %s", operation, p.Name)
+		}
+	}
+}
