@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -20,18 +21,20 @@ func searchCommand() *cobra.Command {
 	var table cli.DigestTable
 	var json bool
 	cmd := &cobra.Command{
-		Use:   "search URL TEXT [VERSION]",
+		Use:   "search URL TEXT ...",
 		Short: "Find a running registry's images by name, digest, package, or CVE",
 		Long: `Search the registry at URL for a part of a repository name, tag, or package name, for
-the start of a digest, or for a vulnerability. With a VERSION, search only for packages
-whose version begins with it. Packages come from scans and from attached SBOMs.
+a package with its versions, or for a list of vulnerabilities, digests, package URLs, and
+Maven coordinates. * stands for any text. Packages come from scans and from attached SBOMs.
 
-The results include only the repositories that the login may pull, and end with the
-number of images that were searched.
+The results include only the repositories that the login may pull. They end with how the
+text was read, and with the number of images that were searched.
 
-Exit status: 0 the search finished, with or without results, 2 wrong usage, 3 the search
-failed, or the registry has not finished indexing.`,
-		Args: cobra.RangeArgs(2, 3),
+Exit status: 0 the search finished, with or without results, 2 wrong usage, or a text that
+cannot be evaluated, 3 the search failed, or the registry has not finished indexing.`,
+		Example: `  elliptics-registry search https://registry.example.com CVE-2021-44228 CVE-2021-45046
+  elliptics-registry search https://registry.example.com 'log4j-core >=2.0 <2.15'`,
+		Args: cobra.MinimumNArgs(2),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			query := strings.Join(args[1:], " ")
 			if _, err := search.ParseQuery(query); err != nil {
@@ -43,6 +46,9 @@ failed, or the registry has not finished indexing.`,
 			}
 			defer client.Close()
 			results, err := searchAllPages(cmd.Context(), client, query)
+			if apiclient.Status(err) == http.StatusBadRequest {
+				return cli.UsageError{Err: err}
+			}
 			if err != nil {
 				return explainAPIError(err)
 			}
@@ -116,6 +122,11 @@ func printResults(out io.Writer, results *search.Results, table *cli.DigestTable
 	}
 	if len(results.Repositories) < results.RepositoryCount {
 		fmt.Fprintf(out, "Only %d of the %d matching repositories are listed.\n", len(results.Repositories), results.RepositoryCount)
+	}
+	if results.Interpretation == "" {
+		fmt.Fprintln(out, "The registry runs an older version, which takes lists, ranges, and wildcards literally.")
+	} else {
+		fmt.Fprintf(out, "Searched for %s.\n", cli.Printable(results.Interpretation))
 	}
 	_, err := fmt.Fprintln(out, results.Coverage)
 	return err

@@ -14,6 +14,8 @@ import (
 
 // Results are one page of the answer to a query.
 type Results struct {
+	// Interpretation says how the text was read. See Query.String.
+	Interpretation string `json:"interpretation"`
 	// Repositories are the first 100 repositories whose names match, and RepositoryCount is the
 	// number of all of them.
 	Repositories    []string `json:"repositories"`
@@ -71,17 +73,18 @@ type found struct {
 
 // Search returns up to limit hits, starting at the hit with the given offset. The results,
 // including all counts, cover only the repositories for which visible returns true. Each returned
-// hit has been checked against the storage. Errors come from the storage.
+// hit has been checked against the storage. An error wraps ErrQuery if the query may have been
+// misread and has no results. All other errors come from the storage.
 func (x *Index) Search(ctx context.Context, q Query, visible func(repository string) bool, offset, limit int) (*Results, error) {
 	v, err := x.view(ctx, visible)
 	if err != nil {
 		return nil, err
 	}
-	results := &Results{Repositories: []string{}, Coverage: Coverage{PendingRepositories: v.pending}}
+	results := &Results{Interpretation: q.String(), Repositories: []string{}, Coverage: Coverage{PendingRepositories: v.pending}}
 	set := q.matchingTerms(v.terms)
 	var page []found
 	for _, r := range v.repositories {
-		if contains(r.name, q.repository) {
+		if containsRepository(r.name, q.repository) {
 			results.RepositoryCount++
 			if len(results.Repositories) < maxRepositories {
 				results.Repositories = append(results.Repositories, r.name)
@@ -94,6 +97,9 @@ func (x *Index) Search(ctx context.Context, q Query, visible func(repository str
 			page = append(page, hits[from:to]...)
 		}
 		results.HitCount += len(hits)
+	}
+	if q.ifEmpty != nil && results.HitCount == 0 {
+		return nil, q.ifEmpty
 	}
 	results.Hits = make([]Hit, len(page))
 	g, ctx := errgroup.WithContext(ctx)

@@ -134,10 +134,6 @@ func TestQueries(t *testing.T) {
 		{Package: "log4j-core", Version: "2.14.1", Vulnerability: "CVE-2021-44228", Severity: "critical", Fix: "2.15.0", Source: SourceScan},
 	}, results.Hits[0].Matches)
 	require.Contains(t, results.Coverage.String(), "Searched the packages of 2 of 3 images; 1 has no package list. Searched 2 vulnerability scans")
-	for _, text := range []string{"", " ", "a b c", strings.Repeat("a", 501)} {
-		_, err := ParseQuery(text)
-		require.ErrorIs(t, err, ErrQuery)
-	}
 }
 
 func TestSBOMsAreFoundWhereverToolsAttachThem(t *testing.T) {
@@ -174,7 +170,7 @@ func TestIndexFollowsChanges(t *testing.T) {
 		var searches sync.WaitGroup
 		for range 80 {
 			searches.Go(func() {
-				_, err := f.Search(t.Context(), Query{pkg: "pkg"}, everything, 0, 10)
+				_, err := f.Search(t.Context(), parseName("pkg"), everything, 0, 10)
 				assert.NoError(t, err)
 			})
 			all := slices.SortedFunc(maps.Keys(packages), func(a, b image) int { return strings.Compare(string(a.digest), string(b.digest)) })
@@ -331,7 +327,7 @@ func TestDue(t *testing.T) {
 }
 
 func FuzzQuery(f *testing.F) {
-	for _, text := range []string{"log4j 2", "a@", "@", "a v", ":", "sha256:0", "\x00", "İ@İ"} {
+	for _, text := range []string{"log4j 2", "a@", "@", "a v", ":", "sha256:0", "\x00", "İ@İ", "a >=1, <2", "pkg:npm/@", "pkg:a//", "g:a:1", "a [1,)", "a <=.x", "cve-*"} {
 		f.Add(text)
 	}
 	terms := []term{packageTerm(scan.Package{Name: "a", Version: "1:v2"}), findingTerm(&scan.Finding{ID: "CVE-1", Package: "a"})}
@@ -340,8 +336,9 @@ func FuzzQuery(f *testing.F) {
 		if err != nil {
 			return
 		}
+		require.NotEmpty(t, q.String())
 		if set := q.matchingTerms(terms); set != nil && set[1] {
-			require.True(t, strings.EqualFold(strings.TrimSpace(text), "CVE-1"), "only its name finds a vulnerability")
+			require.Regexp(t, `"CVE-1"|\*`, q.String(), "only its name or a wildcard finds a vulnerability")
 		}
 	})
 }

@@ -101,7 +101,7 @@ paths:
       operationId: search
       summary: Search all repositories
       parameters:
-        - {name: q, in: query, required: true, schema: {type: string}, description: "A part of a repository, tag, or package name, the start of a digest, a vulnerability, or a package and the start of its version."}
+        - {name: q, in: query, required: true, schema: {type: string}, description: "A part of a repository, tag, or package name, a package with its versions, or a list of vulnerabilities, digests, package URLs, and Maven coordinates. A text that cannot be evaluated gets status 400."}
         - {name: page, in: query, schema: {type: integer}, description: "The page number, from 1."}
         - {name: n, in: query, schema: {enum: [50, 500]}, description: The number of hits. The default is 50.}
       responses:
@@ -875,9 +875,10 @@ components:
     SearchPage:
       description: A page of search results from the repositories that the user may pull.
       type: object
-      required: [search, repositories, repository_count, hits, hit_count, coverage, page, pages]
+      required: [search, interpretation, repositories, repository_count, hits, hit_count, coverage, page, pages]
       properties:
         search: {type: string}
+        interpretation: {type: string, description: "How the text was read, for people. The wording can change."}
         repositories: {type: array, items: {type: string}, description: Up to 100 repositories whose names match.}
         repository_count: {type: integer}
         hits: {type: array, items: {$ref: "#/components/schemas/SearchHit"}}

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"errors"
 	"strings"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/search"
@@ -21,14 +22,23 @@ func (h *Handler) search(r *request) (*page, error) {
 	}
 	q, err := search.ParseQuery(v.Search)
 	if err != nil {
-		return nil, badRequest("The search cannot be understood: %v.", err)
+		return nil, refuseSearch(err)
 	}
 	rows := r.rows(pageSize, 10*pageSize)
 	from := r.pageIndex() * rows
 	results, err := h.opt.Search.Search(r.Context(), q, r.viewer.mayPull, from, rows)
+	if errors.Is(err, search.ErrQuery) {
+		return nil, refuseSearch(err)
+	}
 	if err != nil {
 		return nil, err
 	}
 	v.Results, v.Paging = *results, pages(r.URL.Query(), from, results.HitCount, rows)
 	return p, nil
+}
+
+// refuseSearch turns an error that wraps search.ErrQuery into a sentence.
+func refuseSearch(err error) error {
+	text := err.Error()
+	return badRequest("%s%s.", strings.ToUpper(text[:1]), text[1:])
 }

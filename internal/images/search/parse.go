@@ -1,0 +1,232 @@
+package search
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net/url"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+)
+
+// ErrQuery is wrapped by the errors for a text that a search cannot evaluate.
+var ErrQuery = errors.New("the search cannot be understood")
+
+// maxQueryBytes limits the text of a search.
+const maxQueryBytes = 500
+
+func queryError(format string, args ...any) error {
+	return fmt.Errorf("%w: %s", ErrQuery, fmt.Sprintf(format, args...))
+}
+
+var (
+	digestReference = regexp.MustCompile(`^(?:.*@)?sha\d+:([0-9a-f]+)$`)
+	shortDigest     = regexp.MustCompile(`^[0-9a-f]{12,}$`)
+	// advisory matches the names that the databases of Grype and Trivy use, also at the end of a URL.
+	advisory = regexp.MustCompile(`^(?:https?://.*[/=])?(ghsa-[\w*-]+|(?:cve|go|rustsec|pysec|osv|mal|dsa|dla|usn|rhsa|elsa|alsa|rlsa|alas\w*|suse-su|temp)-[\d*][\w:*-]*)/?$`)
+	// mavenCoordinates matches group:artifact[:packaging][:version[:scope]].
+	mavenCoordinates = regexp.MustCompile(`^([a-z][\w.-]*):([a-z*][\w.*-]*)(?::[a-z]+)??(?::(\d[^:]*)(?::[a-z]+)?)?$`)
+	packageURL       = regexp.MustCompile(`^pkg:/*([a-z][a-z0-9.+-]*)/([^?#]+)`)
+	// nameAndVersion matches texts such as lodash:4.17.4 and log4j-core-2.14.1.jar.
+	nameAndVersion = regexp.MustCompile(`^([^/]+?)[:-](v?\d+\.\d[^/]*?)(?:\.jar)?$`)
+	plainName      = regexp.MustCompile(`^[\w@.*/+-][\w.*/:+~-]*$`)
+)
+
+// ParseQuery parses the text of a search, ignoring case. Its errors wrap ErrQuery. In names and
+// versions, * stands for any text. ParseQuery accepts a name, or a package with its versions:
+//
+//	log4j                     a part of a repository, tag, or package name
+//	shop/app:1.2              parts of a repository name and a tag, or of a package name
+//	3f9a1c0de55b              at least 12 digits of a digest, or a part of a name
+//	log4j-core 2.14           a version that is 2.14, or begins with 2.14 and a separator
+//	log4j-core >=2.0, <2.15   a range of versions; see parseVersions
+//
+// It also accepts a list of the following identifiers, and then finds each of them:
+//
+//	CVE-2021-44228            the name of a vulnerability, or the URL of its advisory
+//	sha256:3f9a               the start of a manifest's digest, with any text before an @ ignored
+//	log4j-core@2.14           a package and its version
+//	org.example:core:2.14     Maven coordinates
+//	pkg:npm/lodash@4.17.4     a package URL
+func ParseQuery(text string) (Query, error) {
+	words := splitWords(text)
+	if len(words) == 0 || len(text) > maxQueryBytes {
+		return Query{}, queryError("it must have 1 to %d characters", maxQueryBytes)
+	}
+	var q Query
+	var others []string
+	for _, word := range words {
+		known, err := q.addIdentifier(word)
+		if err != nil {
+			return Query{}, err
+		}
+		if !known {
+			others = append(others, word)
+		}
+	}
+	switch {
+	case len(words) == 1 && (len(others) == 1 || advisory.MatchString(words[0]) && !strings.Contains(words[0], "/")):
+		return parseName(words[0]), nil // A tag may be named after a vulnerability.
+	case len(others) == 0:
+		return q, nil
+	case len(others) == len(words):
+		return parsePackage(words[0], words[1:])
+	case len(others) == len(words)-1 && others[0] != words[0] && len(q.packages) == 1 && len(q.packages[0].versions) == 0:
+		err := q.setVersions(&q.packages[0], others) // A package URL is followed by its versions.
+		return q, err
+	}
+	return Query{}, queryError("%q cannot be combined with a vulnerability, a digest, or a version of another package; search for each separately", others[0])
+}
+
+// prose rewrites the notations of advisories into those that splitWords and parseVersions expect.
+var prose = []struct {
+	pattern     *regexp.Regexp
+	replacement string
+}{
+	{regexp.MustCompile(`\p{Cf}`), ""}, // invisible characters
+	{regexp.MustCompile(`[\p{Pd}−]`), "-"},
+	{regexp.MustCompile(`\p{Zs}`), " "},
+	{regexp.MustCompile(`≤`), "<="},
+	{regexp.MustCompile(`≥`), ">="},
+	{regexp.MustCompile(`\bcve (\d{4}-)`), "cve-$1"},
+	{regexp.MustCompile(`\s(?:and|or|\|\||versions?)\s`), " "},
+	{regexp.MustCompile(`\s(?:before|prior to)\s`), " <"},
+	{regexp.MustCompile(`\s(v?\d\S*)\s+(?:-|to|through)\s+(v?\d)`), " >=$1 <=$2"},
+	// These rules translate Maven's intervals, such as [2.0,2.15).
+	{regexp.MustCompile(`@([\[(])`), " $1"},
+	{regexp.MustCompile(`\[(\d[\w.-]*)\s*,`), " >=$1 ,"},
+	{regexp.MustCompile(`\((\d[\w.-]*)\s*,`), " >$1 ,"},
+	{regexp.MustCompile(`,\s*(\d[\w.-]*)\]`), " <=$1"},
+	{regexp.MustCompile(`,\s*(\d[\w.-]*)\)`), " <$1"},
+	// An operator begins a word, which includes the version after it.
+	{regexp.MustCompile(`@?([<>!~]=|[<>^]|={2,3})\s*`), " $1"},
+	{regexp.MustCompile(`(^[^:]*[^\s<>=!~]|\s)=\s*`), "$1 ="},
+}
+
+// splitWords returns the words of a text, without the punctuation around them.
+func splitWords(text string) (words []string) {
+	text = strings.ToLower(text)
+	for _, rule := range prose {
+		text = rule.pattern.ReplaceAllString(text, rule.replacement)
+	}
+	for _, word := range strings.FieldsFunc(text, func(c rune) bool { return unicode.IsSpace(c) || c == ',' || c == ';' }) {
+		word = strings.Trim(word, "\"'`“”‘’()[]")
+		if sentenceEnd := strings.TrimRight(word, ".:)]"); advisory.MatchString(sentenceEnd) {
+			word = sentenceEnd
+		}
+		if word != "" {
+			words = append(words, word)
+		}
+	}
+	return words
+}
+
+// addIdentifier adds a word to the query if its form shows what it identifies.
+func (q *Query) addIdentifier(word string) (known bool, err error) {
+	if m := digestReference.FindStringSubmatch(word); m != nil {
+		q.digests = append(q.digests, m[1])
+		return true, nil
+	}
+	if m := advisory.FindStringSubmatch(word); m != nil {
+		q.vulnerabilities = append(q.vulnerabilities, m[1])
+		return true, nil
+	}
+	if m := packageURL.FindStringSubmatch(word); m != nil {
+		return true, q.addPackageURL(m[1], m[2])
+	}
+	if m := mavenCoordinates.FindStringSubmatch(word); m != nil && m[3] != "" {
+		return true, q.addPackage(m[1]+":"+m[2], m[3])
+	}
+	if strings.Contains(word, "://") || strings.HasPrefix(word, "cpe:2.3:") || strings.HasPrefix(word, "cpe:/") {
+		return false, queryError("%q names no vulnerability; give the name of a vulnerability or a package", word)
+	}
+	if at := strings.LastIndexByte(word, '@'); at > 0 { // The names of npm packages can begin with @.
+		return true, q.addPackage(word[:at], word[at+1:])
+	}
+	return false, nil
+}
+
+// namespacedTypes are the types of package URLs whose namespace is a part of the package's name. In
+// other types, such as deb and rpm, the namespace is a vendor, which SBOMs do not put into names.
+var namespacedTypes = []string{"composer", "github", "golang", "npm", "swift"}
+
+// addPackageURL adds the package of a URL. The location has the form [NAMESPACE/]NAME[@VERSION].
+func (q *Query) addPackageURL(kind, location string) error {
+	if kind == "oci" || kind == "docker" {
+		return queryError("a package URL of the type %s names an image; give REPOSITORY:TAG or a digest", kind)
+	}
+	location, err := url.PathUnescape(location)
+	if err != nil {
+		return queryError("the package URL is malformed: %v", err)
+	}
+	name := strings.ToLower(location)
+	version := ""
+	if at := strings.LastIndexByte(name, '@'); at > 0 {
+		name, version = name[:at], name[at+1:]
+	}
+	name = strings.Trim(name, "/")
+	switch {
+	case kind == "maven":
+		name = strings.Replace(name, "/", ":", 1)
+	case !slices.Contains(namespacedTypes, kind):
+		name = name[strings.LastIndexByte(name, '/')+1:]
+	}
+	return q.addPackage(name, version)
+}
+
+// addPackage adds a package with the given versions. Empty versions are ignored.
+func (q *Query) addPackage(name string, versions ...string) error {
+	if !plainName.MatchString(name) {
+		q.ifEmpty = queryError("%q is not a known name, and may be in an unknown notation; the only wildcard is *", name)
+	}
+	p := packageQuery{name: name}
+	if m := mavenCoordinates.FindStringSubmatch(name); m != nil {
+		p.artifact = m[2]
+	}
+	err := q.setVersions(&p, slices.DeleteFunc(versions, func(version string) bool { return version == "" }))
+	q.packages = append(q.packages, p)
+	return err
+}
+
+// setVersions restricts p to the versions that the words describe.
+func (q *Query) setVersions(p *packageQuery, words []string) (err error) {
+	p.versions, err = parseVersions(words)
+	if err != nil && len(words) == 1 { // Some packages have versions such as "latest".
+		p.versions = versionSet{{prefix: words[0]}}
+		q.ifEmpty = err
+		return nil
+	}
+	return err
+}
+
+func parsePackage(name string, versions []string) (q Query, err error) {
+	if strings.ContainsAny(name[:1], "<>=") {
+		return Query{}, queryError("give the name of a package before %q", name)
+	}
+	err = q.addPackage(name, versions...)
+	return q, err
+}
+
+// parseName parses a word that can name anything.
+func parseName(word string) Query {
+	q := Query{repository: word, tag: word}
+	if !strings.Contains(word, "/") {
+		q.vulnerabilities = []string{word}
+	}
+	_ = q.addPackage(word) // It fails only for versions.
+	if colon := strings.LastIndexByte(word, ':'); colon > strings.LastIndexByte(word, '/') {
+		q.tagRepository, q.tag = word[:colon], cmp.Or(word[colon+1:], "*")
+		if !strings.Contains(q.tagRepository, ".") { // This is more likely an image than a Maven package.
+			q.packages[0].artifact = ""
+		}
+	}
+	if m := nameAndVersion.FindStringSubmatch(word); m != nil {
+		q.packages = append(q.packages, packageQuery{name: m[1], versions: versionSet{{prefix: strings.TrimSuffix(m[2], ".x")}}})
+	}
+	if shortDigest.MatchString(word) {
+		q.digests = []string{word}
+	}
+	return q
+}
