@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -89,9 +90,9 @@ func TestMalformedPartIsReported(t *testing.T) {
 		{Manifest: &layout.Manifest{Repository: "app", Digest: cycle, Blobs: []digest.Digest{"", "x"}, Children: []digest.Digest{cycle}}},
 		{Manifest: &layout.Manifest{Repository: "app", Digest: "x"}},
 		{Manifest: &layout.Manifest{Repository: "../x", Digest: cycle, Children: []digest.Digest{cycle}}},
-		{Tag: &layout.Tag{Repository: "app", Name: "a/b", Immutable: "x", States: []images.TagChange{{Digest: "x"}}}},
-		{Tag: &layout.Tag{Repository: "app", Name: "tag", States: []images.TagChange{{Digest: "y"}, {Digest: "x"}}}},
-		{Blocked: &layout.Block{}},
+		{Tag: &statefile.Tag{Repository: "app", Name: "a/b", Immutable: "x", States: []images.TagChange{{Digest: "x"}}}},
+		{Tag: &statefile.Tag{Repository: "app", Name: "tag", States: []images.TagChange{{Digest: "y"}, {Digest: "x"}}}},
+		{Blocked: &statefile.Block{}},
 		{Token: json.RawMessage("7")},
 	} {
 		line, err := l.Encode()

@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -122,7 +123,7 @@ func (c *Catalog) scanGlobal(ctx context.Context) error {
 	}
 	blocks, err := c.store.Blocks(ctx)
 	for _, b := range blocks {
-		block := &layout.Block{Image: b.Image, Digest: b.Digest, Parts: b.Parts, Reason: b.Reason, By: b.By}
+		block := &statefile.Block{Image: b.Image, Digest: b.Digest, Parts: b.Parts, Reason: b.Reason, By: b.By}
 		err = errors.Join(err, add(b.Image, layout.Line{Blocked: block}))
 	}
 	if err != nil {
@@ -135,7 +136,7 @@ func (c *Catalog) scanGlobal(ctx context.Context) error {
 	for e := range followed.All() {
 		o, err := c.store.Owner(ctx, e.Name)
 		if err == nil && o.Source != "" {
-			err = add(e.Name, layout.Line{Followed: &layout.Followed{
+			err = add(e.Name, layout.Line{Followed: &statefile.Followed{
 				Repository: e.Name, Source: o.Source, URL: o.URL, SourceRepository: o.Repository, Via: o.Via, Promoted: o.Promoted,
 			}})
 		}

@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -129,7 +130,7 @@ func (s *repositoryScan) readTag(ctx context.Context, e *format.ListEntry) (*ite
 		return nil, err
 	}
 	it := &item{name: e.Name, stamp: stamp(e, tag.Record)}
-	line := &layout.Tag{Repository: s.next.name, Name: e.Name, Immutable: digest.Digest(pinned)}
+	line := &statefile.Tag{Repository: s.next.name, Name: e.Name, Immutable: digest.Digest(pinned)}
 	if !e.Dropped() && tag.Digest != "" {
 		line.States, it.needs = append([]images.TagChange{tag.TagChange}, tag.History...), []digest.Digest{tag.Digest}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 )
 
 // catalog is an index of the lines of snapshots, whose bulk is in a spool.
@@ -24,7 +25,7 @@ type catalog struct {
 
 	repositories map[string]*repository
 	global       []section // the lines of blocks and tokens
-	followed     []layout.Followed
+	followed     []statefile.Followed
 	tokens       int
 }
 
@@ -169,11 +170,7 @@ func (s *Source) add(c *catalog, l *layout.Line) error {
 	case l.Tag != nil && c.repository(l.Tag.Repository) == nil:
 		return nil
 	}
-	encoded, err := l.Encode()
-	if err != nil {
-		return err
-	}
-	line, err := c.spool.append(encoded)
+	line, err := c.spool.appendLine(*l)
 	if l.Tag == nil {
 		c.global = append(c.global, line)
 		return err
@@ -208,7 +205,7 @@ func (s *Source) addManifest(c *catalog, l *layout.Manifest) (err error) {
 	return err
 }
 
-func (c *catalog) readTag(t tag) (*layout.Tag, error) {
+func (c *catalog) readTag(t tag) (*statefile.Tag, error) {
 	encoded, err := c.spool.read(t.line)
 	if err != nil {
 		return nil, err

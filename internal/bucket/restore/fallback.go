@@ -1,10 +1,10 @@
 package restore
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"time"
@@ -13,6 +13,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 )
 
 // maxDepth limits the nesting of indexes, because the lines of a forged bucket could form a cycle.
@@ -148,10 +149,7 @@ func (s *Source) fallBack(t *tag, r, earlier *repository) (needed []*manifest, e
 		line.States = line.States[:1]
 		t.digest, t.set = line.States[0].Digest, line.States[0].Set
 	}
-	encoded, err := layout.Line{Tag: line}.Encode()
-	if err == nil {
-		t.line, err = s.spool.append(encoded)
-	}
+	t.line, err = s.spool.appendLine(statefile.Line{Tag: line})
 	return needed, err
 }
 
@@ -163,15 +161,16 @@ func (s *Source) writeState() error {
 			lines = append(lines, t.line)
 		}
 	}
-	start, w := s.spool.size, bufio.NewWriter(s.spool)
-	fmt.Fprintf(w, "{\"version\":1,\"moment\":%q}\n", s.Time.Format(time.RFC3339Nano))
+	start := s.spool.size
+	if _, err := s.spool.appendLine(statefile.Header(s.Time)); err != nil {
+		return err
+	}
 	for _, line := range lines {
-		if _, err := w.ReadFrom(s.spool.open(line)); err != nil {
+		if _, err := io.Copy(s.spool, s.spool.open(line)); err != nil {
 			return err
 		}
 	}
-	fmt.Fprintf(w, "{\"end\":{\"repositories\":%d}}\n", len(s.repositories))
-	err := w.Flush()
+	_, err := s.spool.appendLine(statefile.Line{End: &statefile.Counts{Repositories: len(s.repositories)}})
 	s.state = section{start, s.spool.size - start}
 	return err
 }

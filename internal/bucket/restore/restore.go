@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/importer"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -155,7 +156,7 @@ func (r *Restore) open(ctx context.Context, b *bucket.Backup) (*Source, error) {
 }
 
 // setOwners records which repositories follow other registries. With promoted, they accept pushes.
-func (r *Restore) setOwners(ctx context.Context, followed []layout.Followed, promoted bool) error {
+func (r *Restore) setOwners(ctx context.Context, followed []statefile.Followed, promoted bool) error {
 	for _, f := range followed {
 		if err := images.CheckRepository(f.Repository); err != nil {
 			return err

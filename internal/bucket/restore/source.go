@@ -20,6 +20,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -175,7 +176,7 @@ func (s *Source) evicted(d digest.Digest, statedSize, limit int64) *format.Evict
 
 // File returns the tag histories, blocks, and tokens as the file _registry.jsonl of an export.
 func (s *Source) File(name string) (io.ReadCloser, int64, error) {
-	if name != "_registry.jsonl" {
+	if name != statefile.Name {
 		return nil, 0, fs.ErrNotExist
 	}
 	return io.NopCloser(s.spool.open(s.state)), s.state.size, nil

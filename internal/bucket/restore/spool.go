@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"io"
 	"os"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 )
 
 // spool is a temporary file for the lines of a catalog, which may not fit into memory. Reads may be
@@ -36,6 +38,14 @@ func (s *spool) Write(content []byte) (int, error) {
 func (s *spool) append(content []byte) (section, error) {
 	n, err := s.Write(content)
 	return section{s.size - int64(n), int64(n)}, err
+}
+
+func (s *spool) appendLine(l statefile.Line) (section, error) {
+	encoded, err := l.Encode()
+	if err != nil {
+		return section{}, err
+	}
+	return s.append(encoded)
 }
 
 func (s *spool) open(at section) io.Reader { return io.NewSectionReader(s.file, at.offset, at.size) }

@@ -1,5 +1,5 @@
-// Package statefile reads and writes the file _registry.jsonl, which holds the data of a backup that
-// OCI layouts cannot represent.
+// Package statefile declares the lines in which exports and buckets describe a registry. It also
+// reads and writes the file _registry.jsonl of an export.
 package statefile
 
 import (
@@ -11,98 +11,16 @@ import (
 	"io"
 	"io/fs"
 	"os"
-	"strings"
 	"sync"
 	"time"
-
-	"github.com/opencontainers/go-digest"
-
-	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// Name is the name of the file that holds the data of an export that OCI layouts cannot
-// represent. It is in JSON Lines format, with one Line on each line. The first line sets the
-// field Version, and the last line sets the field End. Readers ignore unknown fields and lines, so
-// data that must not be ignored needs a new version.
+// Name is the name of the file that holds the data of an export that OCI layouts cannot represent.
+// It is in JSON Lines format. The first line sets Line.Version, and the last line sets Line.End.
+// Readers ignore unknown fields and lines, so data that must not be ignored needs a new version.
 const Name = "_registry.jsonl"
 
 const version = 1
-
-// Line is a line of a state file.
-type Line struct {
-	Version int        `json:"version,omitempty"`
-	Moment  *time.Time `json:"moment,omitempty"` // first line only: the point in time that the export represents
-	Tag     *Tag       `json:"tag,omitempty"`
-	// Mirrored describes a manifest that was fetched from an upstream registry.
-	Mirrored *Mirrored `json:"mirrored,omitempty"`
-	// Blocked describes an image that the mirror refuses to serve.
-	Blocked *Block `json:"blocked,omitempty"`
-	// Omitted describes a blob that an incremental export leaves out.
-	Omitted *Omitted `json:"omitted,omitempty"`
-	// Token is a token in the stored form of package tokens, with the hash of its secret.
-	Token json.RawMessage `json:"token,omitempty"`
-	End   *Counts         `json:"end,omitempty"` // last line only; proves that the file is complete
-}
-
-// Mirrored records the upstream registry of a mirrored manifest. After a restore, only
-// manifests with such a record are treated as mirrored, and only these manifests may lack layers
-// that were never pulled.
-type Mirrored struct {
-	Repository string        `json:"repository"`
-	Digest     digest.Digest `json:"digest"`
-	Origin     string        `json:"origin"`
-}
-
-// Block is the form in which the state file stores an images.Block.
-type Block struct {
-	Image  string          `json:"image"`
-	Digest digest.Digest   `json:"digest,omitempty"`
-	Parts  []digest.Digest `json:"parts,omitempty"`
-	Reason string          `json:"reason,omitempty"`
-	By     string          `json:"by,omitempty"`
-}
-
-// Repository returns the repository of the blocked image.
-func (b *Block) Repository() string {
-	name, _, _ := strings.Cut(b.Image, "@")
-	name, _, _ = strings.Cut(name, ":")
-	return name
-}
-
-// Tag is the history of a tag.
-type Tag struct {
-	Repository string `json:"repository"`
-	Name       string `json:"name"`
-	// States holds the tag's current and earlier values, newest first. It is empty if the tag was
-	// deleted.
-	States []images.TagChange `json:"states,omitempty"`
-	// Immutable is the digest that an immutability rule has pinned the tag to.
-	Immutable digest.Digest `json:"immutable,omitempty"`
-}
-
-// Omitted names a blob that an incremental export leaves out, and the earlier export that
-// contains the blob.
-type Omitted struct {
-	Digest digest.Digest `json:"digest"`
-	Export Export        `json:"export"`
-}
-
-// Export identifies an export in messages to the user.
-type Export struct {
-	File   string    `json:"file"` // the export's file name, without the directory
-	Moment time.Time `json:"moment"`
-}
-
-// Counts counts the contents of an export.
-type Counts struct {
-	Repositories int   `json:"repositories"`
-	Manifests    int   `json:"manifests"`
-	Tags         int   `json:"tags"`
-	Blobs        int   `json:"blobs"` // blobs that were copied, rather than hard-linked
-	Bytes        int64 `json:"bytes"` // total size of the copied blobs
-	// Omitted counts the blobs that were left out because an earlier export has them.
-	Omitted int `json:"omitted,omitempty"`
-}
 
 // Writer writes a state file. It is safe for concurrent use.
 type Writer struct {
@@ -119,19 +37,24 @@ func Create(name string, moment time.Time) (*Writer, error) {
 		return nil, err
 	}
 	w := &Writer{file: f, buf: bufio.NewWriter(f)}
+	return w, w.Write(Header(moment))
+}
+
+// Header returns the first line of a state file that represents the given point in time.
+func Header(moment time.Time) Line {
 	moment = moment.UTC()
-	return w, w.Write(Line{Version: version, Moment: &moment})
+	return Line{Version: version, Moment: &moment}
 }
 
 // Write appends a line.
 func (w *Writer) Write(l Line) error {
-	b, err := json.Marshal(l)
+	b, err := l.Encode()
 	if err != nil {
 		return err
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	_, err = w.buf.Write(append(b, '\n'))
+	_, err = w.buf.Write(b)
 	return err
 }
 
@@ -150,8 +73,8 @@ type fileSource interface {
 	File(name string) (io.ReadCloser, int64, error)
 }
 
-// Read calls f for each line of a source's state file. It fails with ErrMissing if the source
-// has no state file.
+// Read calls f for each line of a source's state file. It fails with ErrMissing if the source has
+// no state file.
 func Read(ctx context.Context, source any, f func(Line) error) error {
 	files, ok := source.(fileSource)
 	if !ok {

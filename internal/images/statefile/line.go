@@ -1,0 +1,140 @@
+package statefile
+
+import (
+	"encoding/json"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+)
+
+// Line is a line of a state file, or of a part of the catalog in a bucket. Only the first line of a
+// state file sets more than one field.
+type Line struct {
+	Version int        `json:"version,omitempty"`
+	Moment  *time.Time `json:"moment,omitempty"` // first line only: the point in time that the export represents
+	Tag     *Tag       `json:"tag,omitempty"`
+	// Mirrored describes a manifest that was fetched from an upstream registry.
+	Mirrored *Mirrored `json:"mirrored,omitempty"`
+	// Blocked describes an image that the mirror refuses to serve.
+	Blocked *Block `json:"blocked,omitempty"`
+	// Omitted describes a blob that an incremental export leaves out.
+	Omitted *Omitted `json:"omitted,omitempty"`
+	// Token is a token in the stored form of package tokens, with the hash of its secret.
+	Token json.RawMessage `json:"token,omitempty"`
+	End   *Counts         `json:"end,omitempty"` // last line only; proves that the file is complete
+
+	// Only a bucket has the following lines.
+	Manifest *Manifest `json:"manifest,omitempty"`
+	Followed *Followed `json:"followed,omitempty"`
+}
+
+// Encode returns the line in JSON, with a final newline.
+func (l Line) Encode() ([]byte, error) {
+	b, err := json.Marshal(l)
+	return append(b, '\n'), err
+}
+
+// Mirrored records the upstream registry of a mirrored manifest. After a restore, only
+// manifests with such a record are treated as mirrored, and only these manifests may lack layers
+// that were never pulled.
+type Mirrored struct {
+	Repository string        `json:"repository"`
+	Digest     digest.Digest `json:"digest"`
+	Origin     string        `json:"origin"`
+}
+
+// Block is the form in which the state file stores an images.Block.
+type Block struct {
+	Image  string          `json:"image"`
+	Digest digest.Digest   `json:"digest,omitempty"`
+	Parts  []digest.Digest `json:"parts,omitempty"`
+	Reason string          `json:"reason,omitempty"`
+	By     string          `json:"by,omitempty"`
+}
+
+// Repository returns the repository of the blocked image.
+func (b *Block) Repository() string {
+	name, _, _ := strings.Cut(b.Image, "@")
+	name, _, _ = strings.Cut(name, ":")
+	return name
+}
+
+// Tag is the history of a tag.
+type Tag struct {
+	Repository string `json:"repository"`
+	Name       string `json:"name"`
+	// States holds the tag's current and earlier values, newest first. It is empty if the tag was
+	// deleted.
+	States []images.TagChange `json:"states,omitempty"`
+	// Immutable is the digest that an immutability rule has pinned the tag to.
+	Immutable digest.Digest `json:"immutable,omitempty"`
+}
+
+// Manifest is a manifest or an index in one repository.
+type Manifest struct {
+	Repository string        `json:"repository"`
+	Digest     digest.Digest `json:"digest"`
+	MediaType  string        `json:"mediaType"`
+	// Blobs and Children list the references that a restore needs. They omit the references that
+	// the registry legitimately lacked, such as foreign layers.
+	Blobs    []digest.Digest `json:"blobs,omitempty"`
+	Children []digest.Digest `json:"children,omitempty"`
+	// Text holds the content. If the content is not valid UTF-8, Binary holds it instead.
+	Text   string `json:"content,omitempty"`
+	Binary []byte `json:"base64,omitempty"`
+}
+
+// SetContent sets Text or Binary.
+func (m *Manifest) SetContent(content []byte) {
+	if utf8.Valid(content) {
+		m.Text = string(content)
+	} else {
+		m.Binary = content
+	}
+}
+
+// Content returns the bytes that the manifest's digest covers.
+func (m *Manifest) Content() []byte {
+	if m.Binary != nil {
+		return m.Binary
+	}
+	return []byte(m.Text)
+}
+
+// Followed is a repository that follows, or once followed, another registry; see images.Owner.
+type Followed struct {
+	Repository       string   `json:"repository"`
+	Source           string   `json:"source"`
+	URL              string   `json:"url"`
+	SourceRepository string   `json:"sourceRepository"`
+	Via              []string `json:"via,omitempty"`
+	Promoted         bool     `json:"promoted,omitempty"`
+}
+
+// Omitted names a blob that an incremental export leaves out, and the earlier export that
+// contains the blob.
+type Omitted struct {
+	Digest digest.Digest `json:"digest"`
+	Export Export        `json:"export"`
+}
+
+// Export identifies an export in messages to the user.
+type Export struct {
+	File   string    `json:"file"` // the export's file name, without the directory
+	Moment time.Time `json:"moment"`
+}
+
+// Counts counts the contents of an export.
+type Counts struct {
+	Repositories int   `json:"repositories"`
+	Manifests    int   `json:"manifests"`
+	Tags         int   `json:"tags"`
+	Blobs        int   `json:"blobs"` // blobs that were copied, rather than hard-linked
+	Bytes        int64 `json:"bytes"` // total size of the copied blobs
+	// Omitted counts the blobs that were left out because an earlier export has them.
+	Omitted int `json:"omitted,omitempty"`
+}
