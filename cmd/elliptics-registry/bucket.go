@@ -197,7 +197,7 @@ func printBucketStatus(w io.Writer, s bucket.Status) {
 		fmt.Fprintln(w, line)
 	}
 	if len(s.SupersededBranches) > 0 && s.ReadOnly == "" {
-		fmt.Fprintf(w, "superseded branches keep their last snapshots until you run \"bucket drop BRANCH\": %s\n", strings.Join(s.SupersededBranches, ", "))
+		fmt.Fprintf(w, "superseded branches keep snapshots that are not in this registry's history until you run \"bucket drop --after-fork BRANCH\": %s\n", strings.Join(s.SupersededBranches, ", "))
 	}
 }
 
@@ -246,7 +246,7 @@ func bucketClaimCommand() *cobra.Command {
 		Long: `Continue the backup on a new branch that supersedes all others, and then sync. This ends a
 conflict after a data directory was copied or rolled back, and makes a superseded registry
 or a drill writable. Every other registry on the bucket becomes read-only. The last
-snapshots of the superseded branches stay until "bucket drop" deletes them.`,
+snapshots that those registries wrote stay until "bucket drop" deletes them.`,
 		Args: cobra.NoArgs,
 	}, func(t *bucketTool, _ []string) error {
 		b, err := t.backup()
@@ -270,17 +270,18 @@ snapshots of the superseded branches stay until "bucket drop" deletes them.`,
 
 // dropReport is the JSON output of "bucket drop".
 type dropReport struct {
-	DryRun    bool          `json:"dry_run"`
-	Snapshots []layout.Name `json:"snapshots"`
+	DryRun bool `json:"dry_run"`
+	bucket.Dropped
 }
 
 func bucketDropCommand() *cobra.Command {
-	var yes bool
+	var yes, afterFork bool
 	cmd := bucketToolCommand(&cobra.Command{
 		Use:   "drop BRANCH",
 		Short: "Delete the snapshots of a superseded branch",
-		Long: `Delete the snapshots of a branch that "bucket claim" or "restore --claim" has superseded.
-Images that only this branch has are then lost, so "import" them first if you need them.
+		Long: `Delete the snapshots of a branch that a claim or a restore has superseded. Images that only
+these snapshots have are then lost, so "import" them first if you need them. If the branch's
+registry is still in use, it also loses the layers that it has evicted.
 Without --yes, the command only lists the snapshots, and exits with status 2.`,
 		Args: cobra.ExactArgs(1),
 	}, func(t *bucketTool, args []string) error {
@@ -288,14 +289,12 @@ Without --yes, the command only lists the snapshots, and exits with status 2.`,
 		if err != nil {
 			return err
 		}
-		result, verb := dropReport{DryRun: !yes}, map[bool]string{false: "would delete", true: "deleted"}[yes]
+		result := dropReport{DryRun: !yes}
 		err = withAudit(t.settings, !yes, &access.Record{Action: "bucket drop", Source: args[0]}, func() (err error) {
-			result.Snapshots, err = b.Drop(t.cmd.Context(), args[0], !yes)
+			result.Dropped, err = b.Drop(t.cmd.Context(), bucket.Drop{Branch: args[0], AfterFork: afterFork, DryRun: !yes})
 			return err
 		})
-		for _, name := range result.Snapshots {
-			fmt.Fprintln(t.text(), verb, name)
-		}
+		printDropped(t.text(), result)
 		if err != nil {
 			return err
 		}
@@ -304,6 +303,24 @@ Without --yes, the command only lists the snapshots, and exits with status 2.`,
 		}
 		return cli.Usagef("nothing was deleted; to drop the branch, add --yes, which cannot be undone")
 	})
+	cmd.Flags().BoolVar(&afterFork, "after-fork", false, "keep the snapshots that lead to this registry's branch")
 	cmd.Flags().BoolVar(&yes, "yes", false, "delete the snapshots; this cannot be undone")
 	return cmd
+}
+
+func printDropped(w io.Writer, r dropReport) {
+	verb := "deleted"
+	if r.DryRun {
+		verb = "would delete"
+	}
+	for _, name := range r.Snapshots {
+		fmt.Fprintln(w, verb, name)
+	}
+	if r.Inherited > 0 && r.DryRun {
+		fmt.Fprintf(w, "this registry's own history would lose %s; --after-fork keeps them\n", cli.Plural(r.Inherited, "snapshot"))
+	}
+	if r.Blobs > 0 {
+		fmt.Fprintf(w, "the snapshots name %s that this registry does not have, and that the cleanup will delete from the bucket; "+
+			"if the branch's registry is still in use with bucket.local, it loses those that it has evicted\n", cli.Plural(r.Blobs, "blob"))
+	}
 }

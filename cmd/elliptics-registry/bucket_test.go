@@ -178,11 +178,17 @@ func TestRestoreFromBucket(t *testing.T) {
 	site.stop()
 	old.json(0, "bucket claim", &status)
 	old.awaitPushStatus(http.StatusAccepted)
-	require.Len(t, status.SupersededBranches, 2)
+	require.Len(t, status.SupersededBranches, 1, "the original's first branch leads to its new one")
+	inherited := report.Snapshot.Branch
+	require.Contains(t, old.run(0, "bucket snapshots"), "ancestor")
+	require.Contains(t, old.run(cli.StatusUsage, "bucket drop "+inherited), "--after-fork keeps them")
+	var dropped dropReport
+	old.json(0, "bucket drop --after-fork --yes "+inherited, &dropped)
+	require.Empty(t, dropped.Snapshots)
 
 	require.Contains(t, old.run(cli.StatusIncomplete, "bucket drop --yes "+status.Branch), "own branch")
 	require.Contains(t, old.run(cli.StatusUsage, "bucket drop "+status.SupersededBranches[0]), "would delete")
-	for _, branch := range status.SupersededBranches {
+	for _, branch := range append(status.SupersededBranches, inherited) {
 		old.json(0, "bucket drop --yes "+branch, new(dropReport))
 	}
 	var list snapshotList

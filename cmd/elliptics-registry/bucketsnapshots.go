@@ -24,13 +24,25 @@ type snapshotList struct {
 }
 
 type snapshotEntry struct {
-	Name       string    `json:"name"`
-	Branch     string    `json:"branch"`
-	Superseded bool      `json:"superseded"`
-	Time       time.Time `json:"time"`
-	Manifests  int       `json:"manifests"`
-	Tags       int       `json:"tags"`
-	Error      string    `json:"error,omitempty"` // why the snapshot cannot be read
+	Name       string `json:"name"`
+	Branch     string `json:"branch"`
+	Superseded bool   `json:"superseded"`
+	// Inherited is true if the snapshot leads to the only open branch.
+	Inherited bool      `json:"inherited"`
+	Time      time.Time `json:"time"`
+	Manifests int       `json:"manifests"`
+	Tags      int       `json:"tags"`
+	Error     string    `json:"error,omitempty"` // why the snapshot cannot be read
+}
+
+func (e snapshotEntry) branchState() string {
+	switch {
+	case e.Inherited:
+		return "ancestor"
+	case e.Superseded:
+		return "superseded"
+	}
+	return "open"
 }
 
 func bucketSnapshotsCommand() *cobra.Command {
@@ -61,7 +73,7 @@ slash is the branch. Without an argument, the command lists this registry's buck
 				table := tabwriter.NewWriter(cli.PrintableLines(report.Text(cmd.OutOrStdout())), 0, 0, 2, ' ', 0)
 				fmt.Fprintln(table, "TIME\tTAGS\tMANIFESTS\tBRANCH\tSNAPSHOT")
 				for _, e := range list {
-					branch := map[bool]string{false: "open", true: "superseded"}[e.Superseded]
+					branch := e.branchState()
 					if e.Error != "" {
 						fmt.Fprintf(table, "unreadable\t\t\t%s\t%s\n", branch, e.Name)
 					} else {
@@ -107,10 +119,12 @@ func listSnapshots(ctx context.Context, b *layout.Bucket) ([]snapshotEntry, erro
 	if err != nil {
 		return nil, err
 	}
+	chain := h.Chain(h.Newest())
 	list := make([]snapshotEntry, len(h.Entries))
 	err = b.Each(ctx, len(list), func(ctx context.Context, i int) error {
 		name := h.Entries[i].Name
 		entry := snapshotEntry{Name: name.String(), Branch: name.Branch, Superseded: h.SupersededBy(name.Branch) != ""}
+		entry.Inherited = entry.Superseded && slices.Contains(chain, h.Entries[i])
 		switch s, err := b.ReadSnapshot(ctx, name); {
 		case errors.Is(err, layout.ErrExpired):
 			return nil

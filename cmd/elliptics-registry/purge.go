@@ -62,7 +62,8 @@ existing image or index, remove that image or index first.
 
 The registry's bucket keeps the blobs for bucket.history. --backups deletes them there
 too, even if the registry no longer has them, and names the snapshots that lose images.
-The manifest's own text stays in those snapshots until they expire.
+The manifest's own text stays in those snapshots until they expire. --backups is refused
+while another copy of the registry writes to the bucket.
 
 Exports and other registries keep their copies. "import" skips purged content, but a
 backup that is restored into a new registry brings it back. A pull-through cache fetches
@@ -105,8 +106,13 @@ blob fail. A node may keep the bytes on disk until it compacts its files.` + cli
 func purge(t *bucketTool, request gc.Purge, backups bool) (err error) {
 	var backup *bucket.Backup
 	if backups { // Find mistakes in the settings before anything is removed.
-		if backup, err = t.backup(); err != nil {
+		backup, err = t.backup()
+		if err != nil {
 			return err
+		}
+		// Other failures of the bucket must not delay the removal of a secret from the registry.
+		if err := backup.CheckDeletion(t.cmd.Context()); errors.Is(err, bucket.ErrShared) {
+			return cli.ProblemsError{Err: fmt.Errorf("nothing was removed: %w, or omit --backups", err)}
 		}
 	}
 	done, err := gc.New(t.store, gc.Options{}).Purge(t.cmd.Context(), request)
@@ -198,6 +204,6 @@ func printPurged(w io.Writer, r *purgeReport) {
 		fmt.Fprintf(w, "kept %s: used by %s\n", s.Digest, s.User)
 	}
 	if r.Manifest || len(r.Gone) > 0 {
-		fmt.Fprintln(w, "earlier backups and other registries keep their copies, so revoke any leaked secret")
+		fmt.Fprintln(w, "earlier backups and other registries may keep their copies, so revoke any leaked secret")
 	}
 }

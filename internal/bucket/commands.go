@@ -3,12 +3,9 @@ package bucket
 import (
 	"context"
 	"errors"
-	"fmt"
-	"slices"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
-	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
@@ -89,56 +86,8 @@ func (b *Backup) claim(ctx context.Context, s *state.State, takeOver bool) (supe
 		return nil, err
 	}
 	// The registry's own branch may have a first snapshot in flight, which no listing shows yet.
-	s.Supersedes = slices.Concat(h.Known(), s.Supersedes, []string{s.Branch})
-	slices.Sort(s.Supersedes)
-	s.Supersedes = slices.DeleteFunc(slices.Compact(s.Supersedes), func(branch string) bool { return branch == "" })
+	s.Supersedes = h.ToSupersede(append(s.Supersedes, s.Branch)...)
 	s.URL, s.ID, s.Drill = b.bucket.String(), id, false
 	s.StartBranch(newBranch(b.bucket), h)
 	return h.Open(), nil
-}
-
-// Drop deletes the snapshots of a superseded branch, and returns their names. The next sweep
-// deletes the objects that only they needed.
-func (b *Backup) Drop(ctx context.Context, branch string, dryRun bool) (dropped []layout.Name, err error) {
-	s, h, err := b.ownHistory(ctx)
-	switch {
-	case err != nil:
-		return nil, err
-	case len(h.Of(branch)) == 0:
-		return nil, fmt.Errorf(`%s has no branch %q; "bucket snapshots" lists the branches`, b.bucket, branch)
-	case !slices.Equal(h.Open(), []string{s.Branch}):
-		return nil, errors.New(`this registry does not have the only open branch; run "bucket claim" on the registry that is to be kept`)
-	case branch == s.Branch:
-		return nil, fmt.Errorf("%s is this registry's own branch; only a superseded branch can be dropped", branch)
-	case !h.Has(s.Complete):
-		return nil, errors.New(`this registry's own branch has no complete snapshot yet; run "bucket sync" first`)
-	}
-	for _, e := range h.Of(branch) {
-		if !dryRun {
-			if err := b.bucket.Delete(ctx, e.Key()); err != nil {
-				return dropped, err
-			}
-		}
-		dropped = append(dropped, e.Name)
-	}
-	return dropped, nil
-}
-
-// ownHistory lists the snapshots, after checking that this registry may delete from the bucket.
-func (b *Backup) ownHistory(ctx context.Context) (*state.State, *layout.History, error) {
-	saved, err := state.Load(ctx, b.store)
-	if err == nil {
-		err = checkWriter(&saved.Value)
-	}
-	if err == nil {
-		_, _, err = identify(ctx, b.bucket, &saved.Value)
-	}
-	if err != nil {
-		return nil, nil, err
-	}
-	h, err := b.bucket.History(ctx)
-	if err == nil && h.SupersededBy(saved.Value.Branch) != "" {
-		err = errSuperseded
-	}
-	return &saved.Value, h, err
 }

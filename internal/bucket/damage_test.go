@@ -108,6 +108,8 @@ func TestMalformedPartIsReported(t *testing.T) {
 	disk, report := c.restoreInto(restore.Options{})
 	require.Equal(t, []contents{c.read(c.r.clients)}, disk.log)
 	require.NotZero(t, report.ProblemCount)
+	c.claim(c.r, false) // The registry takes the snapshot for that of a copy.
+	c.requireSync()
 	_, err = c.p.backup.Purge(c.begin("purge", c.p), bucket.Purge{Repository: "app", Digest: cycle})
 	require.NoError(t, err)
 

@@ -154,5 +154,5 @@ func checkFixture(t *testing.T, dir string) {
 	status, err := bucket.NewProcess(bucket.New(store, c.checker, bucket.Options{})).Round(ctx, true)
 	require.NoError(t, err)
 	require.Equal(t, bucket.StateInSync, status.State)
-	require.Len(t, status.SupersededBranches, 2)
+	require.NotContains(t, status.SupersededBranches, report.Snapshot.Branch)
 }

@@ -221,7 +221,7 @@ func (p *publisher) observe(ctx context.Context) error {
 	s := &p.state.Value
 	emptied := p.history != nil && hasLostNewest(p.history, h, s.Branch)
 	p.history = h
-	by := h.SupersededBy(s.Branch)
+	by := s.Successor(h)
 	switch {
 	case by != s.SupersededBy:
 		s.SupersededBy = by
@@ -278,7 +278,7 @@ func (p *publisher) capture(ctx context.Context) error {
 // publish writes a snapshot of the last scan, and then checks that no sweep has overlooked it.
 func (p *publisher) publish(ctx context.Context, parts []catalog.Part) (err error) {
 	s := &p.state.Value
-	snapshot := &layout.Snapshot{Time: p.opt.Now().UTC(), Supersedes: s.Supersedes, Complete: s.Complete, Problems: len(p.catalog.Problems())}
+	snapshot := &layout.Snapshot{Time: p.opt.Now().UTC(), Complete: s.Complete, Problems: len(p.catalog.Problems())}
 	snapshot.Manifests, snapshot.Tags = p.catalog.Count()
 	if snapshot.Parts, err = p.writeParts(ctx, parts); errors.Is(err, catalog.ErrChanged) {
 		p.catalog = nil
@@ -292,6 +292,7 @@ func (p *publisher) publish(ctx context.Context, parts []catalog.Part) (err erro
 	if err := p.save(ctx); err != nil {
 		return err
 	}
+	snapshot.Lineage = s.Lineage
 	p.head = layout.Name{}
 	if err := p.bucket.WriteSnapshot(ctx, name, snapshot); err != nil {
 		return err
@@ -366,7 +367,7 @@ func (p *publisher) expire(ctx context.Context) error {
 	if p.sweepDue = false; p.opt.History == 0 || len(p.history.Open()) != 1 || s.Synced.Snapshot.IsZero() {
 		return nil
 	}
-	for _, name := range p.history.Expired(s.Branch, p.opt.History, s.Complete, s.Synced.Snapshot) {
+	for _, name := range p.history.Expired(s.Branch, p.opt.History, s.Synced.Snapshot, s.Complete) {
 		// Stop relying on the snapshot first, because a DELETE that fails may still be executed.
 		p.waiting = slices.DeleteFunc(p.waiting, func(w pending) bool { return w.Snapshot == name })
 		if err := p.bucket.Delete(ctx, name.Key()); err != nil {

@@ -66,6 +66,9 @@ func (b *Backup) FinishRestore(ctx context.Context, claim bool) (superseded []st
 		return nil, err
 	}
 	_, err = state.Update(ctx, b.store, func(s *state.State) (err error) {
+		if s.Restore != nil {
+			s.Origin = s.Restore.Snapshot
+		}
 		s.Restore, s.Drill = nil, true
 		if claim {
 			superseded, err = b.claim(ctx, s, true)

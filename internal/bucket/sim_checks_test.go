@@ -75,7 +75,7 @@ func (s *sim) checkDeletionAllowed(op *operation, key string) {
 		return
 	}
 	own := h.Of(name.Branch)
-	if own[len(own)-1].Name == name && !s.dropped[name.Branch] {
+	if own[len(own)-1].Name == name && !s.dropped[name.Branch] && !s.isContinued(h, name) {
 		s.failf("the last snapshot of the branch %s expires", name.Branch)
 	}
 	if own[0].Name != name || len(own) == 1 || h.SupersededBy(name.Branch) != "" {

@@ -550,7 +550,7 @@ func (s *sim) followAdvice(r *simRegistry) bool {
 	case len(status.SupersededBranches) > 0:
 		p, branch := r.processes[0], status.SupersededBranches[0]
 		s.dropped[branch] = true
-		_, err := p.backup.Drop(s.begin("drop", p), branch, false)
+		_, err := p.backup.Drop(s.begin("drop", p), bucket.Drop{Branch: branch, AfterFork: s.chance(70)})
 		s.logf("%s drops %s: %v", r, branch, err)
 	default:
 		return err == nil && status.State == bucket.StateInSync

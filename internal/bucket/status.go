@@ -76,7 +76,8 @@ type Status struct {
 	ProblemCount int              `json:"problem_count"`
 	// OpenBranches lists the open branches of other copies of the registry.
 	OpenBranches []string `json:"open_branches,omitempty"`
-	// SupersededBranches lists the branches whose last snapshots stay until they are dropped.
+	// SupersededBranches lists the branches with snapshots that do not lead to this registry's
+	// branch. The last of those snapshots stay until they are dropped.
 	SupersededBranches []string `json:"superseded_branches,omitempty"`
 	// ReadOnly is the reason why the registry must refuse changes, or "".
 	ReadOnly string `json:"read_only,omitempty"`
@@ -121,16 +122,14 @@ func (p *publisher) describe(request uint64, err error) report {
 	if p.history == nil {
 		return r
 	}
-	open := p.history.Open()
-	for _, branch := range p.history.Branches() {
-		switch {
-		case branch == p.state.Value.Branch:
-		case slices.Contains(open, branch):
-			r.Open = append(r.Open, branch)
-		default:
-			r.Superseded = append(r.Superseded, branch)
+	own := p.state.Value.Branch
+	r.Open = slices.DeleteFunc(p.history.Open(), func(branch string) bool { return branch == own })
+	for _, e := range p.history.Abandoned(own) {
+		if !slices.Contains(r.Open, e.Branch) && !slices.Contains(r.Superseded, e.Branch) {
+			r.Superseded = append(r.Superseded, e.Branch)
 		}
 	}
+	slices.Sort(r.Superseded)
 	return r
 }
 

@@ -17,31 +17,53 @@ type History struct {
 
 // head summarizes the newest readable snapshot of a branch.
 type head struct {
-	name       Name
-	supersedes []string
-	complete   Name
+	Lineage
+	name     Name
+	complete Name
 }
 
-// History lists the snapshots. It also reads the newest snapshot of each branch, unless it is
-// cached.
+// History lists the snapshots. It also reads the newest snapshot of each branch, unless that
+// snapshot is cached, or a later branch has continued from it.
 func (b *Bucket) History(ctx context.Context) (*History, error) {
 	entries, err := b.Entries(ctx)
 	if err != nil {
 		return nil, err
 	}
 	h := &History{Entries: entries, heads: make(map[string]*head)}
+	var read []*head
 	for _, e := range slices.Backward(entries) {
 		if known := h.heads[e.Branch]; known != nil && !known.name.IsZero() {
 			continue
 		}
-		// A damaged snapshot must not prevent a restore, so use the one before it.
-		if h.heads[e.Branch], err = b.head(ctx, e.Name); errors.Is(err, ErrDamaged) || errors.Is(err, ErrExpired) {
+		if inherited := inheritedHead(read, e.Name); inherited != nil {
+			h.heads[e.Branch] = inherited
+			continue
+		}
+		switch found, err := b.head(ctx, e.Name); {
+		case errors.Is(err, ErrDamaged), errors.Is(err, ErrExpired):
+			// A damaged snapshot must not prevent a restore, so use the one before it.
 			h.heads[e.Branch] = &head{}
-		} else if err != nil {
+		case err != nil:
 			return nil, err
+		default:
+			h.heads[e.Branch] = found
+			read = append(read, found)
 		}
 	}
 	return h, nil
+}
+
+// inheritedHead derives the head of a branch from a later branch that supersedes and continues it.
+// It returns nil if there is no such branch. The result supersedes nothing, because a claim takes
+// over all that its predecessors supersede.
+func inheritedHead(later []*head, name Name) *head {
+	for _, l := range later {
+		i := slices.IndexFunc(l.Ancestors, name.leadsTo)
+		if i >= 0 && slices.Contains(l.Supersedes, name.Branch) {
+			return &head{Lineage: Lineage{Ancestors: l.Ancestors[:i]}, name: name}
+		}
+	}
+	return nil
 }
 
 func (b *Bucket) head(ctx context.Context, name Name) (*head, error) {
@@ -64,7 +86,7 @@ func (b *Bucket) cacheHead(name Name, s *Snapshot) *head {
 	if b.heads == nil {
 		b.heads = make(map[string]*head)
 	}
-	b.heads[name.Branch] = &head{name, s.Supersedes, s.Complete}
+	b.heads[name.Branch] = &head{Lineage: s.Lineage, name: name, complete: s.Complete}
 	return b.heads[name.Branch]
 }
 
@@ -89,21 +111,97 @@ func (h *History) Open() []string {
 // SupersededBy returns a branch that supersedes the given one, or "".
 func (h *History) SupersededBy(branch string) string {
 	for _, other := range h.Branches() {
-		if slices.Contains(h.heads[other].supersedes, branch) {
+		if slices.Contains(h.heads[other].Supersedes, branch) {
 			return other
 		}
 	}
 	return ""
 }
 
-// Known returns all branches that have snapshots, or that a snapshot supersedes.
-func (h *History) Known() []string {
-	known := h.Branches()
-	for _, head := range h.heads {
-		known = append(known, head.supersedes...)
+// Newest returns the newest snapshot of the only open branch. It returns the zero Name unless
+// exactly one branch is open.
+func (h *History) Newest() Name {
+	open := h.Open()
+	if len(open) != 1 {
+		return Name{}
 	}
-	slices.Sort(known)
-	return slices.Compact(known)
+	own := h.Of(open[0])
+	return own[len(own)-1].Name
+}
+
+// Ancestors returns the forks that lead to a branch, oldest first.
+func (h *History) Ancestors(branch string) []Name {
+	if head := h.heads[branch]; head != nil {
+		return slices.Clone(head.Ancestors)
+	}
+	return nil
+}
+
+// Chain returns a snapshot together with the snapshots that lead to it, oldest first. Those are the
+// earlier snapshots of its branch, and the snapshots of each ancestor up to the fork.
+func (h *History) Chain(name Name) []Entry {
+	chain := Lineage{Ancestors: append(h.Ancestors(name.Branch), name)}
+	return slices.DeleteFunc(slices.Clone(h.Entries), func(e Entry) bool { return !chain.inherits(e.Name) })
+}
+
+// Abandoned returns the snapshots that are not in the chain of a branch, oldest first.
+func (h *History) Abandoned(branch string) []Entry {
+	chain := Lineage{Ancestors: h.Ancestors(branch)}
+	return slices.DeleteFunc(slices.Clone(h.Entries), func(e Entry) bool { return e.Branch == branch || chain.inherits(e.Name) })
+}
+
+// maxVanished limits how many branches without snapshots a claim supersedes by name. The registry
+// of such a branch may be stopped, or its first snapshot may still be in flight.
+const maxVanished = 100
+
+// ToSupersede returns the branches that a claim must supersede, oldest first. It includes the given
+// branches, which the claiming registry knows from its own state.
+func (h *History) ToSupersede(own ...string) []string {
+	var known []string
+	for _, branch := range h.Branches() {
+		known = append(known, h.heads[branch].Supersedes...)
+	}
+	for _, e := range h.Entries {
+		known = append(known, e.Branch)
+	}
+	var result []string
+	seen := map[string]bool{"": true}
+	vanished := 0
+	for _, branch := range slices.Backward(append(known, own...)) {
+		if seen[branch] {
+			continue
+		}
+		seen[branch] = true
+		if h.heads[branch] == nil {
+			vanished++
+		}
+		if h.heads[branch] != nil || vanished <= maxVanished {
+			result = append(result, branch)
+		}
+	}
+	slices.Reverse(result)
+	return result
+}
+
+// WithTruncatedList returns an open branch that may supersede more branches than it names, or "".
+func (h *History) WithTruncatedList() string {
+	for _, branch := range h.Open() {
+		if len(h.heads[branch].Supersedes) >= maxVanished {
+			return branch
+		}
+	}
+	return ""
+}
+
+// HourBegan returns when the first snapshot of the last hour was uploaded, according to the
+// bucket's clock. It is zero if there are no snapshots.
+func (h *History) HourBegan() time.Time {
+	for _, e := range h.Entries {
+		if e.Hour() == h.LastSequence()/PerHour {
+			return e.Uploaded
+		}
+	}
+	return time.Time{}
 }
 
 // LastSequence returns the highest sequence number, or 0 if there are no snapshots.
@@ -113,42 +211,6 @@ func (h *History) LastSequence() uint64 {
 	}
 	return h.Entries[len(h.Entries)-1].Sequence
 }
-
-// recentSnapshots is how many of the newest snapshots are kept regardless of their hours.
-const recentSnapshots = 20
-
-// Expired returns the snapshots that the only open branch no longer needs. It keeps the pinned and
-// the recent snapshots, the first snapshot of each hour for a day, and the first of each day for
-// the duration keep. The sequence numbers and the bucket's clock must agree that a snapshot is old.
-//
-// A superseded branch also keeps its last complete snapshot and all later ones.
-func (h *History) Expired(branch string, keep time.Duration, pinned ...Name) (expired []Name) {
-	own := h.Of(branch)
-	if len(own) == 0 {
-		return nil
-	}
-	newest, recent := own[len(own)-1], own[max(0, len(own)-recentSnapshots)]
-	within := func(e Entry, d time.Duration) bool {
-		return e.Hour()+uint64(d/time.Hour) >= newest.Hour() || newest.Uploaded.Sub(e.Uploaded) < d
-	}
-	previous := make(map[string]Entry)
-	for _, e := range h.Entries {
-		before, hasPrevious := previous[e.Branch]
-		previous[e.Branch] = e
-		switch {
-		case slices.Contains(pinned, e.Name):
-		case e.Branch == branch && e.Sequence >= recent.Sequence:
-		case e.Branch != branch && e.Sequence >= h.heads[e.Branch].complete.Sequence:
-		case (!hasPrevious || before.Hour() != e.Hour()) && within(e, day):
-		case (!hasPrevious || before.Hour()/24 != e.Hour()/24) && within(e, keep+day):
-		default:
-			expired = append(expired, e.Name)
-		}
-	}
-	return expired
-}
-
-const day = 24 * time.Hour
 
 // EachLine reads the given snapshots, and calls f for each line of each part that is not in the set
 // seen, which it extends. It returns the parts of each snapshot, and skips expired snapshots. If f

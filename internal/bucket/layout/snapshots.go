@@ -31,6 +31,11 @@ const PerHour = 10_000
 // Hour returns the number of the hour in which the snapshot was written.
 func (n Name) Hour() uint64 { return n.Sequence / PerHour }
 
+// leadsTo reports whether n is the other snapshot, or an earlier one of the same branch.
+func (n Name) leadsTo(other Name) bool {
+	return n == other || n.Branch == other.Branch && n.Sequence < other.Sequence
+}
+
 // IsZero reports whether n names no snapshot.
 func (n Name) IsZero() bool { return n == Name{} }
 
@@ -65,13 +70,29 @@ func parseSequence(s string) (sequence uint64, id string, ok bool) {
 	return sequence, id, err == nil && len(number) == 12 && isID(id)
 }
 
+// Lineage relates a branch to the other branches. It is the same throughout a branch.
+type Lineage struct {
+	// Supersedes lists the branches that this branch replaces.
+	Supersedes []string `json:"supersedes,omitempty"`
+	// Ancestors lists the forks that lead to this branch, oldest first. A fork is the snapshot of an
+	// earlier branch from which the next branch continued.
+	Ancestors []Name `json:"ancestors,omitempty"`
+	// Opened is when the first snapshot of the branch was written, according to the writer's clock.
+	// It is zero if a version without this field wrote the branch.
+	Opened time.Time `json:"opened,omitzero"`
+}
+
+// inherits reports whether a snapshot of another branch is a fork, or precedes one.
+func (l Lineage) inherits(name Name) bool {
+	return slices.ContainsFunc(l.Ancestors, func(fork Name) bool { return name.leadsTo(fork) })
+}
+
 // Snapshot describes the registry at one time. It is published before its blobs are uploaded.
 type Snapshot struct {
 	Version int `json:"version"`
 	// Time is when the registry had been read, according to the writer's clock.
 	Time time.Time `json:"time"`
-	// Supersedes lists the branches that this branch replaces. It is the same throughout a branch.
-	Supersedes []string `json:"supersedes,omitempty"`
+	Lineage
 	// Complete is the newest earlier snapshot of the branch whose blobs had all been uploaded.
 	Complete  Name `json:"complete,omitzero"`
 	Manifests int  `json:"manifests"`

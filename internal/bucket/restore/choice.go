@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,7 +16,8 @@ import (
 type Choice struct {
 	// Snapshot is the name of a snapshot, or a branch.
 	Snapshot string
-	// At, unless it is zero, excludes the snapshots that were taken after that time.
+	// At, unless it is zero, excludes the snapshots that were taken after that time. Without
+	// Snapshot, it also selects the branch that was open at that time.
 	At time.Time
 }
 
@@ -30,41 +32,77 @@ func (c Choice) candidates(ctx context.Context, b *layout.Bucket, h *layout.Hist
 		}
 		return h.Entries[i : i+1], nil
 	}
-	branches := h.Open()
-	switch {
-	case c.Snapshot != "":
-		branches = []string{c.Snapshot}
+	branch, err := c.branch(ctx, b, h)
+	if err != nil {
+		return nil, err
+	}
+	var found []layout.Entry
+	if own := h.Of(branch); len(own) > 0 {
+		found, err = c.before(ctx, b, h.Chain(own[len(own)-1].Name))
+	}
+	if err == nil && len(found) == 0 {
+		err = fmt.Errorf("%s has no snapshot before %s; %w", b, c.At.Format(time.RFC3339), ErrChoice)
+	}
+	return found, err
+}
+
+// branch returns the branch that a choice selects. It returns "" if no branch existed at c.At.
+func (c Choice) branch(ctx context.Context, b *layout.Bucket, h *layout.History) (branch string, err error) {
+	if c.Snapshot != "" {
 		if len(h.Of(c.Snapshot)) == 0 {
-			return nil, fmt.Errorf("%s has no snapshot or branch %q; %w", b, c.Snapshot, ErrChoice)
+			return "", fmt.Errorf("%s has no snapshot or branch %q; %w", b, c.Snapshot, ErrChoice)
 		}
-	case len(branches) != 1:
-		return nil, fmt.Errorf("several registries have written to %s, on the branches %s; %w", b, strings.Join(branches, " and "), ErrChoice)
+		return c.Snapshot, nil
 	}
-	found, err := c.before(ctx, b, h.Of(branches[0]))
-	if err != nil || len(found) > 0 {
-		return found, err
+	open := h.Open()
+	if !c.At.IsZero() {
+		open, err = openAt(ctx, b, h, c.At)
+		if err != nil || len(open) == 0 {
+			return "", err
+		}
 	}
-	// The time may precede a restore or a claim, which began the open branch.
-	for _, branch := range h.Branches() {
-		if c.Snapshot != "" || branch == branches[0] {
+	if len(open) != 1 {
+		return "", fmt.Errorf("several registries have written to %s, on the branches %s; %w", b, strings.Join(open, " and "), ErrChoice)
+	}
+	return open[0], nil
+}
+
+// openAt returns the branches that had been opened at a time, and were not yet superseded.
+func openAt(ctx context.Context, b *layout.Bucket, h *layout.History, at time.Time) (open []string, err error) {
+	examined := make(map[string]bool)
+	superseded := make(map[string]bool)
+	for _, e := range slices.Backward(h.Entries) {
+		if examined[e.Branch] || superseded[e.Branch] {
 			continue
 		}
-		earlier, err := c.before(ctx, b, h.Of(branch))
+		examined[e.Branch] = true
+		first, err := firstReadable(ctx, b, h.Of(e.Branch))
 		if err != nil {
 			return nil, err
 		}
-		if len(earlier) > 0 && len(found) > 0 {
-			return nil, fmt.Errorf("the branches %s and %s both have snapshots before that time; %w", found[0].Branch, branch, ErrChoice)
+		if first == nil || cmp.Or(first.Opened, first.Time).After(at) {
+			continue
 		}
-		found = append(found, earlier...)
+		open = append(open, e.Branch)
+		for _, branch := range first.Supersedes {
+			superseded[branch] = true
+		}
 	}
-	if len(found) == 0 {
-		return nil, fmt.Errorf("%s has no snapshot before %s; %w", b, c.At.Format(time.RFC3339), ErrChoice)
-	}
-	return found, nil
+	slices.Sort(open)
+	return slices.DeleteFunc(open, func(branch string) bool { return superseded[branch] }), nil
 }
 
-// before returns the snapshots of one branch that At permits, newest first.
+// firstReadable reads the first of the snapshots that is readable. It returns nil if none is.
+func firstReadable(ctx context.Context, b *layout.Bucket, entries []layout.Entry) (*layout.Snapshot, error) {
+	for _, e := range entries {
+		if s, err := b.ReadSnapshot(ctx, e.Name); !isUnreadable(err) {
+			return s, err
+		}
+	}
+	return nil, nil
+}
+
+// before returns the snapshots of a chain that At permits, newest first.
 func (c Choice) before(ctx context.Context, b *layout.Bucket, entries []layout.Entry) ([]layout.Entry, error) {
 	slices.Reverse(entries)
 	for ; len(entries) > 0 && !c.At.IsZero(); entries = entries[1:] {

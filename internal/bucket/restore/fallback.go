@@ -66,7 +66,7 @@ func (s *Source) resolve(ctx context.Context, h *layout.History) error {
 	return s.writeState()
 }
 
-// loadEarlier reads the given repositories from the earlier snapshots of the branch, newest first.
+// loadEarlier reads the given repositories from the earlier snapshots of the chain, newest first.
 // A tag's last complete image may have been deleted since, and its history is limited.
 func (s *Source) loadEarlier(ctx context.Context, h *layout.History, repositories []string) (*catalog, error) {
 	c := newCatalog(s.spool, func(name string) bool { _, ok := slices.BinarySearch(repositories, name); return ok })
@@ -74,7 +74,7 @@ func (s *Source) loadEarlier(ctx context.Context, h *layout.History, repositorie
 		return c, nil
 	}
 	c.seen = s.seen
-	for _, e := range slices.Backward(h.Of(s.Snapshot.Branch)) {
+	for _, e := range slices.Backward(h.Chain(s.Snapshot)) {
 		if e.Sequence < s.Snapshot.Sequence {
 			if _, err := s.load(ctx, c, e.Name); err != nil && !isUnreadable(err) {
 				return nil, err

@@ -30,8 +30,10 @@ type State struct {
 	URL string `json:"url,omitempty"`
 	ID  string `json:"id,omitempty"` // see layout.Bucket.ID
 
-	Branch     string   `json:"branch,omitempty"`
-	Supersedes []string `json:"supersedes,omitempty"`
+	Branch string `json:"branch,omitempty"`
+	layout.Lineage
+	// Origin is the snapshot that the registry was restored from, until it has a branch.
+	Origin layout.Name `json:"origin,omitzero"`
 	// SupersededBy is the branch of another registry that has claimed the bucket.
 	SupersededBy string `json:"superseded_by,omitempty"`
 	// Reserved holds the last names that this registry has reserved on its branch, oldest first.
@@ -75,12 +77,45 @@ const maxReserved = 32
 
 // StartBranch continues on a new branch, after all snapshots of the history.
 func (s *State) StartBranch(branch string, h *layout.History) {
+	s.Ancestors = slices.DeleteFunc(s.forks(h), func(fork layout.Name) bool { return len(h.Of(fork.Branch)) == 0 })
+	s.Origin = layout.Name{}
+	if s.HourBegan.IsZero() { // A restore must not age the history by an hour.
+		s.HourBegan = h.HourBegan()
+	}
 	s.Branch = branch
 	s.SupersededBy = ""
 	s.Sequence = max(s.Sequence, h.LastSequence())
 	s.Reserved = nil
 	s.Synced = Checkpoint{}
 	s.Complete = layout.Name{}
+}
+
+// forks returns the ancestors of a branch that continues from the registry's present content.
+func (s *State) forks(h *layout.History) []layout.Name {
+	if !s.Origin.IsZero() {
+		return append(h.Ancestors(s.Origin.Branch), s.Origin)
+	}
+	forks := slices.Clone(s.Ancestors)
+	own := h.Of(s.Branch)
+	if i := slices.IndexFunc(own, s.isForeign); i >= 0 {
+		own = own[:i]
+	}
+	if len(own) > 0 {
+		forks = append(forks, own[len(own)-1].Name)
+	}
+	return forks
+}
+
+// Successor returns the branch of another registry that has claimed the bucket, or "".
+func (s *State) Successor(h *layout.History) string {
+	if by := h.SupersededBy(s.Branch); by != "" {
+		return by
+	}
+	// After very many claims, the only trace is that all snapshots of this branch have expired.
+	if !s.Synced.Snapshot.IsZero() && len(h.Of(s.Branch)) == 0 {
+		return h.WithTruncatedList()
+	}
+	return ""
 }
 
 // MayWrite reports whether the registry may change the bucket.
@@ -93,6 +128,9 @@ func (s *State) IsHourOver(now time.Time) bool { return now.Sub(s.HourBegan).Abs
 // Reserve returns the name of the next snapshot. An hour counts only if the history has a snapshot
 // of it, so that an outage of the bucket does not make the history expire.
 func (s *State) Reserve(id string, now time.Time, h *layout.History) layout.Name {
+	if len(h.Of(s.Branch)) == 0 {
+		s.Opened = now.UTC()
+	}
 	next := s.Sequence + 1
 	if hour := s.Sequence / layout.PerHour; s.IsHourOver(now) {
 		s.HourBegan = now
@@ -108,9 +146,12 @@ func (s *State) Reserve(id string, now time.Time, h *layout.History) layout.Name
 
 // IsShared reports whether another copy of this registry has written to its branch.
 func (s *State) IsShared(h *layout.History) bool {
-	return slices.ContainsFunc(h.Of(s.Branch), func(e layout.Entry) bool {
-		return len(s.Reserved) == 0 || e.Sequence >= s.Reserved[0].Sequence && !slices.Contains(s.Reserved, e.Name)
-	})
+	return slices.ContainsFunc(h.Of(s.Branch), s.isForeign)
+}
+
+// isForeign reports whether another copy of this registry has written a snapshot of its branch.
+func (s *State) isForeign(e layout.Entry) bool {
+	return len(s.Reserved) == 0 || e.Sequence >= s.Reserved[0].Sequence && !slices.Contains(s.Reserved, e.Name)
 }
 
 // RequestSync records a request for a sync, and returns its number. No snapshot has served that number
