@@ -2,6 +2,7 @@ package backend
 
 import (
 	"context"
+	"slices"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
@@ -34,7 +35,9 @@ func (s *Storage) ReadOnly(ctx context.Context) (*store.Records, error) {
 			return store.New(reader, s.options())
 		}
 	}
-	return store.New(readOnlyGroups{s.groups.(*groups.KV)}, s.options())
+	opt := s.options()
+	opt.NoRepair = true
+	return store.New(readOnlyGroups{s.groups.(*groups.KV)}, opt)
 }
 
 // MayBeOutdated reports whether the store that ReadOnly has returned may lack changes that the
@@ -52,6 +55,15 @@ type (
 func (readOnlyGroups) Write(context.Context, uint32, string, kv.Write) error              { return nil }
 func (readOnlyGroups) Remove(context.Context, uint32, string) error                       { return nil }
 func (readOnlyGroups) MarkBootstrap(context.Context, uint32, format.Timestamp, int) error { return nil }
+
+// Batch must not reach the embedded store, which would execute the writes in the batch.
+func (r readOnlyGroups) Batch(ctx context.Context, group uint32, parts []kv.Part) {
+	if slices.ContainsFunc(parts, func(p kv.Part) bool { return p.Write != nil }) {
+		kv.SendEach(ctx, r, group, parts)
+		return
+	}
+	r.KV.Batch(ctx, group, parts)
+}
 
 func (readOnlyLocal) Write(context.Context, uint32, string, kv.Write) error { return nil }
 func (readOnlyLocal) Remove(context.Context, uint32, string) error          { return nil }

@@ -101,6 +101,8 @@ type TagSnapshot struct {
 	States []db.TagChange
 	// Decided is the manifest that was chosen for an immutable tag, or "".
 	Decided digest.Digest
+	// Lost is true if the record of the tag is unreadable, or that of its manifest is missing.
+	Lost bool
 }
 
 // RepositorySnapshot is a repository in a snapshot. Its tags must be read before its manifests.
@@ -124,7 +126,7 @@ func (r *RepositorySnapshot) Damaged(ctx context.Context) (bool, error) {
 }
 
 // Tags calls f for each tag, one at a time and in any order. It skips deleted tags unless
-// TagSnapshot.Decided is set.
+// TagSnapshot.Decided is set. It includes lost tags.
 func (r *RepositorySnapshot) Tags(ctx context.Context, f func(TagSnapshot) error) error {
 	list, err := r.records.List(ctx, db.TagsList(r.name))
 	if err != nil {
@@ -138,7 +140,8 @@ func (r *RepositorySnapshot) Tags(ctx context.Context, f func(TagSnapshot) error
 	for e := range list.ByAge() {
 		g.Go(func() error {
 			t, err := r.Tag(gctx, e.Name)
-			if err != nil || len(t.States) == 0 && t.Decided == "" {
+			t.Lost = t.Lost && !e.Dropped()
+			if err != nil || len(t.States) == 0 && t.Decided == "" && !t.Lost {
 				return err
 			}
 			one.Lock()
@@ -163,7 +166,7 @@ func (r *RepositorySnapshot) Tag(ctx context.Context, name string) (TagSnapshot,
 	if err != nil {
 		return TagSnapshot{}, err
 	}
-	t := TagSnapshot{Name: name, Decided: digest.Digest(decided)}
+	t := TagSnapshot{Name: name, Decided: digest.Digest(decided), Lost: now.Record.Unknown()}
 	states := append([]db.TagChange{now.TagChange}, now.History...)
 	for len(states) > 0 && states[0].Set.After(r.Time()) {
 		states = states[1:]
@@ -186,10 +189,11 @@ func (r *RepositorySnapshot) Tag(ctx context.Context, name string) (TagSnapshot,
 	if len(states) == 0 || states[0].Digest == "" || states[0].Set.IsZero() {
 		return t, nil
 	}
-	there, err := r.pointsTo(ctx, states[0])
-	if there {
+	target, err := r.target(ctx, states[0])
+	if r.existed(target) {
 		t.States = states
 	}
+	t.Lost = target == nil // a deletion would have left a tombstone
 	return t, err
 }
 
@@ -225,14 +229,14 @@ func (r *RepositorySnapshot) deletedSince(ctx context.Context, tagDeletion db.Ta
 	return rec.Mtime > r.at && (tagDeletion.Version == 0 || tagDeletion.Version == db.DeletedVersion(rec).Step(0)), nil
 }
 
-// pointsTo reports whether the target manifest of a tag state existed at the time of the snapshot.
-// If it did not, the manifest was being deleted and the deletion had not reached the tag yet.
-func (r *RepositorySnapshot) pointsTo(ctx context.Context, state db.TagChange) (bool, error) {
+// target returns the record of the manifest that a tag state points to. If that manifest did not
+// exist at the time of the snapshot, it was being deleted and the deletion had not reached the tag.
+func (r *RepositorySnapshot) target(ctx context.Context, state db.TagChange) (*format.Record, error) {
 	rec, err := r.manifest(ctx, state.Digest, time.Time{})
 	if err == nil && !r.existed(rec) { // the manifest may just have been pushed with the tag
 		rec, err = r.manifest(ctx, state.Digest, state.Set)
 	}
-	return r.existed(rec), err
+	return rec, err
 }
 
 // existed reports whether a record could be read at the time of the snapshot. rec is its present

@@ -34,6 +34,8 @@ type Options struct {
 	AllGroups bool
 	// IgnoreSyncStates treats every group as in sync. It is safe only together with AllGroups.
 	IgnoreSyncStates bool
+	// NoRepair must be set if the groups discard writes. See quorum.Options.
+	NoRepair bool
 	// ReadOrder selects the group that is queried first for a chunk. By default, the chunk number
 	// determines the group.
 	ReadOrder quorum.ReadOrder
@@ -120,7 +122,7 @@ func New(groups kv.Store, opt Options) (*Records, error) {
 	}
 	gs, err := quorum.New(groups, quorum.Options{
 		Timeout: opt.Timeout, AllGroups: opt.AllGroups, IgnoreSyncStates: opt.IgnoreSyncStates, ReadOrder: opt.ReadOrder,
-		Logger: opt.Logger, Now: opt.Now, Clock: opt.Clock,
+		NoRepair: opt.NoRepair, Logger: opt.Logger, Now: opt.Now, Clock: opt.Clock,
 	})
 	if err != nil {
 		return nil, err

@@ -159,6 +159,12 @@ func (c *capture) repository(ctx context.Context, name string) error {
 	}
 	var tags []tag
 	err := r.at.Tags(ctx, func(t images.TagSnapshot) error {
+		if t.Lost {
+			c.problem(Problem{Repository: name, Tag: t.Name, Reason: "the record of the tag or of its manifest is lost; push the image again, or delete the tag"})
+			if t.Decided == "" {
+				return nil
+			}
+		}
 		if len(t.States) > 0 {
 			tags = append(tags, tag{t.Name, t.States[0]})
 			c.sawTag(t.States[0].Set)

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -54,9 +55,17 @@ func isTar(name string, snapshots bool) bool {
 // compressedSuffixes are the endings of archives that an export cannot write.
 var compressedSuffixes = []string{".gz", ".tgz", ".bz2", ".xz", ".txz", ".zst", ".tzst", ".zip"}
 
-// CheckDestination returns an error that wraps ErrDestination if the export would create a
-// directory with the name of a compressed archive.
+// foreignNotation matches the ways in which other tools name something that is not a local path: a
+// URL, HOST:/PATH, a prefix of restic or skopeo, or the standard output.
+var foreignNotation = regexp.MustCompile(`(?i)^(?:[^/]{2,}:/|(?:s3|gs|b2|azure|sftp|rclone|oci|oci-archive|docker-archive|docker-daemon):|-$)`)
+
+// CheckDestination returns an error that wraps ErrDestination if the export would create a local
+// directory although the name means something else, such as a URL or a compressed archive.
 func CheckDestination(name string, snapshots bool) error {
+	if foreignNotation.MatchString(name) {
+		return fmt.Errorf("%w: the destination must be a local directory or a .tar file, not a URL or a stream; "+
+			"to back up to S3, set bucket.url; to use this name for a local path, put ./ before it", ErrDestination)
+	}
 	if snapshots || isDirectory(name) || !slices.Contains(compressedSuffixes, strings.ToLower(filepath.Ext(name))) {
 		return nil
 	}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
@@ -388,6 +389,50 @@ func TestExportOfADamagedRegistry(t *testing.T) {
 		found := problems(runImport(t, openSource(t, name), next, importer.Options{Verify: true}))
 		require.Equal(t, []string{"app:bad"}, keys(found))
 		require.Equal(t, []string{"good"}, keys(contentsOf(t, next)["app"].Tags))
+	}
+}
+
+// Whichever single record is damaged or missing, an export is complete or says that it is not. The
+// exception is a missing list, tag, or untagged manifest, which looks as if it was never pushed.
+func TestExportNeverOmitsSilently(t *testing.T) {
+	build := func() *kvtest.Mem {
+		groups := kvtest.NewMem(1)
+		app := pusher{t, open(t, groups, images.Options{}), "app"}
+		signed := app.image("layer", nil, "1")
+		app.image("signature", &signed)
+		app.put(indexOf(app.image("platform", nil)), "multi")
+		return groups
+	}
+	intact := build()
+	want := runExport(t, open(t, intact, images.Options{}), t.TempDir(), ExportOptions{})
+	for _, key := range intact.Keys(1, "") {
+		for _, remove := range []bool{false, true} {
+			groups := build()
+			if !remove {
+				groups.Damage(1, key)
+			} else if strings.HasPrefix(key, "manifest:") || strings.HasPrefix(key, "blob:") {
+				require.NoError(t, groups.Remove(t.Context(), 1, key))
+			} else {
+				continue
+			}
+			got, err := NewExporter(open(t, groups, images.Options{}), ExportOptions{NoSync: true}).Run(t.Context(), t.TempDir())
+			if err != nil || got.ProblemCount > 0 {
+				continue
+			}
+			assert.Equal(t, want.Tags, got.Tags, "%s, removed: %t", key, remove)
+			if !remove || strings.HasPrefix(key, "blob:") {
+				assert.Equal(t, []int{want.Manifests, want.Blobs}, []int{got.Manifests, got.Blobs}, "%s, removed: %t", key, remove)
+			}
+		}
+	}
+}
+
+func TestExportRefusesForeignDestinations(t *testing.T) {
+	for _, name := range []string{"s3://images/x", "S3:images", "https://example.com/x.tar", "backup@host:/images", "oci:images", "-"} {
+		assert.ErrorIs(t, CheckDestination(name, true), ErrDestination, name)
+	}
+	for _, name := range []string{"./s3://images", "/backup/s3:", "app:1.0.tar", "2026-01-01T03:00", "C:/backup"} {
+		assert.NoError(t, CheckDestination(name, false), name)
 	}
 }
 

@@ -44,6 +44,11 @@ func TestReadsOfFullGroups(t *testing.T) {
 				mem.SetDown(fault, true)
 			}
 			name := fmt.Sprintf("versions %v, fault %d", versions, fault)
+			exporter, err := quorum.New(mem, quorum.Options{NoRepair: true})
+			require.NoError(t, err)
+			exported, err := exporter.ReadRecord(t.Context(), "tag:r:v1")
+			require.NoError(t, err, name)
+			exporter.Tasks.Close()
 			rec, err := gs.ReadRecord(t.Context(), "tag:r:v1")
 			if err != nil {
 				require.NotZero(t, fault, "%s: %v", name, err)
@@ -54,6 +59,7 @@ func TestReadsOfFullGroups(t *testing.T) {
 				got = int(rec.Timestamp)
 			}
 			require.Equal(t, median, got, name)
+			require.Equal(t, rec, exported, "%s: an export must have what the registry serves", name)
 			if _, err := gs.ReadRecordEverywhere(t.Context(), "tag:r:v1"); fault == 0 && slices.Max(versions) > median {
 				require.Error(t, err, "%s: callers that remove data must not miss the newest version", name)
 			}

@@ -25,6 +25,9 @@ type Options struct {
 	AllGroups bool
 	// IgnoreSyncStates treats every group as in sync. It is safe only together with AllGroups.
 	IgnoreSyncStates bool
+	// NoRepair is for stores that discard writes. Without a repair, a version that only a minority
+	// has may never take effect, so a read prefers the newest version that a majority has.
+	NoRepair bool
 	// ReadOrder selects the group from which a chunk is read first. The default is RoundRobin.
 	ReadOrder ReadOrder
 	// Logger receives messages for operators. By default, nothing is logged.

@@ -162,6 +162,12 @@ func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough
 	if len(have) == len(copies) && len(bad) == 0 {
 		return newest.Record, nil
 	}
+	if gs.opt.NoRepair {
+		if rec, err := gs.readWithoutRepair(ctx, p, ErrGroupUnavailable); err == nil {
+			return rec, nil
+		}
+		return newest.Record, nil // a group that cannot be asked may have acknowledged this version
+	}
 	// Send the read repair also to the groups that did not answer, because they may be stale and
 	// may be needed for the majority. A group that has received a newer version in the meantime is
 	// treated as repaired.
