@@ -252,6 +252,22 @@ func TestServeLinksNoDriver(t *testing.T) {
 	}
 }
 
+// Users link the storage driver into their own build of Distribution, so it must not bring along
+// the libraries of features that only this registry has.
+func TestDriverLinksOnlyStorage(t *testing.T) {
+	list, err := exec.CommandContext(t.Context(), "go", "list", "-deps", "./driver").Output()
+	require.NoError(t, err)
+	linked := strings.Fields(string(list))
+	require.Contains(t, linked, module+"internal/store")
+	for _, p := range linked {
+		for _, other := range []string{"internal/formats/signature", "internal/s3", "internal/engine", "internal/images", "internal/server"} {
+			if p == module+other || strings.HasPrefix(p, module+other+"/") {
+				t.Errorf("the driver links %s", p)
+			}
+		}
+	}
+}
+
 // The lists of allowed imports name only packages that exist. Otherwise, a later package of the
 // same name would inherit the permissions of a deleted package.
 func TestListedPackagesExist(t *testing.T) {

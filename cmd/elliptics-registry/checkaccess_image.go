@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/pullrules"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
 // checkImage applies the pull rules to a stored image. It returns the violations, and an
@@ -29,6 +30,10 @@ func checkImage(cmd *cobra.Command, s *config.Settings, user policy.User, image 
 	if err := checkStore(s.Storage); err != nil {
 		return nil, "", err
 	}
+	trust, _, err := options.TrustStore(s.Config)
+	if err != nil {
+		return nil, "", cli.UsageError{Err: s.InFile(err)}
+	}
 	err = withImages(cmd, s, func(_ *backend.Storage, store *images.Store) (err error) {
 		pull := pullrules.Pull{Repository: image.Repository, User: user, Within: pullrules.Notice}
 		if image.Digest != "" { // Like a client, ignore the tag if there is a digest.
@@ -41,7 +46,7 @@ func checkImage(cmd *cobra.Command, s *config.Settings, user policy.User, image 
 			return asProblem(err)
 		}
 		checker := pullrules.New(store, pullrules.Options{Mirrored: func(string) bool { return mirrored }})
-		checker.Configure(s.Policy, s.Trust)
+		checker.Configure(s.Policy, trust)
 		list = checker.Check(cmd.Context(), pull)
 		if i := slices.IndexFunc(list, func(v pullrules.Violation) bool { return v.Err != nil }); i >= 0 {
 			return list[i].Err

@@ -21,7 +21,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/oldconfig"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/yamldoc"
-	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 )
 
 const (
@@ -47,10 +46,9 @@ type Settings struct {
 	Config  *Config
 	Storage Parameters
 	Policy  *policy.Rules
-	Trust   *signature.TrustStore // the keys and CAs of the signatures section
-	Version string                // the program's version
-	Commit  string                // the commit that the program was built from; "" if unknown
-	File    string                // the configuration file; "" if there is none
+	Version string // the program's version
+	Commit  string // the commit that the program was built from; "" if unknown
+	File    string // the configuration file; "" if there is none
 
 	// Ignored lists the keys of an old configuration file that have no effect here, with the
 	// reason.
@@ -247,7 +245,7 @@ func read(root *yaml.Node, environ []string, complete func(*yaml.Node)) (*Settin
 		rules.Retention = cacheRules(MirrorTTL(c)).Retention
 	}
 	return &Settings{
-		Config: c, Storage: d.storage, Policy: rules, Trust: d.trust, Unsupported: d.unsupported,
+		Config: c, Storage: d.storage, Policy: rules, Unsupported: d.unsupported,
 		root: root, places: d.places, tolerated: d.tolerated, warnings: d.warnings,
 	}, nil
 }

@@ -17,7 +17,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/yamldoc"
-	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 )
 
 // ellipticsKeys is the placeholder type of storage.elliptics. The keys of that section are defined
@@ -85,7 +84,6 @@ type decoder struct {
 	warnings    mistakes
 	unsupported []string // see Settings.Unsupported
 	storage     Parameters
-	trust       *signature.TrustStore
 	item        int // line of the list entry being checked; 0 to use the key's line
 
 	// decoded is the number of mistakes that were found before the consistency checks began. These

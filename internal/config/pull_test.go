@@ -32,7 +32,6 @@ func TestPullRule(t *testing.T) {
 		Enforce: true, Exempt: []string{"group:signers"},
 		Exceptions: []policy.Exception{{ID: "CVE-2026-1234", Repositories: policy.Patterns{"prod/shop"}, Until: time.Date(2999, 2, 1, 0, 0, 0, 0, time.UTC)}},
 	}}, s.Policy.Pull)
-	require.False(t, s.Trust.Only([]string{"release"}).IsEmpty())
 	require.Contains(t, strings.Join(s.Warnings, "\n"), "no image can be scanned")
 
 	s, err = loadPullRule(t, "signers: [release], mode: enforce, exceptions: [{id: 'sha256:"+strings.Repeat("a", 64)+"', until: 2020-01-01, reason: old}]",

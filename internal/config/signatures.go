@@ -5,10 +5,10 @@ import (
 	"slices"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
-	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 )
 
-// checkSignatures loads the trust store, and reports the settings that have no effect.
+// checkSignatures checks the signatures section. Package options reads the files that it names, so
+// that the storage driver, which uses this package, links no signature library.
 func (d *decoder) checkSignatures(list []Authority) {
 	for i, a := range list {
 		at := fmt.Sprintf("signatures[%d].", i)
@@ -17,21 +17,11 @@ func (d *decoder) checkSignatures(list []Authority) {
 		}
 		if a.File == "" {
 			d.missing(at+"file", "; give a public key, CA certificates, or a Sigstore trusted root")
-			continue
-		}
-		store, err := signature.New([]signature.Source{signature.Source(a)})
-		if err != nil {
-			d.refuse(at+"file", err.Error())
-			continue
 		}
 		for _, identity := range a.Identities {
 			if err := policy.CheckDoubleStar(identity); err != nil {
 				d.tolerate(at+"identities", fmt.Sprintf("bad value %q: %s", identity, err))
 			}
-		}
-		d.trust = d.trust.With(store)
-		for _, m := range store.Mistakes() {
-			d.tolerate(at+m.Field, m.Text)
 		}
 	}
 }

@@ -10,14 +10,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
 // Check returns the errors that New would return before it opens the storage. It also returns
-// mistakes in the list of cluster machines, which New only logs. Check neither listens nor changes
-// anything.
+// mistakes in the list of cluster machines and in the signatures section, which New only logs.
+// Check neither listens nor changes anything.
 func Check(s *config.Settings) error {
 	if _, err := newHostParts(s, slog.New(slog.DiscardHandler)); err != nil {
 		return err
+	}
+	if _, mistakes, _ := options.TrustStore(s.Config); len(mistakes) > 0 {
+		return s.InFile(mistakes[0])
 	}
 	if err := s.Storage.CheckLogFile(); err != nil {
 		return s.InFile(err)

@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
@@ -54,6 +55,7 @@ type host struct {
 type hostParts struct {
 	images  images.Options
 	logins  logins
+	trust   *signature.TrustStore
 	audit   *access.Audit
 	proxies trustedProxies
 	url     *url.URL // http.host; nil to use the host of each request
@@ -84,6 +86,9 @@ func newHostParts(s *config.Settings, log *slog.Logger) (p hostParts, err error)
 		return p, err
 	}
 	if p.bucket, err = options.Bucket(s); err != nil {
+		return p, err
+	}
+	if p.trust, err = loadTrust(s, log); err != nil {
 		return p, err
 	}
 	options.WarnAboutLogins(c, log)
@@ -134,7 +139,7 @@ func newHost(ctx context.Context, s *config.Settings, parts hostParts, opened *b
 	if err != nil {
 		return nil, err
 	}
-	h.pullRules = newPullRules(s, h.store, served)
+	h.pullRules = newPullRules(s, parts.trust, h.store, served)
 	h.closers = append(h.closers, h.collector.Start())
 	if !options.ReadOnly(s.Config) {
 		h.closers = append(h.closers, storecheck.StartBackfill(h.records))
@@ -241,7 +246,11 @@ func (h *host) notifyOfChange(ctx context.Context, c images.Change) {
 }
 
 // setRules replaces the policies and the trusted keys.
-func (h *host) setRules(s *config.Settings) error {
+func (h *host) setRules(s *config.Settings, log *slog.Logger) error {
+	trust, err := loadTrust(s, log)
+	if err != nil {
+		return s.InFile(err)
+	}
 	rules := s.Policy
 	if h.authorizer != nil || rules.Access != nil {
 		if err := h.authorizer.SetRules(rules.Access); err != nil {
@@ -249,7 +258,7 @@ func (h *host) setRules(s *config.Settings) error {
 		}
 	}
 	h.store.SetRules(rules)
-	h.pullRules.Configure(rules, s.Trust)
+	h.pullRules.Configure(rules, trust)
 	return nil
 }
 

@@ -8,15 +8,17 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/pullrules"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // newPullRules returns the checker for policy.pull. served is the store that the API serves.
-func newPullRules(s *config.Settings, store *images.Store, served api.ImageStore) *pullrules.Checker {
+func newPullRules(s *config.Settings, trust *signature.TrustStore, store *images.Store, served api.ImageStore) *pullrules.Checker {
 	var opt pullrules.Options
 	if cache, ok := served.(interface{ Mirrored(string) (string, error) }); ok {
 		opt.Mirrored = func(repository string) bool {
@@ -25,8 +27,17 @@ func newPullRules(s *config.Settings, store *images.Store, served api.ImageStore
 		}
 	}
 	checker := pullrules.New(store, opt)
-	checker.Configure(s.Policy, s.Trust)
+	checker.Configure(s.Policy, trust)
 	return checker
+}
+
+// loadTrust reads the trusted keys and CAs, and logs the mistakes in their settings.
+func loadTrust(s *config.Settings, log *slog.Logger) (*signature.TrustStore, error) {
+	trust, mistakes, err := options.TrustStore(s.Config)
+	for _, m := range mistakes {
+		log.Warn(s.InFile(m).Error())
+	}
+	return trust, err
 }
 
 // checkPull returns the callback api.Options.CheckPull, which applies the pull rules.

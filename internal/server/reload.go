@@ -65,7 +65,7 @@ func (s *Server) reloadProblems(context.Context) ([]problem.Problem, error) {
 // reloadConfiguration applies the log level, the policies, and the trusted keys from the
 // configuration file, unless the file has errors. It warns about other changed keys, which take
 // effect only after a restart.
-func reloadConfiguration(running *config.Settings, setRules func(*config.Settings) error, log *slog.Logger) error {
+func reloadConfiguration(running *config.Settings, setRules func(*config.Settings, *slog.Logger) error, log *slog.Logger) error {
 	settings, err := config.Load(running.File)
 	if err != nil {
 		return err
@@ -77,7 +77,7 @@ func reloadConfiguration(running *config.Settings, setRules func(*config.Setting
 	if err != nil {
 		return fmt.Errorf("log.level: %w", err)
 	}
-	if err := setRules(settings); err != nil {
+	if err := setRules(settings, log); err != nil {
 		return err
 	}
 	logrus.SetLevel(level)
