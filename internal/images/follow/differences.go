@@ -115,6 +115,7 @@ func (f *Follower) report(ctx context.Context, all []*repository, differences []
 	}
 	if !f.failedOver {
 		differences = append(differences, unmatched(coverage)...)
+		report.UnusedTagPatterns = coverage.UnusedTags()
 	}
 	isAcknowledged, err := f.storeDifferences(ctx, differences)
 	if err != nil {

@@ -68,6 +68,8 @@ type Report struct {
 	// Acknowledged counts the differences that an operator has accepted. No other field counts
 	// them.
 	Acknowledged int `json:"acknowledged"`
+	// UnusedTagPatterns lists the patterns that match no tag, while other patterns do.
+	UnusedTagPatterns []string `json:"unused_tag_patterns,omitempty"`
 	// Details names up to maxDetails examples for each counter, except for Kept and Public.
 	Details []Detail `json:"details,omitempty"`
 }
@@ -156,6 +158,7 @@ func (s Status) Advice() (advice []string) {
 	add(s.Problems+s.Missing+s.Paused > 0 || s.Promoted > 0 && s.Repositories > 0,
 		`To accept these differences, run "follow acknowledge %s". With --dry-run, it lists them all.`, s.Name)
 	add(s.Acknowledged > 0, "Differences that were acknowledged: %d.", s.Acknowledged)
+	add(len(s.UnusedTagPatterns) > 0, "Patterns that match no tag at the source yet: %s.", strings.Join(s.UnusedTagPatterns, ", "))
 	add(s.Kept > 0, "Tags that are kept although the source no longer has them, or they are not selected: %d.", s.Kept)
 	add(s.Public > 0, "Repositories that are copied with a login, but can be pulled here without one: %d. See policy.access.", s.Public)
 	return advice

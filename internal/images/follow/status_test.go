@@ -172,15 +172,31 @@ func (s *site) acknowledge(repositories ...string) []string {
 	return keys
 }
 
+// A pattern for tags that do not exist yet is a problem only if the follower copies nothing.
+func TestUnusedTagPattern(t *testing.T) {
+	eachSource(t, func(t *testing.T, source, local *site) {
+		source.push("app", "latest")
+		f := local.follow(source, func(o *follow.Options) { o.Tags = []string{"v*", "rc-*"} })
+		require.Contains(t, told(f.Pass(t.Context())), "no tag at the source matches this pattern")
+
+		source.push("app", "v1")
+		status := pass(t, f)
+		require.Zero(t, status.Differences())
+		require.Contains(t, status.Advice(), "Patterns that match no tag at the source yet: rc-*.")
+
+		source.push("app", "rc-1")
+		require.Empty(t, pass(t, f).UnusedTagPatterns)
+	})
+}
+
 func TestAcknowledgmentCoversOneDifference(t *testing.T) {
 	eachSource(t, func(t *testing.T, source, local *site) {
 		ctx := t.Context()
 		source.push("app", "v1")
 		f := local.follow(source, func(o *follow.Options) { o.Repositories, o.Tags = []string{"app", "later"}, []string{"v*", "rc*"} })
-		require.Equal(t, 2, f.Pass(ctx).Problems)
+		require.Equal(t, 1, f.Pass(ctx).Problems)
 		require.Equal(t, []string{"later (unmatched)"}, local.acknowledge("later"))
-		require.Equal(t, []string{"** rc* (unmatched)"}, local.acknowledge())
-		require.Equal(t, 2, pass(t, f).Acknowledged)
+		require.Equal(t, 1, pass(t, f).Acknowledged)
 
 		breakImage := func(tag string) {
 			source.disk.Lose(t, db.BlobKey(source.push("app", tag).Document().Layers[0].Digest))

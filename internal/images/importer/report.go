@@ -109,6 +109,9 @@ func (im *Importer) reportUnmatched() {
 	for _, pattern := range tags {
 		im.problem(Problem{Reason: fmt.Sprintf("no tag in the selected repositories matches %q", pattern)})
 	}
+	for _, pattern := range im.coverage.UnusedTags() {
+		im.note(fmt.Sprintf("no tag in the selected repositories matches %q", pattern))
+	}
 }
 
 // shorten limits the length of a text that may come from the source.

@@ -32,6 +32,7 @@ func (s Selection) MayNeed(tag string) bool { return s.HasTag(tag) || images.Att
 // error or names something that the login cannot see, so a copy that ignores it is incomplete.
 type Coverage struct {
 	repositories, tags policy.Patterns // the patterns that have not matched yet
+	hasTag             bool            // some pattern for tags has matched
 }
 
 // Coverage returns a Coverage in which no pattern has matched yet.
@@ -68,11 +69,29 @@ func (c *Coverage) AddRepository(name string) { c.repositories = unmatched(c.rep
 func (c *Coverage) AddTag(name string) bool {
 	before := len(c.tags)
 	c.tags = unmatched(c.tags, name)
-	return len(c.tags) < before
+	matched := len(c.tags) < before
+	c.hasTag = c.hasTag || matched
+	return matched
 }
 
-// Unmatched returns the patterns that have matched nothing.
-func (c *Coverage) Unmatched() (repositories, tags []string) { return c.repositories, c.tags }
+// Unmatched returns the patterns that indicate an incomplete copy. These are the patterns for
+// repositories that have matched nothing, since the login may lack a permission, and the patterns
+// for tags if none of them has matched.
+func (c *Coverage) Unmatched() (repositories, tags []string) {
+	if c.hasTag {
+		return c.repositories, nil
+	}
+	return c.repositories, c.tags
+}
+
+// UnusedTags returns the patterns for tags that have matched nothing while others have matched.
+// They deserve only a warning, because such tags may not exist yet.
+func (c *Coverage) UnusedTags() []string {
+	if c.hasTag && len(c.tags) > 0 {
+		return c.tags
+	}
+	return nil
+}
 
 func unmatched(patterns policy.Patterns, name string) policy.Patterns {
 	return slices.DeleteFunc(patterns, func(p string) bool { return policy.Patterns{p}.Match(name) })

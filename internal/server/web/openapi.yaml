@@ -1175,6 +1175,7 @@ components:
         promoted: {type: integer, description: Selected repositories that a failover has detached from the source.}
         missing: {type: integer, description: "Tags that the source serves, but that were deleted locally."}
         acknowledged: {type: integer, description: Differences that an operator has accepted.}
+        unused_tag_patterns: {type: array, items: {type: string}, description: "Patterns that match no tag at the source, while other patterns do."}
         first_copied: {type: string, format: date-time, description: The end of the first pass that copied tags and left no download running.}
         details: {type: array, items: {$ref: "#/components/schemas/FollowingDetail"}, description: "Up to 10 examples for each of problems, copying, held, and paused."}
     FollowingDetail:
