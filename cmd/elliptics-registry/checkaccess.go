@@ -66,7 +66,7 @@ a pull is refused, or will be within 14 days. That needs access to the storage.`
 			if err := refuseGroup(settings, args[0]); err != nil {
 				return err
 			}
-			for _, mistake := range settings.Tolerated {
+			for _, mistake := range slices.Concat(settings.Tolerated, settings.Warnings) {
 				fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.Printable(mistake))
 			}
 			repository, mirrored := options.FullName(settings, image.Repository)

@@ -21,19 +21,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
-func checkConfigCommand() *cobra.Command {
-	var connect bool
-	var timeout time.Duration
-	cmd := &cobra.Command{
-		Use:   "check-config [FILE]",
-		Short: "Check a configuration file",
-		Long: `Check a configuration file and the files that it names, without starting anything.
+const checkConfigHelp = `Check a configuration file and the files that it names, without starting anything.
 Without FILE, check the configuration of the installed package.
 
-The command reports the errors that keep "serve" from starting. It also fails for settings
-that have no effect and rules that cannot match, which "serve" only logs. It does not check whether an
-address or the data directory is in use, or whether other servers are reachable. It
-reads files with your permissions, so run it as the registry's user to check theirs.
+The command fails for the errors that keep "serve" from starting, and for values that
+cannot mean what they appear to, which "serve" only logs. It warns about questionable
+settings, such as those without an effect. With --strict, it fails for these too.
+
+It does not check whether an address or the data directory is in use, or whether other
+servers are reachable. It reads files with your permissions, so run it as the registry's
+user to check theirs.
 
 --connect also connects to the nodes and checks that each group of
 storage.elliptics.groups is on one of them. For an embedded node, it checks which
@@ -41,72 +38,121 @@ groups the data directory has. With a bucket, it tries each operation that the b
 needs, on temporary objects. To check a running cluster, use "cluster status".
 
 Exit status: 0 the configuration is good, 1 it has errors, 2 wrong use of this
-command. "serve" exits with 2 for a bad configuration.`,
-		Args: cobra.MaximumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error {
-			file := installedConfig
-			if len(args) > 0 {
-				file = args[0]
-			} else if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
-				return cli.Usagef("%s does not exist; name the file to check: check-config FILE", file)
-			}
-			s, err := config.Load(file)
-			if err != nil {
-				return err
-			}
-			if len(s.Tolerated) > 0 {
-				return errors.New(strings.Join(s.Tolerated, "\n"))
-			}
-			if err := errors.Join(s.Storage.CheckCluster(), server.Check(s)); err != nil {
-				return err
-			}
-			if s.Storage.Embedded != "" {
-				if _, err := node.Groups(s.Storage.Embedded); err != nil && !errors.Is(err, fs.ErrNotExist) {
-					return fmt.Errorf("%s: %w", file, err)
-				}
-			}
-			found := "" // printed after "ok", which must wait until no check can fail any more
-			if connect {
-				ctx, cancel := context.WithTimeout(cmd.Context(), timeout)
-				defer cancel()
-				if found, err = checkStorage(ctx, cmd, s); err != nil {
-					return fmt.Errorf("%s: %w", file, err)
-				}
-				if found, err = checkBucket(ctx, s, found); err != nil {
-					return fmt.Errorf("%s: %w", file, err)
-				}
-			}
-			where := "embedded node in " + s.Storage.Embedded
-			if len(s.Storage.Nodes) > 0 {
-				where = "nodes " + strings.Join(s.Storage.Nodes, " ")
-			}
-			cluster := ""
-			if machines := s.Storage.Cluster; len(machines) > 0 {
-				cluster = fmt.Sprintf("; cluster of %s (%s), not contacted", cli.Plural(len(machines), "machine"), strings.Join(machines, ", "))
-			}
-			fmt.Fprintf(cmd.OutOrStdout(), "%s: ok: listens on %s; %s, groups %v, namespace %s%s\n",
-				file, s.Config.HTTP.Addr, where, s.Storage.Groups, s.Storage.Namespace, cluster)
-			for _, w := range s.Warnings {
-				fmt.Fprintf(cmd.OutOrStdout(), "warning: %s\n", w)
-			}
-			for _, i := range s.Ignored {
-				fmt.Fprintf(cmd.OutOrStdout(), "%s: ignored: %s\n", file, i)
-			}
-			if len(s.Unsupported) > 0 {
-				fmt.Fprintf(cmd.OutOrStdout(), "%s: ignored: %s: only Distribution uses these keys\n", file, strings.Join(s.Unsupported, ", "))
-			}
-			for _, w := range server.Warnings(s) {
-				fmt.Fprintf(cmd.OutOrStdout(), "%s: warning: %s\n", file, w)
-			}
-			if found != "" {
-				fmt.Fprintf(cmd.OutOrStdout(), "%s: %s\n", file, found)
-			}
-			return nil
-		},
+command. "serve" exits with 2 for a bad configuration.`
+
+// singleGroupWarning is independent of --strict, because the configuration does not say which
+// program the nodes run.
+const singleGroupWarning = "there is only one group; if it runs dnet_ioserv, a crash of that server can lose an acknowledged write, so use three groups"
+
+// checkConfigFlags are the flags of "check-config".
+type checkConfigFlags struct {
+	connect, strict bool
+	timeout         time.Duration
+}
+
+func checkConfigCommand() *cobra.Command {
+	var f checkConfigFlags
+	cmd := &cobra.Command{
+		Use:   "check-config [FILE]",
+		Short: "Check a configuration file",
+		Long:  checkConfigHelp,
+		Args:  cobra.MaximumNArgs(1),
+		RunE:  f.run,
 	}
-	cmd.Flags().BoolVar(&connect, "connect", false, "also check the nodes or the data directory, and the bucket")
-	cmd.Flags().DurationVar(&timeout, "timeout", 10*time.Second, "how long --connect waits for nodes and the bucket")
+	cmd.Flags().BoolVar(&f.connect, "connect", false, "also check the nodes or the data directory, and the bucket")
+	cmd.Flags().BoolVar(&f.strict, "strict", false, "also fail for questionable settings")
+	cmd.Flags().DurationVar(&f.timeout, "timeout", 10*time.Second, "how long --connect waits for nodes and the bucket")
 	return cmd
+}
+
+func (f *checkConfigFlags) run(cmd *cobra.Command, args []string) error {
+	file := installedConfig
+	if len(args) > 0 {
+		file = args[0]
+	} else if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
+		return cli.Usagef("%s does not exist; name the file to check: check-config FILE", file)
+	}
+	s, err := config.Load(file)
+	if err != nil {
+		return err
+	}
+	found, err := f.check(cmd, s)
+	if err == nil {
+		fmt.Fprintf(cmd.OutOrStdout(), "%s: ok: %s\n", file, summarizeConfig(s))
+	}
+	if !f.strict {
+		for _, w := range s.Warnings {
+			fmt.Fprintf(cmd.OutOrStdout(), "warning: %s\n", w)
+		}
+	}
+	if err != nil {
+		return err
+	}
+	for _, note := range append(configNotes(s), found...) {
+		fmt.Fprintf(cmd.OutOrStdout(), "%s: %s\n", file, note)
+	}
+	return nil
+}
+
+// check returns the errors of a configuration, or else what --connect has found.
+func (f *checkConfigFlags) check(cmd *cobra.Command, s *config.Settings) (found []string, err error) {
+	mistakes := s.Tolerated
+	if f.strict {
+		mistakes = slices.Concat(s.Tolerated, s.Warnings)
+	}
+	if len(mistakes) > 0 {
+		return nil, errors.New(strings.Join(mistakes, "\n"))
+	}
+	if err := errors.Join(s.Storage.CheckCluster(), server.Check(s)); err != nil {
+		return nil, err
+	}
+	if s.Storage.Embedded != "" {
+		if _, err := node.Groups(s.Storage.Embedded); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return nil, fmt.Errorf("%s: %w", s.File, err)
+		}
+	}
+	if !f.connect {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(cmd.Context(), f.timeout)
+	defer cancel()
+	text, err := checkStorage(ctx, cmd, s)
+	if err == nil {
+		text, err = checkBucket(ctx, s, text)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", s.File, err)
+	}
+	return []string{text}, nil
+}
+
+func summarizeConfig(s *config.Settings) string {
+	where := "embedded node in " + s.Storage.Embedded
+	if len(s.Storage.Nodes) > 0 {
+		where = "nodes " + strings.Join(s.Storage.Nodes, " ")
+	}
+	summary := fmt.Sprintf("listens on %s; %s, groups %v, namespace %s", s.Config.HTTP.Addr, where, s.Storage.Groups, s.Storage.Namespace)
+	if machines := s.Storage.Cluster; len(machines) > 0 {
+		summary += fmt.Sprintf("; cluster of %s (%s), not contacted", cli.Plural(len(machines), "machine"), strings.Join(machines, ", "))
+	}
+	return summary
+}
+
+// configNotes returns the ignored keys, and the warnings that do not concern a single setting.
+func configNotes(s *config.Settings) (notes []string) {
+	for _, key := range s.Ignored {
+		notes = append(notes, "ignored: "+key)
+	}
+	if len(s.Unsupported) > 0 {
+		notes = append(notes, "ignored: "+strings.Join(s.Unsupported, ", ")+": only Distribution uses these keys")
+	}
+	for _, w := range server.Warnings(s) {
+		notes = append(notes, "warning: "+w)
+	}
+	if len(s.Storage.Nodes) > 0 && len(s.Storage.Groups) == 1 {
+		notes = append(notes, "warning: "+singleGroupWarning)
+	}
+	return notes
 }
 
 // checkStorage compares the configuration with the nodes or the data directory.

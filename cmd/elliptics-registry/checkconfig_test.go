@@ -114,6 +114,34 @@ func TestCheckConfigNamesLines(t *testing.T) {
 	}
 }
 
+// A questionable setting fails only with --strict, because scripts reload the registry only after
+// "check-config" has succeeded.
+func TestCheckConfigStrict(t *testing.T) {
+	check := func(text string, flags ...string) result {
+		file := filepath.Join(t.TempDir(), "config.yml")
+		require.NoError(t, os.WriteFile(file, []byte("version: 0.1\n"+text+"\n"), 0o600))
+		return runCommand(t, append([]string{"check-config", file}, flags...)...)
+	}
+	const embedded, unused = "storage: {elliptics: {embedded: /data}}\n", "policy: {groups: {leads: [alice]}}\n"
+	r := check(embedded + unused)
+	require.Zero(t, r.status, r.errOut)
+	require.Regexp(t, "warning: .*:3: policy.groups: no effect", r.out)
+
+	r = check(embedded+unused, "--strict")
+	require.Equal(t, cli.StatusProblems, r.status)
+	require.Contains(t, r.message(t), ":3: policy.groups: no effect")
+
+	r = check(embedded + unused + "http: {maxchunk: 100}")
+	require.Equal(t, cli.StatusProblems, r.status)
+	require.Contains(t, r.out, "policy.groups: no effect", "a failure does not hide the warnings")
+
+	for groups, warns := range map[string]bool{"[1]": true, "[1, 2, 3]": false} {
+		r = check("storage: {elliptics: {nodes: [127.0.0.1:1:2], groups: "+groups+"}}", "--strict")
+		require.Zero(t, r.status, r.errOut)
+		require.Equal(t, warns, strings.Contains(r.out, singleGroupWarning), groups)
+	}
+}
+
 // "check-config" reads the password and key files.
 func TestCheckConfigReadsKeysAndPasswords(t *testing.T) {
 	dir := t.TempDir()

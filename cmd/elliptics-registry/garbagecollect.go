@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -106,7 +107,7 @@ restorable for their full day, unless you add --include-expired.` + cli.ExitHelp
 			if err != nil {
 				return err
 			}
-			for _, mistake := range settings.Tolerated {
+			for _, mistake := range slices.Concat(settings.Tolerated, settings.Warnings) {
 				fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.Printable(mistake))
 			}
 			return withImages(cmd, settings, func(s *backend.Storage, store *images.Store) error {

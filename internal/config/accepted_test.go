@@ -99,6 +99,7 @@ func TestFilesOfTheProject(t *testing.T) {
 		s, err := config.Load(file(t, changed))
 		if assertNoError(t, err, path) {
 			require.Empty(t, s.Tolerated, path)
+			require.NotContains(t, strings.Join(s.Warnings, "\n"), "no effect", path)
 		}
 	}
 }

@@ -147,8 +147,8 @@ func (k *rulesChecker) checkUserPatterns(repositories []string, clients map[stri
 	foreign := slices.IndexFunc(entries, func(entry string) bool { return !k.mayBeLocal(entry) })
 	switch {
 	case !slices.ContainsFunc(entries, k.mayBeLocal):
-		k.tolerate(k.at+"repositories", why+", and the rule names none")
+		k.warn(k.at+"repositories", why+", and the rule names none")
 	case foreign >= 0 && !slices.ContainsFunc(repositories, func(pattern string) bool { return !hasUser(pattern) }):
-		k.tolerate(k.at+"repositories", fmt.Sprintf("%s, so the rule gives nothing to %s", why, entries[foreign]))
+		k.warn(k.at+"repositories", fmt.Sprintf("%s, so the rule gives nothing to %s", why, entries[foreign]))
 	}
 }

@@ -55,10 +55,11 @@ type Settings struct {
 	Ignored []string
 	// Unsupported lists the keys that are accepted only for compatibility with Distribution.
 	Unsupported []string
-	// Tolerated lists mistakes that an earlier version accepted: values that have no effect, or a
-	// different effect than the operator would expect. The registry reports them but still starts.
+	// Tolerated lists mistakes that an earlier version accepted: values that cannot mean what they
+	// appear to. They fail check-config, but the registry only logs them.
 	Tolerated []string
-	// Warnings lists keys and variables that probably do not have the intended effect.
+	// Warnings lists keys and variables that probably do not have the intended effect. They
+	// fail check-config only with --strict.
 	Warnings []string
 
 	root      *yaml.Node // the YAML document, after environment variables have been applied

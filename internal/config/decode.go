@@ -100,9 +100,11 @@ func (d *decoder) add(to *mistakes, key, text string) {
 	*to = append(*to, mistake{line: p.line, variable: p.variable, key: key, text: text})
 }
 
+// warn reports a questionable setting. Every new check of files that used to be accepted warns.
 func (d *decoder) warn(key, text string) { d.add(&d.warnings, key, text) }
 
-// tolerate reports a mistake that does not prevent a start, because earlier versions accepted it.
+// tolerate reports a mistake that fails check-config, but does not prevent a start, because earlier
+// versions accepted it.
 func (d *decoder) tolerate(key, text string) { d.add(&d.tolerated, key, text) }
 
 func (d *decoder) refuse(key, text string) {
@@ -281,9 +283,10 @@ func (d *decoder) kind(s string, f field, key string) string {
 		return s
 	}
 	read, err := k.read(s)
-	var doubt policy.Doubt
 	switch {
-	case errors.As(err, &doubt):
+	case errors.As(err, new(policy.Caveat)):
+		d.warn(key, "bad value"+shown(key, s)+": "+err.Error())
+	case errors.As(err, new(policy.Doubt)):
 		d.tolerate(key, "bad value"+shown(key, s)+": "+err.Error())
 	case errors.Is(err, errUnexpected):
 		d.bad(key, s, k.want)
@@ -368,7 +371,7 @@ func (d *decoder) headers(n *yaml.Node, key string) http.Header {
 		name, value := n.Content[i].Value, n.Content[i+1]
 		if yamldoc.IsNull(value) {
 			if !headerName.MatchString(name) { // The name may be a whole header with its secret.
-				d.tolerate(key, "a header has no value, so it is not sent; write X-Name: [value], without quotes around the name")
+				d.warn(key, "a header has no value, so it is not sent; write X-Name: [value], without quotes around the name")
 			}
 			continue
 		}

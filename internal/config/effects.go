@@ -31,7 +31,7 @@ func (d *decoder) isSet(key string) bool {
 func (d *decoder) noEffect(condition bool, why, section string, keys ...string) {
 	for _, key := range keys {
 		if condition && d.isSet(section+key) {
-			d.tolerate(section+key, "no effect "+why)
+			d.warn(section+key, "no effect "+why)
 		}
 	}
 }
@@ -46,7 +46,7 @@ func (d *decoder) needsEnabled(section string, keys ...string) {
 // nothing.
 func (d *decoder) emptyMeansAll(key string, list []string) {
 	if d.given(key) && len(list) == 0 {
-		d.tolerate(key, "an empty list selects everything, like a missing key; list patterns, or remove the key")
+		d.warn(key, "an empty list selects everything, like a missing key; list patterns, or remove the key")
 	}
 }
 
@@ -67,7 +67,7 @@ func (d *decoder) checkEffects(c *Config) {
 
 	v := &c.Validation
 	if d.given("validation.enabled") && !v.Enabled && !v.Disabled {
-		d.tolerate("validation.enabled", "false has no effect; to turn validation off, write disabled: true")
+		d.warn("validation.enabled", "false has no effect; to turn validation off, write disabled: true")
 	}
 	filters := []string{"manifests.urls.allow", "manifests.urls.deny", "manifests.indexes.platformlist"}
 	d.noEffect(v.Disabled, "because validation.disabled is set", "validation.", append(filters, "enabled")...)
@@ -134,7 +134,7 @@ var attachedPattern = regexp.MustCompile(`^sha256-|\*\.(sig|att|sbom)$`)
 func (k *rulesChecker) checkRetentionEffects(tags []string) {
 	for _, key := range []string{"newest", "newestimages", "pushed", "pulled"} {
 		if k.has(k.at+key) && !k.given(k.at+key) { // A template may have lost the value.
-			k.tolerate(k.at+key, "has no value, so it keeps no tags; give a value, or remove the key")
+			k.warn(k.at+key, "has no value, so it keeps no tags; give a value, or remove the key")
 		}
 	}
 	for _, pattern := range tags {

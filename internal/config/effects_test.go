@@ -162,7 +162,8 @@ func TestKeysThatInteract(t *testing.T) {
 	} {
 		s, err := config.Load(file(t, embedded+c[0]+"\n"))
 		require.NoError(t, err, c[0])
-		report := strings.Join(s.Tolerated, "\n")
+		require.Empty(t, s.Tolerated, c[0])
+		report := strings.Join(s.Warnings, "\n")
 		assert.Equal(t, c[1] == "", report == "", "%s: %s", c[0], report)
 		assert.Contains(t, report, c[1], c[0])
 	}

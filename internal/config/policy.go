@@ -70,7 +70,7 @@ func (d *decoder) rules(c *Config) *policy.Rules {
 		case t.Bytes == 0 && t.Tags == 0:
 			d.missing(k.at+"bytes", "; give it, or tags, or both")
 		case d.given(k.at+"tags") && t.Tags == 0:
-			d.tolerate(k.at+"tags", "0 means no limit, like a missing key; give a positive number, or remove the key")
+			d.warn(k.at+"tags", "0 means no limit, like a missing key; give a positive number, or remove the key")
 		}
 		rules.Quotas = append(rules.Quotas, policy.Quota{Name: t.Name, Repositories: t.Repositories, Prefix: t.Prefix, Bytes: int64(t.Bytes), Tags: int64(t.Tags)})
 	}
@@ -123,7 +123,7 @@ func (k *rulesChecker) checkLocalUsers(c *Config) {
 	for i, t := range c.Policy.Access {
 		for _, client := range slices.Concat(t.Pull, t.Push, t.Delete, t.Admin, t.Scan) {
 			if client != "anonymous" && client != "users" && !strings.Contains(client, ":") {
-				k.tolerate(fmt.Sprintf("policy.access[%d]", i), client+" cannot log in without auth.htpasswd, only robots with tokens can")
+				k.warn(fmt.Sprintf("policy.access[%d]", i), client+" cannot log in without auth.htpasswd, only robots with tokens can")
 				return
 			}
 		}
@@ -168,7 +168,7 @@ func (k *rulesChecker) access(c *Config) *policy.Access {
 		case needsRepositories:
 			k.needs("repositories", t.Repositories)
 			if len(t.Admin) > 0 && !slices.Contains(t.Repositories, "**") {
-				k.tolerate(k.at+"admin", "applies to the whole registry, not only to this rule's repositories; if that is intended, move it to a rule without repositories")
+				k.warn(k.at+"admin", "applies to the whole registry, not only to this rule's repositories; if that is intended, move it to a rule without repositories")
 			}
 		case len(t.Admin) == 0:
 			k.missing(k.at+"pull", "; say who may do something, with pull, push, delete or admin, such as [alice, group:leads]")
@@ -286,11 +286,11 @@ func (k *rulesChecker) exceptions(tags, except []string) {
 		return !slices.Contains(except, pattern) && (strings.ContainsAny(pattern, patternMarks) || !policy.Patterns(except).Match(pattern))
 	}
 	if len(tags) > 0 && (slices.Contains(except, "*") || slices.Contains(except, "**") || !slices.ContainsFunc(tags, remains)) {
-		k.tolerate(k.at+"except", "covers all of the rule's tags, so the rule cannot match any tag")
+		k.warn(k.at+"except", "covers all of the rule's tags, so the rule cannot match any tag")
 	}
 	for _, tag := range except {
 		if !strings.ContainsAny(tag, patternMarks) && !policy.Patterns(tags).Match(tag) {
-			k.tolerate(k.at+"except", tag+" has no effect, since tags does not match it")
+			k.warn(k.at+"except", tag+" has no effect, since tags does not match it")
 			return
 		}
 	}

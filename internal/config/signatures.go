@@ -20,7 +20,7 @@ func (d *decoder) checkSignatures(list []Authority) {
 		}
 		for _, identity := range a.Identities {
 			if err := policy.CheckDoubleStar(identity); err != nil {
-				d.tolerate(at+"identities", fmt.Sprintf("bad value %q: %s", identity, err))
+				d.warn(at+"identities", fmt.Sprintf("bad value %q: %s", identity, err))
 			}
 		}
 	}

@@ -1,6 +1,7 @@
 package config_test
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -34,7 +35,19 @@ func TestTolerated(t *testing.T) {
 	pull := func(clients string) string {
 		return "policy: {groups: {leads: [alice]}, access: [{name: a, repositories: [b], pull: " + clients + "}]}"
 	}
-	for text, want := range map[string]string{
+	warnings := map[string]string{
+		"policy: {retention: [{name: a, repositories: [a], tags: ['*'], pushed: 2d, pulled: }]}":            "pulled: has no value, so it keeps no tags",
+		"notifications: {endpoints: [{name: a, url: 'http://localhost', repositories: []}]}":                "an empty list selects everything",
+		"notifications: {endpoints: [{name: a, url: 'http://localhost', headers: {'Authorization: a b'}}]}": "a header has no value",
+
+		in("['prod**']"): "write prod*/** to match them, or else prod*",
+		issuers + pull("['github:repo:acme/shop:**']"):                                                    "write github:repo:acme/shop:*/** to match them",
+		local + "policy: {access: [{name: a, repositories: ['shop/**'], push: [alice], admin: [alice]}]}": "access[0].admin: applies to the whole registry",
+
+		pull("[bob]"): "bob cannot log in without auth.htpasswd",
+		issuers + "policy: {access: [{name: a, repositories: [b], delete: [users]}]}": "delete: no effect without storage.delete.enabled",
+	}
+	mistakes := map[string]string{
 		immutable("['release-.*']"):  "write release-* or, for a dot, release-[.]*",
 		immutable("['v.*']"):         "write v* or",
 		immutable(`['v\d.*']`):       "not a regular expression: * matches any characters, and [0-9] a digit",
@@ -52,16 +65,6 @@ func TestTolerated(t *testing.T) {
 		"http: {secret: “abc”}":                                                  "http.secret: typographic quotes are part of the value",
 		"http: {maxchunk: 100}":                                                  "http.maxchunk: 100 is 100 bytes",
 
-		"policy: {retention: [{name: a, repositories: [a], tags: ['*'], pushed: 2d, pulled: }]}":            "pulled: has no value, so it keeps no tags",
-		"notifications: {endpoints: [{name: a, url: 'http://localhost', repositories: []}]}":                "an empty list selects everything",
-		"notifications: {endpoints: [{name: a, url: 'http://localhost', headers: {'Authorization: a b'}}]}": "a header has no value",
-
-		in("['prod**']"): "write prod*/** to match them, or else prod*",
-		issuers + pull("['github:repo:acme/shop:**']"):                                                    "write github:repo:acme/shop:*/** to match them",
-		local + "policy: {access: [{name: a, repositories: ['shop/**'], push: [alice], admin: [alice]}]}": "access[0].admin: applies to the whole registry",
-
-		pull("[bob]"): "bob cannot log in without auth.htpasswd",
-		issuers + "policy: {access: [{name: a, repositories: [b], delete: [users]}]}": "delete: no effect without storage.delete.enabled",
 		in("['shop/-app']"): "a component of a repository name cannot start with",
 		"mirror: {platforms: [linux/amd46], registries: [{name: quay.io}]}":                                         "mirror.platforms: no image is for amd46; did you mean amd64?",
 		"validation: {manifests: {indexes: {platforms: list, platformlist: [{os: linux, architecture: x86_64}]}}}":  "write amd64",
@@ -89,7 +92,11 @@ func TestTolerated(t *testing.T) {
 		local + pull("['user:alice']"):                "write alice",
 		local + pull("['!alice']"):                    "exclusions are not supported",
 		strings.Replace(local+pull("[alice]"), "leads: [alice]", "leads: [Everybody]", 1): "policy.groups.leads: bad value \"Everybody\"",
-	} {
+	}
+	all := maps.Clone(mistakes)
+	maps.Copy(all, warnings)
+	for text, want := range all {
+		_, isWarning := warnings[text]
 		if !strings.Contains(text, "http:") {
 			text += "\nhttp: {host: 'https://registry.example.com'}"
 		}
@@ -98,9 +105,13 @@ func TestTolerated(t *testing.T) {
 		if !assertNoError(t, err, text) {
 			continue
 		}
-		all := strings.Join(s.Tolerated, "\n")
-		require.Contains(t, all, want, text)
-		require.Contains(t, all, path+":", text)
+		report := strings.Join(s.Tolerated, "\n")
+		if isWarning {
+			require.NotContains(t, report, want, text)
+			report = strings.Join(s.Warnings, "\n")
+		}
+		require.Contains(t, report, want, text)
+		require.Contains(t, report, path+":", text)
 	}
 }
 

@@ -21,6 +21,12 @@ type Doubt string
 
 func (d Doubt) Error() string { return string(d) }
 
+// Caveat is the error for a valid pattern that probably matches less than was intended. Unlike a
+// Doubt, it deserves only a warning.
+type Caveat string
+
+func (c Caveat) Error() string { return string(c) }
+
 var (
 	innerBraces = regexp.MustCompile(`\{[^{}]*\}`)
 	aroundMarks = regexp.MustCompile(`\s*([{,}])\s*`)
@@ -76,7 +82,7 @@ func CheckRepositories(pattern string) error {
 	return checkCharacters(pattern, "repository", digits+letters+"._-/")
 }
 
-// CheckDoubleStar returns a Doubt if ** is only a part of a path component, as in prod**. It then
+// CheckDoubleStar returns a Caveat if ** is only a part of a path component, as in prod**. It then
 // means the same as *, so the pattern covers less than it appears to. Such a pattern is valid, and
 // does match names.
 func CheckDoubleStar(pattern string) error { return checkDoubleStar("", pattern) }
@@ -104,20 +110,20 @@ func checkDoubleStar(prefix, pattern string) error {
 			if after != "" {
 				deep += "/*" + after
 			}
-			return Doubt(fmt.Sprintf("** matches slashes only as a whole path component; write %s to match them, or else %s", with(deep), with(before+"*"+after)))
+			return Caveat(fmt.Sprintf("** matches slashes only as a whole path component; write %s to match them, or else %s", with(deep), with(before+"*"+after)))
 		}
 	}
 	return nil
 }
 
-// CheckSeparators returns a Doubt if a valid pattern cannot match any repository name because of
+// CheckSeparators returns a Caveat if a valid pattern cannot match any repository name because of
 // where it has dots, underscores, or hyphens, as in app- or a..b.
 func CheckSeparators(pattern string) error {
 	for _, variant := range expand(pattern) {
 		// A letter is valid anywhere in a name, so it is the best match for every wildcard.
 		for part := range strings.SplitSeq(wildcard.ReplaceAllString(variant, "x"), "/") {
 			if part != "" && !component.MatchString(part) {
-				return Doubt(variant + " matches no repository name: a dot, an underscore, or a hyphen must have letters or digits on both sides")
+				return Caveat(variant + " matches no repository name: a dot, an underscore, or a hyphen must have letters or digits on both sides")
 			}
 		}
 	}

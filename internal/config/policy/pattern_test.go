@@ -20,14 +20,14 @@ func TestDoubleStarMatchesSlashesOrIsReported(t *testing.T) {
 			require.NoError(t, err, pattern)
 			continue
 		}
-		require.ErrorAs(t, err, new(Doubt), pattern)
+		require.ErrorAs(t, err, new(Caveat), pattern)
 		better := suggestion.FindStringSubmatch(err.Error())[1]
 		require.NoError(t, errors.Join(CheckRepositories(better), CheckDoubleStar(better)), pattern)
 		require.True(t, Patterns{better}.Match(name), "%s for %s", better, pattern)
 	}
 	job := User{Name: "github:repo:acme/shop:ref:refs/heads/main"}
 	err := CheckClients("github:repo:acme/shop:**")
-	require.ErrorAs(t, err, new(Doubt))
+	require.ErrorAs(t, err, new(Caveat))
 	require.True(t, Named(suggestion.FindStringSubmatch(err.Error())[1], job))
 	for _, entry := range []string{"github:**", "github:acme/**", "group:company:**", "**"} {
 		require.NoError(t, CheckClients(entry), entry)
