@@ -33,6 +33,11 @@ func (c *Cluster) bootstrap(ctx context.Context) error {
 		switch {
 		case d.refuse != "":
 			return errors.New(d.refuse)
+		case d.form && c.cfg.BeforeForming != nil && !c.forming.Load():
+			if err := c.prepareToForm(ctx); err != nil {
+				return err
+			}
+			continue // The answers may be hours old.
 		case d.form:
 			c.log.Info("this machine forms a cluster")
 			return c.updateIdentity(func(id *identity) { id.Cluster, id.Bootstrap = newID(), true })
@@ -51,6 +56,17 @@ func (c *Cluster) bootstrap(ctx context.Context) error {
 	}
 }
 
+// prepareToForm calls Config.BeforeForming. From then on, the other machines leave the bootstrap to
+// this one, even if one of them is replaced by a machine with a lower ID.
+func (c *Cluster) prepareToForm(ctx context.Context) error {
+	c.forming.Store(true)
+	c.setWaiting("")
+	if err := c.cfg.BeforeForming(ctx); err != nil {
+		return err
+	}
+	return c.lookForImages(ctx)
+}
+
 // decision is the next step for a machine that does not belong to a cluster yet. Exactly one field
 // is set.
 type decision struct {
@@ -61,12 +77,13 @@ type decision struct {
 }
 
 // decide chooses how a machine gets into a cluster. The machine that already stores images becomes
-// the bootstrap member. If no machine has images, the machine with the lowest ID is chosen. All
-// machines with the same seeds agree on that choice, because their answers to the probes do not
-// change until one of them forms a cluster.
+// the bootstrap member. If no machine has images, a machine that has begun to form the cluster is
+// chosen, and otherwise the machine with the lowest ID. All machines with the same seeds agree on
+// that choice, because only the chosen machine changes its answers to the probes.
 func decide(own hello, answers []answer) decision {
 	var clusters, withImages, awaited []string
 	var cluster ID
+	var forming []ID
 	addresses := map[ID]string{}
 	lowest, holder := own.Member, ID(0)
 	for _, a := range answers {
@@ -86,9 +103,15 @@ func decide(own hello, answers []answer) decision {
 		if a.hello.HasImages {
 			withImages, holder = append(withImages, a.address), a.hello.Member
 		}
+		if a.hello.Forming {
+			forming = append(forming, a.hello.Member)
+		}
 		lowest = min(lowest, a.hello.Member)
 	}
 	bootstrap := lowest
+	if len(forming) > 0 {
+		bootstrap = slices.Min(forming)
+	}
 	if holder != 0 {
 		bootstrap = holder
 	}

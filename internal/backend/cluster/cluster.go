@@ -47,6 +47,10 @@ type Config struct {
 	Tasks *task.Runner
 	// Waits, if not nil, is called periodically while Open waits for other machines.
 	Waits func()
+	// BeforeForming, if not nil, is called on the machine that is about to form a new cluster,
+	// after all seeds have answered. It may write to the group directly, and the cluster then begins
+	// with those records. If it fails, no cluster forms.
+	BeforeForming func(context.Context) error
 
 	// Tests replace the following fields.
 	now       func() time.Time
@@ -66,9 +70,10 @@ type Cluster struct {
 	// data directory.
 	process uint64
 	started time.Time
-	// hadImages is set if the cluster had not formed yet at startup and the data directory already
-	// had images.
-	hadImages bool
+	// hadImages is set if the data directory had images before the cluster formed.
+	hadImages atomic.Bool
+	// forming is set once this machine has called Config.BeforeForming.
+	forming atomic.Bool
 
 	secrets *peers.Secrets
 	client  *peers.Client
@@ -178,9 +183,16 @@ func newCluster(ctx context.Context, n *node.Node, cfg Config) (c *Cluster, err 
 		return nil, err
 	}
 	if id.Cluster == 0 || id.Bootstrap {
-		c.hadImages, err = hasImages(ctx, n, cfg.Group)
+		err = c.lookForImages(ctx)
 	}
 	return c, err
+}
+
+// lookForImages sets c.hadImages.
+func (c *Cluster) lookForImages(ctx context.Context) error {
+	found, err := hasImages(ctx, c.node, c.cfg.Group)
+	c.hadImages.Store(found)
+	return err
 }
 
 // listen starts to answer other members.

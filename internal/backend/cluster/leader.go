@@ -156,7 +156,7 @@ func (l *leadership) updateMembers(ctx context.Context, ms *membership, status *
 	// registry waits for nothing else, so that it keeps serving requests. An empty cluster also
 	// waits until all voters are promoted. The promotion takes only a moment, and ensures that even
 	// the first push is replicated.
-	if !ms.Formed && len(l.missingSeeds()) == 0 && (l.hadImages || len(status.Voters) == voterCount(ms.staying())) {
+	if !ms.Formed && len(l.missingSeeds()) == 0 && (l.hadImages.Load() || len(status.Voters) == voterCount(ms.staying())) {
 		l.log.Info("the cluster has formed", "machines", ms.staying())
 		return true, l.changeMembership(ctx, func(ms *membership) error { ms.Formed = true; return nil })
 	}

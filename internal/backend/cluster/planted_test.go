@@ -75,7 +75,7 @@ var plantedBugs = []struct {
 		{"replicated/recover.go", "state, failed := s.records.Get(ctx, id, true)", "if BUG { return err }; OLD"},
 	}},
 	{"a growing registry waits for the backfill", "machines crash", []edit{
-		{"leader.go", "l.hadImages ||", "!BUG && OLD"},
+		{"leader.go", "l.hadImages.Load() ||", "!BUG && OLD"},
 	}},
 	{"the learner of a pair votes as soon as a third machine is listed", "a third machine fails while it joins", []edit{
 		{"plan.go", "p := plan{voters: idsOf(next)}", "if BUG && staying == 3 && len(pool) == 2 { next = pool }; OLD"},

@@ -36,6 +36,7 @@ type hello struct {
 	Cluster     ID       `json:"cluster,omitempty"`
 	Predecessor ID       `json:"predecessor,omitempty"`
 	HasImages   bool     `json:"hasImages,omitempty"` // only reported before the machine has a cluster
+	Forming     bool     `json:"forming,omitempty"`   // the machine has called Config.BeforeForming
 	Seeds       []string `json:"names"`
 	// Witnessed is the highest committed log index that the caller has stored, as far as the
 	// answering member knows.
@@ -65,7 +66,12 @@ type announcement struct {
 
 func (c *Cluster) hello() hello {
 	id := c.identity()
-	return hello{Member: id.Member, Cluster: id.Cluster, Predecessor: id.Predecessor, HasImages: id.Cluster == 0 && c.hadImages, Seeds: c.seeds}
+	h := hello{Member: id.Member, Cluster: id.Cluster, Predecessor: id.Predecessor, Seeds: c.seeds}
+	if id.Cluster == 0 {
+		h.HasImages = c.hadImages.Load()
+		h.Forming = c.forming.Load()
+	}
+	return h
 }
 
 func (c *Cluster) describe() joinResponse {

@@ -55,6 +55,8 @@ type site struct {
 	names  []string
 	dirs   map[string]string
 	clocks map[string]time.Duration // how far a machine's clock is ahead
+	// beforeForming, if not nil, is each machine's Config.BeforeForming.
+	beforeForming func(ctx context.Context, name string, disk *local.KV) error
 
 	mu       sync.Mutex
 	nodes    map[string]*node.Node
@@ -169,6 +171,9 @@ func (s *site) startOn(ctx context.Context, dir, name string, seeds []string) er
 		cfg.listen, cfg.dial = s.net.listen, s.net.dialer(displayName(name))
 	} else {
 		cfg.drainTime = time.Nanosecond
+	}
+	if s.beforeForming != nil {
+		cfg.BeforeForming = func(ctx context.Context) error { return s.beforeForming(ctx, name, local.New(n, 1, cfg.Local)) }
 	}
 	c, err := Open(ctx, n, cfg)
 	if err != nil {
