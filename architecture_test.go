@@ -100,6 +100,7 @@ var libraries = map[string][]string{
 	"internal/images/search":              {"github.com/dustin/go-humanize", "github.com/opencontainers/go-digest", "golang.org/x/sync"},
 	"internal/images/scans":               {"github.com/go-json-experiment/json", "github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec"},
 	"internal/images/imagestest":          {"github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "github.com/stretchr/testify"},
+	"internal/backend":                    {"golang.org/x/sync"},
 	"internal/backend/groups":             {"golang.org/x/sync", "golang.org/x/sys"},
 	"internal/distribution/driverfs":      {"golang.org/x/sync"},
 	"internal/store":                      {"github.com/tidwall/btree", "golang.org/x/sync"},
@@ -135,7 +136,7 @@ var libraries = map[string][]string{
 	"internal/bucket/catalog":   {"github.com/opencontainers/go-digest"},
 	"internal/bucket/evict":     {"github.com/opencontainers/go-digest"},
 	"internal/bucket/layout":    {"github.com/klauspost/compress", "github.com/opencontainers/go-digest", "golang.org/x/sync"},
-	"internal/bucket/restore":   {"github.com/opencontainers/go-digest"},
+	"internal/bucket/restore":   {"github.com/dustin/go-humanize", "github.com/opencontainers/go-digest"},
 	"internal/s3":               {"github.com/minio/minio-go/v7"},
 	"internal/base/plantedtest": {"github.com/stretchr/testify"},                                      // for tests
 	"internal/s3/s3test":        {"github.com/johannesboyne/gofakes3", "github.com/stretchr/testify"}, // for tests

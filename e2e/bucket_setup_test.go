@@ -15,10 +15,10 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// markedCommands returns the commands of the console block that follows a comment in
-// docs/bucket.md.
-func markedCommands(t *testing.T, comment string) string {
-	text, err := os.ReadFile("../docs/bucket.md")
+// markedCommands returns the commands of the console block that follows a comment in a page of the
+// manual.
+func markedCommands(t *testing.T, page, comment string) string {
+	text, err := os.ReadFile("../docs/" + page)
 	require.NoError(t, err)
 	_, rest, found := strings.Cut(string(text), "<!-- "+comment+" -->\n")
 	require.True(t, found, "the page has no comment %q", comment)
@@ -26,7 +26,7 @@ func markedCommands(t *testing.T, comment string) string {
 	return commands
 }
 
-// The drill and the extraction of docs/bucket.md work as printed, with a key that can only read.
+// The drill and the extraction in the manual work as printed, with a key that can only read.
 func TestBucketPage(t *testing.T) {
 	t.Parallel()
 	forEachS3Server(t, func(t *testing.T, s *s3Server) {
@@ -48,7 +48,7 @@ func TestBucketPage(t *testing.T) {
 
 		drill := filepath.Join(t.TempDir(), "drill")
 		env := append(s.env(s.reader), "PATH="+bin+":"+os.Getenv("PATH"))
-		out := must(t, env, "sh", "-ec", strings.ReplaceAll(markedCommands(t, "drill"), "/tmp/drill", drill))
+		out := must(t, env, "sh", "-ec", strings.ReplaceAll(markedCommands(t, "recovery.md", "drill"), "/tmp/drill", drill))
 		require.Regexp(t, `(?m)^shop/api\s`, out)
 		require.Regexp(t, `(?m)^shop/app\s`, out)
 		require.NoDirExists(t, drill)
@@ -59,7 +59,7 @@ func TestBucketPage(t *testing.T) {
 			require.NoError(t, err)
 			return content
 		}
-		files := strings.Fields(must(t, nil, "env", "-C", dir, "sh", "-ec", markedCommands(t, "extract")))
+		files := strings.Fields(must(t, nil, "env", "-C", dir, "sh", "-ec", markedCommands(t, "bucket.md", "extract")))
 		require.Equal(t, string(want.manifest), string(read("manifest.json")))
 		require.Len(t, files, len(want.blobs))
 		for n, b := range want.blobs {

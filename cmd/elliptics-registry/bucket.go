@@ -193,6 +193,18 @@ func printBucketStatus(w io.Writer, s bucket.Status) {
 	} else {
 		row("evicted", "nothing; the disk has all layers, so a downgrade is safe")
 	}
+	if s.ReturningBlobs > 0 {
+		row("returning", "%s", cli.Plural(s.ReturningBlobs, "blob"))
+	}
+	if r := s.Recovery; r != nil {
+		row("recovered", "at %s, from the snapshot of %s", r.Time.Local().Format(time.RFC3339), r.Taken.Local().Format(time.RFC3339))
+		for _, p := range r.Problems {
+			row("", "%s", p)
+		}
+		if n := r.ProblemCount - len(r.Problems); n > 0 {
+			row("", "the log of that start lists %d more", n)
+		}
+	}
 	for _, line := range s.Advice() {
 		fmt.Fprintln(w, line)
 	}

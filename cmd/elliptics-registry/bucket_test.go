@@ -155,7 +155,7 @@ func TestRestoreFromBucket(t *testing.T) {
 	require.Contains(t, page, `"url": "s3://images/production"`)
 
 	site := newBucketSite(t, fake)
-	require.ErrorContains(t, site.start(), `run "restore s3://images/production --claim"`)
+	require.ErrorContains(t, site.start(), `add --restore (bucket.restore), or run "restore s3://images/production --claim --tokens"`)
 	require.Contains(t, site.run(cli.StatusUsage, "restore s3://images/production"), "either --claim")
 	require.Contains(t, site.run(cli.StatusUsage, "restore s3://images/other --claim"), "holds no backup")
 	var report restore.Report

@@ -18,7 +18,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
@@ -39,9 +38,6 @@ With bucket.local in --config, layers above 1 MiB stay in the bucket, and are no
 
 The endpoint and the credentials come from the bucket section of --config, or from the
 AWS_* environment variables.` + cli.ExitHelp
-
-// restoreJobs exceeds defaultJobs, because each request to a bucket takes tens of milliseconds.
-const restoreJobs = 64
 
 // restoreFlags are the flags of "restore".
 type restoreFlags struct {
@@ -71,7 +67,7 @@ func restoreCommand() *cobra.Command {
 	fs.BoolVar(&f.options.Claim, "claim", false, "replace the registry that wrote the backup")
 	fs.BoolVar(&f.drill, "drill", false, "create a read-only copy that never writes to the bucket")
 	fs.BoolVar(&f.tokens, "tokens", false, "also restore the tokens; only use this if nobody could have modified the backup")
-	fs.IntVar(&f.options.Jobs, "jobs", restoreJobs, "`number` of blobs to transfer in parallel")
+	fs.IntVar(&f.options.Jobs, "jobs", restore.DefaultJobs, "`number` of blobs to transfer in parallel")
 	return cmd
 }
 
@@ -148,11 +144,11 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 		return cli.Usagef("a registry is running on %s; restore into an empty directory that no registry uses", t.settings.Storage.Embedded)
 	}
 	limitMemory(memoryLimit)
-	gc.New(t.store, gc.Options{}).InitCursors(t.cmd.Context())
+	f.options.Erase = t.storage.Erase
 	t.store.SetBucket(nil) // The restore has listed the objects itself, and has no branch to check yet.
 	for _, st := range t.storage.Node.Stores() {
 		if st.DiskBytes > 0 { // The stored bytes count as room, because they are from an interrupted run.
-			f.options.CheckRoom = roomFor(st.FreeBytes + st.Bytes)
+			f.options.Room = func() int64 { return st.FreeBytes + st.Bytes }
 		}
 	}
 	if f.tokens {
@@ -180,17 +176,6 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 	return nil
 }
 
-// roomFor returns a check that refuses blobs of more than the given total size.
-func roomFor(limit int64) func(bytes int64) error {
-	return func(bytes int64) error {
-		if bytes <= limit {
-			return nil
-		}
-		return cli.Usagef("the snapshot has %s of blobs, but the disk has room for %s; use a larger disk, "+
-			"or set bucket.local in --config to leave the layers in the bucket", cli.Size(bytes), cli.Size(limit))
-	}
-}
-
 // runRestore runs a restore with a progress bar.
 func runRestore(t *bucketTool, r *restore.Restore) (*restore.Report, error) {
 	show := cli.StartProgress(t.cmd, t.report.Quiet)
@@ -216,7 +201,7 @@ func runRestore(t *bucketTool, r *restore.Restore) (*restore.Report, error) {
 
 // asChoiceError gives the exit status for wrong usage to an error that other arguments would avoid.
 func asChoiceError(err error) error {
-	if errors.Is(err, restore.ErrChoice) || errors.Is(err, restore.ErrNoBackup) || errors.Is(err, bucket.ErrNotEmpty) {
+	if errors.Is(err, restore.ErrChoice) || errors.Is(err, restore.ErrNoBackup) || errors.Is(err, restore.ErrNoRoom) || errors.Is(err, bucket.ErrNotEmpty) {
 		return cli.UsageError{Err: err}
 	}
 	return err

@@ -46,7 +46,7 @@ const garbagePercent = 300
 func serveCommand() *cobra.Command {
 	var flags settingsFlags
 	var listen string
-	var acceptLoss bool
+	var acceptLoss, restore bool
 	var cluster []string
 	var secret, bucketURL string
 	var known markerFile
@@ -90,6 +90,12 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 					return cli.Usagef("--bucket: %w", err)
 				}
 				settings.Config.Bucket.URL = bucketURL
+			}
+			if cmd.Flags().Changed("restore") {
+				settings.Config.Bucket.Restore = restore
+			}
+			if restore && settings.Config.Bucket.URL == "" {
+				return cli.Usagef("--restore needs --bucket, or bucket.url in the configuration")
 			}
 			if err := settings.Storage.CheckCluster(); err != nil {
 				return cli.UsageError{Err: err}
@@ -135,6 +141,7 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 	cmd.Flags().StringSliceVar(&cluster, "cluster", nil, "`machines` of the cluster, including this one, as in reg1,reg2,reg3")
 	pathVar(cmd.Flags(), &secret, "secret", "", "`file` with the secret of the cluster, see cluster secret")
 	cmd.Flags().StringVar(&bucketURL, "bucket", "", "`URL` of an S3 bucket to back up to continuously, as in s3://images/production")
+	cmd.Flags().BoolVar(&restore, "restore", false, "if the registry is empty, recover it from the backup in its bucket")
 	known.add(cmd.Flags())
 	cmd.Flags().BoolVar(&acceptLoss, "accept-loss", false, acceptLossUsage)
 	return cmd

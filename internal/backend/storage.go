@@ -57,11 +57,12 @@ const closeTimeout = 5 * time.Second
 // Open opens the storage for a registry. It fails with *node.InUseError if a node already runs on
 // the data directory. Canceling ctx aborts a slow start.
 func Open(ctx context.Context, p config.Parameters, logger *slog.Logger) (*Storage, error) {
-	return open(ctx, p, false, logger)
+	return open(ctx, p, false, nil, logger)
 }
 
 // open implements Open. With allowReadOnly, the data directory may be on a read-only file system.
-func open(ctx context.Context, p config.Parameters, allowReadOnly bool, logger *slog.Logger) (*Storage, error) {
+// The function prepare may be nil.
+func open(ctx context.Context, p config.Parameters, allowReadOnly bool, prepare Prepare, logger *slog.Logger) (*Storage, error) {
 	cfg, err := p.ClientConfig(logger)
 	if err != nil {
 		return nil, err
@@ -73,7 +74,7 @@ func open(ctx context.Context, p config.Parameters, allowReadOnly bool, logger *
 			return nil, err
 		}
 		s.Node = n
-		if err := s.joinCluster(ctx); err != nil {
+		if err := s.joinCluster(ctx, prepare); err != nil {
 			return nil, errors.Join(err, s.Close())
 		}
 		cfg.Remotes = []string{n.Remote()}
@@ -110,7 +111,7 @@ func OpenForTool(ctx context.Context, p config.Parameters, logger *slog.Logger) 
 		if len(p.Cluster) > 0 || cluster.Belongs(p.Embedded) {
 			return nil, fmt.Errorf("%s belongs to a cluster, and its registry is stopped: start it, or run this command on another machine", p.Embedded)
 		}
-		return open(ctx, p, true, logger)
+		return open(ctx, p, true, nil, logger)
 	}
 	cfg, err := p.ClientConfig(logger)
 	if err != nil {
@@ -173,14 +174,14 @@ func (s *Storage) localOptions() local.Options {
 }
 
 // joinCluster makes the embedded node a replica in a Raft cluster, if one is configured.
-func (s *Storage) joinCluster(ctx context.Context) (err error) {
+func (s *Storage) joinCluster(ctx context.Context, prepare Prepare) (err error) {
 	p := s.Parameters
 	if len(p.Cluster) == 0 {
 		return nil
 	}
 	s.Cluster, err = cluster.Open(ctx, s.Node, cluster.Config{
 		Names: p.Cluster, Secret: p.Secret, Listen: p.ClusterListen, Dir: p.Embedded, Group: p.WithDefaults().Groups[0], Local: s.localOptions(), Logger: s.logger, Waits: p.Waits,
-		Tasks: s.tasks,
+		Tasks: s.tasks, BeforeForming: s.beforeForming(prepare),
 	})
 	return err
 }

@@ -32,6 +32,12 @@
 //
 // Package evict keeps blobs only in the bucket. It follows the same rule against the sweeps.
 //
+// # Recovery
+//
+// A registry that starts empty loads the newest snapshot with all blobs evicted (package restore),
+// and claims last (recovery.go), so that a load that keeps crashing never supersedes a working
+// registry. If the bucket has received more in the meantime, the load is erased and repeated.
+//
 // # Tests
 //
 // TestSimulation interleaves registries at each request to a bucket that loses, delays, and repeats

@@ -28,7 +28,7 @@ func identify(ctx context.Context, b *layout.Bucket, s *state.State) (id string,
 		return "", false, err
 	case id != "" && len(h.Entries) > 0:
 		return id, true, fmt.Errorf(`%s %w; choose another prefix, or run "restore %[1]s" with an empty data directory. `+
-			`To replace that registry with this one, run "bucket claim --take-over"`, b, ErrForeign)
+			`To replace that registry with this one, run "import %[1]s" if you need its images, and then "bucket claim --take-over"`, b, ErrForeign)
 	case id == "" && len(h.Of(s.Branch)) > 0:
 		return s.ID, false, nil // Only registry.json was deleted.
 	case s.Evicts && len(h.Entries) == 0:
@@ -42,16 +42,6 @@ func identify(ctx context.Context, b *layout.Bucket, s *state.State) (id string,
 			`To replace that registry with this one, run "bucket claim --take-over"`, b, ErrForeign)
 	}
 	return cmp.Or(s.ID, b.NewID()), false, b.CheckEmpty(ctx)
-}
-
-// CheckOwner returns an error if this registry may not write to the bucket. The error matches
-// ErrForeign if the bucket holds another registry's backup. CheckOwner changes nothing.
-func (b *Backup) CheckOwner(ctx context.Context) error {
-	s, err := state.Load(ctx, b.store)
-	if err == nil {
-		_, _, err = identify(ctx, b.bucket, &s.Value)
-	}
-	return err
 }
 
 // Check tries each operation that a backup needs, and checks that the prefix is empty or holds a

@@ -64,7 +64,20 @@ var plantedBugs = []struct{ name, file, old, new string }{
 	{"evicted blobs are trusted before the survey", "evict/objects.go", "surveyed.Value.Branch != branch", "!BUG && OLD"},
 	{"evicted blobs are not compared with the listing", "evict/survey.go", "!has(d, rec.Size())", "!BUG && OLD"},
 	{"evicted blobs are served without a check of the digest", "blobcache/reader.go", "!r.verifier.Verified()", "!BUG && OLD"},
-	{"evicted blobs do not return", "evict/survey.go", "e.opt.Local == 0", "OLD && !BUG"},
+	{"evicted blobs do not return", "evict/survey.go", "e.opt.Local == 0 || rec.Size()", "!BUG && OLD"},
+
+	{"small blobs do not return with local", "evict/survey.go", "rec.Size() <= e.opt.MaxResident", "!BUG && OLD"},
+	{"a recovery ignores a newer snapshot", "recovery.go", "return !loaded.History.Has(e.Name)", "return !BUG && !loaded.History.Has(e.Name)"},
+	{"a recovery ignores finished uploads", "restore/recover.go", "len(objects) > 0", "!BUG && OLD"},
+	{"a recovery keeps an unfinished load", "restore/recover.go", "if begun != nil {", "if begun != nil && !BUG {"},
+	{"a restore continues an erased load", "restore/recover.go", "MustErase: true", "MustErase: !BUG"},
+	{"a recovery is served before its claim", "recovery.go", "name := s.Reserve(", "if BUG { s.Restore = nil }; OLD"},
+	{"a recovery forgets its failed claim", "restoring.go", "s.Restore = &mark", `OLD; if BUG { s.Branch = "" }`},
+	{"a recovery relies on condemned objects", "restore/recover.go", "condemned[layout.BlobKey(d, e.Object)]", "!BUG && OLD"},
+	{"a recovery counts as a survey despite a sweep", "recovery.go", "!slices.Equal(sweeps, loaded.Sweeps)", "!BUG && OLD"},
+	{"a recovery accepts a lost blob", "restore/recover.go", "source.absent[d] {", "!BUG && OLD"},
+	{"a recovery accepts a damaged part", "restore/recover.go", "source.unreadable != nil", "!BUG && OLD"},
+	{"an empty registry is served in place of its backup", "restoring.go", "err != nil || len(entries) == 0", "OLD || BUG"},
 }
 
 // Without -sim.planted, this test only checks that the planted bugs still apply to the source code.

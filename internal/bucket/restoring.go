@@ -16,7 +16,7 @@ import (
 var ErrUnfinished = errors.New("the restore into this data directory has not finished")
 
 func unfinishedRestore(s *state.State) error {
-	return fmt.Errorf(`%w; run "restore %s" again to continue it`, ErrUnfinished, s.URL)
+	return fmt.Errorf(`%w; run "restore %s" again to continue it, or add --restore (bucket.restore) to load the newest snapshot`, ErrUnfinished, s.URL)
 }
 
 // ErrNotEmpty means that a restore was asked to fill a store that is in use.
@@ -32,30 +32,70 @@ func IsNew(ctx context.Context, store *images.Store) (bool, error) {
 	return repositories.Empty(), err
 }
 
-// Restoring returns the snapshot of an unfinished restore, or the zero Name for a new store. It
-// fails with ErrNotEmpty for any other store.
-func (b *Backup) Restoring(ctx context.Context) (layout.Name, error) {
-	saved, err := state.Load(ctx, b.store)
-	if err != nil {
-		return layout.Name{}, err
+// ErrUsed means that a registry is empty, but that its bucket holds a backup.
+var ErrUsed = errors.New("this registry is empty, but its bucket holds a backup")
+
+// CheckUnused returns an error if a store must not be served. It fails with ErrUnfinished, with
+// ErrUsed, or with s3.ErrUnavailable if the store is empty and the bucket does not answer. The
+// bucket may be nil.
+func CheckUnused(ctx context.Context, store *images.Store, b *layout.Bucket) error {
+	saved, err := state.Load(ctx, store)
+	if err == nil && saved.Value.Restore != nil {
+		err = unfinishedRestore(&saved.Value)
 	}
-	if saved.Value.Restore != nil {
-		return saved.Value.Restore.Snapshot, nil
+	if err != nil || b == nil {
+		return err
+	}
+	if isNew, err := IsNew(ctx, store); err != nil || !isNew {
+		return err
+	}
+	if entries, err := b.Entries(ctx); err != nil || len(entries) == 0 {
+		return err
+	}
+	// Another member may just have written the first snapshot.
+	if isNew, err := IsNew(ctx, store); err != nil || !isNew {
+		return err
+	}
+	return ErrUsed
+}
+
+// Restoring returns the mark of an unfinished restore, or nil for a new store. It fails with
+// ErrNotEmpty for any other store.
+func (b *Backup) Restoring(ctx context.Context) (*state.Restore, error) {
+	saved, err := state.Load(ctx, b.store)
+	if err != nil || saved.Value.Restore != nil {
+		return saved.Value.Restore, err
 	}
 	isNew, err := IsNew(ctx, b.store)
 	if err == nil && !isNew {
 		err = ErrNotEmpty
 	}
-	return layout.Name{}, err
+	return nil, err
 }
 
-// BeginRestore marks the store as incomplete, until FinishRestore is called. With evicts, the
-// restore may add evicted blobs.
-func (b *Backup) BeginRestore(ctx context.Context, snapshot layout.Name, evicts bool) error {
+// BeginRestore marks the store as incomplete, until FinishRestore or FinishRecovery succeeds. With
+// evicts, the restore may add evicted blobs.
+func (b *Backup) BeginRestore(ctx context.Context, mark state.Restore, evicts bool) error {
+	// The branch of an earlier attempt stays, because the next claim must supersede it.
 	_, err := state.Update(ctx, b.store, func(s *state.State) error {
-		*s = state.State{URL: b.bucket.String(), Restore: &state.Restore{Snapshot: snapshot}, Evicts: s.Evicts || evicts}
+		s.URL = b.bucket.String()
+		s.Restore = &mark
+		s.Evicts = s.Evicts || evicts
 		return nil
 	})
+	return err
+}
+
+// EraseRestore discards everything that an unfinished restore has written. The function erase must
+// remove all records of the store, except for the named one.
+func (b *Backup) EraseRestore(ctx context.Context, erase func(ctx context.Context, except string) error) error {
+	if err := b.BeginRestore(ctx, state.Restore{MustErase: true}, false); err != nil {
+		return err
+	}
+	if err := erase(ctx, state.RecordName()); err != nil {
+		return err
+	}
+	_, err := state.Update(ctx, b.store, func(s *state.State) error { s.Evicts = false; return nil })
 	return err
 }
 

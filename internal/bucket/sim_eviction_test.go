@@ -94,7 +94,7 @@ func (s *sim) checkEvictedSurvive(op *operation, d digest.Digest) {
 
 // noteMissingObjects excuses the evicted blobs that a disk had lost before it was started.
 func (s *sim) noteMissingObjects(r *simRegistry) {
-	for _, d := range s.layers() {
+	for _, d := range s.blobs() {
 		if s.isEvicted(r, d) && !s.hasObject(d) {
 			r.lost[d] = true
 		}

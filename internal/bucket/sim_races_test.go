@@ -33,6 +33,15 @@ var races = []struct {
 	{"push after a rollback", func(c scenario) { c.pushAfterRollback(0) }},
 	{"push after a rollback and a snapshot", func(c scenario) { c.pushAfterRollback(1) }},
 	{"push after a rollback and a survey", func(c scenario) { c.pushAfterRollback(2) }},
+	{"recovery during pushes", scenario.recoverDuringPushes},
+	{"recovery during uploads", scenario.recoverDuringUploads},
+	{"recovery with a crash at each step", scenario.recoverWithCrashes},
+	{"recovery after a late claim", scenario.recoverAfterLateClaim},
+	{"recovery before a sweep deletes", scenario.recoverBeforeDeletion},
+	{"recovery during a sweep", scenario.recoverDuringSweep},
+	{"recovery with a lost blob", func(c scenario) { c.recoverDamaged("blobs/") }},
+	{"recovery with a lost part", func(c scenario) { c.recoverDamaged("indexes/") }},
+	{"restore after a crashed recovery", scenario.restoreAfterCrash},
 }
 
 // syncImage pushes and syncs the first image, and returns it with its layer.

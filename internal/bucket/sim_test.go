@@ -271,6 +271,8 @@ func (s *sim) step() {
 		s.damage(r, pick(s, im.needs))
 	case n < 88:
 		s.followAdvice(r)
+	case n < 91 && s.evicts:
+		s.loseDisk(r)
 	default:
 		s.operate(r)
 	}

@@ -65,6 +65,10 @@ type Status struct {
 	// pushed again during the last day.
 	EvictedBlobs int   `json:"evicted_blobs"`
 	EvictedBytes int64 `json:"evicted_bytes"`
+	// ReturningBlobs is how many of those blobs are being copied back to the disk.
+	ReturningBlobs int `json:"returning_blobs,omitempty"`
+	// Recovery is set if the registry has recovered from the bucket by itself.
+	Recovery *state.Recovery `json:"recovery,omitempty"`
 	// EvictionError is the reason why blobs do not leave the disk, or do not return to it.
 	EvictionError string `json:"eviction_error,omitempty"`
 	// Error is the reason why the backup makes no progress.
@@ -174,13 +178,16 @@ func readStatus(ctx context.Context, store *images.Store, now time.Time) (Status
 		Counted: r.Counted, Blobs: r.Blobs, Bytes: r.Bytes, PendingBlobs: r.PendingBlobs, PendingBytes: r.PendingBytes,
 		Error: r.Error, CleanupError: r.CleanupError, OpenBranches: r.Open, SupersededBranches: r.Superseded,
 	}
+	s.Recovery = st.Recovery
 	s.Evicts = st.Evicts
 	s.EvictionError = r.EvictionError
 	if st.Evicts {
-		s.EvictedBlobs, s.EvictedBytes, err = evict.Count(ctx, store)
+		n, err := evict.Count(ctx, store)
 		if err != nil {
 			return Status{}, err
 		}
+		s.EvictedBlobs, s.EvictedBytes = n.Blobs, n.Bytes
+		s.ReturningBlobs = n.Returning
 	}
 	if s.URL != st.URL { // The state describes the previous bucket.
 		s.Synced, s.Snapshot = time.Time{}, ""

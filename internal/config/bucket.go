@@ -23,6 +23,8 @@ type Bucket struct {
 	History time.Duration
 	// Local is how much of the layers each disk keeps. If it is 0, the disks keep everything.
 	Local Size
+	// Restore makes an empty registry recover from the backup in the bucket when it starts.
+	Restore bool
 }
 
 // DefaultHistory is the default of Bucket.History.

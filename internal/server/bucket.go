@@ -19,9 +19,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
-// ownerTimeout limits how long the first start of an empty registry waits for its bucket. After
-// that, the registry starts, and the status of the backup shows any conflict.
-const ownerTimeout = 3 * time.Second
+// firstStatusTimeout limits how long a starting registry waits for its storage to provide the
+// status of the backup.
+const firstStatusTimeout = 3 * time.Second
 
 // attachBucket lets the host read evicted blobs from a bucket, which may be nil.
 func (h *host) attachBucket(s *config.Settings, b *layout.Bucket, storage *backend.Storage) error {
@@ -61,15 +61,13 @@ func unavailable(err error) string {
 // fails if the store must not be served.
 func (s *Server) newBackup(ctx context.Context, b *layout.Bucket) error {
 	h, standalone := s.host, s.storage.Cluster == nil && s.storage.Node != nil
-	if standalone { // Only a single server can be the result of a restore.
-		status, err := bucket.ReadStatus(ctx, h.store)
-		if errors.Is(err, bucket.ErrUnfinished) {
-			return err
-		}
-		if b == nil && status.Evicts {
+	if standalone && b == nil {
+		// A status that cannot be read is empty, and requests then fail by themselves.
+		status, _ := bucket.ReadStatus(ctx, h.store)
+		if status.Evicts {
 			return fmt.Errorf(`some layers are only in the bucket; restore the configuration's bucket section, with the url %s and with bucket.local`, status.URL)
 		}
-		if b == nil && status.State == bucket.StateDrill {
+		if status.State == bucket.StateDrill {
 			h.drill = status.ReadOnly
 		}
 	}
@@ -84,20 +82,9 @@ func (s *Server) newBackup(ctx context.Context, b *layout.Bucket) error {
 	if c := s.storage.Cluster; c != nil {
 		c.ReportEviction(func() (bool, int64) { return resident > 0, h.backup.Status().EvictedBytes })
 	}
-	ctx, cancel := context.WithTimeout(ctx, ownerTimeout)
+	ctx, cancel := context.WithTimeout(ctx, firstStatusTimeout)
 	defer cancel()
-	if h.backup.Refresh(ctx) != nil {
-		return nil // The storage is unavailable, which the status shows.
-	}
-	isNew := func() bool {
-		isNew, err := bucket.IsNew(ctx, h.store)
-		return isNew && err == nil
-	}
-	// Check again afterwards, because another member may just have written the first snapshot.
-	if isNew() && errors.Is(h.backup.CheckOwner(ctx), bucket.ErrForeign) && isNew() {
-		return fmt.Errorf(`this registry is empty, but %s already holds a backup; to recover it, run "restore %[1]s --claim", `+
-			`and to begin a new backup, choose another prefix`, b)
-	}
+	_ = h.backup.Refresh(ctx) // The status shows the error.
 	return nil
 }
 

@@ -104,7 +104,10 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 	}
 	parameters := s.Storage
 	parameters.Progress, parameters.Waits = server.starting.report, server.starting.waits
-	if server.storage, err = backend.Open(ctx, parameters, log); err != nil {
+	prepare := func(ctx context.Context, storage *backend.Storage) error {
+		return server.prepare(ctx, storage, parts.bucket)
+	}
+	if server.storage, err = backend.OpenPrepared(ctx, parameters, prepare, log); err != nil {
 		return nil, err
 	}
 	server.announce(s.Storage.Embedded, server.listener.Addr())
@@ -113,6 +116,9 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 	}
 	server.storage.Wait(ctx)
 	if err := server.convert(tolerateStale(ctx, &s.Storage), s); err != nil {
+		return nil, err
+	}
+	if err := server.checkOpened(ctx, parts.bucket); err != nil {
 		return nil, err
 	}
 	ctx = context.WithoutCancel(ctx)

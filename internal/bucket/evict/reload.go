@@ -1,36 +1,56 @@
 package evict
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 
 	"github.com/opencontainers/go-digest"
-
-	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 )
 
-// reloadJobs is how many blobs return to the disk at once.
-const reloadJobs = 8
+// reloadBatch is how many blobs return to the disk between two updates of the counts.
+const reloadBatch = 64
 
 var errTooLarge = errors.New("the evicted layers do not fit on the disk; set bucket.local again, or enlarge the disk")
 
-// reload copies evicted blobs back to the disk, and records when no evicted record is left.
-func (e *Evictor) reload(ctx context.Context, evicted []digest.Digest, lost int) error {
-	slices.Sort(evicted)
-	for batch := range slices.Chunk(evicted, reloadJobs) {
-		reloaded := make([]int64, len(batch))
-		err := e.bucket.Each(ctx, len(batch), func(ctx context.Context, i int) (err error) {
-			reloaded[i], err = e.store.Reload(ctx, batch[i])
+type sizedBlob struct {
+	digest digest.Digest
+	size   int64
+}
+
+// selectReturning orders blobs by size, because the small ones include the configurations and
+// signatures that every pull needs. If the disk lacks room for all, only the small ones return.
+func (e *Evictor) selectReturning(blobs []sizedBlob) []sizedBlob {
+	if e.tooLarge {
+		blobs = slices.DeleteFunc(blobs, func(b sizedBlob) bool { return b.size > e.opt.MaxResident })
+	}
+	var total int64
+	for _, b := range blobs {
+		total += b.size
+	}
+	if total > e.opt.Free() {
+		return nil
+	}
+	slices.SortFunc(blobs, func(a, b sizedBlob) int { return cmp.Or(cmp.Compare(a.size, b.size), cmp.Compare(a.digest, b.digest)) })
+	return blobs
+}
+
+// reload copies evicted blobs back to the disk, in the given order.
+func (e *Evictor) reload(ctx context.Context, blobs []sizedBlob) error {
+	for batch := range slices.Chunk(blobs, reloadBatch) {
+		err := e.bucket.Each(ctx, len(batch), func(ctx context.Context, i int) error {
+			_, err := e.store.Reload(ctx, batch[i].digest)
 			return err
 		})
 		if err != nil {
 			return err
 		}
 		_, err = surveyRecord.Update(ctx, e.store, func(s *survey) error {
-			for _, size := range reloaded {
+			for _, b := range batch {
 				s.Blobs = max(0, s.Blobs-1)
-				s.Bytes = max(0, s.Bytes-size)
+				s.Bytes = max(0, s.Bytes-b.size)
+				s.Returning = max(0, s.Returning-1)
 			}
 			return nil
 		})
@@ -38,9 +58,5 @@ func (e *Evictor) reload(ctx context.Context, evicted []digest.Digest, lost int)
 			return err
 		}
 	}
-	if lost > 0 {
-		return nil
-	}
-	_, err := state.Update(ctx, e.store, func(s *state.State) error { s.Evicts = false; return nil })
-	return err
+	return nil
 }

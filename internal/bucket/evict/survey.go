@@ -21,12 +21,19 @@ type survey struct {
 	// Branch is the branch on which each evicted blob was found to have an object, or was
 	// quarantined.
 	Branch string `json:"branch"`
-	// Blobs and Bytes count the evicted blobs. Each eviction raises them, and only a new count
-	// lowers them.
-	Blobs int   `json:"blobs"`
-	Bytes int64 `json:"bytes"`
+	Counts
 	// Lost counts the evicted blobs that are quarantined.
 	Lost int `json:"lost,omitempty"`
+}
+
+// Counts describes the evicted blobs.
+type Counts struct {
+	// Blobs and Bytes count the evicted blobs. They can include blobs that were removed or pushed
+	// again since the last survey.
+	Blobs int   `json:"blobs"`
+	Bytes int64 `json:"bytes"`
+	// Returning is how many of these blobs are being copied back to the disk.
+	Returning int `json:"returning,omitempty"`
 }
 
 func (s *survey) add(rec *format.Record) {
@@ -35,8 +42,7 @@ func (s *survey) add(rec *format.Record) {
 }
 
 // survey compares the evicted blobs with the objects that the bucket has, and corrects
-// residentList. Without Options.Local, it then copies the evicted blobs back to the disk, if they
-// all fit.
+// residentList. It then copies the blobs that belong on the disk back to it.
 func (e *Evictor) survey(ctx context.Context, branch string, has func(d digest.Digest, size int64) bool) error {
 	resident, err := listResident(ctx, e.store)
 	if err != nil {
@@ -45,11 +51,12 @@ func (e *Evictor) survey(ctx context.Context, branch string, has func(d digest.D
 	found := survey{Branch: branch}
 	isResident := make(map[string]bool)
 	var corrections []format.ListEntry
-	var doubtful, returning []digest.Digest
+	var doubtful []digest.Digest
+	var evicted []sizedBlob
 	count := func(d digest.Digest, rec *format.Record) {
 		found.add(rec)
-		if e.opt.Local == 0 {
-			returning = append(returning, d)
+		if e.opt.Local == 0 || rec.Size() <= e.opt.MaxResident {
+			evicted = append(evicted, sizedBlob{d, rec.Size()})
 		}
 	}
 	err = e.store.EachBlobRecord(ctx, func(d digest.Digest, rec *format.Record) error {
@@ -91,16 +98,20 @@ func (e *Evictor) survey(ctx context.Context, branch string, has func(d digest.D
 			count(d, rec)
 		}
 	}
-	_, err = surveyRecord.Update(ctx, e.store, func(s *survey) error { *s = found; return nil })
-	if err != nil || e.opt.Local > 0 {
+	// Filling the disk would stop all pushes, and the operator may only have forgotten the setting.
+	e.tooLarge = e.opt.Local == 0 && found.Bytes > e.opt.Free()
+	returning := e.selectReturning(evicted)
+	found.Returning = len(returning)
+	if _, err := surveyRecord.Update(ctx, e.store, func(s *survey) error { *s = found; return nil }); err != nil {
 		return err
 	}
-	// Filling the disk would stop all pushes, and the operator may only have forgotten the setting.
-	e.tooLarge = found.Bytes > e.opt.Free()
-	if e.tooLarge {
-		return nil
+	if err := e.reload(ctx, returning); err != nil {
+		return err
 	}
-	return e.reload(ctx, returning, found.Lost)
+	if e.opt.Local == 0 && found.Returning == found.Blobs && found.Lost == 0 {
+		_, err = state.Update(ctx, e.store, func(s *state.State) error { s.Evicts = false; return nil })
+	}
+	return err
 }
 
 // ensureObject makes sure that an evicted blob has an object that is not condemned, or else is
@@ -135,11 +146,17 @@ func (e *Evictor) ensureObject(ctx context.Context, d digest.Digest) (*format.Re
 	return nil, fmt.Errorf("the record of %s keeps changing; the next pass tries again", d)
 }
 
-// Count returns the number of evicted blobs, and their total size in bytes. The figures can
-// include blobs that were removed or pushed again since the last survey.
-func Count(ctx context.Context, store *images.Store) (blobs int, bytes int64, err error) {
+// SaveSurvey records that each evicted blob is known to have an object that is not condemned, so
+// that pushes on the given branch can rely on it. With the branch "", it records only the counts.
+func SaveSurvey(ctx context.Context, store *images.Store, branch string, n Counts) error {
+	_, err := surveyRecord.Update(ctx, store, func(s *survey) error { *s = survey{Branch: branch, Counts: n}; return nil })
+	return err
+}
+
+// Count returns the recorded counts of evicted blobs.
+func Count(ctx context.Context, store *images.Store) (Counts, error) {
 	last, err := surveyRecord.Load(ctx, store)
-	return last.Value.Blobs, last.Value.Bytes, err
+	return last.Value.Counts, err
 }
 
 // Recount updates the count of evicted blobs, which a survey does only once a day, and never

@@ -10,16 +10,26 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/dustin/go-humanize"
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/importer"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
+
+// DefaultJobs is a good value for Options.Jobs. It is high, because each request to a bucket takes
+// tens of milliseconds.
+const DefaultJobs = 64
+
+// ErrNoRoom means that the blobs of a snapshot do not fit on the disk.
+var ErrNoRoom = errors.New("use a larger disk, or set bucket.local in --config to leave the layers in the bucket")
 
 // Options configure a Restore.
 type Options struct {
@@ -30,9 +40,12 @@ type Options struct {
 	// CopyUpTo is the size in bytes above which a blob stays in the bucket, as if it had been
 	// evicted. If it is 0, all blobs are copied.
 	CopyUpTo int64
-	// CheckRoom can refuse a restore that copies all blobs, before anything is written. It receives
-	// their total size in bytes, and may be nil.
-	CheckRoom func(bytes int64) error
+	// Room returns how many bytes of blobs the disk can hold. It is used only if CopyUpTo is 0.
+	// Default: any number.
+	Room func() int64
+	// Erase removes all records of the store, except for the named one. It is needed if the store
+	// holds an unfinished restore that cannot be continued.
+	Erase func(ctx context.Context, except string) error
 	// Jobs, Rate, and Tokens are as in importer.Options.
 	Jobs   int
 	Rate   int64
@@ -60,6 +73,7 @@ type Report struct {
 type Restore struct {
 	store    *images.Store
 	bucket   *layout.Bucket
+	backup   *bucket.Backup
 	opt      Options
 	importer atomic.Pointer[importer.Importer]
 	bytes    atomic.Int64
@@ -67,7 +81,7 @@ type Restore struct {
 
 // New returns a Restore. The store must have no policies, which could refuse restored images.
 func New(store *images.Store, b *layout.Bucket, opt Options) *Restore {
-	return &Restore{store: store, bucket: b, opt: opt}
+	return &Restore{store: store, bucket: b, backup: bucket.New(store, b, bucket.Options{}), opt: opt}
 }
 
 // Progress returns the progress of the copy, and the total size of the snapshot's blobs in bytes.
@@ -82,40 +96,81 @@ func (r *Restore) Progress() (_ transfer.Progress, bytes int64) {
 
 // Run restores the chosen snapshot, or continues an interrupted restore. Until it succeeds, the
 // store cannot be served. The report is nil if nothing was copied. Run can fail with
-// bucket.ErrNotEmpty, ErrNoBackup, or ErrChoice.
+// bucket.ErrNotEmpty, ErrNoBackup, ErrChoice, or ErrNoRoom.
 func (r *Restore) Run(ctx context.Context) (_ *Report, err error) {
-	b := bucket.New(r.store, r.bucket, bucket.Options{})
-	source, err := r.open(ctx, b)
+	begun, err := r.backup.Restoring(ctx)
+	if err != nil {
+		return nil, err
+	}
+	source, err := r.open(ctx, begun)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, source.Close()) }()
-	if r.opt.CopyUpTo == 0 && r.opt.CheckRoom != nil {
-		if err := r.opt.CheckRoom(source.Bytes); err != nil {
+	if err := r.checkRoom(source); err != nil {
+		return nil, err
+	}
+	if begun != nil && begun.MustErase {
+		if err := r.backup.EraseRestore(ctx, r.opt.Erase); err != nil {
 			return nil, err
 		}
 	}
-	if err := b.BeginRestore(ctx, source.Snapshot, r.opt.CopyUpTo > 0); err != nil {
+	report, err := r.load(ctx, source, state.Restore{Snapshot: source.Snapshot}, r.leaveLarge(source))
+	if err == nil {
+		report.Superseded, err = r.backup.FinishRestore(ctx, r.opt.Claim)
+	}
+	return r.complete(ctx, report, err)
+}
+
+func (r *Restore) checkRoom(source *Source) error {
+	if r.opt.CopyUpTo > 0 || r.opt.Room == nil {
+		return nil
+	}
+	if room := max(0, r.opt.Room()); source.Bytes > room {
+		return fmt.Errorf("the snapshot has %s of blobs, but the disk has room for %s; %w", humanize.IBytes(uint64(source.Bytes)), humanize.IBytes(uint64(room)), ErrNoRoom)
+	}
+	return nil
+}
+
+// selector returns the object of a blob that stays in the bucket, or nil if the blob must be
+// copied. A nil selector copies all blobs.
+type selector func(d digest.Digest, statedSize int64) *format.Evicted
+
+// leaveLarge returns the selector for Options.CopyUpTo.
+func (r *Restore) leaveLarge(source *Source) selector {
+	if r.opt.CopyUpTo == 0 {
+		return nil
+	}
+	return func(d digest.Digest, size int64) *format.Evicted { return source.evicted(d, size, r.opt.CopyUpTo) }
+}
+
+// load marks the store as unfinished, and adds the images of a source to it.
+func (r *Restore) load(ctx context.Context, source *Source, mark state.Restore, leave selector) (_ *Report, err error) {
+	gc.New(r.store, gc.Options{}).InitCursors(ctx)
+	if err := r.backup.BeginRestore(ctx, mark, leave != nil); err != nil {
 		return nil, err
 	}
 	// An interrupted run may have marked repositories as followed, which would refuse the import.
 	if err := r.setOwners(ctx, source.followed, true); err != nil {
 		return nil, err
 	}
-	opt := importer.Options{Jobs: r.opt.Jobs, Rate: r.opt.Rate, Tokens: r.opt.Tokens}
-	if r.opt.CopyUpTo > 0 {
-		opt.Evicted = func(d digest.Digest, size int64) *format.Evicted { return source.evicted(d, size, r.opt.CopyUpTo) }
-	} else {
+	if leave == nil {
 		r.bytes.Store(source.Bytes)
 	}
+	opt := importer.Options{Jobs: r.opt.Jobs, Rate: r.opt.Rate, Tokens: r.opt.Tokens, Evicted: leave}
 	im := importer.NewForBucket(source, source.Skipped, r.store, opt)
 	r.importer.Store(im)
 	report := &Report{Snapshot: source.Snapshot, Time: source.Time, BackupTokens: source.tokens}
 	if report.Report, err = im.Run(ctx); err == nil {
 		err = r.setOwners(ctx, source.followed, false)
 	}
-	if err == nil {
-		report.Superseded, err = b.FinishRestore(ctx, r.opt.Claim)
+	return report, err
+}
+
+// complete adds the outcome of a restore to its report, which may be nil after an error.
+func (r *Restore) complete(ctx context.Context, report *Report, err error) (*Report, error) {
+	if report == nil {
+		return nil, err
 	}
 	if err == nil {
 		var s bucket.Status
@@ -128,15 +183,12 @@ func (r *Restore) Run(ctx context.Context) (_ *Report, err error) {
 
 // open opens the chosen snapshot. An interrupted restore must continue with its own snapshot,
 // because a mixture of two would bring deleted tags back.
-func (r *Restore) open(ctx context.Context, b *bucket.Backup) (*Source, error) {
-	begun, err := b.Restoring(ctx)
-	if err != nil {
-		return nil, err
-	}
+func (r *Restore) open(ctx context.Context, mark *state.Restore) (*Source, error) {
 	opt := SourceOptions{Choice: r.opt.Choice, TempDir: r.opt.TempDir}
-	if begun.IsZero() {
+	if mark == nil || mark.MustErase {
 		return Open(ctx, r.bucket, opt)
 	}
+	begun := mark.Snapshot
 	const remedy = "empty the data directory, and restore again"
 	entries, err := r.bucket.Entries(ctx)
 	if err != nil {

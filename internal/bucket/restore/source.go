@@ -37,7 +37,12 @@ type Source struct {
 	Bytes int64
 
 	bucket  *layout.Bucket
+	history *layout.History     // the listing from which the snapshot was chosen
 	objects map[string][]object // the objects of each blob, newest first, by db.PackDigest
+	// unreadable is the reason why the chosen snapshot was skipped or salvaged, or nil.
+	unreadable error
+	// absent has, for each manifest that lacks blobs, one of these blobs.
+	absent map[digest.Digest]bool
 
 	mu      sync.Mutex       // guards Bytes, damaged, and the catalogs while parts are read
 	damaged map[string]error // the parts that were found to be unreadable, by key
@@ -85,7 +90,7 @@ func Open(ctx context.Context, b *layout.Bucket, opt SourceOptions) (_ *Source, 
 	if err != nil {
 		return nil, err
 	}
-	s := &Source{bucket: b, damaged: make(map[string]error)}
+	s := &Source{bucket: b, history: h, damaged: make(map[string]error)}
 	if err := s.listObjects(ctx); err != nil {
 		return nil, err
 	}
@@ -104,14 +109,28 @@ func Open(ctx context.Context, b *layout.Bucket, opt SourceOptions) (_ *Source, 
 		for _, e := range candidates {
 			s.catalog = newCatalog(file, opt.selects)
 			if err = read(ctx, e.Name); err == nil {
+				s.findAbsent()
 				return s, s.resolve(ctx, h)
 			} else if !isUnreadable(err) {
 				return nil, err
 			}
+			s.unreadable = cmp.Or(s.unreadable, err)
 			s.Skipped = append(s.Skipped, images.Problem{Reason: fmt.Sprintf("skipped the snapshot %s: %v", e, err)})
 		}
 	}
 	return nil, err
+}
+
+// findAbsent sets s.absent. It must be called before the incomplete images are removed.
+func (s *Source) findAbsent() {
+	s.absent = make(map[digest.Digest]bool)
+	for _, r := range s.repositories {
+		for _, m := range r.manifests {
+			if db.ValidateDigest(m.missing) == nil {
+				s.absent[m.missing] = true
+			}
+		}
+	}
 }
 
 func (s *Source) listObjects(ctx context.Context) error {

@@ -8,12 +8,16 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
 const (
 	stateKey   Key[State]  = "bucket:state"
 	requestKey Key[uint64] = "bucket:request" // the number of the last request for a sync
 )
+
+// RecordName returns the name of the record that holds the State.
+func RecordName() string { return db.ToolStateKey(string(stateKey)) }
 
 // Load reads the state of the backup.
 func Load(ctx context.Context, store *images.Store) (*Record[State], error) {
@@ -53,11 +57,27 @@ type State struct {
 	Drill bool `json:"drill,omitempty"`
 	// Restore is set until a restore into this store has finished.
 	Restore *Restore `json:"restore,omitempty"`
+	// Recovery is set if an automatic recovery has filled this store.
+	Recovery *Recovery `json:"recovery,omitempty"`
 }
 
 // Restore marks a store that a restore has begun to fill.
 type Restore struct {
 	Snapshot layout.Name `json:"snapshot"`
+	// MustErase means that the restore cannot be continued, but only started again.
+	MustErase bool `json:"must_erase,omitempty"`
+}
+
+// Recovery describes an automatic recovery from the bucket.
+type Recovery struct {
+	Time     time.Time   `json:"time"` // when the recovery finished
+	Snapshot layout.Name `json:"snapshot"`
+	// Taken is the time of the snapshot. Later changes are lost.
+	Taken time.Time `json:"taken"`
+	// Problems lists the first images that were left out, with the tags that went back because of
+	// them. ProblemCount counts all of them.
+	Problems     []images.Problem `json:"problems,omitempty"`
+	ProblemCount int              `json:"problem_count"`
 }
 
 // Checkpoint says that a snapshot contains every change that was acknowledged before a time.

@@ -20,6 +20,8 @@ func Bucket(s *config.Settings) (*layout.Bucket, error) {
 		return nil, nil
 	case section.URL == "":
 		return nil, errors.New("bucket.url: missing; give the location of the backup, as in s3://images/production")
+	case section.Restore && s.Storage.Embedded == "":
+		return nil, errors.New(`bucket.restore: only a single server or a cluster can recover by itself; fill new Elliptics groups with "import"`)
 	case s.Storage.Embedded == "":
 		return nil, errors.New(`bucket: only a single server or a cluster can have a bucket; back up Elliptics groups with "export"`)
 	}

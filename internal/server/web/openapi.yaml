@@ -1132,6 +1132,17 @@ components:
         evicts: {type: boolean, description: Whether some blobs may be only in the bucket.}
         evicted_blobs: {type: integer, description: "The number of blobs that are only in the bucket. It can include blobs that were removed or pushed again during the last day."}
         evicted_bytes: {type: integer}
+        returning_blobs: {type: integer, description: How many of the evicted blobs are being copied back to the disk.}
+        recovery:
+          description: Present if the registry has recovered from the bucket by itself.
+          type: object
+          required: [time, snapshot, taken, problem_count]
+          properties:
+            time: {type: string, format: date-time, description: When the recovery finished.}
+            snapshot: {type: string}
+            taken: {type: string, format: date-time, description: The time of the snapshot.}
+            problems: {type: array, items: {$ref: "#/components/schemas/BucketProblem"}, description: The first images that were left out.}
+            problem_count: {type: integer}
         eviction_error: {type: string, description: "Why blobs do not leave the disk, or do not return to it."}
         error: {type: string, description: Why the backup makes no progress.}
         cleanup_error: {type: string, description: Why old snapshots and objects are not deleted.}

@@ -1,0 +1,254 @@
+package main
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
+)
+
+// newRecoveringSite is like newBucketSite, with bucket.restore.
+func newRecoveringSite(t *testing.T, fake *s3test.Server) *bucketSite {
+	site := newBucketSite(t, fake)
+	site.configure("bucket: {", "bucket: {restore: true, ")
+	return site
+}
+
+// configure replaces a text in the configuration.
+func (s *bucketSite) configure(old, replacement string) {
+	path := filepath.Join(s.dir, "registry.yml")
+	text, err := os.ReadFile(path)
+	require.NoError(s.t, err)
+	require.Contains(s.t, string(text), old)
+	require.NoError(s.t, os.WriteFile(path, []byte(strings.Replace(string(text), old, replacement, 1)), 0o600))
+}
+
+// startInBackground starts the registry at a known address, and returns the result of the start.
+func (s *bucketSite) startInBackground() (client *bucketSite, result <-chan error) {
+	address := unusedAddresses(s.t, 1)[0]
+	s.configure("127.0.0.1:0", address)
+	started := make(chan error, 1)
+	go func() { started <- s.start() }()
+	require.Eventually(s.t, func() bool {
+		response, err := http.Get("http://" + address + "/livez")
+		return err == nil && response.Body.Close() == nil && response.StatusCode == http.StatusOK
+	}, waitTimeout, 10*time.Millisecond)
+	return &bucketSite{t: s.t, base: "http://" + address}, started
+}
+
+func isBlobRequest(r *http.Request, method string) bool {
+	return r.Method == method && strings.Contains(r.URL.Path, "/blobs/")
+}
+
+func TestEmptyRegistryWaitsForItsBucket(t *testing.T) {
+	t.Parallel()
+	fake := s3test.NewServer(t)
+	old := newBucketSite(t, fake)
+	app := old.serve().image("shop/app", "1.0", "anna", "the app", nil)
+	old.run(0, "token create --for robot:ci")
+	old.run(0, "bucket sync")
+	old.stop()
+
+	fake.Refuse(http.StatusForbidden, "AccessDenied")
+	require.NoError(t, old.start(), "a registry with data does not wait")
+	old.stop()
+	refusing, recovering, unused := newBucketSite(t, fake), newRecoveringSite(t, fake), newRecoveringSite(t, fake)
+	unused.configure("/production", "/staging")
+	var clients []*bucketSite
+	var results []<-chan error
+	for _, site := range []*bucketSite{refusing, recovering, unused} {
+		client, result := site.startInBackground()
+		clients, results = append(clients, client), append(results, result)
+	}
+	for _, client := range clients {
+		for _, path := range []string{"/readyz", "/v2/shop/app/manifests/1.0"} {
+			status, body := client.request("GET", path)
+			require.Equal(t, http.StatusServiceUnavailable, status)
+			require.Contains(t, body, "bucket")
+			require.NotContains(t, body, "s3://", "the client has not logged in")
+		}
+	}
+
+	fake.Intercept(nil)
+	require.ErrorContains(t, <-results[0], "already holds a backup")
+	require.NoError(t, <-results[1])
+	recovering.requireImage("shop/app:1.0", app, "the app")
+	require.Contains(t, recovering.run(0, "token list"), "robot:ci")
+	require.NoError(t, <-results[2])
+	unused.awaitPushStatus(http.StatusAccepted)
+}
+
+func TestRecoveryReportsWhatIsMissing(t *testing.T) {
+	t.Parallel()
+	fake := s3test.NewServer(t)
+	old := newBucketSite(t, fake)
+	p := old.serve()
+	first := p.image("shop/app", "1.0", "anna", "the first app", nil)
+	old.run(0, "bucket sync")
+	// The registry crashes after its snapshot, but before the upload of the new layer.
+	fake.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
+		if isBlobRequest(r, http.MethodPut) {
+			w.WriteHeader(http.StatusForbidden)
+		}
+		return isBlobRequest(r, http.MethodPut)
+	})
+	p.image("shop/app", "1.0", "anna", "the second app", nil)
+	old.run(cli.StatusIncomplete, "bucket sync")
+	old.stop()
+
+	downloads := make(chan struct{})
+	allowDownloads := sync.OnceFunc(func() { close(downloads) })
+	defer allowDownloads()
+	fake.Intercept(func(_ http.ResponseWriter, r *http.Request) bool {
+		if isBlobRequest(r, http.MethodGet) {
+			<-downloads
+		}
+		return false
+	})
+	site := newRecoveringSite(t, fake)
+	p = site.serve() // It downloads no blob.
+	status := problemtest.Registry{URL: site.base}
+	status.Rehearse(t, "recovery-blobs-returning", func(problem.Problem) { allowDownloads() })
+	fake.Refuse(http.StatusForbidden, "AccessDenied")
+	site.requireImage("shop/app:1.0", first, "the first app")
+	fake.Intercept(nil)
+
+	require.Regexp(t, `shop/app:1.0@\S+ the bucket lacks some of its blobs, so the tag goes back to `+first.Digest, site.run(0, "bucket sync"))
+	status.Rehearse(t, "recovery-incomplete", func(found problem.Problem) {
+		require.Contains(t, found.Cause, "shop/app:1.0")
+		p.image("shop/app", "1.0", "anna", "the second app", nil)
+	})
+}
+
+// A recovery that is overtaken erases its load, so that a tag that was deleted in the meantime does
+// not come back.
+func TestRecoveryLoadsAgain(t *testing.T) {
+	t.Parallel()
+	fake := s3test.NewServer(t)
+	old := newBucketSite(t, fake)
+	p := old.serve()
+	app := p.image("shop/app", "1.0", "anna", "the app", nil)
+	p.image("shop/old", "1.0", "anna", "the old app", nil)
+	old.run(0, "bucket sync")
+
+	paused, resume := make(chan struct{}), make(chan struct{})
+	var hasPaused atomic.Bool
+	fake.Intercept(func(_ http.ResponseWriter, r *http.Request) bool {
+		if r.Method == http.MethodGet && strings.Contains(r.URL.Path, "/indexes/") && !hasPaused.Swap(true) {
+			close(paused)
+			<-resume
+		}
+		return false
+	})
+	site := newRecoveringSite(t, fake)
+	_, started := site.startInBackground()
+	<-paused
+	require.NoError(t, p.store.DeleteTag(t.Context(), "shop/old", "1.0", "anna"))
+	old.run(0, "bucket sync")
+	close(resume)
+	require.NoError(t, <-started)
+	site.requireImage("shop/app:1.0", app, "the app")
+	status, _ := site.request("GET", "/v2/shop/old/manifests/1.0")
+	require.Equal(t, http.StatusNotFound, status)
+	require.Contains(t, old.run(cli.StatusIncomplete, "bucket sync"), "another one has claimed its bucket")
+	site.run(0, "bucket sync")
+	site.run(0, "fsck --digests")
+}
+
+func TestRecoveryLeavesLostBlobsToTheOperator(t *testing.T) {
+	t.Parallel()
+	fake := s3test.NewServer(t)
+	old := newBucketSite(t, fake)
+	p := old.serve()
+	p.image("shop/lost", "1.0", "anna", "the lost layer", nil)
+	old.run(0, "bucket sync")
+	app := p.image("shop/app", "1.0", "anna", "the app", nil)
+	old.run(0, "bucket sync")
+	old.stop()
+	deleteBlobObjects(t, fake.Client(t), "the lost layer")
+
+	site := newRecoveringSite(t, fake)
+	require.ErrorContains(t, site.start(), `run "restore s3://images/production --claim --tokens" on this or any empty data directory`)
+	require.Contains(t, newBucketSite(t, fake).run(cli.StatusProblems, "restore s3://images/production --claim --tokens"), "shop/lost")
+	site.serve()
+	site.requireImage("shop/app:1.0", app, "the app")
+}
+
+func TestReadOnlyRecoveryNeverWrites(t *testing.T) {
+	t.Parallel()
+	fake := s3test.NewServer(t)
+	old := newBucketSite(t, fake)
+	app := old.serve().image("shop/app", "1.0", "anna", "the app", nil)
+	old.run(0, "bucket sync")
+	old.stop()
+
+	var writes atomic.Int64
+	fake.Intercept(func(_ http.ResponseWriter, r *http.Request) bool {
+		if r.Method != http.MethodGet && r.Method != http.MethodHead {
+			writes.Add(1)
+		}
+		return false
+	})
+	site := newRecoveringSite(t, fake)
+	site.configure("storage: {", "storage: {maintenance: {readonly: {enabled: true}}, ")
+	require.NoError(t, site.start())
+	site.requireImage("shop/app:1.0", app, "the app")
+	var status bucket.Status
+	site.json(cli.StatusProblems, "bucket status", &status)
+	require.Equal(t, bucket.StateDrill, status.State)
+	site.stop()
+	require.Zero(t, writes.Load())
+}
+
+// An empty cluster does not form on a used bucket, so that both remedies work on its directories.
+func TestEmptyClusterOnUsedBucket(t *testing.T) {
+	t.Parallel()
+	fake := s3test.NewServer(t)
+	old := newBucketSite(t, fake)
+	app := old.serve().image("shop/app", "1.0", "anna", "the app", nil)
+	old.run(0, "bucket sync")
+	old.stop()
+	secret := filepath.Join(t.TempDir(), "secret")
+	require.NoError(t, os.WriteFile(secret, []byte(peers.NewSecret()), 0o600))
+	newMember := func() *bucketSite {
+		site := newBucketSite(t, fake)
+		site.configure("sync: none", fmt.Sprintf("secret: %q, cluster: %q, clusterlisten: %[2]q", secret, unusedAddresses(t, 1)[0]))
+		return site
+	}
+	for _, remedy := range []func(*bucketSite){
+		func(site *bucketSite) { site.configure("bucket: {", "bucket: {restore: true, ") },
+		func(site *bucketSite) { site.run(0, "restore s3://images/production --claim --tokens") },
+	} {
+		site := newMember()
+		require.ErrorContains(t, site.start(), "add --restore (bucket.restore), or run")
+		remedy(site)
+		require.NoError(t, site.start())
+		site.requireImage("shop/app:1.0", app, "the app")
+		site.stop()
+	}
+
+	// A cluster that has formed without the bucket cannot be filled any more.
+	site := newMember()
+	site.configure("bucket: {", "#bucket: {")
+	require.NoError(t, site.start())
+	site.stop()
+	site.configure("#bucket: {", "bucket: {restore: true, ")
+	require.ErrorContains(t, site.start(), "empty the data directories of all machines")
+	require.NoError(t, os.RemoveAll(filepath.Join(site.dir, "data")))
+	require.NoError(t, site.start())
+	site.requireImage("shop/app:1.0", app, "the app")
+}

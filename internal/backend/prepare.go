@@ -1,0 +1,67 @@
+package backend
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/local"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// Prepare checks or fills a data directory before it begins a new cluster. It may call only
+// NewStore, Erase, and Free.
+type Prepare func(context.Context, *Storage) error
+
+// OpenPrepared is like Open. If this machine is about to form a cluster, it first calls prepare,
+// and fails with its error.
+func OpenPrepared(ctx context.Context, p config.Parameters, prepare Prepare, logger *slog.Logger) (*Storage, error) {
+	return open(ctx, p, false, prepare, logger)
+}
+
+// beforeForming converts a Prepare, which may be nil, to cluster.Config.BeforeForming.
+func (s *Storage) beforeForming(prepare Prepare) func(context.Context) error {
+	if prepare == nil {
+		return nil
+	}
+	return func(ctx context.Context) error {
+		direct := local.New(s.Node, s.Parameters.WithDefaults().Groups[0], s.localOptions())
+		return prepare(ctx, &Storage{Parameters: s.Parameters, Node: s.Node, logger: s.logger, groups: direct})
+	}
+}
+
+// NewStore returns a store that shares no caches or background work with Store. The caller must
+// close it.
+func (s *Storage) NewStore() (*store.Records, error) {
+	opt := s.options()
+	opt.Tasks = nil
+	return store.New(s.groups, opt)
+}
+
+// eraseJobs is high, because concurrent removals share one sync.
+const eraseJobs = 256
+
+// Erase removes all images and records of the embedded node, except for the named record. The data
+// directory must not belong to a cluster, and no store may have cached any other record.
+func (s *Storage) Erase(ctx context.Context, except string) error {
+	kept := s.groups.ID(format.RecordKey(except))
+	removals, ctx := errgroup.WithContext(ctx)
+	removals.SetLimit(eraseJobs)
+	for _, group := range s.Parameters.WithDefaults().Groups {
+		err := s.Node.Scan(ctx, group, wire.ID{}, store.MaxID, func(r *wire.IOAttr) error {
+			if id := r.ID; id != kept && format.RecordKindOf(r.UserFlags) != format.RecordForeign {
+				removals.Go(func() error { return s.Node.Remove(ctx, group, id) })
+			}
+			return nil
+		})
+		if err != nil {
+			return errors.Join(removals.Wait(), err)
+		}
+	}
+	return removals.Wait()
+}

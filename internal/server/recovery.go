@@ -1,0 +1,207 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
+	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/s3"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// An empty registry must not serve before its bucket has answered, because it would respond with
+// 404 for images that its backup has. The functions in this file run while Server.starting still
+// handles all requests.
+
+const (
+	// maxStartPause limits the pause between two attempts to start.
+	maxStartPause = 8 * time.Second
+	// recoveryReportInterval is how often the progress of a recovery is reported.
+	recoveryReportInterval = 2 * time.Second
+)
+
+// errNoQuorum means that the local records of a member are empty, but may be out of date.
+var errNoQuorum = errors.New("this machine is empty, and cannot reach a quorum")
+
+// checkOpened returns when the open storage may be served. The bucket may be nil.
+func (s *Server) checkOpened(ctx context.Context, b *layout.Bucket) error {
+	if s.storage.Node != nil && s.storage.Cluster == nil {
+		return s.prepare(ctx, s.storage, b)
+	}
+	if b == nil {
+		return nil
+	}
+	// Other processes share this storage, so it is too late to fill it. A cluster gets here empty
+	// if it formed without this bucket, or with an earlier version.
+	remedy := `empty the data directories of all machines, and start them with --restore (bucket.restore)`
+	if s.storage.Cluster == nil {
+		remedy = fmt.Sprintf(`run "import %s --tokens", and then "bucket claim --take-over"`, b)
+	}
+	return s.awaitStore(ctx, s.storage, func(store *images.Store) error {
+		var stale kv.StaleReads
+		err := bucket.CheckUnused(kv.WithStaleReads(ctx, &stale), store, b)
+		switch {
+		case errors.Is(err, bucket.ErrUsed) && stale.Used() != nil:
+			return errNoQuorum
+		case errors.Is(err, bucket.ErrUsed):
+			return usedBucketError(b, remedy)
+		case errors.Is(err, s3.ErrUnavailable), ctx.Err() != nil:
+			return err
+		}
+		return nil // Unreachable storage must not prevent a start.
+	})
+}
+
+// prepare returns when the data directory of a single server may be served, or when that of a
+// machine may begin a new cluster. With bucket.restore, it fills an empty directory. The bucket may
+// be nil.
+func (s *Server) prepare(ctx context.Context, storage *backend.Storage, b *layout.Bucket) error {
+	return s.awaitStore(ctx, storage, func(store *images.Store) error {
+		if upgrade.Check(ctx, store.DB().Records()) != nil {
+			return nil // The store is not empty, and newHost reports the error.
+		}
+		err := bucket.CheckUnused(ctx, store, b)
+		if s.config.Bucket.Restore && (errors.Is(err, bucket.ErrUsed) || errors.Is(err, bucket.ErrUnfinished)) {
+			return s.recoverFrom(ctx, b, storage, store)
+		}
+		if errors.Is(err, bucket.ErrUsed) {
+			return usedBucketError(b, fmt.Sprintf(`add --restore (bucket.restore), or run "restore %s --claim --tokens" on this data directory`, b))
+		}
+		if images.IsLost(err) {
+			return nil // A damaged store is not empty, and fsck may need it to be running.
+		}
+		return err
+	})
+}
+
+func usedBucketError(b *layout.Bucket, remedy string) error {
+	return fmt.Errorf("this registry is empty, but %s already holds a backup; to recover it, %s; to begin a new backup, choose another prefix", b, remedy)
+}
+
+// awaitStore repeats an attempt for as long as it fails for a reason that can pass by itself.
+func (s *Server) awaitStore(ctx context.Context, storage *backend.Storage, attempt func(*images.Store) error) error {
+	var logged string
+	for pause := time.Second; ; pause = min(2*pause, maxStartPause) {
+		err := s.withOwnStore(storage, attempt)
+		reason := waitReason(err)
+		if err != nil && ctx.Err() != nil {
+			return ctx.Err()
+		}
+		if reason == "" {
+			return err
+		}
+		// Clients have not logged in yet, so the details go only to the log.
+		s.starting.say(reason + "; the log has the details")
+		if err.Error() != logged {
+			logged = err.Error()
+			s.log.Warn(reason, "error", err)
+		}
+		if err := sleep.For(ctx, pause); err != nil {
+			return err
+		}
+	}
+}
+
+// waitReason says what an empty registry waits for after an error, or returns "" if waiting does
+// not help.
+func waitReason(err error) string {
+	switch {
+	case errors.Is(err, s3.ErrUnavailable):
+		return "the registry is empty, and waits for its bucket, which is unavailable"
+	case errors.Is(err, bucket.ErrOvertaken):
+		return "the recovery waits until the previous registry has stopped writing to the bucket"
+	case errors.Is(err, errNoQuorum):
+		return "the registry waits for other machines of its cluster"
+	}
+	return ""
+}
+
+// withOwnStore calls f with a store that has no caches yet. It has no policies either, because they
+// must not refuse images that they once accepted.
+func (s *Server) withOwnStore(storage *backend.Storage, f func(*images.Store) error) (err error) {
+	opt, err := options.Images(s.settings, s.log)
+	if err != nil {
+		return err
+	}
+	opt.Rules = nil
+	opt.ReadOnly = false
+	records, err := storage.NewStore()
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, records.Close()) }()
+	store, err := images.New(records, opt)
+	if err != nil {
+		return err
+	}
+	return f(store)
+}
+
+// recoverFrom makes one attempt to fill a store from its bucket.
+func (s *Server) recoverFrom(ctx context.Context, b *layout.Bucket, storage *backend.Storage, store *images.Store) error {
+	opt := restore.Options{
+		Claim: !options.ReadOnly(s.config), Jobs: restore.DefaultJobs, Room: storage.Free, Erase: storage.Erase,
+		Tokens: tokens.New(store.DB().Records(), tokens.Options{}).Restore, TempDir: s.settings.Storage.Embedded,
+	}
+	if s.config.Bucket.Local > 0 {
+		opt.CopyUpTo = evict.MaxResident
+	}
+	r := restore.New(store, b, opt)
+	s.log.Info("the registry is empty, and recovers from its bucket", "bucket", b.String())
+	began := time.Now()
+	stop := s.reportRecovery(ctx, r)
+	report, err := r.Recover(ctx)
+	stop()
+	if err != nil {
+		return err
+	}
+	s.starting.say("the registry is starting")
+	for _, p := range report.Problems {
+		s.log.Warn("not recovered: " + p.String())
+	}
+	s.log.Info("recovered from the bucket", "snapshot", report.Snapshot.String(), "taken", report.Time.Format(time.RFC3339),
+		"repositories", len(report.Repositories), "manifests", report.Total.Manifests, "tags", report.Total.Tags, "problems", report.ProblemCount,
+		"in_bucket", humanize.IBytes(uint64(report.EvictedBytes)), "took", time.Since(began).Round(time.Millisecond).String())
+	return nil
+}
+
+// reportRecovery reports the progress of a recovery until the returned function is called.
+func (s *Server) reportRecovery(ctx context.Context, r *restore.Restore) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	done := make(chan struct{})
+	s.starting.say(recoveryStatus(r))
+	go func() {
+		defer close(done)
+		for sleep.For(ctx, recoveryReportInterval) == nil {
+			status := recoveryStatus(r)
+			s.starting.say(status)
+			s.log.Info(status)
+		}
+	}()
+	return func() {
+		cancel()
+		<-done
+	}
+}
+
+func recoveryStatus(r *restore.Restore) string {
+	const prefix = "the registry is recovering from its bucket: "
+	p, _ := r.Progress()
+	if p.Repositories == 0 {
+		return prefix + "reading the snapshot"
+	}
+	return fmt.Sprintf(prefix+"loaded %d manifests, and %d of %d repositories", p.Manifests, p.RepositoriesDone, p.Repositories)
+}

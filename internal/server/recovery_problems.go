@@ -1,0 +1,70 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+)
+
+var (
+	blobsReturning     = problem.Define("recovery-blobs-returning", problem.Warning)
+	recoveryIncomplete = problem.Define("recovery-incomplete", problem.Warning)
+)
+
+// incompleteFor is how long the images that a recovery has left out are a problem, unless they are
+// pushed again.
+const incompleteFor = 24 * time.Hour
+
+// recoveryProblems reports what a recovery from the bucket has not brought back yet.
+func (s *Server) recoveryProblems(ctx context.Context) (problems []problem.Problem, err error) {
+	if s.host.backup == nil {
+		return nil, nil
+	}
+	status := s.host.backup.Status()
+	if n := status.ReturningBlobs; n > 0 {
+		problems = append(problems, blobsReturning.New(
+			fmt.Sprintf("%d blobs have not returned from the bucket to the disk yet, so their pulls depend on the bucket", n),
+			`keep the bucket available, and wait; "bucket status" shows the progress`))
+	}
+	r := status.Recovery
+	if r == nil || time.Since(r.Time) > incompleteFor {
+		return problems, nil
+	}
+	for _, p := range r.Problems {
+		replaced, err := s.isPushedAgain(ctx, r, p)
+		if err != nil {
+			return problems, err
+		}
+		if !replaced {
+			return append(problems, recoveryIncomplete.New(
+				fmt.Sprintf("the recovery from the bucket is incomplete, as for %s", p),
+				`push the images that "bucket status" lists again; otherwise, this warning ends a day after the recovery`)), nil
+		}
+	}
+	return problems, nil
+}
+
+// isPushedAgain reports whether a client has replaced the tag or the image that a recovery has left
+// out.
+func (s *Server) isPushedAgain(ctx context.Context, r *state.Recovery, p images.Problem) (bool, error) {
+	switch {
+	case p.Tag != "":
+		tag, err := s.host.store.Tag(ctx, p.Repository, p.Tag)
+		if errors.Is(err, images.ErrTagUnknown) {
+			return false, nil
+		}
+		return err == nil && tag.Set.After(r.Time), err
+	case p.Digest != "":
+		_, err := s.host.store.Manifest(ctx, p.Repository, p.Digest)
+		if errors.Is(err, images.ErrManifestUnknown) {
+			return false, nil
+		}
+		return err == nil, err
+	}
+	return false, nil
+}
