@@ -357,7 +357,7 @@ notifications:
 func TestWarnings(t *testing.T) {
 	path := file(t, embedded+`proxy: {remoteurl: "https://r", ttl: 604800000000000}
 log: {hooks: [{type: mail, levels: [error]}]}
-policy: {access: [{name: a, repositories: ["x/**"], push: ["robot:ci", bob]}]}
+policy: {access: [{name: a, repositories: ["x/**"], push: ["robot:ci", users]}]}
 middleware: {storage: [{name: redirect, options: {baseurl: "https://cdn"}}]}
 `)
 	t.Setenv("REGISTRY_PASSWORD", "secret-value")
