@@ -39,8 +39,9 @@ bucket:
 url: ""
 
 # Authentication, which applies once the registry has a url or a certificate.
-# config.auth.oidc adds single sign-on. Rules in config.policy.access replace
-# anonymousPull and the permissions of users who are not in admins.
+# config.auth.oidc replaces the passwords with single sign-on, and
+# config.policy.access replaces the rules. If you change admins, the chart adds
+# their permissions to your rules, and a password if the list includes admin.
 auth:
   enabled: true # false: no login is required, for example behind an authenticating proxy
   existingSecret: "" # a Secret whose key htpasswd holds the users, with bcrypt hashes; default: "admin" with a random password

@@ -349,6 +349,23 @@ func TestChartKeepsAdministrators(t *testing.T) {
 	}
 }
 
+// The default of auth.admins adds no rule to the user's rules, and no login to the user's logins.
+func TestChartDefaultsGrantNothing(t *testing.T) {
+	const rules = "policy: {access: [{name: shop, repositories: [shop/**], push: [bob]}]}"
+	for _, auth := range []string{
+		"", "auth: {oidc: [{name: company, issuer: 'https://login.example.com', audience: registry}]},",
+		"auth: {htpasswd: {realm: images, path: /etc/people}},",
+	} {
+		c := render(t, "{url: 'https://registry.example.com', config: {"+auth+rules+"}}").config(t)
+		if len(c.Policy.Access) != 1 {
+			t.Errorf("%s the chart has added to the rules: %+v", auth, c.Policy.Access)
+		}
+		if m := render(t, "{url: 'https://registry.example.com', config: {"+auth+"}}"); auth != "" && len(m.secrets) > 0 {
+			t.Errorf("%s the chart has added the user admin", auth)
+		}
+	}
+}
+
 func TestChartExistingSecrets(t *testing.T) {
 	m := render(t, "{nodes: 3, auth: {existingSecret: people, admins: [alice]}, tls: {existingSecret: cert}}")
 	want := map[string]string{"htpasswd": "people/htpasswd", "tls.crt": "cert/tls.crt", "tls.key": "cert/tls.key"}

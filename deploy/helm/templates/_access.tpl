@@ -4,6 +4,14 @@
 {{- kindIs "string" $admins | ternary (list $admins) $admins | toJson -}}
 {{- end -}}
 
+{{/*
+Not empty if auth.admins differs from its default. Only such a choice extends the rules or the
+logins in config.
+*/}}
+{{- define "registry.choseAdmins" -}}
+{{- if ne (include "registry.admins" .) `["admin"]` -}}true{{- end -}}
+{{- end -}}
+
 {{/* Not empty if the registry knows the address at which clients log in, which access rules need. */}}
 {{- define "registry.hasAddress" -}}
 {{- $v := .Values -}}
@@ -12,12 +20,13 @@
 
 {{/*
 The Secret with the passwords; empty if there is none. With single sign-on, the generated user
-"admin" exists only while auth.admins lists it.
+"admin" exists only while a changed auth.admins lists it.
 */}}
 {{- define "registry.users" -}}
 {{- $v := .Values -}}
 {{- $own := ($v.config).auth | default dict -}}
-{{- $besideIssuers := and $own.oidc (not (omit $own "oidc")) (include "registry.hasAddress" .) (include "registry.admins" . | fromJsonArray | has "admin") -}}
+{{- $wantsAdmin := and (include "registry.choseAdmins" .) (include "registry.admins" . | fromJsonArray | has "admin") -}}
+{{- $besideIssuers := and $own.oidc (not (omit $own "oidc")) (include "registry.hasAddress" .) $wantsAdmin -}}
 {{- if not $v.auth.enabled -}}
 {{- else if $v.auth.existingSecret -}}{{ $v.auth.existingSecret }}
 {{- else if and (or (and (not $own) (or $v.url $v.tls.existingSecret)) $besideIssuers) (not $v.configSecret) -}}{{ include "registry.name" . }}-users
@@ -31,7 +40,7 @@ config gets rules only if the values ask for them, because it may have no user n
 {{- define "registry.hasRules" -}}
 {{- $v := .Values -}}
 {{- $own := ($v.config).auth | default dict -}}
-{{- $requested := or $v.auth.anonymousPull (ne (include "registry.admins" .) `["admin"]`) -}}
+{{- $requested := or $v.auth.anonymousPull (include "registry.choseAdmins" .) -}}
 {{- if include "registry.users" . -}}true
 {{- else if or (not $v.auth.enabled) $v.configSecret $own.token (not (or $own.oidc (and $own.htpasswd $requested))) -}}
 {{- else if include "registry.hasAddress" . -}}true
@@ -40,11 +49,14 @@ config gets rules only if the values ask for them, because it may have no user n
 {{- end -}}
 {{- end -}}
 
-{{/* policy.access. Rules in config replace the permissions of ordinary users, but not those of administrators. */}}
+{{/* policy.access. Rules in config replace the chart's rules, except those for a changed auth.admins and the scanner. */}}
 {{- define "registry.rules" -}}
 {{- $v := .Values -}}
 {{- $admins := include "registry.admins" . | fromJsonArray -}}
 {{- $rules := (($v.config).policy).access | default list -}}
+{{- if and $rules (not (include "registry.choseAdmins" .)) -}}
+{{- $admins = list -}}
+{{- end -}}
 {{- $prefix := empty $rules | ternary "" "chart-" -}}
 {{- $images := dict -}}
 {{- with $admins -}}

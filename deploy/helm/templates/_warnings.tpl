@@ -35,7 +35,7 @@ WARNING: {{ . }} has no effect, because it is not a value of this chart. If it h
 
 {{- /* $ignored maps a reason to the values that it affects, each with whether it was changed. */ -}}
 {{- $ignored := dict -}}
-{{- $rules := dict "auth.admins" (ne (include "registry.admins" .) `["admin"]`) "auth.anonymousPull" $v.auth.anonymousPull -}}
+{{- $rules := dict "auth.admins" (include "registry.choseAdmins" .) "auth.anonymousPull" $v.auth.anonymousPull -}}
 {{- $bucket := dict -}}
 {{- range $key, $value := omit ($v.bucket | default dict) "url" "existingSecret" -}}
 {{- $_ := set $bucket (print "bucket." $key) $value -}}
@@ -80,6 +80,10 @@ WARNING: {{ $path }} has no effect {{ $reason }}.
 {{- $own := ($v.config).auth | default dict -}}
 {{- if and (or $own.oidc $own.htpasswd) (not (or $v.configSecret (include "registry.hasRules" .) (($v.config).policy).access)) }}
 WARNING: Every user can delete images, because there are no access rules. Set url and auth.admins.
+{{- end -}}
+{{- $defaultRules := and (include "registry.hasRules" .) (not (($v.config).policy).access) (not (include "registry.choseAdmins" .)) -}}
+{{- if and $defaultRules $own.oidc (not (or $own.htpasswd (include "registry.users" .))) }}
+WARNING: Nobody can delete images or manage the registry. List your administrators in auth.admins, such as "group:company:ops".
 {{- end -}}
 {{- if and $v.httpRoute.enabled $v.tls.existingSecret }}
 WARNING: With tls.existingSecret, the gateway needs a BackendTLSPolicy, which this chart does not create.
