@@ -72,6 +72,7 @@ var plantedBugs = []struct{ name, file, old, new string }{
 	{"a recovery keeps an unfinished load", "restore/recover.go", "if begun != nil {", "if begun != nil && !BUG {"},
 	{"a restore continues an erased load", "restore/recover.go", "MustErase: true", "MustErase: !BUG"},
 	{"a recovery is served before its claim", "recovery.go", "name := s.Reserve(", "if BUG { s.Restore = nil }; OLD"},
+	{"a recovery begins a new history", "recovery.go", "s.Origin = origin", "if !BUG { OLD }"},
 	{"a recovery forgets its failed claim", "restoring.go", "s.Restore = &mark", `OLD; if BUG { s.Branch = "" }`},
 	{"a recovery relies on condemned objects", "restore/recover.go", "condemned[layout.BlobKey(d, e.Object)]", "!BUG && OLD"},
 	{"a recovery counts as a survey despite a sweep", "recovery.go", "!slices.Equal(sweeps, loaded.Sweeps)", "!BUG && OLD"},

@@ -46,6 +46,7 @@ func (b *Backup) FinishRecovery(ctx context.Context, loaded Loaded) (superseded 
 	if err != nil {
 		return nil, err
 	}
+	s.Origin = origin
 	if superseded, err = b.claim(ctx, s, true); err != nil {
 		return nil, err
 	}
@@ -62,7 +63,7 @@ func (b *Backup) FinishRecovery(ctx context.Context, loaded Loaded) (superseded 
 	if err := saved.Save(ctx); err != nil {
 		return nil, err
 	}
-	snapshot.Supersedes = s.Supersedes
+	snapshot.Lineage = s.Lineage
 	if len(loaded.Problems) == 0 {
 		snapshot.Complete = origin
 	}

@@ -41,6 +41,7 @@ var races = []struct {
 	{"recovery during a sweep", scenario.recoverDuringSweep},
 	{"recovery with a lost blob", func(c scenario) { c.recoverDamaged("blobs/") }},
 	{"recovery with a lost part", func(c scenario) { c.recoverDamaged("indexes/") }},
+	{"recoveries after unfinished uploads", scenario.recoverTwice},
 	{"restore after a crashed recovery", scenario.restoreAfterCrash},
 }
 

@@ -325,7 +325,7 @@ func (c scenario) recoverAfterLateClaim() {
 	require.NoError(c.t, err)
 	late, err := c.checker.ReadSnapshot(c.t.Context(), saved.Value.Restore.Snapshot)
 	require.NoError(c.t, err)
-	late.Supersedes = saved.Value.Supersedes
+	late.Lineage = saved.Value.Lineage
 	c.bucket.late = append(c.bucket.late, lateRequest{c.now.Add(writeDelay), func() {
 		require.NoError(c.t, c.checker.WriteSnapshot(c.t.Context(), saved.Value.Reserved[0], late))
 	}})
@@ -386,6 +386,7 @@ func (c scenario) recoverTwice() {
 		}
 		status, err := bucket.ReadStatus(c.t.Context(), r.clients)
 		require.NoError(c.t, err)
+		require.Empty(c.t, c.history().Abandoned(status.Branch), "the recoveries leave one history")
 		require.Len(c.t, status.Recovery.Problems, 1)
 		require.Equal(c.t, simTags[0], status.Recovery.Problems[0].Tag)
 	}

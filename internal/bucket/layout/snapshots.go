@@ -93,7 +93,7 @@ type Snapshot struct {
 	// Time is when the registry had been read, according to the writer's clock.
 	Time time.Time `json:"time"`
 	Lineage
-	// Complete is the newest earlier snapshot of the branch whose blobs had all been uploaded.
+	// Complete is the newest earlier snapshot of the chain whose blobs had all been uploaded.
 	Complete  Name `json:"complete,omitzero"`
 	Manifests int  `json:"manifests"`
 	Tags      int  `json:"tags"`
