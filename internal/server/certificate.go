@@ -20,6 +20,7 @@ type certificate struct {
 	current *tls.Certificate
 	changed [2]time.Time // modification times of the files when current was loaded
 	checked time.Time
+	failure error // why the changed files cannot be loaded, or nil
 }
 
 // certificateCheckInterval limits how often the files are checked for changes.
@@ -29,16 +30,26 @@ const certificateCheckInterval = time.Second
 func (c *certificate) get(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if now := time.Now(); now.Sub(c.checked) > certificateCheckInterval {
-		c.checked = now
-		if times := c.times(); times != c.changed {
-			if err := c.load(times); err != nil {
-				c.log.Warn("cannot load the changed certificate; still using the old one", "error", err)
-				c.changed = times // Warn only once per change.
-			}
-		}
-	}
+	c.refresh()
 	return c.current, nil
+}
+
+// refresh loads the files if they have changed. The caller must hold c.mu.
+func (c *certificate) refresh() {
+	if time.Since(c.checked) < certificateCheckInterval {
+		return
+	}
+	c.checked = time.Now()
+	times := c.times()
+	if times == c.changed && c.failure == nil {
+		return
+	}
+	// A failed load is repeated, because a repair such as chown does not change the times.
+	c.failure = c.load(times)
+	if c.failure != nil && times != c.changed {
+		c.log.Warn("cannot load the changed certificate; still using the old one", "error", c.failure)
+		c.changed = times // Warn only once per change.
+	}
 }
 
 // reload loads the certificate and key files. If that fails, the previous certificate stays in use.

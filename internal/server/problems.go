@@ -13,6 +13,7 @@ func (s *Server) problemSources() []problem.Source {
 	return []problem.Source{
 		{Name: "the configuration", Check: s.reloadProblems},
 		{Name: "the recovery", Check: s.recoveryProblems, Shared: true, Interval: 5 * time.Second},
+		{Name: "the certificate", Check: s.certificateProblems},
 	}
 }
 

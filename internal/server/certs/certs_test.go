@@ -143,7 +143,7 @@ func TestFailureIsLoggedOnce(t *testing.T) {
 	}{
 		{http.StatusBadRequest, "dns", "create an A or AAAA record for " + name},
 		{http.StatusBadRequest, "connection", "its port 443 is open"},
-		{http.StatusForbidden, "unauthorized", "not another server"},
+		{http.StatusForbidden, "unauthorized", "no proxy terminates TLS"},
 		{http.StatusBadRequest, "invalidContact", "letsencrypt.email\" retry_in=1m0s"},
 		{http.StatusTooManyRequests, "rateLimited", "survives restarts\" retry_in=2h0m0s"},
 	} {

@@ -59,13 +59,15 @@ func problemOf(err error) *acme.Error {
 }
 
 func remedy(problem *acme.Error, name string) string {
-	switch strings.TrimPrefix(problem.ProblemType, "urn:ietf:params:acme:error:") {
+	kind := strings.TrimPrefix(problem.ProblemType, "urn:ietf:params:acme:error:")
+	if strings.Contains(problem.Detail, "lookup "+name) { // Pebble passes on the error of Go's resolver.
+		kind = "dns"
+	}
+	switch kind {
 	case "dns":
 		return "create an A or AAAA record for " + name + " with the public address of this machine"
-	case "connection":
-		return "check that the DNS records of " + name + " point to this machine, and that its port 443 is open to the internet"
-	case "tls", "unauthorized", "incorrectResponse":
-		return "check that port 443 of " + name + " reaches this registry, and not another server or a proxy that terminates TLS"
+	case "connection", "tls", "unauthorized", "incorrectResponse": // Authorities use these types differently.
+		return "check that the DNS records of " + name + " point to this machine, that its port 443 is open to the internet, and that no proxy terminates TLS"
 	case "rateLimited":
 		return "wait until the rate limit ends, and keep http.tls.letsencrypt.cachefile on a disk that survives restarts"
 	case "caa":
