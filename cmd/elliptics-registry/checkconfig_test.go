@@ -153,7 +153,7 @@ func TestCheckConfigReadsKeysAndPasswords(t *testing.T) {
 	plain, empty := file("plain", "alice:s3cr3t\n"), file("empty", "")
 	quoted := file("quoted", `"a:$2y$05$J5LyGbPHCTtFt8oSRsnWYOcGf1LBHfJD7OJMdTjnCSdvZTZX1Cu1i"`)
 	for auth, want := range map[string]string{
-		"htpasswd: {realm: a, path: " + plain + "}":                               plain + " has no user with a bcrypt password: line 1 is ignored because it has no bcrypt hash; create one with htpasswd -B",
+		"htpasswd: {realm: a, path: " + plain + "}":                               plain + " has no user with a bcrypt password: line 1 is ignored because it has no bcrypt hash; set a password with \"user passwd\"",
 		"htpasswd: {realm: a, path: " + quoted + "}":                              quoted + " has no user with a bcrypt password",
 		"htpasswd: {realm: a, path: " + dir + "}":                                 "auth.htpasswd.path: read " + dir + ": is a directory",
 		"htpasswd: {realm: a, path: " + empty + "}":                               "",

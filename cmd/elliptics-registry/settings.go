@@ -33,8 +33,10 @@ type settingsFlags struct {
 	installed bool
 }
 
+const configUsage = "configuration `file`, in the YAML format of CNCF Distribution"
+
 func (f *settingsFlags) add(flags *pflag.FlagSet) {
-	pathVar(flags, &f.config, "config", "", "configuration `file`, in the YAML format of CNCF Distribution")
+	pathVar(flags, &f.config, "config", "", configUsage)
 	pathVar(flags, &f.data, "data", config.DefaultData, "data `directory` of the embedded node, without --config")
 	f.given = flags.Changed
 }

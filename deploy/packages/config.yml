@@ -1,5 +1,7 @@
 # /etc/elliptics-registry/config.yml: the configuration of elliptics-registry.
 #
+# To go live:       elliptics-registry init registry.example.com
+#                   (replaces this file, unless you have edited it)
 # After a change:   elliptics-registry check-config /etc/elliptics-registry/config.yml
 #                   systemctl restart elliptics-registry
 # Every key:        /usr/share/doc/elliptics-registry/examples/complete/config.yml
@@ -36,7 +38,7 @@ http:
   #  prometheus:
   #    enabled: true
 
-# Users and passwords: htpasswd -B -c /etc/elliptics-registry/htpasswd alice
+# Add users with: elliptics-registry user add alice --file /etc/elliptics-registry/htpasswd
 #auth:
 #  htpasswd:
 #    realm: registry

@@ -231,7 +231,11 @@ func (d *decoder) checkAuth(a *Auth) {
 		d.refuse("auth", "bad value; expected one of htpasswd and token, with its keys below it")
 	case a.HTPasswd != nil:
 		needs("htpasswd", "path", "realm")
-		exists("auth.htpasswd.path", a.HTPasswd.Path)
+		if _, err := os.Stat(a.HTPasswd.Path); a.HTPasswd.Path != "" && os.IsNotExist(err) {
+			d.refuse("auth.htpasswd.path", err.Error()+`; create it with "user add NAME --file FILE"`)
+		} else {
+			exists("auth.htpasswd.path", a.HTPasswd.Path)
+		}
 	case a.Token != nil:
 		needs("token", "issuer", "realm", "service")
 		exists("auth.token.rootcertbundle", a.Token.RootCertBundle)

@@ -133,7 +133,7 @@ func (r *release) addBase(w *tar.Writer) error {
 		mode  int64
 		owner int
 	}{
-		{"etc/", 0o755, 0}, {"etc/elliptics-registry/", 0o755, 0},
+		{"etc/", 0o755, 0}, {"etc/elliptics-registry/", 0o755, imageUser},
 		{"tmp/", 0o1777, 0},
 		{"usr/", 0o755, 0}, {"usr/bin/", 0o755, 0}, {"usr/share/", 0o755, 0}, {"usr/share/doc/", 0o755, 0}, {"usr/share/doc/elliptics-registry/", 0o755, 0},
 		{"var/", 0o755, 0}, {"var/lib/", 0o755, 0}, {"var/lib/elliptics-registry/", 0o700, imageUser},
@@ -151,8 +151,19 @@ func (r *release) addBase(w *tar.Writer) error {
 	if err := addFile(w, "etc/group", 0o644, []byte(group), r.date); err != nil {
 		return err
 	}
+	// The configuration belongs to the container's user, so that "init" can replace it in a volume.
+	config, err := os.ReadFile("deploy/container/config.yml")
+	if err != nil {
+		return err
+	}
+	header := &tar.Header{Name: imageConfig[1:], Mode: 0o644, Size: int64(len(config)), Uid: imageUser, Gid: imageUser, ModTime: r.date, Format: tar.FormatPAX}
+	if err := w.WriteHeader(header); err != nil {
+		return err
+	}
+	if _, err := w.Write(config); err != nil {
+		return err
+	}
 	for _, m := range []member{
-		{imageConfig[1:], 0o644, "deploy/container/config.yml"},
 		{"usr/share/doc/elliptics-registry/LICENSE", 0o644, "LICENSE"},
 		{"usr/share/doc/elliptics-registry/THIRD-PARTY-LICENSES", 0o644, filepath.Join(r.work, "THIRD-PARTY-LICENSES")},
 	} {

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
+	"path/filepath"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 )
@@ -15,11 +16,36 @@ import (
 // content, even after a crash. perm is reduced by the umask. A caller that needs the new content to
 // survive a power loss must also sync the directory.
 func Write(name string, data []byte, perm os.FileMode) error {
+	return write(name, data, perm, func(*os.File) error { return nil })
+}
+
+// Replace is like Write for an existing file, and keeps the file's owner, group, and mode. It also
+// syncs the directory where that is possible.
+func Replace(name string, data []byte) error {
+	info, err := os.Stat(name)
+	if err != nil {
+		return err
+	}
+	err = write(name, data, 0o600, func(f *os.File) error { return errors.Join(copyOwner(f, info), f.Chmod(info.Mode().Perm())) })
+	if err != nil {
+		return err
+	}
+	if dir, err := os.Open(filepath.Dir(name)); err == nil {
+		_ = fsync.File(dir) // Windows cannot sync a directory.
+		_ = dir.Close()
+	}
+	return nil
+}
+
+func write(name string, data []byte, perm os.FileMode, setAttributes func(*os.File) error) error {
 	f, err := createTemp(name, perm)
 	if err != nil {
 		return err
 	}
 	if _, err = f.Write(data); err == nil {
+		err = setAttributes(f)
+	}
+	if err == nil {
 		err = fsync.File(f)
 	}
 	if err = errors.Join(err, f.Close()); err == nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"strings"
 	"unicode/utf8"
 )
 
@@ -35,7 +36,7 @@ func ReadPasswords(path string) (users Passwords, problems []string, err error) 
 		skip := func(reason string) { report("is ignored because it " + reason) }
 		switch {
 		case !ok:
-			skip("has no colon between a user and a hash; create it with htpasswd -B")
+			skip("has no colon between a user and a hash; create it with \"user add\"")
 		case line[0] == '"' || line[0] == '\'':
 			skip("is in quotes; remove them")
 		case bytes.HasPrefix(hash, []byte("$$")):
@@ -45,7 +46,7 @@ func ReadPasswords(path string) (users Passwords, problems []string, err error) 
 		case bcryptHash.Match(bytes.TrimSpace(hash)) && !bcryptHash.Match(hash):
 			skip("has a space after the colon; remove it")
 		case !bcryptHash.Match(hash):
-			skip("has no bcrypt hash; create one with htpasswd -B")
+			skip("has no bcrypt hash; set a password with \"user passwd\"")
 		default:
 			name := string(bytes.TrimSpace(user))
 			users[name] = slices.Clone(hash)
@@ -58,6 +59,14 @@ func ReadPasswords(path string) (users Passwords, problems []string, err error) 
 		}
 	}
 	return users, problems, nil
+}
+
+// IsLineOf reports whether a line of an htpasswd file is about a user. The line may have an invalid
+// hash.
+func IsLineOf(user string, line []byte) bool {
+	before, _, ok := bytes.Cut(line, []byte(":"))
+	name := string(bytes.TrimSpace(before))
+	return ok && !strings.HasPrefix(name, "#") && (name == user || !utf8.ValidString(name) && fromLatin1(name) == user)
 }
 
 // fromLatin1 converts Latin-1 text, which old editors write, to UTF-8.

@@ -24,6 +24,9 @@ const (
 	ActionLogin       = "login"
 	ActionTokenCreate = "token create"
 	ActionTokenRevoke = "token revoke"
+	ActionUserAdd     = "user add"
+	ActionUserPasswd  = "user passwd"
+	ActionUserRemove  = "user rm"
 )
 
 // Record is a line of the audit log, which describes an action or its denial. A field must never
@@ -39,7 +42,7 @@ type Record struct {
 	Tags       []string      `json:"tags,omitempty"`
 	Digest     digest.Digest `json:"digest,omitempty"`
 	Credential string        `json:"credential,omitempty"` // ID of the password or token
-	For        string        `json:"for,omitempty"`        // owner of a created or revoked token
+	For        string        `json:"for,omitempty"`        // a changed user, or the owner of a token
 	Source     string        `json:"source,omitempty"`     // the registry that a follow command concerns
 	Rule       string        `json:"rule,omitempty"`       // the name of the rule in policy.access
 	Reason     string        `json:"reason,omitempty"`     // why the action was denied or failed

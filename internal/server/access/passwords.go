@@ -44,7 +44,7 @@ func NewPasswords(file string, log *slog.Logger) (*Passwords, error) {
 	case len(users) == 0 && len(ignored) > 0:
 		return nil, fmt.Errorf("%s has no user with a bcrypt password: %s", file, strings.TrimPrefix(ignored[0], file+": "))
 	case len(users) == 0:
-		log.Warn("auth.htpasswd.path: " + file + " has no users yet, so nobody can log in; add one with htpasswd -B")
+		log.Warn("auth.htpasswd.path: " + file + " has no users yet, so nobody can log in; add one with \"user add\"")
 	}
 	p := &Passwords{file: file, log: log, throttle: newThrottle(log)}
 	_, err = p.current()

@@ -1,0 +1,277 @@
+package main
+
+import (
+	"bytes"
+	"cmp"
+	_ "embed" // for the templates
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"net/url"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"text/template"
+
+	"github.com/spf13/cobra"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/htpasswd"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
+	"github.com/elliptics-registry/elliptics-registry/internal/s3"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
+)
+
+// initTemplates defines the templates "config" and "steps", which are executed on a setup.
+//
+//go:embed init.tmpl
+var initTemplates string
+
+// These are the values of --tls, apart from a pair of files.
+const (
+	tlsLetsEncrypt = "letsencrypt"
+	tlsSelfSigned  = "self-signed"
+	tlsProxy       = "proxy"
+)
+
+// setup holds the choices of "init". All paths are absolute.
+type setup struct {
+	Address, Host, Port string // Address is the host, with the port unless that is 443
+	TLS                 string
+	Certificate, Key    string // empty with Let's Encrypt or a proxy
+	Admin, Bucket       string
+	Password            string // empty if the user has chosen the password
+
+	Config, Users, Data string
+	Package, Container  bool   // how the registry is started
+	Program             string // the name by which the user has called this program
+	Executable          string // the path of this program, which sudo may not find by its name
+	NeedsRoot           bool   // whether listening on the port needs sudo
+}
+
+func initCommand() *cobra.Command {
+	var s setup
+	var source passwordSource
+	cmd := &cobra.Command{
+		Use:   "init HOST",
+		Short: "Write a configuration with HTTPS and an administrator",
+		Long: `Write a configuration for the registry at https://HOST, and print the administrator's
+password and the next steps. Other users may pull and push, but not delete or administer.
+
+--tls selects the source of the certificate:
+
+  letsencrypt       obtain it from Let's Encrypt, and accept its subscriber agreement
+  self-signed       create one, which you install on each client
+  proxy             serve plain HTTP to a reverse proxy that terminates TLS
+  CERT.pem,KEY.pem  use these files
+
+The command overwrites no file except the unedited configuration of a package or of the
+container image. Exit status: 0 success, 1 failed, 2 wrong usage.`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := s.complete(args[0]); err != nil {
+				return cli.UsageError{Err: err}
+			}
+			password, err := source.get(cmd)
+			if err != nil {
+				return err
+			}
+			if !source.fromStdin {
+				s.Password = password
+			}
+			templates := template.Must(template.New("").Funcs(template.FuncMap{"quote": strconv.Quote, "shell": shellWord}).Parse(initTemplates))
+			var text bytes.Buffer
+			if err := templates.ExecuteTemplate(&text, "config", s); err != nil {
+				return err
+			}
+			if err := s.write(text.Bytes(), password); errors.Is(err, fs.ErrPermission) {
+				return fmt.Errorf("%w; run this command as root, or choose another place with --config", err)
+			} else if err != nil {
+				return err
+			}
+			return templates.ExecuteTemplate(cmd.OutOrStdout(), "steps", s)
+		},
+	}
+	cmd.Flags().StringVar(&s.Admin, "admin", "admin", "user `name` of the administrator")
+	cmd.Flags().StringVar(&s.TLS, "tls", tlsLetsEncrypt, "`source` of the certificate: letsencrypt, self-signed, proxy, or CERT.pem,KEY.pem")
+	cmd.Flags().StringVar(&s.Bucket, "bucket", "", "`URL` of an S3 bucket to back up to, and to recover from on an empty disk, as in s3://images/production")
+	pathVar(cmd.Flags(), &s.Config, "config", "", "`file` to write (default: that of the package or the container image, or else ./config.yml)")
+	source.addFlag(cmd)
+	return cmd
+}
+
+// complete checks the flags, and derives the other fields from them.
+func (s *setup) complete(address string) error {
+	if err := s.setAddress(address); err != nil {
+		return err
+	}
+	if err := htpasswd.CheckName(s.Admin); err != nil {
+		return fmt.Errorf("--admin: %w", err)
+	}
+	if s.Bucket != "" {
+		if _, err := s3.ParseURL(s.Bucket); err != nil {
+			return fmt.Errorf("--bucket: %w", err)
+		}
+	}
+	if err := s.setPaths(); err != nil {
+		return err
+	}
+	s.Program = os.Args[0]
+	path, _ := os.Executable()
+	s.Executable = cmp.Or(path, s.Program)
+	port, _ := strconv.Atoi(s.Port) // setAddress has checked it.
+	s.NeedsRoot = s.TLS != tlsProxy && port < 1024 && os.Geteuid() > 0
+	return s.setCertificate()
+}
+
+var hostName = regexp.MustCompile(`^[a-z0-9_-]+(\.[a-z0-9_-]+)*$`)
+
+func (s *setup) setAddress(address string) error {
+	// The error omits the address, which may contain a password.
+	invalid := errors.New("HOST must be the name that clients use, with an optional port, such as registry.example.com")
+	address = strings.TrimSuffix(strings.TrimPrefix(strings.ToLower(address), "https://"), "/")
+	u, err := url.Parse("https://" + address)
+	if err != nil || u.Host != address {
+		return invalid
+	}
+	s.Host = u.Hostname()
+	if name, err := certs.HostName(s.Host); err == nil {
+		s.Host = name
+	}
+	s.Port = cmp.Or(u.Port(), "443")
+	port, err := strconv.ParseUint(s.Port, 10, 16)
+	if err != nil || port == 0 || !hostName.MatchString(s.Host) && net.ParseIP(s.Host) == nil {
+		return invalid
+	}
+	s.Address = strings.TrimSuffix(net.JoinHostPort(s.Host, s.Port), ":443")
+	return nil
+}
+
+func (s *setup) setPaths() (err error) {
+	if s.Config == "" {
+		s.Config = "config.yml"
+		if exists(filepath.Dir(installedConfig)) {
+			s.Config = installedConfig
+		}
+	}
+	if s.Config, err = filepath.Abs(s.Config); err != nil {
+		return err
+	}
+	dir := filepath.Dir(s.Config)
+	s.Users = filepath.Join(dir, "htpasswd")
+	s.Data = filepath.Join(dir, config.DefaultData)
+	if isInstalled(s.Config) {
+		s.Data = installedData
+	}
+	if s.Config == installedConfig {
+		s.Package = exists(installedUnit)
+		s.Container = !s.Package && inContainer()
+	}
+	return nil
+}
+
+func (s *setup) setCertificate() error {
+	switch s.TLS {
+	case tlsProxy:
+		return nil
+	case tlsSelfSigned:
+		s.Certificate = filepath.Join(filepath.Dir(s.Config), "cert.pem")
+		s.Key = filepath.Join(filepath.Dir(s.Config), "key.pem")
+		return nil
+	case tlsLetsEncrypt:
+		if _, err := certs.HostName(s.Host); err != nil || s.Port != "443" {
+			return fmt.Errorf("a certificate from Let's Encrypt needs a public domain name and port 443; for %s, use --tls self-signed", s.Address)
+		}
+		return nil
+	}
+	files := strings.Split(s.TLS, ",")
+	if len(files) != 2 {
+		return fmt.Errorf("--tls: bad value %q; expected letsencrypt, self-signed, proxy, or two files, as in cert.pem,key.pem", s.TLS)
+	}
+	for i, path := range []*string{&s.Certificate, &s.Key} {
+		file, err := config.ExpandHome(files[i])
+		if err != nil {
+			return err
+		}
+		if *path, err = filepath.Abs(file); err != nil {
+			return err
+		}
+	}
+	pair, err := credentials.LoadKeyPair(s.Certificate, s.Key)
+	if err == nil {
+		err = pair.Leaf.VerifyHostname(s.Host)
+	}
+	if err != nil {
+		return fmt.Errorf("--tls: %w", err)
+	}
+	return nil
+}
+
+type newFile struct {
+	path   string
+	data   []byte
+	secret bool
+}
+
+// write creates the configuration and the files that it names.
+func (s *setup) write(configText []byte, password string) error {
+	admin, err := htpasswd.Line(s.Admin, password)
+	if err != nil {
+		return err
+	}
+	files := []newFile{{s.Users, admin, true}}
+	if s.TLS == tlsSelfSigned {
+		cert, key, err := certs.SelfSigned(s.Host)
+		if err != nil {
+			return err
+		}
+		files = append(files, newFile{s.Certificate, cert, false}, newFile{s.Key, key, true})
+	}
+	if err := os.MkdirAll(filepath.Dir(s.Config), 0o755); err != nil {
+		return err
+	}
+	if isDefaultConfig(s.Config) {
+		return createAll(files, func() error { return atomicfile.Replace(s.Config, configText) })
+	}
+	return createAll(append(files, newFile{s.Config, configText, true}), func() error { return nil })
+}
+
+// createAll creates the files, and then calls commit. After a failure, it removes the files that it
+// has created.
+func createAll(files []newFile, commit func() error) (err error) {
+	var existing []string
+	for _, f := range files {
+		if exists(f.path) {
+			existing = append(existing, f.path)
+		}
+	}
+	if len(existing) > 0 {
+		return fmt.Errorf("init does not overwrite %s; edit the existing configuration, or move the files away to start over", strings.Join(existing, ", "))
+	}
+	for _, f := range files {
+		if err := createFile(f.path, f.data, f.secret); err != nil {
+			return err
+		}
+		defer func() {
+			if err != nil {
+				_ = os.Remove(f.path) // The first error matters more.
+			}
+		}()
+	}
+	return commit()
+}
+
+var plainWord = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
+
+// shellWord quotes a word for a POSIX shell, if necessary.
+func shellWord(word string) string {
+	if plainWord.MatchString(word) {
+		return word
+	}
+	return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+}

@@ -1,0 +1,191 @@
+package main
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"log/slog"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+)
+
+var printedPassword = regexp.MustCompile(`(?m)^  password  (\S{26})$`)
+
+// initialize runs "init" in a new directory, and returns the settings and the printed password.
+func initialize(t *testing.T, args ...string) (*config.Settings, string) {
+	t.Helper()
+	file := filepath.Join(t.TempDir(), `it's "new": #1`, "config.yml")
+	r := runCommand(t, append([]string{"init", "--config", file}, args...)...)
+	require.Zero(t, r.status, r.errOut)
+	settings, err := config.Load(file)
+	require.NoError(t, err)
+	require.Empty(t, settings.Warnings)
+	require.Empty(t, settings.Tolerated)
+	return settings, printedPassword.FindStringSubmatch(r.out)[1]
+}
+
+// live is a running registry with a configuration from "init".
+type live struct {
+	config, url, password string
+	client                *http.Client
+}
+
+// goLive starts a registry whose administrator is alice.
+func goLive(t *testing.T) live {
+	settings, password := initialize(t, "127.0.0.1:5443", "--tls", "self-signed", "--admin", "alice")
+	settings.Config.HTTP.Addr = "127.0.0.1:0"
+	registry, err := server.New(t.Context(), settings, slog.New(slog.DiscardHandler))
+	require.NoError(t, err)
+	ctx, stop := context.WithCancel(context.Background())
+	ended := make(chan error, 1)
+	go func() { ended <- registry.Run(ctx) }()
+	t.Cleanup(func() {
+		stop()
+		require.NoError(t, <-ended)
+	})
+	roots := x509.NewCertPool()
+	require.NoError(t, credentials.AddCertificates(roots, settings.Config.HTTP.TLS.Certificate))
+	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}
+	return live{settings.File, "https://" + registry.Addr().String(), password, &http.Client{Transport: transport}}
+}
+
+// get returns the status of a request.
+func (l live) get(t *testing.T, path, user, password string) int {
+	t.Helper()
+	request, err := http.NewRequest(http.MethodGet, l.url+path, nil)
+	require.NoError(t, err)
+	request.SetBasicAuth(user, password)
+	response, err := l.client.Do(request)
+	require.NoError(t, err)
+	require.NoError(t, response.Body.Close())
+	return response.StatusCode
+}
+
+func TestInitGrantsAdminOnlyToTheAdministrator(t *testing.T) {
+	for _, admin := range []string{"alice", "null", "007", "ann@example.com", "jürgen"} {
+		settings, _ := initialize(t, "registry.example.test", "--admin", admin)
+		for name, want := range map[string]string{admin: "pull push delete admin", "bob": "pull push", "robot:ci": "pull push", "": ""} {
+			var allowed []string
+			for _, action := range []policy.Action{policy.Pull, policy.Push, policy.Delete, policy.Admin} {
+				if _, ok := settings.Policy.Access.Allows(policy.User{Name: name}, "shop/app", action); ok {
+					allowed = append(allowed, string(action))
+				}
+			}
+			require.Equal(t, want, strings.Join(allowed, " "), name)
+		}
+	}
+}
+
+func TestInitWithEachSourceOfCertificates(t *testing.T) {
+	settings, _ := initialize(t, "https://Registry.Example.test/", "--bucket", "s3://images/production")
+	c := settings.Config.HTTP
+	require.Equal(t, []string{"https://registry.example.test", ":443", ":80"}, []string{c.Host, c.Addr, c.TLS.Redirect})
+	require.Equal(t, []string{"registry.example.test"}, c.TLS.LetsEncrypt.Hosts)
+	require.Equal(t, filepath.Join(filepath.Dir(settings.File), "registry-data"), settings.Storage.Embedded)
+	require.Equal(t, "s3://images/production", settings.Config.Bucket.URL)
+	require.True(t, settings.Config.Bucket.Restore)
+
+	settings, _ = initialize(t, "registry.example.test:8443", "--tls", "proxy")
+	c = settings.Config.HTTP
+	require.Equal(t, []string{"https://registry.example.test:8443", "127.0.0.1:5000"}, []string{c.Host, c.Addr})
+	require.Zero(t, c.TLS)
+
+	settings, _ = initialize(t, "[2001:db8::1]:5000", "--tls", "self-signed")
+	c = settings.Config.HTTP
+	require.Equal(t, []string{"https://[2001:db8::1]:5000", ":5000", ""}, []string{c.Host, c.Addr, c.TLS.Redirect})
+	for _, secret := range []string{c.TLS.Key, settings.Config.Auth.HTPasswd.Path, settings.File} {
+		info, err := os.Stat(secret)
+		require.NoError(t, err)
+		require.EqualValues(t, 0o600, info.Mode().Perm(), secret)
+	}
+
+	files := c.TLS.Certificate + "," + c.TLS.Key
+	settings, _ = initialize(t, "[2001:db8::1]", "--tls", files)
+	require.Equal(t, c.TLS.Key, settings.Config.HTTP.TLS.Key)
+	r := runCommand(t, "init", "other.example.test", "--tls", files, "--config", filepath.Join(t.TempDir(), "config.yml"))
+	require.Contains(t, r.message(t), "other.example.test")
+}
+
+func TestInitRefusesMistakes(t *testing.T) {
+	dir := t.TempDir()
+	for args, want := range map[string]string{
+		"localhost":                            "use --tls self-signed",
+		"192.0.2.1":                            "use --tls self-signed",
+		"a.example.test:5000":                  "use --tls self-signed",
+		"http://a.example.test":                "HOST must be",
+		"a.example.test/v2":                    "HOST must be",
+		"*.example.test":                       "HOST must be",
+		"a.example.test:0":                     "HOST must be",
+		"alice:s3cr3t@a.example.test":          "HOST must be",
+		"a.example.test --admin users":         "reserved word",
+		"a.example.test --admin *":             "--admin: a user name has",
+		"a.example.test --tls none":            `--tls: bad value "none"`,
+		"a.example.test --tls no.pem,no.key":   "no such file",
+		"a.example.test --bucket images/today": "--bucket: ",
+	} {
+		r := runCommand(t, append([]string{"init", "--config", filepath.Join(dir, "config.yml")}, strings.Fields(args)...)...)
+		require.Equal(t, cli.StatusUsage, r.status, args)
+		require.Contains(t, r.message(t), want, args)
+	}
+	left, err := os.ReadDir(dir)
+	require.NoError(t, err)
+	require.Empty(t, left)
+}
+
+func TestInitOverwritesOnlyAnUneditedConfiguration(t *testing.T) {
+	for _, shipped := range []string{"../../deploy/packages/config.yml", "../../deploy/container/config.yml"} {
+		require.True(t, isDefaultConfig(shipped), "add the SHA-256 digest of %s to defaultConfigs", shipped)
+		text, err := os.ReadFile(shipped)
+		require.NoError(t, err)
+		for _, edited := range []string{"config.yml", "htpasswd", "cert.pem", "key.pem", ""} {
+			dir := t.TempDir()
+			file := filepath.Join(dir, "config.yml")
+			require.NoError(t, os.WriteFile(file, text, 0o640))
+			if edited != "" {
+				require.NoError(t, os.WriteFile(filepath.Join(dir, edited), []byte(string(text)+"# mine\n"), 0o600))
+			}
+			before := contentsOf(t, dir)
+			r := runCommand(t, "init", "registry.example.test", "--tls", "self-signed", "--config", file)
+			if edited == "" {
+				require.Zero(t, r.status, r.errOut)
+				require.Contains(t, contentsOf(t, dir)["config.yml"], "registry.example.test")
+				continue
+			}
+			require.Equal(t, cli.StatusProblems, r.status)
+			require.Contains(t, r.message(t), "does not overwrite "+filepath.Join(dir, edited)+";")
+			require.Equal(t, before, contentsOf(t, dir))
+		}
+	}
+}
+
+// The second file cannot be created, because the first has taken its name.
+func TestInitLeavesNothingAfterAFailure(t *testing.T) {
+	dir := t.TempDir()
+	r := runCommand(t, "init", "registry.example.test", "--config", filepath.Join(dir, "htpasswd"))
+	require.Equal(t, cli.StatusProblems, r.status)
+	require.Empty(t, contentsOf(t, dir))
+}
+
+func contentsOf(t *testing.T, dir string) map[string]string {
+	entries, err := os.ReadDir(dir)
+	require.NoError(t, err)
+	contents := map[string]string{}
+	for _, entry := range entries {
+		text, err := os.ReadFile(filepath.Join(dir, entry.Name()))
+		require.NoError(t, err)
+		contents[entry.Name()] = string(text)
+	}
+	return contents
+}

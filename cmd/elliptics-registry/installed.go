@@ -1,0 +1,83 @@
+package main
+
+import (
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"os/user"
+	"path/filepath"
+	"slices"
+	"strconv"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
+)
+
+// These describe what the packages and the container image install.
+const (
+	serviceName   = "elliptics-registry" // of the user, the group, and the systemd unit
+	installedData = "/var/lib/elliptics-registry"
+	installedUnit = "/usr/lib/systemd/system/elliptics-registry.service"
+)
+
+// defaultConfigs lists the SHA-256 digests of the configurations that packages and container images
+// have installed. An upgrade keeps the installed file, so the list only grows.
+var defaultConfigs = []string{
+	"46cfcafddd14b47b311552ff886f09b7d572beda49692daea932496b57dbda57", // packages, as of b4c51f11
+	"141a975a6b962599e0653d70317ec46c6ac3db1c22474ba7cfd7bb6c8f1cf220", // packages
+	"a7d5152bf47b4e63bc7dbce13fbdf1a92f970cecbd202a030fb61b80d07a7661", // container image, as of b4c51f11
+}
+
+// isDefaultConfig reports whether a file is an installed configuration that nobody has edited.
+func isDefaultConfig(path string) bool {
+	if info, err := os.Lstat(path); err != nil || !info.Mode().IsRegular() {
+		return false
+	}
+	text, err := credentials.ReadText(path)
+	return err == nil && slices.Contains(defaultConfigs, fmt.Sprintf("%x", sha256.Sum256(text)))
+}
+
+// isInstalled reports whether an absolute path is in the directory of the installed configuration.
+func isInstalled(path string) bool { return filepath.Dir(path) == filepath.Dir(installedConfig) }
+
+func exists(path string) bool {
+	_, err := os.Lstat(path)
+	return err == nil
+}
+
+// inContainer reports whether the program runs in Docker or Podman.
+func inContainer() bool { return exists("/.dockerenv") || exists("/run/.containerenv") }
+
+// createFile creates a file that must not exist yet. A secret file can be read only by its owner,
+// and by the service if root creates it next to the installed configuration.
+func createFile(path string, data []byte, secret bool) error {
+	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return err
+	}
+	_, err = f.Write(data)
+	if err = errors.Join(err, setAccess(f, secret), fsync.File(f), f.Close()); err != nil {
+		_ = os.Remove(path) // The first error matters more.
+	}
+	return err
+}
+
+func setAccess(f *os.File, secret bool) error {
+	if !secret {
+		return f.Chmod(0o644)
+	}
+	path, err := filepath.Abs(f.Name())
+	if err != nil || os.Geteuid() != 0 || !isInstalled(path) {
+		return err
+	}
+	group, err := user.LookupGroup(serviceName)
+	if err != nil {
+		return nil // No service is installed.
+	}
+	id, err := strconv.Atoi(group.Gid)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Chown(-1, id), f.Chmod(0o640))
+}

@@ -1,0 +1,49 @@
+package main
+
+import (
+	"crypto/rand"
+	"fmt"
+	"strings"
+	"unicode"
+
+	"github.com/spf13/cobra"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/htpasswd"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+)
+
+// passwordSource provides a new password. It is never an argument, because other users of the
+// machine can see arguments.
+type passwordSource struct{ fromStdin bool }
+
+func (s *passwordSource) addFlag(cmd *cobra.Command) {
+	cmd.Flags().BoolVar(&s.fromStdin, "password-stdin", false, "read the password from standard input instead of generating one")
+}
+
+func (s *passwordSource) get(cmd *cobra.Command) (string, error) {
+	if !s.fromStdin {
+		return strings.ToLower(rand.Text()), nil
+	}
+	password, err := cli.ReadPassword(cmd)
+	switch {
+	case err != nil:
+		return "", fmt.Errorf("--password-stdin: %w", err)
+	case password == "":
+		return "", cli.Usagef("--password-stdin: the password is empty; in a container, use \"docker run -i\" or \"docker exec -i\"")
+	case len(password) > htpasswd.MaxPassword || strings.ContainsFunc(password, unicode.IsControl):
+		return "", cli.Usagef("--password-stdin: expected one line of at most %d bytes", htpasswd.MaxPassword)
+	}
+	return password, nil
+}
+
+// show reports that a password was set. A generated password is the only standard output, so that a
+// script can capture it.
+func (s *passwordSource) show(cmd *cobra.Command, user, password string) error {
+	if s.fromStdin {
+		cmd.PrintErrf("set the password of %q\n", user)
+		return nil
+	}
+	cmd.PrintErrf("the password of %q is shown only once:\n", user)
+	_, err := fmt.Fprintln(cmd.OutOrStdout(), password)
+	return err
+}

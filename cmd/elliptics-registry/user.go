@@ -1,0 +1,225 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"maps"
+	"os"
+	"slices"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/htpasswd"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+)
+
+func userCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "user",
+		Short: "Manage the users who log in with a password",
+		Long: `Manage the users in the file auth.htpasswd.path. A running registry notices each change
+immediately. In a cluster, copy the changed file to the other machines.
+
+Exit status: 0 success, 1 failed, 2 wrong usage or a bad configuration.`,
+		Args: cobra.NoArgs,
+	}
+	cmd.AddCommand(userAddCommand(), userPasswdCommand(), userRmCommand(), userListCommand())
+	return cmd
+}
+
+func userAddCommand() *cobra.Command {
+	var users userFile
+	var source passwordSource
+	cmd := &cobra.Command{
+		Use:   "add NAME",
+		Short: "Add a user, and print a generated password",
+		Args:  cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			name := args[0]
+			if err := htpasswd.CheckName(name); err != nil {
+				return cli.UsageError{Err: err}
+			}
+			if err := users.find(); err != nil {
+				return err
+			}
+			password, err := source.get(cmd)
+			if err != nil {
+				return err
+			}
+			err = users.change(cmd, access.ActionUserAdd, name, func() error {
+				if err := createFile(users.path, nil, true); err != nil && !errors.Is(err, fs.ErrExist) {
+					return err
+				}
+				return htpasswd.Add(cmd.Context(), users.path, name, password)
+			})
+			if err != nil {
+				return err
+			}
+			return source.show(cmd, name, password)
+		},
+	}
+	users.addFlags(cmd)
+	source.addFlag(cmd)
+	return cmd
+}
+
+func userPasswdCommand() *cobra.Command {
+	var users userFile
+	var source passwordSource
+	cmd := &cobra.Command{
+		Use:   "passwd NAME",
+		Short: "Change a user's password, which also invalidates the user's tokens",
+		Args:  cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			name := args[0]
+			if err := users.find(); err != nil {
+				return err
+			}
+			password, err := source.get(cmd)
+			if err != nil {
+				return err
+			}
+			err = users.change(cmd, access.ActionUserPasswd, name, func() error { return htpasswd.SetPassword(cmd.Context(), users.path, name, password) })
+			if err != nil {
+				return err
+			}
+			return source.show(cmd, name, password)
+		},
+	}
+	users.addFlags(cmd)
+	source.addFlag(cmd)
+	return cmd
+}
+
+func userRmCommand() *cobra.Command {
+	var users userFile
+	cmd := &cobra.Command{
+		Use:   "rm NAME",
+		Short: "Remove a user, which also invalidates the user's tokens",
+		Long: `Remove a user. The user's password, tokens, and browser sessions stop working immediately,
+and a later user with the same name does not inherit them. The user's images stay, and so do
+the tokens that the user created for robots.`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			name := args[0]
+			if err := users.find(); err != nil {
+				return err
+			}
+			if err := users.change(cmd, access.ActionUserRemove, name, func() error { return htpasswd.Remove(cmd.Context(), users.path, name) }); err != nil {
+				return err
+			}
+			cmd.PrintErrf("removed the user %q\n", name)
+			if users.settings != nil && namesUser(users.settings.Policy.Access, name) {
+				cmd.PrintErrf("remove %q from the policy in %s too, or a later user with this name gets the same permissions\n", name, users.settings.File)
+			}
+			return nil
+		},
+	}
+	users.addFlags(cmd)
+	return cmd
+}
+
+// namesUser reports whether a group or a rule lists a user by name.
+func namesUser(a *policy.Access, name string) bool {
+	if a == nil {
+		return false
+	}
+	entries := slices.Concat(slices.Collect(maps.Values(a.Groups))...)
+	for _, r := range a.Rules {
+		entries = slices.Concat(entries, r.Pull, r.Push, r.Delete, r.Admin, r.Scan)
+	}
+	for _, r := range a.Robots {
+		entries = append(entries, r.Managers...)
+	}
+	return slices.Contains(entries, name)
+}
+
+func userListCommand() *cobra.Command {
+	var users userFile
+	cmd := &cobra.Command{
+		Use:   "list",
+		Short: "List the users, one on each line",
+		Args:  cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := users.find(); err != nil {
+				return err
+			}
+			passwords, mistakes, err := credentials.ReadPasswords(users.path)
+			if err != nil {
+				return explainPermission(err)
+			}
+			for _, mistake := range mistakes {
+				cmd.PrintErrln(mistake)
+			}
+			for _, name := range slices.Sorted(maps.Keys(passwords)) {
+				fmt.Fprintln(cmd.OutOrStdout(), cli.Printable(name))
+			}
+			return nil
+		},
+	}
+	users.addFlags(cmd)
+	return cmd
+}
+
+// userFile is the htpasswd file that the flags of a command select.
+type userFile struct {
+	config, path string
+	settings     *config.Settings // nil with --file
+}
+
+func (f *userFile) addFlags(cmd *cobra.Command) {
+	pathVar(cmd.Flags(), &f.config, "config", "", configUsage)
+	pathVar(cmd.Flags(), &f.path, "file", "", "htpasswd `file` to use instead of a configuration; \"user add\" creates it")
+}
+
+// find sets path and settings.
+func (f *userFile) find() (err error) {
+	switch {
+	case f.config != "" && f.path != "":
+		return cli.Usagef("--config and --file cannot be combined: the file is auth.htpasswd.path in the configuration")
+	case f.path != "":
+		return nil
+	case f.config == "":
+		if _, err := os.Stat(installedConfig); errors.Is(err, fs.ErrNotExist) {
+			return cli.Usagef("--config is missing; give the registry's configuration, or an htpasswd file with --file")
+		}
+		f.config = installedConfig
+	}
+	if f.settings, err = config.Load(f.config); err != nil {
+		return cli.UsageError{Err: explainPermission(err)}
+	}
+	passwords := f.settings.Config.Auth.HTPasswd
+	if passwords == nil {
+		return cli.Usagef(`%s has no auth.htpasswd; add that section, or write a new configuration with "init"`, f.config)
+	}
+	f.path = passwords.Path
+	return nil
+}
+
+// change changes a user by calling edit, and records that in the audit log.
+func (f *userFile) change(cmd *cobra.Command, action, name string, edit func() error) (err error) {
+	if f.settings == nil {
+		err = edit()
+	} else {
+		err = withAudit(f.settings, false, &access.Record{Action: action, For: name}, edit)
+	}
+	switch {
+	case errors.Is(err, htpasswd.ErrExists):
+		return fmt.Errorf(`the user %q already exists; change the password with "user passwd"`, name)
+	case errors.Is(err, htpasswd.ErrNotFound):
+		return fmt.Errorf(`there is no user %q in %s; see "user list"`, name, f.path)
+	case errors.Is(err, syscall.EROFS), errors.Is(err, syscall.EBUSY):
+		return fmt.Errorf("%w; the file is mounted or read-only, so change its original with --file, or mount its directory", err)
+	case errors.Is(err, fs.ErrPermission):
+		return fmt.Errorf("%w; run this command as root", err)
+	case err == nil && f.settings != nil && len(f.settings.Storage.Cluster) > 0:
+		cmd.PrintErrf("copy %s to the other machines of the cluster\n", f.path)
+	}
+	return err
+}

@@ -1,0 +1,93 @@
+package main
+
+import (
+	"bytes"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+)
+
+func runWithInput(t *testing.T, input string, args ...string) result {
+	t.Helper()
+	cmd := program(t, nil, args...)
+	var out, errOut bytes.Buffer
+	cmd.Stdin = strings.NewReader(input)
+	cmd.Stdout, cmd.Stderr = &out, &errOut
+	return result{status(t, cmd.Run()), out.String(), errOut.String()}.withoutSecrets(t)
+}
+
+// Each change takes effect in a running registry. No token survives its owner's password.
+func TestUsers(t *testing.T) {
+	t.Parallel()
+	registry := goLive(t)
+	audit := filepath.Join(t.TempDir(), "audit.log")
+	run := func(args ...string) result {
+		t.Helper()
+		r := runProgram(t, []string{"REGISTRY_LOG_AUDIT=" + audit}, append(args, "--config", registry.config)...)
+		require.Zero(t, r.status, r.errOut)
+		r.out = strings.TrimSpace(r.out)
+		return r
+	}
+	canLogIn := func(password string) bool {
+		return registry.get(t, "/v2/token", "bob", password) == http.StatusOK
+	}
+
+	first := run("user", "add", "bob").out
+	token := run("token", "create", "--for", "bob").out
+	require.True(t, canLogIn(first))
+	require.True(t, canLogIn(token))
+	require.Equal(t, http.StatusForbidden, registry.get(t, "/ui/status", "bob", first))
+	require.Equal(t, http.StatusOK, registry.get(t, "/ui/status", "alice", registry.password))
+	require.Equal(t, "alice\nbob", run("user", "list").out)
+
+	r := runWithInput(t, "s3cr3t of bob\r\n", "user", "passwd", "bob", "--password-stdin", "--config", registry.config)
+	require.Zero(t, r.status, r.errOut)
+	require.True(t, canLogIn("s3cr3t of bob"))
+	require.False(t, canLogIn(first))
+	require.False(t, canLogIn(token))
+
+	token = run("token", "create", "--for", "bob").out
+	require.NotContains(t, run("user", "rm", "bob").errOut, "policy")
+	require.False(t, canLogIn("s3cr3t of bob"))
+	require.False(t, canLogIn(token))
+	require.True(t, canLogIn(run("user", "add", "bob").out))
+	require.False(t, canLogIn(token), "the token of an earlier user with this name")
+
+	require.Contains(t, run("user", "rm", "alice").errOut, `remove "alice" from the policy`)
+	records, err := os.ReadFile(audit)
+	require.NoError(t, err)
+	require.Regexp(t, `"action":"user rm".*"for":"alice"`, string(records))
+}
+
+func TestUserMistakes(t *testing.T) {
+	t.Parallel()
+	file := filepath.Join(t.TempDir(), "htpasswd")
+	require.Zero(t, runCommand(t, "user", "add", "bob", "--file", file).status)
+	before := contentsOf(t, filepath.Dir(file))
+	for _, c := range []struct {
+		input, args string
+		status      int
+		want        string
+	}{
+		{"", "add bob", cli.StatusProblems, `change the password with "user passwd"`},
+		{"", "rm ann", cli.StatusProblems, `there is no user "ann"`},
+		{"", "passwd ann", cli.StatusProblems, `there is no user "ann"`},
+		{"", "add ann s3cr3t", cli.StatusUsage, "wrong number of arguments"},
+		{"", "add ann:s3cr3t", cli.StatusUsage, "a user name has"},
+		{"\n", "add ann --password-stdin", cli.StatusUsage, "is empty"},
+		{"s3cr3t\ns3cr3t\n", "add ann --password-stdin", cli.StatusUsage, "expected one line"},
+		{strings.Repeat("s3cr3t", 13), "add ann --password-stdin", cli.StatusUsage, "at most 72 bytes"},
+	} {
+		r := runWithInput(t, c.input, append([]string{"user", "--file", file}, strings.Fields(c.args)...)...)
+		require.Equal(t, c.status, r.status, c.args)
+		require.Contains(t, r.message(t), c.want)
+		require.Empty(t, r.out)
+	}
+	require.Equal(t, before, contentsOf(t, filepath.Dir(file)))
+}
