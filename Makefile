@@ -120,8 +120,8 @@ cover: ## write a coverage report to cover.html
 	$(GO) test -coverpkg=./... -coverprofile=cover.out ./...
 	$(GO) tool cover -html=cover.out -o cover.html
 
-dist: ## build the release artifacts in dist/, see docs/install.md
-	$(GO) -C tools/dist run .
+dist: ## build the release artifacts in dist/, for all platforms or for TARGETS=linux/amd64
+	$(GO) -C tools/dist run . $(if $(TARGETS),-targets $(TARGETS))
 
 clean: ## remove the build output
 	rm -rf elliptics-registry cover.out cover.html dist

@@ -132,7 +132,7 @@ func TestExampleTLS(t *testing.T) {
 }
 
 // The team guide works as written on a fresh server with the package installed. The server is also
-// the client, podman replaces docker, and passwords are supplied non-interactively.
+// the client, podman replaces docker, and the certificate is self-signed.
 func TestExampleTeam(t *testing.T) {
 	t.Parallel()
 	page := readManualPage(t, "examples/team/README.md")
@@ -149,8 +149,12 @@ echo '127.0.0.1 localhost registry.example.com' > /etc/hosts`)
 export HOME=/root
 apt() { dpkg --no-force-confold --no-force-confdef -i /package.deb; }
 systemctl() { if [ "$1" = reload ]; then kill -HUP "$(cat /run/registry.pid)"; fi; }
-htpasswd() {
-	if [ "$1" = -D ]; then command htpasswd "$@"; else echo "s3cr3t of $(eval echo "\$$#")" | command htpasswd -i "$@"; fi
+elliptics_registry() {
+	case "$1 $2" in
+	init*) echo 's3cr3t of alice' | elliptics-registry "$@" --tls self-signed --password-stdin ;;
+	'user add') elliptics-registry "$@" > "/root/$3.password" && cat "/root/$3.password" ;;
+	*) elliptics-registry "$@" ;;
+	esac
 }
 podman() { command podman --root /images --runroot /run/images --storage-driver vfs "$@"; }
 docker() {
@@ -158,7 +162,7 @@ docker() {
 }
 mkdir -p /etc/elliptics-registry
 cd /etc/elliptics-registry
-`+commands)
+`+regexp.MustCompile(`(?m)^elliptics-registry `).ReplaceAllString(commands, "elliptics_registry "))
 	}
 	// step runs the next block of the guide, and checks the output if the guide shows the expected
 	// output.
@@ -182,18 +186,19 @@ cd /etc/elliptics-registry
 	require.NoError(t, err)
 	run(fmt.Sprintf("echo %d > /run/registry.pid", registry.cmd.Process.Pid))
 
-	step() // the certificate
+	run("install -D cert.pem /etc/docker/certs.d/registry.example.com/ca.crt")
+	h.run("sh", "-ec", `cd /etc/elliptics-registry; sed -i '/^policy:/,$d' config.yml; printf %s "$0" >> config.yml`, page.next("yaml"))
+	step() // the reload
+	requireLog(t, registry, "reloaded")
 	run("podman import -q /image.tar my-image")
 	step() // the clients
-	require.Contains(t, run("cat /var/log/elliptics-registry/audit.log"), `"action":"push","user":"alice"`)
-	require.Contains(t, push("bob:s3cr3t of bob", "team/app:1"), "succeeded")
-	require.Contains(t, push("bob:s3cr3t of bob", "public/app:1"), "denied")
-	require.Contains(t, skopeo("inspect", "--no-creds", "docker://registry.example.com/team/app:1"), "authentication")
 
 	step() // a colleague
-	require.Eventually(t, func() bool {
-		return strings.Contains(push("carol:s3cr3t of carol", "team/app:2"), "succeeded")
-	}, startTimeout, time.Second, "carol can push after the reload")
+	bob := "bob:" + strings.TrimSpace(run("cat /root/bob.password"))
+	require.Contains(t, push(bob, "team/app:1"), "succeeded")
+	require.Contains(t, push(bob, "team/app:2"), "succeeded")
+	require.Contains(t, push(bob, "public/app:1"), "denied")
+	require.Contains(t, skopeo("inspect", "--no-creds", "docker://registry.example.com/team/app:1"), "authentication")
 
 	step() // a robot
 	robot := "robot:" + strings.TrimSpace(run("cat /root/ci-token"))
@@ -201,7 +206,7 @@ cd /etc/elliptics-registry
 	require.Contains(t, push(robot, "public/app:1"), "denied")
 
 	step() // a colleague who leaves
-	require.NotContains(t, push("bob:s3cr3t of bob", "home/bob/app:1"), "succeeded")
+	require.NotContains(t, push(bob, "home/bob/app:1"), "succeeded")
 
 	h.run("sh", "-ec", `printf %s "$0" | sed -i '/^policy:/r /dev/stdin' /etc/elliptics-registry/config.yml`, page.next("yaml"))
 	step() // the quota and the retention rule

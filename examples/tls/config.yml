@@ -1,7 +1,7 @@
 # A registry for a team, with TLS and passwords.
 #
 #   certificate   from your own CA or a public one; a renewed file is reloaded automatically
-#   passwords     htpasswd -B -c /etc/elliptics-registry/htpasswd alice   (Debian: apache2-utils)
+#   passwords     elliptics-registry user add alice --file /etc/elliptics-registry/htpasswd
 #   users         docker login registry.example.com
 version: 0.1
 log:
