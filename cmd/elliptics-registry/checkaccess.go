@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/pullrules"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
@@ -24,6 +25,9 @@ type permission struct {
 	Rules   []string      `json:"rules"`
 	// Violations are the pull rules that the given image violates for this user, or soon will.
 	Violations []pullrules.Violation `json:"violations,omitempty"`
+	// Unscanned names the severity rules that accept the given image only because it has no scan
+	// result.
+	Unscanned []string `json:"unscanned,omitempty"`
 }
 
 func checkAccessCommand() *cobra.Command {
@@ -66,6 +70,9 @@ a pull is refused, or will be within 14 days. That needs access to the storage.`
 			if err := refuseGroup(settings, args[0]); err != nil {
 				return err
 			}
+			if !flags.given("config") && !flags.installed && settings.Policy.Access == nil {
+				fmt.Fprintln(cmd.ErrOrStderr(), "warning: no configuration file was read, so this answer ignores your registry's rules; add --config FILE")
+			}
 			for _, mistake := range slices.Concat(settings.Tolerated, settings.Warnings) {
 				fmt.Fprintln(cmd.ErrOrStderr(), "warning:", cli.Printable(mistake))
 			}
@@ -88,17 +95,16 @@ a pull is refused, or will be within 14 days. That needs access to the storage.`
 			verdict := ""
 			if pull := &list[0]; isImage && pull.Allowed {
 				image.Repository = repository
-				if pull.Violations, verdict, err = checkImage(cmd, settings, user, image, mirrored); err != nil {
+				if verdict, err = checkImage(cmd, settings, user, image, mirrored, pull); err != nil {
 					return err
 				}
-				pull.Allowed = !slices.ContainsFunc(pull.Violations, pullrules.Violation.Blocks)
 			}
 			out := cmd.OutOrStdout()
 			if json {
 				return (&cli.ReportFlags{JSON: true}).Write(out, list)
 			}
 			if settings.Policy.Access == nil {
-				fmt.Fprintln(out, "There is no policy.access: no rules apply.")
+				fmt.Fprintln(out, withoutRules(settings.Config))
 			}
 			rows := [][]string{{"ACTION", "ALLOWED", "RULES"}}
 			for _, p := range list {
@@ -179,17 +185,31 @@ func refuseGroup(s *config.Settings, name string) error {
 	return cli.Usagef("%s is a group, not a user; give one of its members: %s", name, strings.Join(members, ", "))
 }
 
-// permissions returns the user's permission for each action. Without rules, every authenticated
-// user has every permission except "admin".
+// permissionsOf returns the permissions that a server with these settings applies.
+func permissionsOf(s *config.Settings) access.Permissions {
+	return access.Permissions{Rules: s.Policy.Access, NoLogins: s.Config.Auth.Type() == ""}
+}
+
+// permissions returns the user's permission for each action.
 func permissions(s *config.Settings, user policy.User, repository string) (list []permission) {
-	for _, action := range []policy.Action{policy.Pull, policy.Push, policy.Delete, policy.Admin} {
-		p := permission{Action: action, Rules: slices.Concat([]string{}, s.Policy.Access.Permits(user, repository, action))}
-		p.Allowed = len(p.Rules) > 0 || s.Policy.Access == nil && action != policy.Admin && (user.Name != "" || s.Config.Auth.Type() == "")
-		list = append(list, p)
-	}
+	actions := []policy.Action{policy.Pull, policy.Push, policy.Delete, policy.Admin}
 	if s.Policy.Access.HasScanners() { // Most registries have no scanner, so the row would be noise.
-		rules := slices.Concat([]string{}, s.Policy.Access.Permits(user, repository, policy.Scan))
-		list = append(list, permission{Action: policy.Scan, Allowed: len(rules) > 0, Rules: rules})
+		actions = append(actions, policy.Scan)
+	}
+	for _, action := range actions {
+		_, allowed := permissionsOf(s).May(access.Identity{User: user}, repository, action)
+		list = append(list, permission{Action: action, Allowed: allowed, Rules: slices.Concat([]string{}, s.Policy.Access.Permits(user, repository, action))})
 	}
 	return list
+}
+
+// withoutRules describes who has which permissions if the configuration has no policy.access.
+func withoutRules(c *config.Config) string {
+	switch {
+	case c.Auth.Type() == "":
+		return "There is no policy.access and no auth, so every client has every permission."
+	case c.Auth.Token != nil:
+		return "There is no policy.access, so only the token server restricts its users. Its rules are not shown here."
+	}
+	return "There is no policy.access, so every user and robot has every permission, including admin."
 }

@@ -14,28 +14,32 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/pullrules"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
-// checkImage applies the pull rules to a stored image. It returns the violations, and an
-// explanation with one line for each rule.
-func checkImage(cmd *cobra.Command, s *config.Settings, user policy.User, image images.ImageRef, mirrored bool) (list []pullrules.Violation, explanation string, err error) {
+// checkImage applies the pull rules to a stored image, and records the result in the permission to
+// pull. It returns an explanation with one line for each rule.
+func checkImage(cmd *cobra.Command, s *config.Settings, user policy.User, image images.ImageRef, mirrored bool, result *permission) (explanation string, err error) {
 	rules := s.Policy.PullRules(image.Repository)
 	if len(rules) == 0 {
-		return nil, "No pull rule applies to this repository.", nil
+		return "No pull rule applies to this repository.", nil
 	}
-	if _, isScanner := s.Policy.Access.Allows(user, image.Repository, policy.Scan); isScanner {
-		return nil, "Pull rules do not apply to users with the scan permission.", nil
+	pull := pullrules.Pull{Repository: image.Repository, User: user, Within: pullrules.Notice}
+	_, pull.MayPush = permissionsOf(s).May(access.Identity{User: user}, image.Repository, policy.Push)
+	_, pull.MayScan = permissionsOf(s).May(access.Identity{User: user}, image.Repository, policy.Scan)
+	if pull.MayScan {
+		return "Pull rules do not apply to users with the scan permission.", nil
 	}
+	var list []pullrules.Violation
 	if err := checkStore(s.Storage); err != nil {
-		return nil, "", err
+		return "", err
 	}
 	trust, _, err := options.TrustStore(s.Config)
 	if err != nil {
-		return nil, "", cli.UsageError{Err: s.InFile(err)}
+		return "", cli.UsageError{Err: s.InFile(err)}
 	}
 	err = withImages(cmd, s, func(_ *backend.Storage, store *images.Store) (err error) {
-		pull := pullrules.Pull{Repository: image.Repository, User: user, Within: pullrules.Notice}
 		if image.Digest != "" { // Like a client, ignore the tag if there is a digest.
 			pull.Manifest, err = store.Manifest(cmd.Context(), image.Repository, image.Digest)
 		} else {
@@ -51,21 +55,27 @@ func checkImage(cmd *cobra.Command, s *config.Settings, user policy.User, image 
 		if i := slices.IndexFunc(list, func(v pullrules.Violation) bool { return v.Err != nil }); i >= 0 {
 			return list[i].Err
 		}
-		return nil
+		result.Unscanned, err = checker.AcceptedUnscanned(cmd.Context(), pull)
+		return err
 	})
+	result.Violations = list
+	result.Allowed = !slices.ContainsFunc(list, pullrules.Violation.Blocks)
 	var lines []string
 	for _, rule := range rules {
 		switch {
 		case s.Policy.Exempts(rule, user):
 			lines = append(lines, fmt.Sprintf("The pull rule %q exempts this user.", rule.Name))
-		case !slices.ContainsFunc(list, func(v pullrules.Violation) bool { return v.Rule == rule.Name }):
+		case slices.ContainsFunc(list, func(v pullrules.Violation) bool { return v.Rule == rule.Name }):
+		case slices.Contains(result.Unscanned, rule.Name):
+			lines = append(lines, fmt.Sprintf(`The pull rule %q accepts this image only because it has no scan result in this registry. Run "scan".`, rule.Name))
+		default:
 			lines = append(lines, fmt.Sprintf("The pull rule %q accepts this image.", rule.Name))
 		}
 	}
 	for _, v := range list {
 		lines = append(lines, describeViolation(v))
 	}
-	return list, strings.Join(lines, "\n"), err
+	return strings.Join(lines, "\n"), err
 }
 
 var violationVerbs = map[pullrules.Status]string{

@@ -45,7 +45,11 @@ admin   no       -
 	require.Regexp(t, `(?s)pull +yes +shop\npush +no.*delete +no.*admin +no`, check(rules, "anonymous", "shop/app"))
 	require.Regexp(t, `(?s)pull +yes.*push +no.*delete +yes +team\n`, check(rules, "bob", "shop/app"))
 	require.Regexp(t, `(?s)pull +no.*admin +yes +operators`, check(rules, "root", "other"))
-	require.Regexp(t, `(?s)There is no policy.access.*pull +yes.*delete +yes.*admin +no`, check("", "bob", "other"))
+	require.Regexp(t, `(?s)There is no policy.access.*pull +yes.*delete +yes.*admin +yes`, check("", "bob", "other"))
+	const logins = "auth: {oidc: [{name: company, issuer: 'https://sso.invalid', audience: registry}]}"
+	require.Regexp(t, `(?s)including admin.*admin +yes`, check(logins, "company:ann", "other"))
+	require.NotContains(t, check(logins, "anonymous", "other"), "yes")
+	require.Contains(t, runCommand(t, "check-access", "--data", t.TempDir(), "bob", "other").errOut, "add --config FILE")
 	require.Contains(t, check(rules, "group:leads", "shop/app"), "group:leads is a group, not a user; give one of its members: bob")
 	require.Contains(t, check(rules, "group:lead", "shop/app"), "did you mean leads?")
 	require.Contains(t, check(rules, "group:keycloak:shop", "shop/app"), "give a user of its issuer, and --group keycloak:shop")
@@ -104,7 +108,7 @@ policy:
     - {name: patched, repositories: ["shop/*"], severity: high, grace: 1d, mode: enforce}
 `, signaturetest.NewSigner(t).KeyFile, excepted.Digest, until), 0o600))
 	for args, want := range map[string]string{
-		"robot:node shop/app:1":                          `(?s)pull +no +all.*"patched" accepts this image.\nThe pull rule "signed" refuses this image: it is not signed by release.`,
+		"robot:node shop/app:1":                          `(?s)pull +no +all.*"patched" accepts this image only because it has no scan result.*\nThe pull rule "signed" refuses this image: it is not signed by release.`,
 		"robot:node shop/app@" + string(excepted.Digest): `(?s)pull +yes.*"signed" will refuse this image from ` + until,
 		"robot:node shop/app:1 --json":                   `(?s)"allowed": ?false.*"status": ?"refused"`,
 		"robot:signer shop/app:1":                        `(?s)pull +yes.*"signed" exempts this user`,

@@ -36,20 +36,23 @@ func (s *Server) newFollowers(sources []follow.Options) error {
 		opt.Exclusive = s.storage.Cluster == nil && s.storage.Node != nil
 		if opt.Client.Credentials != nil {
 			opt.Public = func(repository string) bool {
-				if h.authorizer == nil {
-					return true
-				}
 				_, public := h.authorizer.May(access.Identity{}, repository, policy.Pull)
 				return public
 			}
 		}
-		opt.Changed = func(repository, tag string, d digest.Digest) {
+		opt.Changed = func(repository, reference string, d digest.Digest) {
 			s.pages.Changed(repository)
 			action := policy.Push
 			if d == "" {
 				action = policy.Delete
 			}
-			h.audit.Write(access.Record{Action: string(action), User: images.FollowActor(opt.Name), Repository: repository, Tags: []string{tag}, Digest: d})
+			record := access.Record{Action: string(action), User: images.FollowActor(opt.Name), Repository: repository, Digest: d}
+			if signature, err := digest.Parse(reference); err == nil {
+				record.Digest = signature
+			} else {
+				record.Tags = []string{reference}
+			}
+			h.audit.Write(record)
 		}
 		f, err := follow.New(h.store, opt)
 		if err != nil {
@@ -83,7 +86,7 @@ func (h *host) serveTokens(w http.ResponseWriter, r *http.Request) {
 	case err != nil:
 	case id.Name == "":
 		err = &api.Refusal{Status: http.StatusUnauthorized, Message: "a login is required", Header: http.Header{"Www-Authenticate": {`Basic realm="tokens"`}}}
-	case !isAdmin:
+	case !isAdmin || !h.authorizer.HasRules(): // Replicating tokens needs an explicit grant.
 		err = &api.Refusal{Status: http.StatusForbidden, Message: "no rule in policy.access grants admin to this login, or its token does not allow it"}
 	default:
 		document, err = h.tokens.ExportRobots(r.Context())

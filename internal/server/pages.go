@@ -31,7 +31,7 @@ import (
 // newPages returns the handler of the web pages.
 func (s *Server) newPages(parts hostParts) *web.Handler {
 	c := s.config
-	logins := &sessions{config: c, suspended: s.host.suspended, rules: s.settings.Policy.Access != nil, authorizer: s.host.authorizer, issuers: parts.logins.issuers, host: parts.url, log: s.log}
+	logins := &sessions{config: c, suspended: s.host.suspended, authorizer: s.host.authorizer, issuers: parts.logins.issuers, host: parts.url, log: s.log}
 	s.search = search.New(s.host.store, search.Options{})
 	opt := web.Options{
 		Images: s.host.store, Collector: s.host.collector, Usage: usage.New(s.host.store), Sessions: logins,
@@ -120,7 +120,6 @@ func (s *Server) cluster(ctx context.Context) web.Cluster {
 type sessions struct {
 	config     *config.Config
 	suspended  func() string      // see host.suspended
-	rules      bool               // policy.access is configured
 	authorizer *access.Authorizer // nil if there are no users
 	issuers    *oidc.Source       // may be nil
 	host       *url.URL
@@ -144,7 +143,7 @@ func (s *sessions) Viewer(r *http.Request) *web.Viewer {
 		if v.Why == "" && !isLocal(r) {
 			v.Why = "Without authentication, changes can be made only on the registry's own machine"
 		}
-		v.Admin = true
+		_, v.Admin = s.authorizer.May(access.Identity{}, "", policy.Admin)
 		mayScan := isLocal(r) && !options.ReadOnly(s.config)
 		v.May = func(action, _ string) bool {
 			return (action != web.Delete || !v.DeletionDisabled) && (action != web.Scan || mayScan)
@@ -182,9 +181,6 @@ func (s *sessions) Viewer(r *http.Request) *web.Viewer {
 	}
 	v.Manages = s.authorizer.Manages(id)
 	_, v.Admin = s.authorizer.May(id, "", policy.Admin)
-	if !s.rules {
-		v.Admin = v.Name != "" && id.Limits.Allow("", policy.Admin) // every user has full access
-	}
 	return v
 }
 

@@ -45,12 +45,12 @@ func checkPull(checker *pullrules.Checker, authorizer *access.Authorizer, log *s
 	return func(r *http.Request, p api.Pull) error {
 		// A push comes before the signature and the scan, and begins with a HEAD request for the
 		// manifest.
-		if !checker.HasRules() || p.Grant.Scanner || p.Grant.Pusher && r.Method == http.MethodHead {
+		if !checker.HasRules() || p.Grant.Pusher && r.Method == http.MethodHead {
 			return nil
 		}
 		violations := checker.Check(r.Context(), pullrules.Pull{
 			Repository: p.Repository, Tag: p.Tag, Manifest: p.Manifest,
-			User: policy.User{Name: p.Grant.User, Groups: p.Grant.Groups}, MayPush: p.Grant.Pusher,
+			User: policy.User{Name: p.Grant.User, Groups: p.Grant.Groups}, MayPush: p.Grant.Pusher, MayScan: p.Grant.Scanner,
 		})
 		if len(violations) == 0 || r.Context().Err() != nil {
 			return r.Context().Err()

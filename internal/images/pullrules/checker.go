@@ -49,7 +49,8 @@ type Checker struct {
 	signedIndexes memo.Cache[manifestKey, digest.Digest] // the index through which an image was last found signed
 	entries       memo.Cache[indexEntry, bool]           // whether an index lists a manifest
 	fixable       memo.Cache[scanKey, []vulnerability]
-	decoding      ctxlock.Mutex // held while a scan report is decoded
+	scanned       memo.Cache[string, string] // the fingerprint at which a repository was last found fully scanned
+	decoding      ctxlock.Mutex              // held while a scan report is decoded
 }
 
 type manifestKey struct {
@@ -67,6 +68,11 @@ type configuration struct {
 	signers map[*policy.PullRule]*signature.TrustStore
 }
 
+// rulesFor returns the rules that apply to a pull.
+func (c *configuration) rulesFor(p Pull) []*policy.PullRule {
+	return slices.DeleteFunc(c.rules.PullRules(p.Repository), func(r *policy.PullRule) bool { return p.MayScan || c.rules.Exempts(r, p.User) })
+}
+
 // New returns a Checker without rules. It does no I/O.
 func New(store *images.Store, opt Options) *Checker {
 	if opt.Mirrored == nil {
@@ -79,6 +85,7 @@ func New(store *images.Store, opt Options) *Checker {
 	c.signedIndexes.Capacity = 30_000
 	c.entries.Capacity = 30_000
 	c.fixable.Capacity = 200_000
+	c.scanned.Capacity = 200_000
 	c.Configure(&policy.Rules{}, nil)
 	return c
 }
@@ -137,6 +144,8 @@ type Pull struct {
 	// MayPush is true if the client may push to the repository. Such a client gets any chart by
 	// digest, because Helm uploads a chart by digest, and then downloads its manifest to tag it.
 	MayPush bool
+	// MayScan is true if the client has the scan permission, which exempts it from all rules.
+	MayScan bool
 	// Within includes the violations that begin within this period from now.
 	Within time.Duration
 }
@@ -145,7 +154,7 @@ type Pull struct {
 // of the storage is reported as a violation too, so that it cannot be mistaken for a permission.
 func (c *Checker) Check(ctx context.Context, p Pull) (list []Violation) {
 	config := c.config.Load()
-	rules := slices.DeleteFunc(config.rules.PullRules(p.Repository), func(r *policy.PullRule) bool { return config.rules.Exempts(r, p.User) })
+	rules := config.rulesFor(p)
 	if len(rules) == 0 {
 		return nil
 	}

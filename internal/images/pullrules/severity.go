@@ -35,7 +35,7 @@ type scanKey struct {
 // severity requires that no platform of a manifest has an overdue vulnerability. Of several
 // failures, it returns the one that matters most.
 func (k *check) severity(ctx context.Context, m *images.Manifest) []failure {
-	platforms, err := k.platforms(ctx, m)
+	platforms, err := k.platforms(ctx, k.repository, m)
 	if err != nil {
 		return k.fail(ctx, m.Digest, failure{err: err})
 	}
@@ -71,7 +71,7 @@ type platform struct {
 
 // platforms returns m itself or the images that it lists, without the artifacts that are not
 // scanned.
-func (k *check) platforms(ctx context.Context, m *images.Manifest) (list []platform, err error) {
+func (c *Checker) platforms(ctx context.Context, repository string, m *images.Manifest) (list []platform, err error) {
 	seen := make(map[digest.Digest]bool)
 	var visit func(m *images.Manifest, noun string, depth int) error
 	visit = func(m *images.Manifest, noun string, depth int) error {
@@ -93,7 +93,7 @@ func (k *check) platforms(ctx context.Context, m *images.Manifest) (list []platf
 			if len(seen) > maxReads {
 				return undecided(fmt.Sprintf("it lists more than %d manifests, which is too many to check", maxReads))
 			}
-			child, err := k.images.Manifest(ctx, k.repository, entry.Digest)
+			child, err := c.images.Manifest(ctx, repository, entry.Digest)
 			if err == nil {
 				err = visit(child, fmt.Sprintf("its platform image %.19s", entry.Digest), depth+1)
 			}
@@ -113,7 +113,7 @@ func (k *check) checkResult(ctx context.Context, p platform, result scans.Result
 		switch began, err := k.scans.Began(ctx); {
 		case err != nil:
 			return failure{err: err}, true
-		case began.IsZero() || p.pushed.Before(began): // Turning scans on must not block existing images.
+		case predatesScans(p.pushed, began):
 			return failure{}, false
 		case result.Failure != nil:
 			return failure{reason: p.noun + " could not be scanned: " + result.Failure.Reason}, true
@@ -147,6 +147,10 @@ func (k *check) checkResult(ctx context.Context, p platform, result scans.Result
 	f.reason = fmt.Sprintf("%s has fixable vulnerabilities of severity %s or higher: %s", p.noun, k.rule.Severity, strings.Join(ids, ", "))
 	return f, len(ids) > 0
 }
+
+// predatesScans reports whether an image is accepted without a scan result, because turning scans
+// on must not block existing images. The argument began is the result of scans.Store.Began.
+func predatesScans(pushed, began time.Time) bool { return began.IsZero() || pushed.Before(began) }
 
 // vulnerabilities returns the fixable findings of a scan, the most severe first.
 func (k *check) vulnerabilities(ctx context.Context, d digest.Digest, result scans.Result) ([]vulnerability, error) {

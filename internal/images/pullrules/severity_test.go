@@ -101,3 +101,46 @@ func TestSignatureDoesNotExcuseFindings(t *testing.T) {
 	f.sign(f.release, image)
 	require.Equal(t, vulnerable+"CVE-2026-1", f.verdict(image))
 }
+
+// Every image that a severity rule accepts without a scan result is reported, until it is scanned
+// or gets an exception.
+func TestUnscannedImagesAreReported(t *testing.T) {
+	f := newSeverityFixture(t)
+	first, second, third := f.image(), f.image(), f.image()
+	index := f.index(first, second)
+	f.attachBundle(first, []byte("{}"))
+	requireReported := func(want ...*images.Manifest) {
+		t.Helper()
+		var names []string
+		for _, m := range want {
+			names = append(names, images.Name(repository, "", m.Digest))
+		}
+		got, err := f.Unscanned(t.Context())
+		require.NoError(t, err)
+		require.ElementsMatch(t, names, got)
+	}
+	accepting := func(m *images.Manifest) []string {
+		rules, err := f.AcceptedUnscanned(t.Context(), Pull{Repository: repository, Manifest: m})
+		require.NoError(t, err)
+		return rules
+	}
+	requireReported(first, second, third)
+	f.scanned(first)
+	late := f.image()
+	requireReported(second, third)
+	require.Equal(t, []string{f.rule.Name}, accepting(index))
+	require.Empty(t, accepting(first))
+	require.Empty(t, accepting(late), "the rule does not accept it")
+
+	f.rule.Exceptions = []policy.Exception{{ID: string(index.Digest), Until: time.Now().Add(day)}}
+	f.reload()
+	requireReported(third)
+	require.Empty(t, accepting(index))
+	f.scanned(third)
+	requireReported()
+	f.rule.Exceptions = nil
+	f.reload()
+	requireReported(second)
+	f.scanned(second)
+	requireReported()
+}

@@ -104,18 +104,16 @@ func (a *Authorizer) IssuesTokens() bool {
 	return a != nil && a.opt.Rules != nil && a.opt.External == nil
 }
 
-// May reports whether an identity may do something, and which rule permits it.
+// HasRules reports whether the configuration has policy.access.
+func (a *Authorizer) HasRules() bool { return a.opt.Rules != nil }
+
+// May applies Permissions.May with the current rules. A nil Authorizer stands for a registry that
+// has neither logins nor rules.
 func (a *Authorizer) May(id Identity, repository string, action policy.Action) (rule string, ok bool) {
-	if !id.Limits.Allow(repository, action) {
-		if a.opt.Rules == nil || action != policy.Pull {
-			return "", false
-		}
-		id = Identity{} // Continue as anonymous: a limited token may still pull what is public.
+	if a == nil {
+		return Permissions{NoLogins: true}.May(id, repository, action)
 	}
-	if a.opt.Rules == nil {
-		return "", id.Name != "" && action != policy.Admin
-	}
-	return a.rules.Load().Allows(id.User, repository, action)
+	return Permissions{Rules: a.rules.Load()}.May(id, repository, action)
 }
 
 // Manages returns the robot rules under which an identity manages tokens. Like admin, that right

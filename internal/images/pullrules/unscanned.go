@@ -1,0 +1,147 @@
+package pullrules
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
+)
+
+// A severity rule accepts an unscanned image that predates the registry's first scan. In a follower
+// or after an import, that can be every image, including those that the original registry refuses.
+// This file finds such images, so that the rule is never open without a report.
+
+// MaxUnscanned limits the result of Checker.Unscanned.
+const MaxUnscanned = 100
+
+// AcceptedUnscanned returns the names of the severity rules that accept a pull without knowing the
+// image's vulnerabilities. An exception for the image counts as a deliberate decision.
+func (c *Checker) AcceptedUnscanned(ctx context.Context, p Pull) (names []string, err error) {
+	rules := slices.DeleteFunc(c.config.Load().rulesFor(p), func(r *policy.PullRule) bool { return !r.LimitsSeverity() })
+	if len(rules) == 0 {
+		return nil, nil
+	}
+	platforms, err := c.platforms(ctx, p.Repository, p.Manifest)
+	if errors.As(err, new(undecided)) { // Check reports this as a violation.
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	digests := make([]digest.Digest, len(platforms))
+	for i, platform := range platforms {
+		digests[i] = platform.digest
+	}
+	unscanned, _, err := c.acceptedUnscanned(ctx, p.Repository, digests)
+	if err != nil {
+		return nil, err
+	}
+	for _, rule := range rules {
+		if slices.ContainsFunc(unscanned, func(d digest.Digest) bool { return !c.isExcepted(ctx, rule, p.Repository, d) }) {
+			names = append(names, rule.Name)
+		}
+	}
+	return names, nil
+}
+
+// Unscanned returns up to MaxUnscanned images, as REPOSITORY@DIGEST, that an enforced severity rule
+// accepts without knowing their vulnerabilities. A repository that was fully scanned costs almost
+// nothing until it changes.
+func (c *Checker) Unscanned(ctx context.Context) (list []string, err error) {
+	config := c.config.Load().rules
+	isIrrelevant := func(r *policy.PullRule) bool { return !r.Enforce || !r.LimitsSeverity() }
+	if !slices.ContainsFunc(config.Pull, func(r policy.PullRule) bool { return !isIrrelevant(&r) }) {
+		return nil, nil
+	}
+	names, _, err := c.images.Repositories(ctx, "", math.MaxInt)
+	if err != nil {
+		return nil, err
+	}
+	rulesOf := func(name string) []*policy.PullRule { return slices.DeleteFunc(config.PullRules(name), isIrrelevant) }
+	names = slices.DeleteFunc(names, func(name string) bool { return len(rulesOf(name)) == 0 || c.opt.Mirrored(name) })
+	repositories, err := c.images.Fingerprints(ctx, names)
+	if err != nil {
+		return nil, err
+	}
+	for _, r := range repositories {
+		unscanned, err := c.unscannedIn(ctx, r)
+		if err != nil {
+			return nil, err
+		}
+		for _, d := range unscanned {
+			if slices.ContainsFunc(rulesOf(r.Name), func(rule *policy.PullRule) bool { return !c.isExcepted(ctx, rule, r.Name, d) }) {
+				list = append(list, images.Name(r.Name, "", d))
+			}
+			if len(list) == MaxUnscanned {
+				return list, nil
+			}
+		}
+	}
+	return list, nil
+}
+
+// unscannedIn applies acceptedUnscanned to all manifests of a repository.
+func (c *Checker) unscannedIn(ctx context.Context, r images.RepositorySummary) ([]digest.Digest, error) {
+	if known, ok := c.scanned.Get(r.Name); ok && known == r.Fingerprint {
+		return nil, nil
+	}
+	entries, err := c.images.DB().Records().List(ctx, db.ManifestsList(r.Name))
+	if err != nil {
+		return nil, err
+	}
+	var digests []digest.Digest
+	for e := range entries.All() {
+		if d, err := db.UnpackDigest(e.Name); err == nil {
+			digests = append(digests, d)
+		}
+	}
+	list, complete, err := c.acceptedUnscanned(ctx, r.Name, digests)
+	if err == nil && complete && len(list) == 0 {
+		c.scanned.Put(r.Name, r.Fingerprint, 1)
+	}
+	return list, err
+}
+
+// acceptedUnscanned returns those of the given manifests that need a scan, have no result, and
+// predate the first scan. The result is not complete if a manifest is missing, because a push lists
+// a manifest before it stores it.
+func (c *Checker) acceptedUnscanned(ctx context.Context, repository string, digests []digest.Digest) (list []digest.Digest, complete bool, err error) {
+	began, err := c.scans.Began(ctx)
+	if err != nil {
+		return nil, false, err
+	}
+	results, err := c.scans.Results(ctx, repository, digests...)
+	if err != nil {
+		return nil, false, err
+	}
+	complete = true
+	for i, d := range digests {
+		if results[i].Summary != nil {
+			continue
+		}
+		m, err := c.images.Manifest(ctx, repository, d)
+		switch {
+		case errors.Is(err, images.ErrManifestUnknown):
+			complete = false
+		case err != nil:
+			return nil, false, err
+		case !db.IsIndex(m.MediaType) && predatesScans(m.Pushed, began) && scans.Scannable(m.Document()):
+			list = append(list, d)
+		}
+	}
+	return list, complete, nil
+}
+
+// isExcepted reports whether a rule is known to have a current exception for an image.
+func (c *Checker) isExcepted(ctx context.Context, rule *policy.PullRule, repository string, d digest.Digest) bool {
+	now := c.opt.Now()
+	k := &check{Checker: c, repository: repository, rule: rule, now: now, horizon: now}
+	return len(k.fail(ctx, d, failure{})) == 0
+}

@@ -1,0 +1,29 @@
+package access
+
+import "github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+
+// Permissions decide what a client may do. The API, the web pages, and "check-access" all use them,
+// so that they cannot disagree.
+type Permissions struct {
+	// Rules are nil if the configuration has no policy.access. Every user then has every
+	// permission, including admin.
+	Rules *policy.Access
+	// NoLogins is true if the configuration has no auth section. Without rules, every client then
+	// has the permissions of a user.
+	NoLogins bool
+}
+
+// May reports whether an identity may do something, and which rule permits it. For policy.Admin,
+// the repository is ignored.
+func (p Permissions) May(id Identity, repository string, action policy.Action) (rule string, ok bool) {
+	if !id.Limits.Allow(repository, action) {
+		if p.Rules == nil || action != policy.Pull {
+			return "", false
+		}
+		id = Identity{} // Continue as anonymous: a limited token may still pull what is public.
+	}
+	if p.Rules == nil {
+		return "", id.Name != "" || p.NoLogins
+	}
+	return p.Rules.Allows(id.User, repository, action)
+}
