@@ -20,8 +20,9 @@ func followCompareCommand() *cobra.Command {
 		Short: "Compare every selected tag with the source now",
 		Long: `Read the digest of every selected tag from both registries, and list the tags that differ.
 The command copies nothing, ignores acknowledgments, and also works after "follow promote".
-A tag counts as a problem if it is missing here, has another digest, or lacks a referrer or
-platform that the source serves. A tag that exists only here does not.` + followRepositoryHelp + cli.ExitHelp,
+A tag counts as a problem if it is missing here, has another digest, lacks a referrer or
+platform that the source serves, or has a signature that the source lacks. A tag that exists
+only here does not.` + followRepositoryHelp + cli.ExitHelp,
 		Args: cobra.MinimumNArgs(1),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			if err := checkPatterns(args[1:]); err != nil {
@@ -65,6 +66,8 @@ func printDiff(w io.Writer, source string, diff *follow.Diff) {
 			fmt.Fprintln(w, "only here:", t.Name)
 		case t.Lacks != "":
 			fmt.Fprintf(w, "different: %s lacks the referrer or platform %s; \"follow resume %s\" fetches it\n", t.Name, t.Lacks, source)
+		case t.Revoked != "":
+			fmt.Fprintf(w, "different: %s has the signature %s only here\n", t.Name, t.Revoked)
 		default:
 			fmt.Fprintf(w, "different: %s is %s here, and %s at the source\n", t.Name, t.Local, t.Source)
 		}

@@ -6,14 +6,18 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/opencontainers/go-digest"
+
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
-// change is a difference between a local tag and the same tag at the source.
+// change is a difference between a local tag and the same tag at the source, or a revoked signature.
 type change struct {
 	local *db.Tag         // the local tag, which was read before the source's tag
 	to    images.TagState // the source's tag; its Digest is "" if the source lacks the tag
+	// signature is a referrer that the source has revoked. If it is set, local and to are not.
+	signature digest.Digest
 	// suspicion is the reason why this change needs an operator's confirmation even if no other
 	// tags have changed. It is "" if there is no such reason.
 	suspicion string
@@ -23,13 +27,30 @@ type change struct {
 
 // These are the reasons for which an individual change is held back until an operator confirms it.
 const (
-	olderImage   = "the source has gone back to an older image"
-	lostTag      = "the source has lost it"
-	newID        = "the source's registry ID has changed, as after a restore"
-	unreplicated = "the source does not have the image that was pushed here"
-	lostPush     = "it was pushed here, and the push did not reach the source"
-	withRollback = "the source has deleted it, and moved another tag back to an older image"
+	olderImage     = "the source has gone back to an older image"
+	lostTag        = "the source has lost it"
+	newID          = "the source's registry ID has changed, as after a restore"
+	unreplicated   = "the source does not have the image that was pushed here"
+	lostPush       = "it was pushed here, and the push did not reach the source"
+	withRollback   = "the source has deleted it, and moved another tag back to an older image"
+	localSignature = "this signature was pushed or restored here, and the source does not have it"
 )
+
+// reference returns the tag or the digest that a change concerns.
+func (c *change) reference() string {
+	if c.signature != "" {
+		return string(c.signature)
+	}
+	return c.local.Name
+}
+
+// name returns REPOSITORY:TAG or REPOSITORY@DIGEST.
+func (c *change) name(repository string) string {
+	if c.signature != "" {
+		return images.Name(repository, "", c.signature)
+	}
+	return images.Name(repository, c.local.Name, "")
+}
 
 func (c *change) describe(deletions bool) string {
 	switch {
@@ -83,7 +104,7 @@ func (c *comparison) suspect(ctx context.Context, local *db.Tag, theirs images.T
 // in the plan unless it is reachable. Failures are recorded in the repository. The only error is
 // that the source is unavailable.
 func (f *Follower) apply(ctx context.Context, r *repository, reachable bool) (err error) {
-	isAttached := func(c *change) int { return min(1, len(images.AttachedTo(c.local.Name))) }
+	isAttached := func(c *change) int { return min(1, len(images.AttachedTo(c.reference()))) }
 	slices.SortStableFunc(r.changes, func(a, b *change) int { return isAttached(a) - isAttached(b) })
 	r.changes = slices.DeleteFunc(r.changes, func(c *change) bool {
 		var failed error
@@ -96,6 +117,8 @@ func (f *Follower) apply(ctx context.Context, r *repository, reachable bool) (er
 			failed = f.setTag(ctx, r, c)
 		case !reachable || err != nil:
 			return false
+		case c.signature != "":
+			failed = f.deleteSignature(ctx, r, c.signature)
 		default:
 			failed = f.deleteTag(ctx, r, c)
 		}
@@ -103,8 +126,10 @@ func (f *Follower) apply(ctx context.Context, r *repository, reachable bool) (er
 			err = failed
 			return false
 		}
-		if failed != nil {
-			r.fail("tag "+c.local.Name, failed)
+		if failed != nil && c.signature != "" {
+			r.fail("signature "+c.reference(), failed)
+		} else if failed != nil {
+			r.fail("tag "+c.reference(), failed)
 		}
 		return true
 	})

@@ -174,11 +174,12 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 	// The local tags match the replaced source if the only remaining changes are confirmed ones for
 	// tags that the source has lost. Such changes stay in the plan if deletions are not followed.
 	matched := replaced && err == nil && c.behind == nil && len(c.failures) == 0 && slices.EqualFunc(c.changes, r.changes, func(now, before *change) bool {
-		return before.confirmed && now.local.Name == before.local.Name && now.to.Digest == "" && !f.opt.Deletions
+		return before.confirmed && now.reference() == before.reference() && now.to.Digest == "" && !f.opt.Deletions
 	})
 	r.setResult(start, c.result)
 	if c.search && err == nil && c.behind == nil {
 		r.searched, r.searchedImages = start, nil
+		r.deletedImages = nil
 	}
 	if !matched {
 		return err
@@ -289,6 +290,9 @@ func (c *comparison) run(ctx context.Context, inventory images.Inventory) error 
 	if err = runAll(ordinary); !isInterruption(ctx, err) {
 		err = runAll(attached)
 	}
+	if !isInterruption(ctx, err) {
+		err = c.noteItem(ctx, "signatures", c.findRevoked(ctx, inventory))
+	}
 	if c.owner.Repair && !isInterruption(ctx, err) {
 		err = c.noteItem(ctx, "repair", c.repair(ctx, local))
 	}
@@ -310,7 +314,7 @@ func (c *comparison) run(ctx context.Context, inventory images.Inventory) error 
 	}
 	slices.Sort(c.paused)
 	slices.Sort(c.deleted)
-	slices.SortFunc(c.changes, func(a, b *change) int { return cmp.Compare(a.local.Name, b.local.Name) })
+	slices.SortFunc(c.changes, func(a, b *change) int { return cmp.Compare(a.reference(), b.reference()) })
 	return err
 }
 

@@ -38,6 +38,9 @@ type TagDiff struct {
 	// Lacks is a referrer or a platform of the image that only the source serves. It is set only if
 	// the tag has the same digest on both sides.
 	Lacks digest.Digest `json:"lacks,omitempty"`
+	// Revoked is the digest or tag of a signature of the image that only this registry has. It is set
+	// only if the tag has the same digest on both sides, and the image lacks nothing.
+	Revoked string `json:"revoked,omitempty"`
 }
 
 const maxDiffLength = 100_000
@@ -132,6 +135,14 @@ func (d *differ) repository(ctx context.Context, name, sourceName string) error 
 		return d.selection.HasTag(tag) || subject != "" && manifests.Has(db.PackDigest(subject))
 	}
 	findLacking := d.lackingFinder(ctx, name, sourceName, theirs)
+	unconfirmed, err := d.unconfirmedSignatures(ctx, name, theirs)
+	if err != nil {
+		return err
+	}
+	signaturesOf := make(map[digest.Digest][]signature)
+	for _, s := range unconfirmed {
+		signaturesOf[s.subject] = append(signaturesOf[s.subject], s)
+	}
 	var steps []func() error
 	for _, t := range theirs.Tags {
 		have := local[t.Name]
@@ -146,7 +157,11 @@ func (d *differ) repository(ctx context.Context, name, sourceName string) error 
 			}
 			result := TagDiff{Name: fullName, Source: t.Digest, Local: have}
 			if err == nil && have != "" && have == t.Digest {
-				result.Lacks, err = findLacking(have)
+				var parts []digest.Digest
+				result.Lacks, parts, err = findLacking(have)
+				if err == nil {
+					result.Revoked, err = d.findRevoked(ctx, sourceName, parts, signaturesOf)
+				}
 			}
 			if err == nil {
 				d.add(result)
@@ -163,8 +178,9 @@ func (d *differ) repository(ctx context.Context, name, sourceName string) error 
 }
 
 // lackingFinder returns a function that finds a child or referrer of an image that the source
-// serves and the local repository lacks. That function returns "" if there is none.
-func (d *differ) lackingFinder(ctx context.Context, name, sourceName string, theirs images.Inventory) func(digest.Digest) (digest.Digest, error) {
+// serves and the local repository lacks. If there is none, that function returns "", and all
+// manifests that it has visited.
+func (d *differ) lackingFinder(ctx context.Context, name, sourceName string, theirs images.Inventory) func(digest.Digest) (digest.Digest, []digest.Digest, error) {
 	inventoried := make(map[digest.Digest][]digest.Digest)
 	for referrer, subject := range theirs.Subjects {
 		inventoried[subject] = append(inventoried[subject], referrer)
@@ -187,7 +203,7 @@ func (d *differ) lackingFinder(ctx context.Context, name, sourceName string, the
 		}
 		return list, err
 	}
-	return func(image digest.Digest) (digest.Digest, error) {
+	return func(image digest.Digest) (digest.Digest, []digest.Digest, error) {
 		visited := make(map[digest.Digest]bool)
 		for queue := []digest.Digest{image}; len(queue) > 0; queue = queue[1:] {
 			next := queue[0]
@@ -198,20 +214,33 @@ func (d *differ) lackingFinder(ctx context.Context, name, sourceName string, the
 			m, err := d.store.Manifest(ctx, name, next)
 			if errors.Is(err, images.ErrManifestUnknown) {
 				if deleted, err := d.source.isDeleted(ctx, sourceName, string(next)); err != nil || !deleted {
-					return next, err
+					return next, nil, err
 				}
 				continue
 			} else if err != nil {
-				return "", err
+				return "", nil, err
 			}
 			more, err := related(m)
 			if err != nil {
-				return "", err
+				return "", nil, err
 			}
 			queue = append(queue, more...)
 		}
-		return "", nil
+		return "", slices.Sorted(maps.Keys(visited)), nil
 	}
+}
+
+// findRevoked returns a local signature of one of the given manifests that the source has deleted,
+// or "" if there is none.
+func (d *differ) findRevoked(ctx context.Context, sourceName string, parts []digest.Digest, signaturesOf map[digest.Digest][]signature) (string, error) {
+	for _, part := range parts {
+		for _, s := range signaturesOf[part] {
+			if deleted, err := d.source.isDeleted(ctx, sourceName, s.reference); err != nil || deleted {
+				return s.reference, err
+			}
+		}
+	}
+	return "", nil
 }
 
 func (d *differ) cover(repository string, tags []string) {
@@ -229,7 +258,7 @@ func (d *differ) add(t TagDiff) {
 	switch {
 	case t.Source == "" && t.Local == "": // The source has just deleted the tag.
 		return
-	case t.Source == t.Local && t.Lacks == "":
+	case t.Source == t.Local && t.Lacks == "" && t.Revoked == "":
 		d.diff.Equal++
 		return
 	case t.Source == "":

@@ -34,6 +34,7 @@ const (
 	kindFailed     kind = "failed"       // an item cannot be copied
 	kindPaused     kind = "paused"       // a tag was changed locally
 	kindPurged     kind = "purged"       // a tag was deleted locally
+	kindRevoked    kind = "revoked"      // the source has deleted a signature, but deletions are not followed
 	// kindExpired covers all tags of a repository, because retention keeps deleting further tags.
 	kindExpired  kind = "deleted by retention"
 	kindPromoted kind = "promoted"
@@ -79,6 +80,12 @@ func (f *Follower) differences(r *repository) (list []difference) {
 	}
 	for _, tag := range r.deleted {
 		add(kindPurged, tag, "it was purged here; delete or replace it at the source too", 1)
+	}
+	if !f.opt.Deletions && r.followed.Load() {
+		for _, reference := range slices.Sorted(maps.Keys(r.revoked)) {
+			item := "signature " + reference
+			add(kindRevoked, item, item+`: the source has revoked it, but it is still valid here; set followdeletions, or "purge" it`, 0)
+		}
 	}
 	if r.expired > 0 {
 		add(kindExpired, "", fmt.Sprintf("retention has deleted tags that the source serves: %d, such as %s; "+
@@ -144,7 +151,7 @@ func (f *Follower) describe(r *repository, report *Report) {
 	}
 	for _, c := range r.changes {
 		if c.held {
-			report.add(&report.Held, r.name+":"+c.local.Name, c.describe(f.opt.Deletions))
+			report.add(&report.Held, c.name(r.name), c.describe(f.opt.Deletions))
 		} else {
 			report.Kept++ // the source has lost the tag, and an operator has confirmed the loss
 		}
@@ -156,7 +163,7 @@ func (r *Report) addDifferences(differences []difference, isAcknowledged map[str
 	missing, counted := 0, make(map[string]bool)
 	for _, d := range differences {
 		name := d.name
-		if d.item != "" && d.kind != kindFailed {
+		if d.item != "" && d.kind != kindFailed && d.kind != kindRevoked {
 			name += ":" + d.item
 		}
 		switch {

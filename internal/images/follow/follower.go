@@ -36,7 +36,7 @@ type Options struct {
 	Into               string        // the prefix of the local names
 	Interval           time.Duration // the time between the starts of two passes
 	Rate               int64         // bytes per second; 0 means no limit
-	Deletions          bool          // delete tags that the source has deleted
+	Deletions          bool          // delete the tags and signatures that the source has deleted
 	// MaxChanged is the percentage of tags that the follower may move or delete within a day before
 	// an operator must confirm the changes.
 	MaxChanged int
@@ -51,8 +51,9 @@ type Options struct {
 	Public func(repository string) bool
 	// Tokens, if set, receives the source's response at TokensPath in each poll.
 	Tokens func(ctx context.Context, document []byte) error
-	// Changed is called after the follower has set or deleted a tag. For a deletion, d is "".
-	Changed func(repository, tag string, d digest.Digest)
+	// Changed is called after the follower has set or deleted a tag. For a deletion, d is "". If it
+	// has deleted a revoked signature, reference is that signature's digest instead of a tag.
+	Changed func(repository, reference string, d digest.Digest)
 	Logger  *slog.Logger
 }
 

@@ -124,6 +124,11 @@ func LocationOfTag(name string) Location {
 	return 0
 }
 
+// IsSignatureType reports whether a referrer with this artifact type may hold a signature.
+func IsSignatureType(artifactType string) bool {
+	return artifactType == TypeCosignReferrer || artifactType == TypeNotation || strings.HasPrefix(artifactType, TypeBundle)
+}
+
 // FormatOf returns the format that the media types promise for a layer, or 0.
 func FormatOf(artifactType string, layer *v1.Descriptor) signature.Format {
 	switch t := layer.MediaType; {

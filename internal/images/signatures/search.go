@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"strings"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -156,9 +155,8 @@ func (v *Verifier) candidates(ctx context.Context, q *Query) iter.Seq2[candidate
 				return
 			}
 			for _, x := range page {
-				isSignature := x.ArtifactType == TypeCosignReferrer || x.ArtifactType == TypeNotation || strings.HasPrefix(x.ArtifactType, TypeBundle)
 				after = x.Digest
-				if isSignature && !yield(candidate{x.Digest, InReferrers}, nil) {
+				if IsSignatureType(x.ArtifactType) && !yield(candidate{x.Digest, InReferrers}, nil) {
 					return
 				}
 			}
