@@ -169,7 +169,7 @@ func TestCheckInterval(t *testing.T) {
 		o.setFault(f)
 		m.ClearBackoffs()
 		require.Equal(t, map[digest.Digest]bool{second: true}, ask("v1"))
-		require.LessOrEqual(t, len(o.takeRequests()), 2)
+		require.LessOrEqual(t, len(o.takeRequests()), 3, "HEAD, GET, and after a 403 a check of the login")
 	}
 }
 

@@ -3,9 +3,9 @@
 // later pulls.
 //
 // A cached tag is periodically compared with upstream, and keeps its value if upstream is
-// unavailable or has deleted the tag (tags.go). When a tag moves upstream, the stored tag follows
-// only after the new image is cached (update.go). Content that is requested by digest is served
-// from the cache without contacting upstream.
+// unavailable or has deleted the tag (tags.go), but not if upstream refuses it (refusals.go). When a
+// tag moves upstream, the stored tag follows only after the new image is cached (update.go).
+// Content that is requested by digest is served from the cache without contacting upstream.
 //
 // A missing blob is downloaded once for all clients, into an upload of this registry (download.go).
 // Clients read the upload while it grows (reader.go), so a slow client does not delay other
@@ -18,6 +18,6 @@
 // single registry is reconfigured to cache several registries, the images that it already has are
 // reused (legacy.go).
 //
-// The package never writes to upstream, and deletes tags only if Options.FollowDeletions is set.
-// Package gc evicts images that are no longer pulled.
+// The package never writes to upstream, and follows deletions only if Options.FollowDeletions is
+// set. Package gc evicts images that are no longer pulled.
 package mirror

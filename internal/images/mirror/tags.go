@@ -13,7 +13,7 @@ import (
 
 // Tagged returns the manifest of a tag. A cached tag is periodically compared with upstream. The
 // cached tag keeps its value if upstream is unavailable, has deleted the tag, or cannot deliver the
-// tag's new image.
+// tag's new image. It is removed if upstream refuses it.
 func (m *Mirror) Tagged(ctx context.Context, repository, tag string) (*images.Manifest, error) {
 	repository = m.up.Name(repository)
 	if err := m.blocked(ctx, repository, tag, ""); err != nil {
@@ -163,6 +163,9 @@ func (m *Mirror) latest(ctx context.Context, repository, tag string, cached *ima
 		return m.confirm(key, now), nil
 	}
 	now, err := m.revalidate(ctx, repository, tag, cached)
+	if refusal := m.refusalIn(ctx, repository, err); refusal != nil {
+		return resolved{}, m.dropRefused(ctx, repository, tag, cached, refusal)
+	}
 	switch {
 	case err == nil && now.Digest == cached.Digest:
 		return m.confirm(key, cached), nil

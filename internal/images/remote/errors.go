@@ -2,6 +2,7 @@ package remote
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -44,8 +45,12 @@ type Error struct {
 
 	// Sent describes an unusable response with status 200. It completes the sentence "the upstream
 	// registry sent ...", and is empty for other failures.
-	Sent        string
-	unreachable bool // upstream does not respond to any request
+	Sent string
+	// Refusal is the reason that the registry itself gives for denying a request, with status 403 or
+	// with the status 412 of Harbor's policies. It is empty for other failures.
+	Refusal      string
+	unreachable  bool // upstream does not respond to any request
+	unchallenged bool // the status is 401, but the response does not say how to log in
 }
 
 func (e *Error) Error() string { return e.Upstream + ": " + e.Err.Error() }
@@ -57,6 +62,8 @@ func (e *Error) Unwrap() error { return e.Err }
 func (e *Error) Failure() (status int, message, retryAfter string) {
 	mirrored := "the upstream registry " + e.Upstream
 	switch {
+	case e.Refusal != "":
+		return http.StatusForbidden, mirrored + " denies the request: " + e.Refusal, ""
 	case e.IsDenied():
 		return http.StatusForbidden, mirrored + " denies access to this cache, or does not have it", ""
 	case e.Status == http.StatusTooManyRequests:
@@ -178,14 +185,23 @@ func (u *Endpoint) refused(resp *http.Response) error {
 		}
 		return ErrProxyNotFound
 	}
-	text := http.StatusText(resp.StatusCode)
 	detail = u.redact(detail, resp.Request.Header)
+	detail = detail[:min(len(detail), 200)]
+	text := http.StatusText(resp.StatusCode)
 	if detail != "" {
-		text += ": " + detail[:min(len(detail), 200)]
+		text += ": " + detail
 	}
-	err := fmt.Errorf("status %d %s", resp.StatusCode, strings.TrimSpace(text))
-	if u.isRedirected(resp.Request) {
-		err = fmt.Errorf("%w: %w", errRedirectTarget, err)
+	e := &Error{
+		Upstream: u.URL.Host, Status: resp.StatusCode, RetryAfter: resp.Header.Get("Retry-After"),
+		Err: fmt.Errorf("status %d %s", resp.StatusCode, strings.TrimSpace(text)),
 	}
-	return &Error{Upstream: u.URL.Host, Status: resp.StatusCode, RetryAfter: resp.Header.Get("Retry-After"), Err: err}
+	switch {
+	case u.isRedirected(resp.Request):
+		e.Err = fmt.Errorf("%w: %w", errRedirectTarget, e.Err)
+	case e.Status == http.StatusUnauthorized:
+		e.unchallenged = resp.Header.Get("Www-Authenticate") == ""
+	case known && (e.Status == http.StatusForbidden || e.Status == http.StatusPreconditionFailed):
+		e.Refusal = cmp.Or(strings.ToValidUTF8(detail, "?"), text)
+	}
+	return e
 }

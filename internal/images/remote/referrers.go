@@ -56,13 +56,15 @@ func (u *Endpoint) referrersFromAPI(ctx context.Context, repository string, d di
 var errNoIndex = errors.New("the response is not an image index")
 
 // lacksReferrersAPI reports whether an error shows that a registry lacks the referrers API. Some
-// such registries send a web page instead of an error response, or redirect to a web page.
+// such registries send a web page instead of an error response, or redirect to a web page. Harbor
+// before 2.8 responds with status 401, but without a challenge.
 func lacksReferrersAPI(err error) bool {
+	if errors.Is(err, ErrNotFound) || errors.Is(err, errNoIndex) || errors.Is(err, errRedirectTarget) {
+		return true
+	}
+	unsupported := []int{http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotAcceptable, http.StatusNotImplemented}
 	var refused *Error
-	return errors.Is(err, ErrNotFound) || errors.Is(err, errNoIndex) || errors.Is(err, errRedirectTarget) ||
-		errors.As(err, &refused) && slices.Contains([]int{
-			http.StatusBadRequest, http.StatusMethodNotAllowed, http.StatusNotAcceptable, http.StatusNotImplemented,
-		}, refused.Status)
+	return errors.As(err, &refused) && (refused.unchallenged || slices.Contains(unsupported, refused.Status))
 }
 
 // referrersTag returns the tag under which a registry without the referrers API stores the list of

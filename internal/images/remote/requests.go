@@ -41,6 +41,17 @@ func (u *Endpoint) Resolve(ctx context.Context, repository, tag string) (digest.
 	return d, nil
 }
 
+// RejectsLogin reports whether the registry denies even its API's base path to the login that is
+// used for a repository.
+func (u *Endpoint) RejectsLogin(ctx context.Context, repository string) bool {
+	resp, err := u.send(ctx, http.MethodGet, u.Name(repository), u.URL.JoinPath("v2/"), nil)
+	if err == nil {
+		resp.Body.Close()
+	}
+	var refused *Error
+	return errors.As(err, &refused) && refused.IsDenied()
+}
+
 // Manifest reads a manifest by its tag or its digest, and verifies it.
 func (u *Endpoint) Manifest(ctx context.Context, repository, reference string, limit int64) (*images.Manifest, error) {
 	resp, err := u.do(ctx, http.MethodGet, repository, "manifests/"+reference, nil, http.Header{"Accept": ManifestTypes})

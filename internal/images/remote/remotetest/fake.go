@@ -57,6 +57,8 @@ func (f *Fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		f.catalog(w, r)
 	case r.URL.Path == "/v2/", f.Harbor && parts == nil && strings.HasPrefix(r.URL.Path, "/v2/"):
 		f.challenge(w, r, "")
+	case f.Harbor && f.NoReferrers && parts != nil && parts[2] == "referrers":
+		refuse(w, http.StatusUnauthorized, "UNAUTHORIZED")
 	case parts == nil, f.NoReferrers && parts[2] == "referrers":
 		http.NotFound(w, r)
 	case f.Harbor && !strings.Contains(parts[1], "/"):

@@ -55,6 +55,10 @@ var Products = []Product{
 		},
 	},
 	{
+		Name: "Harbor 2.7", Harbor: true, CatalogStatus: http.StatusUnauthorized, MissingTag: "NOT_FOUND", NoReferrers: true,
+		Sources: []string{"https://github.com/goharbor/harbor/issues/18305"},
+	},
+	{
 		Name: "Quay", PageSize: 100, MissingTag: "TAG_EXPIRED",
 		Sources: []string{
 			"quay/quay: endpoints/v2/{__init__,errors,manifest}.py",

@@ -1,0 +1,66 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
+)
+
+// refusalIn returns the error as a *remote.Error if upstream has deliberately refused a manifest, as
+// a pull rule does, and otherwise nil. An expired password can cause the same response, but counts
+// as an outage, so upstream must still accept the login.
+func (m *Mirror) refusalIn(ctx context.Context, repository string, err error) *remote.Error {
+	var failed *remote.Error
+	if !errors.As(err, &failed) || failed.Refusal == "" || m.up.RejectsLogin(ctx, repository) {
+		return nil
+	}
+	return failed
+}
+
+// dropRefused removes a tag that upstream refuses from the cache. Later pulls therefore fail too,
+// even by digest, on other machines, and during an outage. The tag may have moved upstream, so the
+// cached image stays if upstream serves or has deleted it. The result is the error for the client.
+func (m *Mirror) dropRefused(ctx context.Context, repository, tag string, cached *images.Manifest, refusal *remote.Error) error {
+	m.opt.Logger.Warn("the upstream registry refuses a cached tag; removing it from the cache", "repository", repository, "tag", tag, "error", refusal)
+	m.cancelUpdate(repository + ":" + tag)
+	if !m.opt.ReadOnly && m.cache.check(ctx) == nil {
+		var err error
+		if _, upstreamErr := m.up.Manifest(ctx, repository, string(cached.Digest), m.opt.MaxManifest); errors.As(upstreamErr, new(*remote.Error)) {
+			err = m.dropImage(ctx, repository, cached, maxNesting)
+		}
+		if tagErr := m.cache.deleteTag(ctx, repository, tag); !errors.Is(tagErr, images.ErrTagUnknown) {
+			err = errors.Join(err, tagErr)
+		}
+		if err != nil {
+			m.opt.Logger.Warn("cannot remove a refused image from the cache", "repository", repository, "tag", tag, "error", err)
+		}
+	}
+	_, message, _ := refusal.Failure()
+	return &images.PolicyError{Rule: "upstream", Message: message}
+}
+
+// dropImage deletes a cached manifest with its tags, and the children that no other index lists.
+func (m *Mirror) dropImage(ctx context.Context, repository string, image *images.Manifest, depth int) error {
+	if m.cache.isPushed(image) {
+		return nil
+	}
+	err := m.DeleteManifest(ctx, m.cache.name(repository), image.Digest, "")
+	if errors.As(err, new(*images.InUseError)) || errors.Is(err, images.ErrManifestUnknown) {
+		return nil
+	}
+	if err != nil || depth == 0 {
+		return err
+	}
+	for _, entry := range entriesOf(image) {
+		child, err := m.cache.manifest(ctx, repository, entry.digest)
+		if err == nil {
+			err = m.dropImage(ctx, repository, child, depth-1)
+		}
+		if err != nil && !errors.Is(err, images.ErrManifestUnknown) {
+			return err
+		}
+	}
+	return nil
+}
