@@ -1,10 +1,12 @@
 package scanner
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
-	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -35,7 +37,9 @@ type grypeOutput struct {
 // findings, and its CycloneDX omits the fixed versions.
 func scanWithGrype(ctx context.Context, r *run) (*scan.Report, error) {
 	const findingsFile, packagesFile = "findings.json", "packages.json"
-	if err := r.exec(ctx, "oci-dir:"+r.image, "-o", "json="+r.file(findingsFile), "-o", "cyclonedx-json="+r.file(packagesFile)); err != nil {
+	// A threshold in the user's settings would make the scan of every vulnerable image fail.
+	err := r.exec(ctx, "oci-dir:"+r.image, "-o", "json="+r.file(findingsFile), "-o", "cyclonedx-json="+r.file(packagesFile), "--fail-on=")
+	if err != nil {
 		return nil, err
 	}
 	var out grypeOutput
@@ -59,18 +63,37 @@ func scanWithGrype(ctx context.Context, r *run) (*scan.Report, error) {
 		f.Fix = strings.Join(m.Vulnerability.Fix.Versions, ", ")
 		report.Findings = append(report.Findings, f)
 	}
-	var err error
-	report.Packages, err = readPackages(r.file(packagesFile))
+	report.Packages, err = readPackages(r, packagesFile)
 	return report, err
 }
 
-func readPackages(name string) ([]scan.Package, error) {
-	file, err := os.Open(name)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", errOutput, err)
+// component is the part of a CycloneDX component that identifies a package.
+type component struct {
+	Type    string `json:"type"`
+	Group   string `json:"group,omitempty"`
+	Name    string `json:"name"`
+	Version string `json:"version"`
+	PURL    string `json:"purl"`
+}
+
+// readPackages reads Grype's CycloneDX output. It first removes the files and the operating system,
+// which have no package URL. The files can exceed the size limit of an SBOM, and the operating
+// system can lack a name.
+func readPackages(r *run, name string) ([]scan.Package, error) {
+	var list struct {
+		Format      string      `json:"bomFormat,omitempty"`
+		SpecVersion string      `json:"specVersion,omitempty"`
+		Components  []component `json:"components,omitempty"`
 	}
-	defer file.Close()
-	doc, err := sbom.Read(file)
+	if err := r.decode(name, &list); err != nil {
+		return nil, err
+	}
+	list.Components = slices.DeleteFunc(list.Components, func(c component) bool { return c.PURL == "" || c.Name == "" })
+	content, err := json.Marshal(list)
+	if err != nil {
+		return nil, err
+	}
+	doc, err := sbom.Read(bytes.NewReader(content))
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("the scanner's package list cannot be read, because %w", err)
@@ -79,7 +102,7 @@ func readPackages(name string) ([]scan.Package, error) {
 	}
 	packages := []scan.Package{}
 	for _, p := range doc.Packages {
-		if p.Type != "" { // The operating system is also listed, but has no package URL.
+		if p.Type != "" {
 			packages = append(packages, scan.Package{Name: p.Name, Version: p.Version, Type: p.Type})
 		}
 	}

@@ -1,10 +1,12 @@
 package scanner
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"io"
+	"io/fs"
 	"slices"
 
 	"github.com/opencontainers/go-digest"
@@ -26,6 +28,9 @@ type Source interface {
 // layoutName is the name of the OCI layout in the temporary directory of a scan.
 const layoutName = "image"
 
+// maxConfigBytes limits the configuration that download keeps in memory.
+const maxConfigBytes = 4 << 20
+
 // download writes an image to the layout, which verifies all digests.
 func download(ctx context.Context, w *ocilayout.Writer, source Source, repository string, d digest.Digest) error {
 	content, mediaType, err := source.Manifest(ctx, repository, d)
@@ -36,18 +41,37 @@ func download(ctx context.Context, w *ocilayout.Writer, source Source, repositor
 	if err != nil {
 		return err
 	}
+	var config bytes.Buffer
+	var foreign []digest.Digest // layers that clients download from elsewhere
 	for _, reference := range doc.References {
+		isConfig := doc.Config != nil && reference.Digest == doc.Config.Digest
 		err := w.Add(layoutName, reference.Digest, func(out io.Writer) error {
 			in, err := source.Blob(ctx, repository, images.Reference{Digest: reference.Digest, Size: reference.Size, MediaType: reference.MediaType}, 0)
 			if err != nil {
 				return err
 			}
+			if isConfig && reference.Size <= maxConfigBytes {
+				out = io.MultiWriter(out, &config)
+			}
 			_, err = io.Copy(out, in)
 			return errors.Join(err, in.Close())
 		})
-		if err != nil {
+		hasURLs := func(layer v1.Descriptor) bool { return layer.Digest == reference.Digest && len(layer.URLs) > 0 }
+		if errors.Is(err, fs.ErrNotExist) && slices.ContainsFunc(doc.Layers, hasURLs) {
+			foreign = append(foreign, reference.Digest)
+		} else if err != nil {
 			return err
 		}
+	}
+	if len(foreign) > 0 {
+		var newConfig []byte
+		if content, newConfig, err = withoutForeignLayers(content, config.Bytes(), foreign); err != nil {
+			return err
+		}
+		if err := addBytes(w, digest.FromBytes(newConfig), newConfig); err != nil {
+			return err
+		}
+		d = digest.FromBytes(content)
 	}
 	return finishLayout(w, v1.Descriptor{MediaType: doc.MediaType, Digest: d}, content)
 }

@@ -163,7 +163,11 @@ func (s *Scanner) scan(ctx context.Context, writeImage func(context.Context, *oc
 	timeout := cmp.Or(s.Timeout, DefaultTimeout)
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("the scan did not finish within %s", timeout))
 	defer cancel()
-	dir, err := os.MkdirTemp("", "elliptics-registry-scan-")
+	parent, err := filepath.Abs(os.TempDir())
+	if err != nil {
+		return nil, err
+	}
+	dir, err := os.MkdirTemp(parent, "elliptics-registry-scan-")
 	if err != nil {
 		return nil, err
 	}

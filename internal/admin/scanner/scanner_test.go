@@ -19,6 +19,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/sbom"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/search"
@@ -117,6 +118,38 @@ func TestMisbehavingToolFailsTheScan(t *testing.T) {
 			require.Contains(t, r.uploads[0].Failure, want)
 		})
 	}
+}
+
+func TestToolIgnoresTheWorkingDirectory(t *testing.T) {
+	s, r := newScanner(t, "trivy", `[ ! -e .trivyignore ] && [ -d "$TRIVY_CACHE_DIR" ] || exit 1`)
+	t.Chdir(t.TempDir())
+	t.Setenv("TRIVY_CACHE_DIR", "cache")
+	require.NoError(t, errors.Join(os.Mkdir("cache", 0o700), os.WriteFile(".trivyignore", []byte("CVE-2019-10744"), 0o600)))
+	require.NoError(t, s.Run(t.Context(), false))
+	require.Empty(t, r.uploads[0].Failure)
+}
+
+func TestOnlyPackagesOfGrypesListCount(t *testing.T) {
+	file := `{"type":"file","name":"` + strings.Repeat("f", 1<<20) + `"},`
+	list := filepath.Join(t.TempDir(), "list.json")
+	require.NoError(t, os.WriteFile(list, []byte(`{"bomFormat":"CycloneDX","specVersion":"1.6","components":[`+strings.Repeat(file, sbom.MaxBytes>>20)+
+		`{"type":"operating-system","name":""},{"type":"library","name":"lodash","version":"4.17.4","purl":"pkg:npm/lodash@4.17.4"}]}`), 0o600))
+	s, r := newScanner(t, "grype", `cp "`+list+`" "${5#cyclonedx-json=}"`)
+	s.MaxOutput = 0
+	require.NoError(t, s.Run(t.Context(), false))
+	require.Empty(t, r.uploads[0].Failure)
+	require.Equal(t, []scan.Package{{Name: "lodash", Version: "4.17.4", Type: "npm"}}, r.uploads[0].Report.Packages)
+}
+
+func TestOnlyWindowsMayLackForeignLayers(t *testing.T) {
+	const manifest = `{"layers":[{"digest":"sha256:a","urls":["https://base.invalid"]},{"digest":"sha256:b"}]}`
+	const config = `{"os":"windows","rootfs":{"diff_ids":["sha256:c","sha256:d"]}}`
+	newManifest, newConfig, err := withoutForeignLayers([]byte(manifest), []byte(config), []digest.Digest{"sha256:a"})
+	require.NoError(t, err)
+	require.Regexp(t, string(digest.FromBytes(newConfig))+`.*"layers":\[{"mediaType":"","digest":"sha256:b","size":0}\]`, string(newManifest))
+	require.Contains(t, string(newConfig), `"diff_ids":["sha256:d"]`)
+	_, _, err = withoutForeignLayers([]byte(manifest), []byte(strings.Replace(config, "windows", "linux", 1)), []digest.Digest{"sha256:a"})
+	require.ErrorContains(t, err, "does not store its foreign layer sha256:a")
 }
 
 func TestHangingToolIsKilledWithItsChildren(t *testing.T) {

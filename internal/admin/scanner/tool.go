@@ -40,7 +40,8 @@ func FindTool(name string) (*Tool, error) {
 	if t.path, err = exec.LookPath(name); err != nil {
 		return nil, fmt.Errorf("%w; install the scanner, or give its path", err)
 	}
-	return t, nil
+	t.path, err = filepath.Abs(t.path) // The tool runs in another directory.
+	return t, err
 }
 
 // run is the scan of one image. Its directories are below one temporary directory.
@@ -48,7 +49,7 @@ type run struct {
 	tool      *Tool
 	image     string // the OCI layout
 	output    string // the files that the tool writes, including its standard output
-	temp      string // the tool's TMPDIR, which a killed tool cannot clean up itself
+	temp      string // the tool's working directory and TMPDIR, which a killed tool cannot clean up itself
 	maxOutput int64  // the limit for the files in output and the log together, in bytes
 }
 
@@ -73,7 +74,8 @@ func (r *run) exec(ctx context.Context, args ...string) error {
 	cmd := exec.CommandContext(ctx, r.tool.path, args...)
 	cmd.Stdout = stdout
 	cmd.Stderr = stderr
-	cmd.Env = append(os.Environ(), "TMPDIR="+r.temp)
+	cmd.Env = append(environment(), "TMPDIR="+r.temp)
+	cmd.Dir = r.temp // Both tools read ignore lists and settings from their working directory.
 	killChildrenToo(cmd)
 	cmd.WaitDelay = 10 * time.Second
 	if err := cmd.Start(); err != nil {
@@ -101,6 +103,25 @@ func (r *run) exec(ctx context.Context, args ...string) error {
 		return fmt.Errorf("%s ended with %w: %s", filepath.Base(r.tool.path), err, stderr.summary())
 	}
 	return nil
+}
+
+// pathVariable matches the names of the tools' environment variables that hold a path.
+var pathVariable = regexp.MustCompile(`^(GRYPE|TRIVY|SSL)_(.*_)?(DIR|CONFIG|FILE|IGNOREFILE|CERT|CACERT|POLICY)$`)
+
+// environment returns the environment of this process with absolute paths, which keep their meaning
+// in another working directory.
+func environment() []string {
+	list := os.Environ()
+	for i, entry := range list {
+		name, value, _ := strings.Cut(entry, "=")
+		if !pathVariable.MatchString(name) || value == "" || strings.HasPrefix(value, "~") {
+			continue
+		}
+		if path, err := filepath.Abs(value); err == nil {
+			list[i] = name + "=" + path
+		}
+	}
+	return list
 }
 
 func (r *run) outputSize() (bytes int64) {
