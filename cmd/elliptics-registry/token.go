@@ -50,7 +50,7 @@ type newToken struct {
 func entryOf(t *tokens.Token, settings *config.Settings) tokenEntry {
 	e := tokenEntry{ID: t.ID, Name: t.Name, For: t.For.Name, Created: t.Created, By: t.By, Ended: t.Ended, ExpiresSoon: t.ExpiresSoon(time.Now())}
 	if !t.Ended {
-		e.Warnings = t.Warnings(settings.Policy.Access)
+		e.Warnings = t.Warnings(settings.Policy)
 	}
 	if t.Limits != nil {
 		e.Repositories, e.Actions = t.Limits.Repositories, t.Limits.Actions
@@ -176,7 +176,7 @@ All registries accept the token immediately.` + cli.ExitHelp,
 			if err := checkTokenOwner(owner); err != nil {
 				return err
 			}
-			t := tokens.Token{Name: name, For: policy.User{Name: owner}, By: "(token create)"}
+			t := tokens.Token{Name: name, For: policy.User{Name: owner}, By: tokens.ByCommand}
 			if expires != "" {
 				after, ok := config.ParseDuration(expires)
 				if !ok || after <= 0 {
@@ -244,7 +244,8 @@ func tokenListCommand() *cobra.Command {
 		Aliases: []string{"ls"},
 		Short:   "List tokens, with the day of their last use",
 		Long: `List the tokens of robots and users, with their owner, restrictions, expiry, and the day
-of their last use. Secrets are not stored. Expired tokens stay in the list for a week.
+of their last use. If any token was created on the web page, the list also names the
+creators. Secrets are not stored. Expired tokens stay in the list for a week.
 "ended" marks a token that is invalid because its owner was removed or changed their
 password. A warning follows for each token that expires within 14 days, or that does not
 agree with the access rules.` + cli.ExitHelp,
@@ -292,6 +293,10 @@ func (l *tokenList) rows() [][]string {
 	if named {
 		rows[0] = append(rows[0], "NAME")
 	}
+	hasCreators := slices.ContainsFunc(l.Tokens, func(t tokenEntry) bool { return t.By != "" && t.By != tokens.ByCommand })
+	if hasCreators {
+		rows[0] = append(rows[0], "CREATED BY")
+	}
 	for _, t := range l.Tokens {
 		end, used := "never", "never"
 		switch {
@@ -311,6 +316,9 @@ func (l *tokenList) rows() [][]string {
 		row := []string{t.ID, t.For, end, used, strings.Join(only, " ")}
 		if named {
 			row = append(row, t.Name)
+		}
+		if hasCreators {
+			row = append(row, t.By)
 		}
 		rows = append(rows, row)
 	}

@@ -50,7 +50,8 @@ func checkPull(checker *pullrules.Checker, authorizer *access.Authorizer, log *s
 		}
 		violations := checker.Check(r.Context(), pullrules.Pull{
 			Repository: p.Repository, Tag: p.Tag, Manifest: p.Manifest,
-			User: policy.User{Name: p.Grant.User, Groups: p.Grant.Groups}, MayPush: p.Grant.Pusher, MayScan: p.Grant.Scanner,
+			User: policy.User{Name: p.Grant.User, Groups: p.Grant.Groups, Delegated: p.Grant.Delegated},
+			MayPush: p.Grant.Pusher, MayScan: p.Grant.Scanner,
 		})
 		if len(violations) == 0 || r.Context().Err() != nil {
 			return r.Context().Err()

@@ -56,6 +56,12 @@ func putManifest(t testing.TB, url, tag, mediaType string, content []byte) v1.De
 	return v1.Descriptor{MediaType: mediaType, Digest: digest.FromBytes(content), Size: int64(len(content))}
 }
 
+// putScannable pushes an image that needs a scan as shop/app:v1.
+func putScannable(t testing.TB, url string) v1.Descriptor {
+	config := putBlobs(t, url, v1.MediaTypeImageConfig, []byte(`{"os":"linux"}`))[0]
+	return putManifest(t, url, "v1", v1.MediaTypeImageManifest, imagestest.Image(t, config, nil, putBlobs(t, url, v1.MediaTypeImageLayer, []byte("layer"))...))
+}
+
 func signImage(t testing.TB, url string, signer *signaturetest.Signer, image v1.Descriptor) v1.Descriptor {
 	const bundle = string(signaturetest.Bundle)
 	content := imagestest.Image(t, putBlobs(t, url, v1.MediaTypeEmptyJSON, []byte("{}"))[0], func(m *v1.Manifest) { m.Subject, m.ArtifactType = &image, bundle },

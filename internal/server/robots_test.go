@@ -14,6 +14,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
 )
 
@@ -104,4 +105,51 @@ func TestTeamRobots(t *testing.T) {
 		_, b := request(t, "GET", "http://"+debug+"/metrics", nil)
 		return strings.Contains(string(b), fmt.Sprintf(`token_expiry_timestamp_seconds{id=%q,owner="robot:shop/typo"}`, typo.ID))
 	}, "the token has no metric")
+}
+
+// A manager cannot create a token for a privileged robot, so a token must not gain a privilege that
+// its robot gets later.
+func TestManagersTokenGainsNoPrivilege(t *testing.T) {
+	t.Parallel()
+	settings := configFile{elliptics: "embedded: " + t.TempDir(), more: fmt.Sprintf(`
+auth: {htpasswd: {realm: test, path: %s}}
+signatures: [{name: release, file: %s}]
+policy:
+  access:
+    - {name: shop, repositories: ["shop/**"], push: [alice], pull: ["robot:shop/ci"], scan: ["robot:later"]}
+    - {name: operators, admin: [root, "robot:later"]}
+  robots: [{name: shop, robots: ["shop/*"], managers: [lead]}]
+  pull: [{name: signed, repositories: ["shop/**"], signers: [release], mode: enforce, exempt: ["robot:later"]}]
+`, passwords(t, "alice", "lead", "root"), signaturetest.NewSigner(t).KeyFile)}.load(t)
+	r := run(t, settings)
+	image := string(putScannable(t, r.url).Digest)
+	secrets := make(map[string]string)
+	for _, creator := range []string{"lead", "root"} {
+		var token web.NewToken
+		_, b := as(t, creator, "POST", r.url+"/ui/tokens/create", []byte(`{"robot": "shop/ci"}`), "Content-Type", "application/json")
+		require.NoError(t, json.Unmarshal(b, &token))
+		secrets[creator] = token.Secret
+	}
+	text, err := os.ReadFile(settings.File)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(settings.File, []byte(strings.ReplaceAll(string(text), "robot:later", "robot:shop/ci")), 0o600))
+	require.NoError(t, r.Reload())
+
+	for creator, secret := range secrets {
+		allows := func(bearer, method, path, body string) bool {
+			resp, _ := request(t, method, r.url+path, []byte(body), "Authorization", "Bearer "+bearer, "Content-Type", "application/json")
+			return resp.StatusCode < http.StatusMultipleChoices
+		}
+		var exchanged struct{ Token string }
+		_, b := request(t, "GET", r.url+"/v2/token?scope=repository:shop/app:pull", nil, "Authorization", "Bearer "+secret)
+		require.NoError(t, json.Unmarshal(b, &exchanged))
+		for _, bearer := range []string{secret, exchanged.Token} {
+			require.True(t, allows(bearer, "GET", "/v2/shop/app/tags/list", ""), creator)
+			require.Equal(t, creator == "root", allows(bearer, "GET", "/v2/shop/app/manifests/v1", ""), creator)
+		}
+		require.Equal(t, creator == "root", allows(secret, "GET", "/ui/cluster", ""), creator)
+		require.Equal(t, creator == "root", allows(secret, "POST", "/ui/scans/shop/app@"+image, `{"failure": "none"}`), creator)
+	}
+	_, page := as(t, "root", "GET", r.url+"/ui/access", nil)
+	require.Equal(t, 1, strings.Count(string(page), "the manager lead has created the token"))
 }

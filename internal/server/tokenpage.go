@@ -28,7 +28,7 @@ func (p *tokenPage) List(ctx context.Context) ([]web.Token, error) {
 		return nil, err
 	}
 	list := make([]web.Token, 0, len(stored))
-	rules, now := p.rules().Access, time.Now()
+	rules, now := p.rules(), time.Now()
 	for _, t := range stored {
 		one := web.Token{
 			ID: t.ID, Name: t.Name, For: t.For.Name, Created: t.Created, By: t.By, Expires: t.Expires, ExpiresSoon: t.ExpiresSoon(now), Used: t.Used, Ended: t.Ended,
@@ -53,7 +53,14 @@ func (p *tokenPage) Create(r *http.Request, t web.Token, creator *web.Viewer) (w
 	}
 	made := tokens.Token{Name: t.Name, For: policy.User{Name: t.For}, By: creator.Name, Expires: t.Expires}
 	rules := p.rules()
-	if key := rules.Privilege(made.For); key != "" && tokens.IsRobot(t.For) && !creator.Admin {
+	switch {
+	case !tokens.IsRobot(t.For):
+	case creator.Admin:
+		made.Creator = tokens.Administrator
+	default:
+		made.Creator = tokens.Manager
+	}
+	if key := rules.Privilege(made.For); key != "" && made.Creator == tokens.Manager {
 		message := fmt.Sprintf("Only an administrator can create a token for %s, because a rule lists it under %s.", t.For, key)
 		return web.NewToken{}, &web.Problem{Status: http.StatusForbidden, Message: message}
 	}
@@ -81,7 +88,7 @@ func (p *tokenPage) Create(r *http.Request, t web.Token, creator *web.Viewer) (w
 		return web.NewToken{}, err
 	}
 	p.write(r, access.ActionTokenCreate, creator.Name, &made)
-	return web.NewToken{ID: made.ID, For: made.For.Name, Secret: secret, Expires: made.Expires, Warnings: made.Warnings(rules.Access)}, nil
+	return web.NewToken{ID: made.ID, For: made.For.Name, Secret: secret, Expires: made.Expires, Warnings: made.Warnings(rules)}, nil
 }
 
 func (p *tokenPage) Revoke(r *http.Request, id, user string) error {

@@ -35,6 +35,9 @@ type User struct {
 	Name string
 	// Groups lists the user's groups at the OIDC issuer, such as "keycloak:staff".
 	Groups []string
+	// Delegated is true if the client uses a token that a team's manager has created. Such a client
+	// never gets a right that Rules.Privilege names, because the manager could not have granted it.
+	Delegated bool
 }
 
 // Access holds the access rules. Everything that no rule permits is denied, so an empty or nil
@@ -109,11 +112,11 @@ func (a *Access) HasScanners() bool {
 func (a *Access) permits(r *AccessRule, u User, repository string, action Action) bool {
 	switch action {
 	case Admin: // Anonymous clients are never admins, even through a group.
-		return u.Name != "" && a.names(r.Admin, u)
+		return u.Name != "" && !u.Delegated && a.names(r.Admin, u)
 	case Pull:
 		return (a.names(r.Pull, u) || a.names(r.Push, u)) && r.covers(repository, u.Name) || a.permits(r, u, repository, Scan)
 	case Scan: // Anonymous clients never write scan results, even through a group.
-		return u.Name != "" && a.names(r.Scan, u) && r.covers(repository, u.Name)
+		return u.Name != "" && !u.Delegated && a.names(r.Scan, u) && r.covers(repository, u.Name)
 	case Push:
 		return a.names(r.Push, u) && r.covers(repository, u.Name)
 	case Delete:

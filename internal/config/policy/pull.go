@@ -77,5 +77,8 @@ func (r *Rules) PullRules(repository string) (rules []*PullRule) {
 
 // Exempts reports whether a pull rule lists a user as exempt, directly or through a group.
 func (r *Rules) Exempts(rule *PullRule, u User) bool {
+	if u.Delegated {
+		u = User{}
+	}
 	return r.Access != nil && r.Access.names(rule.Exempt, u)
 }

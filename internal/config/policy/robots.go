@@ -38,6 +38,11 @@ func (a *Access) ManagedBy(u User) (rules []RobotRule) {
 	return rules
 }
 
+// IsManaged reports whether a robot rule gives a robot any managers.
+func (a *Access) IsManaged(name string) bool {
+	return slices.ContainsFunc(a.Robots, func(r RobotRule) bool { return len(r.Managers) > 0 && r.Covers(name) })
+}
+
 // LifetimeRule returns the robot rule with the shortest maximum lifetime for a user's tokens, or
 // nil if no rule limits the lifetime.
 func (a *Access) LifetimeRule(name string) (rule *RobotRule) {

@@ -266,7 +266,7 @@ func (a *Authorizer) Authorize(r *http.Request, access []api.Access) (api.Grant,
 	if !s.header && !isForRepository(access) {
 		return api.Grant{}, a.refusal(r, access, errScheme)
 	}
-	grant := api.Grant{User: s.Name, Groups: s.Groups, Visible: a.visible(s.Identity)}
+	grant := api.Grant{User: s.Name, Groups: s.Groups, Delegated: s.Delegated, Visible: a.visible(s.Identity)}
 	for _, want := range access {
 		rule, ok := a.permits(s.Identity, want)
 		if !ok {

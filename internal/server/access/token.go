@@ -66,6 +66,7 @@ type claims struct {
 	jwt.Claims
 	Scopes        []Scope          `json:"access"`
 	Groups        []string         `json:"groups,omitempty"`
+	Delegated     bool             `json:"delegated,omitempty"`
 	Limits        *Limits          `json:"limits,omitempty"`
 	Credential    string           `json:"credential,omitempty"`
 	Ends          *jwt.NumericDate `json:"ends,omitempty"` // Identity.Expires
@@ -114,7 +115,7 @@ func (t *tokens) sign(ctx context.Context, audience jwt.Audience, id Identity, s
 		return "", expires, err
 	}
 	expires = until
-	c := claims{Scopes: scopes, Groups: id.Groups, Limits: id.Limits, Credential: id.Credential, GroupsProblem: id.GroupsProblem}
+	c := claims{Scopes: scopes, Groups: id.Groups, Delegated: id.Delegated, Limits: id.Limits, Credential: id.Credential, GroupsProblem: id.GroupsProblem}
 	if !id.Expires.IsZero() {
 		c.Ends = jwt.NewNumericDate(id.Expires)
 		if id.Expires.Before(expires) {
@@ -170,7 +171,7 @@ func (t *tokens) verify(ctx context.Context, audience jwt.Audience, token string
 }
 
 func (c *claims) identity() Identity {
-	id := Identity{User: policy.User{Name: c.Subject, Groups: c.Groups}, Limits: c.Limits, Credential: c.Credential, GroupsProblem: c.GroupsProblem}
+	id := Identity{User: policy.User{Name: c.Subject, Groups: c.Groups, Delegated: c.Delegated}, Limits: c.Limits, Credential: c.Credential, GroupsProblem: c.GroupsProblem}
 	if c.Ends != nil {
 		id.Expires = c.Ends.Time()
 	}

@@ -179,6 +179,8 @@ type Grant struct {
 	Pusher bool
 	// Groups lists the user's groups at an OIDC issuer.
 	Groups []string
+	// Delegated is true if the user has logged in with a token that a team's manager has created.
+	Delegated bool
 }
 
 // Pull is an authorized request for a manifest.

@@ -38,6 +38,7 @@ type storedToken struct {
 	Actions         []policy.Action `json:"actions,omitempty"`
 	Created         time.Time       `json:"created"`
 	By              string          `json:"by,omitempty"`
+	Creator         Role            `json:"creator,omitempty"` // older programs ignore it, and give the token all rights of its robot
 	Expires         time.Time       `json:"expires,omitzero"`
 	Name            string          `json:"name,omitempty"`
 }
@@ -81,7 +82,10 @@ func parseToken(id string, rec *format.Record) (*known, error) {
 	if s.Version > version {
 		return nil, fmt.Errorf("%w: token %s was made by a later version of this program", errUnreadable, id)
 	}
-	t := Token{ID: id, For: policy.User{Name: s.For, Groups: s.Groups}, OwnerCredential: s.OwnerCredential, SignIn: s.SignIn, Created: s.Created, By: s.By, Expires: s.Expires, Name: s.Name}
+	t := Token{
+		ID: id, For: policy.User{Name: s.For, Groups: s.Groups}, OwnerCredential: s.OwnerCredential, SignIn: s.SignIn,
+		Created: s.Created, By: s.By, Creator: s.Creator, Expires: s.Expires, Name: s.Name,
+	}
 	if len(s.Repositories)+len(s.Actions) > 0 {
 		t.Limits = &access.Limits{Repositories: s.Repositories, Actions: s.Actions}
 	}
@@ -91,7 +95,7 @@ func parseToken(id string, rec *format.Record) (*known, error) {
 func (t *Token) encode(hash string) ([]byte, error) {
 	s := storedToken{
 		Version: version, Hash: hash, For: t.For.Name, OwnerCredential: t.OwnerCredential, Groups: t.For.Groups, SignIn: t.SignIn,
-		Created: t.Created, By: t.By, Expires: t.Expires, Name: t.Name,
+		Created: t.Created, By: t.By, Creator: t.Creator, Expires: t.Expires, Name: t.Name,
 	}
 	if t.Limits != nil {
 		s.Repositories, s.Actions = t.Limits.Repositories, t.Limits.Actions

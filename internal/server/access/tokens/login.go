@@ -89,7 +89,9 @@ func (s *Store) identity(ctx context.Context, id, hash string) (access.Identity,
 		return refused(why)
 	}
 	s.recordUse(c, s.opt.Now())
-	return access.Identity{User: t.For, Limits: t.Limits, Credential: t.Credential(), Expires: t.Expires}, nil
+	user := t.For
+	user.Delegated = t.Creator == Manager
+	return access.Identity{User: user, Limits: t.Limits, Credential: t.Credential(), Expires: t.Expires}, nil
 }
 
 // whyInvalid returns why a stored token no longer works, or "" if it works.

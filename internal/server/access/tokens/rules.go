@@ -24,8 +24,8 @@ func (t *Token) LimitLifetime(rules *policy.Access, now time.Time) error {
 }
 
 // Warnings explains where a token does less than its restrictions suggest, or lasts longer than the
-// rules allow. The rules are nil without policy.access.
-func (t *Token) Warnings(rules *policy.Access) (warnings []string) {
+// rules allow.
+func (t *Token) Warnings(all *policy.Rules) (warnings []string) {
 	var patterns []string
 	var actions []policy.Action
 	if t.Limits != nil {
@@ -40,8 +40,14 @@ func (t *Token) Warnings(rules *policy.Access) (warnings []string) {
 	if len(patterns) > 0 && slices.Contains(actions, policy.Admin) {
 		warn("a token that is restricted to repositories never has the permission admin")
 	}
+	rules := all.Access
 	if rules == nil {
 		return warnings
+	}
+	if key := all.Privilege(t.For); key != "" && t.Creator == Manager {
+		warn("the manager %s has created the token, so it does not get %s; only an administrator can create one that does", t.By, key)
+	} else if key != "" && t.mayBeDelegated(rules) {
+		warn("the token gets %s, but its creator %s may be only a manager; revoke it, and let an administrator create another", key, t.By)
 	}
 	if rule := rules.LifetimeRule(t.For.Name); rule != nil && (t.Expires.IsZero() || t.Expires.Sub(t.Created) > rule.Expires+time.Second) {
 		warn("the token lasts longer than the %s that the rule %q in policy.robots allows; replace it", policy.Days(rule.Expires), rule.Name)
@@ -61,6 +67,13 @@ func (t *Token) Warnings(rules *policy.Access) (warnings []string) {
 		}
 	}
 	return warnings
+}
+
+// mayBeDelegated reports whether a manager may have created a token with an older version, which
+// did not store the creator's role.
+func (t *Token) mayBeDelegated(rules *policy.Access) bool {
+	_, isAdmin := rules.Allows(policy.User{Name: t.By}, "", policy.Admin)
+	return t.Creator == "" && t.By != "" && t.By != ByCommand && !isAdmin && rules.IsManaged(t.For.Name)
 }
 
 func orAll(patterns []string) []string {

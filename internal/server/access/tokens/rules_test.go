@@ -36,10 +36,23 @@ func TestWarnings(t *testing.T) {
 		{"old", "", policy.Pull, "lasts longer than"},
 	} {
 		token := Token{For: robot(c.robot), Limits: &access.Limits{Repositories: strings.Fields(c.repositories), Actions: []policy.Action{c.action}}}
-		got := strings.Join(token.Warnings(rules), "\n")
+		got := strings.Join(token.Warnings(&policy.Rules{Access: rules}), "\n")
 		require.Equal(t, c.want == "", got == "", "%v: %s", c, got)
 		require.Contains(t, got, c.want)
 	}
+}
+
+func TestWarningsAboutCreators(t *testing.T) {
+	rules := &policy.Rules{Access: &policy.Access{
+		Rules:  []policy.AccessRule{{Admin: []string{"root", "robot:ci"}}},
+		Robots: []policy.RobotRule{{Robots: policy.Patterns{"ci"}, Managers: []string{"lead"}}},
+	}}
+	warnings := func(by string, creator Role) string {
+		return strings.Join((&Token{For: robot("ci"), By: by, Creator: creator}).Warnings(rules), "")
+	}
+	require.Contains(t, warnings("lead", Manager), "does not get admin")
+	require.Contains(t, warnings("lead", ""), "may be only a manager")
+	require.Empty(t, warnings("company:ann", Administrator)+warnings("root", "")+warnings(ByCommand, ""))
 }
 
 func TestExpiring(t *testing.T) {

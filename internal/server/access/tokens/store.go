@@ -40,12 +40,26 @@ type Token struct {
 	Limits  *access.Limits // nil: whatever the rules permit
 	Created time.Time
 	By      string    // creator; "" if unknown
+	Creator Role      // the right with which By has created a robot's token on the web page
 	Expires time.Time // zero if the token never expires, or expires with the sign-in
 	Used    time.Time // the day of the last use, in UTC; zero if the token was never used
 	// Ended is true if the token has expired, or if its owner was removed or has a new password.
 	// Only List sets it.
 	Ended bool
 }
+
+// ByCommand is the value of Token.By for a token that the command "token create" has created.
+const ByCommand = "(token create)"
+
+// Role is the right with which someone has created a robot's token. It is "" for other tokens, and
+// for those of older versions.
+type Role string
+
+// The values of Role are stored.
+const (
+	Administrator Role = "admin"
+	Manager       Role = "manager" // see policy.User.Delegated
+)
 
 // SignInLifetime is how long a person's tokens work after the last sign-in.
 const SignInLifetime = 30 * 24 * time.Hour
