@@ -315,3 +315,25 @@ policy:
 		becomes("prod/unsigned", http.StatusOK)
 	})
 }
+
+// The manual's commands promote a signed image, with a login that is not exempt.
+func TestPromoteSignedImage(t *testing.T) {
+	t.Parallel()
+	g := startGuarded(t)
+	g.configure(t, "enforce")
+	require.NoError(t, g.cmd.Process.Signal(syscall.SIGHUP))
+	requireLog(t, g.process, "reloaded")
+	as := func(user string) []string { return []string{"DOCKER_CONFIG=" + g.login(t, user)} }
+	for name, bundles := range map[string]bool{"bundle": true, "legacy": false} {
+		index := g.multiPlatform(t, "staging/"+name)
+		from, to := g.addr+"/staging/"+name+":1", g.addr+"/prod/"+name+":1"
+		require.NoError(t, g.cosign(t, "signer", bundles, from, "sign"))
+		if bundles {
+			must(t, as("ci"), "oras", "copy", "--recursive", "--from-plain-http", "--to-plain-http", from, to)
+		} else {
+			require.NoError(t, runCosign(t, "copy", "--allow-http-registry", "--registry-username", "ci", "--registry-password", "ci", from, to))
+		}
+		require.Contains(t, must(t, as("node"), "oras", "manifest", "fetch", "--descriptor", "--plain-http", to), string(index.Digest))
+		require.NoError(t, g.cosign(t, "node", bundles, to, "verify"))
+	}
+}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
 func TestCheckAccess(t *testing.T) {
@@ -94,6 +96,9 @@ func TestCheckAccessExplainsPullRules(t *testing.T) {
 	dir := serving(t, func(p *pusher) {
 		p.image("shop/app", "1", "anna", "an app", nil)
 		excepted = p.image("shop/app", "2", "anna", "another app", nil)
+		config, layer := p.blob("shop/app", `{"os":"linux"}`), p.blob("shop/app", "layer")
+		config.MediaType, layer.MediaType = v1.MediaTypeImageConfig, v1.MediaTypeImageLayer
+		p.put("shop/app", "scannable", "anna", json.RawMessage(imagestest.Image(t, config, nil, layer)))
 	})
 	file, until := filepath.Join(t.TempDir(), "config.yml"), time.Now().AddDate(0, 0, 5).Format(time.DateOnly)
 	storage, err := os.ReadFile(filepath.Join(dir, "registry.yml"))
@@ -108,11 +113,12 @@ policy:
     - {name: patched, repositories: ["shop/*"], severity: high, grace: 1d, mode: enforce}
 `, signaturetest.NewSigner(t).KeyFile, excepted.Digest, until), 0o600))
 	for args, want := range map[string]string{
-		"robot:node shop/app:1":                          `(?s)pull +no +all.*"patched" accepts this image only because it has no scan result.*\nThe pull rule "signed" refuses this image: it is not signed by release.`,
+		"robot:node shop/app:1":                          `(?s)pull +no +all.*"patched" accepts this image.\nThe pull rule "signed" refuses this image: it is not signed by release.`,
 		"robot:node shop/app@" + string(excepted.Digest): `(?s)pull +yes.*"signed" will refuse this image from ` + until,
 		"robot:node shop/app:1 --json":                   `(?s)"allowed": ?false.*"status": ?"refused"`,
 		"robot:signer shop/app:1":                        `(?s)pull +yes.*"signed" exempts this user`,
 		"robot:scanner shop/app:1":                       `(?s)pull +yes.*scan permission`,
+		"robot:node shop/app:scannable":                  `"patched" accepts this image only because it has no scan result`,
 		"robot:node other:1":                             `No pull rule applies`,
 		"robot:node shop/app:3":                          `^elliptics-registry: shop/app:3: unknown manifest`,
 	} {

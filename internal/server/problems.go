@@ -14,6 +14,7 @@ func (s *Server) problemSources() []problem.Source {
 		{Name: "the configuration", Check: s.reloadProblems},
 		{Name: "the recovery", Check: s.recoveryProblems, Shared: true, Interval: 5 * time.Second},
 		{Name: "the certificate", Check: s.certificateProblems},
+		{Name: "the scan results", Check: s.unscannedProblems, Shared: true, Interval: time.Minute},
 	}
 }
 

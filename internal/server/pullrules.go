@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"log/slog"
 	"net/http"
+	"slices"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
@@ -45,12 +47,12 @@ func checkPull(checker *pullrules.Checker, authorizer *access.Authorizer, log *s
 	return func(r *http.Request, p api.Pull) error {
 		// A push comes before the signature and the scan, and begins with a HEAD request for the
 		// manifest.
-		if !checker.HasRules() || p.Grant.Pusher && r.Method == http.MethodHead {
+		if !checker.HasRules() || p.Grant.Pusher && (r.Method == http.MethodHead || isReadBack(r, p)) {
 			return nil
 		}
 		violations := checker.Check(r.Context(), pullrules.Pull{
 			Repository: p.Repository, Tag: p.Tag, Manifest: p.Manifest,
-			User: policy.User{Name: p.Grant.User, Groups: p.Grant.Groups, Delegated: p.Grant.Delegated},
+			User:    policy.User{Name: p.Grant.User, Groups: p.Grant.Groups, Delegated: p.Grant.Delegated},
 			MayPush: p.Grant.Pusher, MayScan: p.Grant.Scanner,
 		})
 		if len(violations) == 0 || r.Context().Err() != nil {
@@ -74,6 +76,18 @@ func checkPull(checker *pullrules.Checker, authorizer *access.Authorizer, log *s
 		log.Warn("a pull rule has refused a pull", attrs...) // containerd does not show the response.
 		return pullRefusal(r.Context(), v)
 	}
+}
+
+// readBackPeriod is how long a client may read back a manifest that it has pushed.
+const readBackPeriod = 10 * time.Minute
+
+// isReadBack reports whether a client requests a manifest that it has just pushed, as "oras copy"
+// does before it copies the signature. Such a response reveals nothing. A runtime that has the same
+// login does not get it by accident, because runtimes accept several media types.
+func isReadBack(r *http.Request, p api.Pull) bool {
+	m := p.Manifest
+	isOwn := p.Grant.User != "" && m.By == images.Author(p.Grant.User) && time.Since(m.Pushed) < readBackPeriod
+	return isOwn && p.Tag == "" && slices.Equal(r.Header.Values("Accept"), []string{m.MediaType})
 }
 
 // pullRefusal returns the error for a client. It is temporary unless the verdict is certain.

@@ -17,6 +17,9 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
@@ -262,4 +265,33 @@ func BenchmarkPullRule(b *testing.B) {
 			b.ReportMetric(float64(without)/float64(with), "relative")
 		})
 	}
+}
+
+func TestUnscannedImageIsAProblem(t *testing.T) {
+	t.Parallel()
+	rules := strings.NewReplacer("signers: [release]", "severity: high, grace: 0d", "  pull:\n", "    - {name: operators, admin: [eve]}\n  pull:\n").
+		Replace(pullRules(t, signaturetest.NewSigner(t).KeyFile, "shop/**", "enforce"))
+	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: rules}.load(t))
+	image := "shop/app@" + string(putScannable(t, r.url).Digest)
+	problemtest.Registry{URL: r.url, User: "eve", Password: secrettest.Password("eve")}.Rehearse(t, "pull-rule-unscanned", func(p problem.Problem) {
+		require.Contains(t, p.Cause, "1, such as "+image)
+		resp, b := as(t, "scanner", "POST", r.url+"/ui/scans/"+image, []byte(`{"report": {"scanner": "test", "packages": [], "findings": []}}`), "Content-Type", "application/json")
+		require.Less(t, resp.StatusCode, http.StatusMultipleChoices, "%s", b)
+	})
+}
+
+// "oras copy" reads each manifest back before it copies the signature.
+func TestPusherReadsBackItsOwnManifest(t *testing.T) {
+	t.Parallel()
+	rules := strings.Replace(pullRules(t, signaturetest.NewSigner(t).KeyFile, "shop/**", "enforce"), "push: [alice,", "push: [alice, eve,", 1)
+	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: rules}.load(t))
+	image := putScannable(t, r.url)
+	status := func(user, reference, accept string) int {
+		resp, _ := as(t, user, "GET", r.url+"/v2/shop/app/manifests/"+reference, nil, "Accept", accept)
+		return resp.StatusCode
+	}
+	require.Equal(t, 200, status("alice", string(image.Digest), image.MediaType))
+	require.Equal(t, 403, status("alice", string(image.Digest), image.MediaType+", */*"), "a runtime")
+	require.Equal(t, 403, status("alice", "v1", image.MediaType))
+	require.Equal(t, 403, status("eve", string(image.Digest), image.MediaType), "another pusher")
 }
