@@ -12,6 +12,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -119,13 +120,17 @@ func (s *scanSite) push(repository, tag string, layer []byte) digest.Digest {
 	return digest.FromBytes(manifest)
 }
 
-// npmLayer returns a layer with one installed npm package.
-func npmLayer(t *testing.T, name, version string) []byte {
+// npmLayer returns a layer with one installed npm package. The further arguments are the names and
+// contents of other files.
+func npmLayer(t *testing.T, name, version string, files ...string) []byte {
 	var layer bytes.Buffer
-	w, content := tar.NewWriter(&layer), fmt.Sprintf(`{"name":%q,"version":%q}`, name, version)
-	require.NoError(t, w.WriteHeader(&tar.Header{Name: "app/node_modules/" + name + "/package.json", Mode: 0o644, Size: int64(len(content))}))
-	_, err := io.WriteString(w, content)
-	require.NoError(t, err)
+	w := tar.NewWriter(&layer)
+	files = append(files, "app/node_modules/"+name+"/package.json", fmt.Sprintf(`{"name":%q,"version":%q}`, name, version))
+	for file := range slices.Chunk(files, 2) {
+		require.NoError(t, w.WriteHeader(&tar.Header{Name: file[0], Mode: 0o644, Size: int64(len(file[1]))}))
+		_, err := io.WriteString(w, file[1])
+		require.NoError(t, err)
+	}
 	require.NoError(t, w.Close())
 	return layer.Bytes()
 }
@@ -188,6 +193,36 @@ func TestScanAndSearch(t *testing.T) {
 			t.Log(out)
 			require.Contains(t, out, "CVE-2019-10744 (critical) in lodash 4.17.4")
 			require.Contains(t, out, "Searched the packages of 2 of 4 images; 2 have no package list.")
+		})
+	}
+}
+
+// Neither the scanners' settings for builds nor an unusual image keep a finding from being stored.
+func TestScannersFindDespiteSettingsAndShapes(t *testing.T) {
+	for name, installDatabase := range scannerDatabases {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			dir := t.TempDir()
+			config := filepath.Join(dir, "config.yml")
+			const allowForeign = "validation: {manifests: {urls: {allow: ['^https://base.invalid/']}}}\n"
+			require.NoError(t, os.WriteFile(config, fmt.Appendf(nil, scanConfig+allowForeign, filepath.Join(dir, "data")), 0o600))
+			s := newScanSite(t, serve(t, "--config", config), config)
+			s.push("shop/app", "nameless", npmLayer(t, "lodash", "4.17.4", "etc/os-release", "PRETTY_NAME=Custom\nVERSION_ID=1\n"))
+			layer := s.pushBlob("shop/app", v1.MediaTypeImageLayer, npmLayer(t, "lodash", "4.17.4"))
+			base := v1.Descriptor{
+				MediaType: "application/vnd.oci.image.layer.nondistributable.v1.tar", Digest: digest.FromString("Windows"), Size: 7, URLs: []string{"https://base.invalid/1"},
+			}
+			windows := v1.Image{Platform: v1.Platform{OS: "windows", Architecture: "amd64"}, RootFS: v1.RootFS{Type: "layers", DiffIDs: []digest.Digest{base.Digest, layer.Digest}}}
+			s.send("PUT", "/v2/shop/app/manifests/windows", v1.MediaTypeImageManifest, mustJSON(t, v1.Manifest{
+				Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageManifest,
+				Config: s.pushBlob("shop/app", v1.MediaTypeImageConfig, mustJSON(t, windows)), Layers: []v1.Descriptor{base, layer},
+			}))
+
+			require.NoError(t, os.WriteFile(filepath.Join(dir, ".trivyignore"), []byte("CVE-2019-10744\n"), 0o600))
+			require.NoError(t, os.WriteFile(filepath.Join(dir, ".grype.yaml"), []byte("ignore: [{vulnerability: CVE-2019-10744}, {vulnerability: GHSA-jf85-cpcp-j695}]\n"), 0o600))
+			env := append(installDatabase(t, filepath.Join(dir, "database")), "GRYPE_FAIL_ON_SEVERITY=low")
+			out := must(t, env, "env", "--chdir", dir, program(t, "elliptics-registry"), "scan", s.url(""), "--with", offlineScanner(t, name), "--token-file", s.tokenFiles["scanner"])
+			require.Equal(t, 2, strings.Count(out, ": 1 package, 1 critical\n"), out)
 		})
 	}
 }
