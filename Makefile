@@ -101,6 +101,7 @@ soak-models: ## run the models and the simulations with many seeds, and with the
 	$(GO) test -timeout 0 ./internal/backend/cluster -run TestSimulation -sim.seeds=1000 -sim.planted
 	$(GO) test -timeout 0 ./internal/bucket -run TestSimulation -sim.seeds=1000 -sim.planted
 	$(GO) test -timeout 0 ./internal/images/follow -run TestSimulation -simulation.runs=2000
+	$(GO) test -timeout 0 ./cmd/elliptics-registry -run TestFeaturesTogether -together.seeds=100 -together.planted
 	$(GO) test -timeout 1h ./internal/images/follow -run TestPollsProgressUnderRateLimits -count 200 -cpu 1,4
 
 soak-faults: ## run each chaos test for SOAK, and the tests of damage and of full disks at a large size

@@ -38,6 +38,7 @@ type bucketSite struct {
 	dir, base string
 	stop      func()
 	storage   *backend.Storage
+	server    *server.Server
 }
 
 // newBucketSite writes the configuration. It creates no data directory.
@@ -62,6 +63,7 @@ func (s *bucketSite) start() error {
 	go func() { ended <- server.Run(ctx) }()
 	s.base, s.stop = "http://"+server.Addr().String(), sync.OnceFunc(func() { cancel(); require.NoError(s.t, <-ended) })
 	s.storage = server.Storage()
+	s.server = server
 	s.t.Cleanup(s.stop)
 	return nil
 }

@@ -1,0 +1,155 @@
+package main
+
+import (
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/follow"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/pullrules"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
+)
+
+// check requires that no site serves a refused image without reporting a problem, that no image is
+// lost, and that pages, commands, and the server agree.
+func (w *world) check() {
+	w.noteExpired()
+	w.awaitFollower()
+	for _, s := range []*worldSite{w.hq, w.follower} {
+		w.checkRefusals(s)
+		if s == w.hq || !w.promoted {
+			w.checkContent(s)
+			w.checkAgreement(s, w.touched)
+		}
+		status, _ := s.do(w.managersToken, "GET", "/ui/cluster", "", nil)
+		require.NotEqual(w.t, http.StatusOK, status, "%s: a manager's token has gained admin", s.name)
+		s.get(w.managersToken, prodApp+"tags/list")
+	}
+	w.checkCache()
+}
+
+func (w *world) isSigned(m *modelImage) bool {
+	return m.signature != "" && (m.signer == 0 || !w.policy.distrustsSecondKey)
+}
+
+func (w *world) isUnchecked(m *modelImage) bool {
+	return w.policy.reportOnly || w.policy.excepted == m.Digest
+}
+
+// accepts is the model of the pull rule at the main site.
+func (w *world) accepts(m *modelImage) bool {
+	return w.isUnchecked(m) || w.isSigned(m) && m.scanned && !m.vulnerable
+}
+
+// awaitFollower waits until the follower has seen the current state, and confirms what it holds.
+func (w *world) awaitFollower() {
+	start := time.Now()
+	var last follow.Status
+	defer func() {
+		if w.t.Failed() {
+			w.t.Logf("the follower: %+v", last)
+		}
+	}()
+	w.await("the follower", func() bool {
+		last = decodeAs[web.Cluster](w.t, w.follower.get("root", "/ui/cluster")).Following[0]
+		switch {
+		case w.promoted:
+			return last.State == follow.StatePromoted
+		case last.State == follow.StateHeld:
+			w.t.Log("   confirming", last.Details)
+			runIn(w.t, w.follower.dir, "follow", "confirm", "hq")
+		}
+		return last.State == follow.StateInSync && last.Synced.After(start)
+	})
+}
+
+func (w *world) checkRefusals(s *worldSite) {
+	problems := decodeAs[problem.Status](w.t, s.get("root", "/ui/status")).Problems
+	reportsUnscanned := slices.ContainsFunc(problems, func(p problem.Problem) bool { return p.Code == "pull-rule-unscanned" })
+	for _, m := range w.live() {
+		for _, reference := range []string{m.tag, string(m.Digest)} {
+			status, body := s.do("node", "GET", prodApp+"manifests/"+reference, "", nil)
+			switch {
+			case status != http.StatusOK:
+				require.False(w.t, s == w.hq && w.accepts(m), "%s refuses the good image %s: %s", s.name, m.tag, body)
+			case w.isUnchecked(m) || digest.FromBytes(body) != m.Digest: // A promoted follower can have an older image.
+			case !w.isSigned(m):
+				require.True(w.t, s == w.follower && w.promoted, "%s serves the unsigned image %s, although it is in sync", s.name, m.tag)
+			case m.vulnerable || s == w.hq && !m.scanned:
+				require.True(w.t, reportsUnscanned, "%s serves the refused image %s without a reported problem", s.name, m.tag)
+			}
+		}
+	}
+}
+
+// checkContent requires that a site has exactly the live images, with all their content.
+func (w *world) checkContent(s *worldSite) {
+	var want []string
+	for _, m := range w.live() {
+		want = append(want, m.tag)
+		require.Equal(w.t, m.Digest, digest.FromBytes(s.get("ci", prodApp+"manifests/"+m.tag)), "%s: %s", s.name, m.tag)
+		layer := digest.FromBytes(m.layer)
+		require.Equal(w.t, layer, digest.FromBytes(s.get("ci", prodApp+"blobs/"+string(layer))), "%s: %s", s.name, m.tag)
+		if m.signature != "" {
+			s.get("ci", prodApp+"manifests/"+m.signature)
+		}
+	}
+	tags := decodeAs[struct{ Tags []string }](w.t, s.get("ci", prodApp+"tags/list")).Tags
+	require.ElementsMatch(w.t, want, slices.DeleteFunc(tags, func(tag string) bool { return images.AttachedTo(tag) != "" }), s.name)
+}
+
+// checkAgreement compares a pull of an image with its page and with check-access.
+func (w *world) checkAgreement(s *worldSite, m *modelImage) {
+	if !slices.Contains(w.live(), m) {
+		m = w.images[0]
+	}
+	user := []string{"node", "guest", "root", "scanner"}[w.random.IntN(4)]
+	for _, user := range slices.Compact([]string{"node", user}) {
+		out := runIn(w.t, s.dir, "check-access", user, "prod/app:"+m.tag, "--json")
+		require.Zero(w.t, out.status, out.errOut)
+		said := make(map[policy.Action]permission)
+		for _, p := range decodeAs[[]permission](w.t, []byte(out.out)) {
+			said[p.Action] = p
+		}
+		served := s.pull(user, m.tag) == http.StatusOK
+		require.Equal(w.t, served, said[policy.Pull].Allowed, "%s: check-access %s %s", s.name, user, m.tag)
+		status, _ := s.do(user, "GET", "/ui/cluster", "", nil)
+		require.Equal(w.t, status == http.StatusOK, said[policy.Admin].Allowed, "%s: check-access %s", s.name, user)
+		if user != "node" {
+			continue
+		}
+		if served && m.vulnerable && !w.isUnchecked(m) {
+			require.NotEmpty(w.t, said[policy.Pull].Unscanned, "%s: check-access accepts %s without a warning", s.name, m.tag)
+		}
+		page := decodeAs[struct{ Violations []pullrules.Violation }](w.t, s.get(user, "/ui/image/prod/app:"+m.tag))
+		require.Equal(w.t, said[policy.Pull].Violations, page.Violations, "%s: the page of %s", s.name, m.tag)
+	}
+}
+
+// checkCache requires that the cache answers as the main site does. While a verdict is pending
+// there, the cache may serve what it has.
+func (w *world) checkCache() {
+	cached := strings.Replace(prodApp, "/v2/", "/v2/hq.test/", 1)
+	for _, m := range w.images {
+		want := w.hq.pull("node", m.tag)
+		if want == http.StatusServiceUnavailable {
+			continue
+		}
+		status, body := w.cache.do("node", "GET", cached+"manifests/"+m.tag, "", nil)
+		if want == http.StatusForbidden {
+			byDigest, _ := w.cache.do("node", "GET", cached+"manifests/"+string(m.Digest), "", nil)
+			require.NotContains(w.t, []int{status, byDigest}, http.StatusOK, "the cache serves a refused image: %s", m.tag)
+		}
+		require.Equal(w.t, want, status, "the cache: %s: %s", m.tag, body)
+		if want == http.StatusOK {
+			require.Equal(w.t, m.Digest, digest.FromBytes(body), "the cache: %s", m.tag)
+		}
+	}
+}

@@ -1,0 +1,320 @@
+package main
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/plantedtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+)
+
+var (
+	togetherSeeds   = flag.Int("together.seeds", 1, "the number of histories in TestFeaturesTogether")
+	togetherFirst   = flag.Uint64("together.first", 1, "the seed of the first history in TestFeaturesTogether")
+	togetherPlanted = flag.Bool("together.planted", false, "check that TestFeaturesTogether finds planted bugs")
+)
+
+// TestFeaturesTogether runs random histories on a registry with access rules, pull rules, scans,
+// retention, quotas, and a bucket with eviction, together with its follower and a cache. After each
+// step, it checks the properties in together_checks_test.go.
+func TestFeaturesTogether(t *testing.T) {
+	t.Parallel()
+	for i := range uint64(*togetherSeeds) {
+		seed := *togetherFirst + i
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			w := newWorld(t, seed)
+			w.publish(w.push("v0", true), true)
+			w.publish(w.push("stable", false), false)
+			w.check()
+			var deck []worldStep
+			for _, step := range worldSteps {
+				deck = append(deck, slices.Repeat([]worldStep{step}, step.count)...)
+			}
+			w.random.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
+			for _, step := range deck {
+				t.Log(step.name)
+				step.run(w)
+				w.check()
+			}
+			w.hq.run(0, "fsck --download")
+			w.follower.run(0, "fsck")
+		})
+	}
+}
+
+func TestFeaturesTogetherFindsPlantedBugs(t *testing.T) {
+	if !*togetherPlanted {
+		t.Skip("compiling the bugs takes a minute; add -together.planted")
+	}
+	const dir = "../../internal/"
+	bugs := map[string]plantedtest.Edit{
+		"without a reported problem":         {File: dir + "server/pullrules_problems.go", Old: "len(list) == 0", New: "OLD || BUG"},
+		"although it is in sync":             {File: dir + "images/follow/revoked.go", Old: "if !isDue {", New: "if !isDue || BUG {"},
+		"the cache serves a refused image":   {File: dir + "images/mirror/refusals.go", Old: `failed.Refusal == ""`, New: "OLD || BUG"},
+		"a manager's token has gained admin": {File: dir + "server/access/tokens/login.go", Old: "t.Creator == Manager", New: "OLD && !BUG"},
+	}
+	sources := plantedtest.Sources{}
+	for symptom, edit := range bugs {
+		sources.Plant(t, symptom, edit)
+	}
+	program := sources.Build(t)
+	for symptom := range bugs {
+		require.Contains(t, program.Run(t, symptom, "-test.run=^TestFeaturesTogether$", "-together.seeds=5"), symptom)
+	}
+}
+
+// modelImage is an image in prod/app, which has one tag.
+type modelImage struct {
+	v1.Descriptor
+	tag        string
+	layer      []byte
+	signature  string // the digest or tag of its signature; "" if it is unsigned
+	signer     int
+	scanned    bool
+	vulnerable bool
+	deleted    bool // it can be undeleted
+}
+
+func (m *modelImage) isImmutable() bool { return strings.HasPrefix(m.tag, "v") }
+func (m *modelImage) isNightly() bool   { return strings.HasPrefix(m.tag, "nightly") }
+
+// worldStep is something that users or operators do.
+type worldStep struct {
+	name  string
+	count int // how often it occurs in a history
+	run   func(w *world)
+}
+
+var worldSteps = []worldStep{
+	{"push a release", 2, func(w *world) { w.publish(w.push(fmt.Sprint("v", w.serial), w.chance(2)), w.chance(3)) }},
+	{"push a nightly build", 4, func(w *world) { w.publish(w.push(fmt.Sprint("nightly-", w.serial), false), w.chance(4)) }},
+	{"move a tag", 2, func(w *world) { w.publish(w.push("stable", w.chance(2)), false) }},
+	{"push without signing or scanning", 2, func(w *world) { w.push(fmt.Sprint("raw-", w.serial), false) }},
+	{"sign", 3, func(w *world) { w.with(func(m *modelImage) bool { return m.signature == "" }, w.sign) }},
+	{"revoke a signature", 4, func(w *world) { w.with(func(m *modelImage) bool { return m.signature != "" }, w.revoke) }},
+	{"scan", 1, func(w *world) { w.scanAll(w.hq) }},
+	{"scan the follower", 1, func(w *world) { w.scanAll(w.follower) }},
+	{"publish an advisory", 2, func(w *world) {
+		w.with(func(m *modelImage) bool { return m.scanned && !m.vulnerable }, w.findVulnerability)
+	}},
+	{"delete", 3, func(w *world) { w.with(func(m *modelImage) bool { return !m.isImmutable() }, w.delete) }},
+	{"undelete", 3, (*world).undelete},
+	{"apply retention", 2, func(w *world) { w.hq.run(0, "garbage-collect") }},
+	{"collect all garbage", 1, (*world).collectNow},
+	{"push under a quota", 3, (*world).pushUnderQuota},
+	{"reload", 4, (*world).changePolicy},
+	{"restore from the bucket", 1, (*world).restore},
+	{"promote the follower, or fail back", 2, (*world).switchFollower},
+	{"import into a new registry", 1, (*world).importCopy},
+}
+
+func (w *world) chance(oneIn int) bool { return w.random.IntN(oneIn) == 0 }
+
+// with calls f with a random live image that meets a condition, if there is one.
+func (w *world) with(condition func(*modelImage) bool, f func(*modelImage)) {
+	if list := slices.DeleteFunc(w.live(), func(m *modelImage) bool { return !condition(m) }); len(list) > 0 {
+		w.touched = list[w.random.IntN(len(list))]
+		w.t.Log("  ", w.touched.tag)
+		f(w.touched)
+	}
+}
+
+// live returns the images that are not deleted, in the order of their pushes.
+func (w *world) live() []*modelImage {
+	return slices.DeleteFunc(slices.Clone(w.images), func(m *modelImage) bool { return m.deleted })
+}
+
+// push pushes a new image. Only a large layer can be evicted.
+func (w *world) push(tag string, large bool) *modelImage {
+	w.serial++
+	m := &modelImage{tag: tag, layer: imagestest.Random(100, w.serial)}
+	if large {
+		m.layer = imagestest.Random(evict.MaxResident+1, w.serial)
+	}
+	config := w.hq.putBlob(v1.MediaTypeImageConfig, fmt.Appendf(nil, `{"os":"linux","architecture":"amd64","author":%q}`, tag))
+	m.Descriptor = w.hq.putManifest(tag, imagestest.Image(w.t, config, nil, w.hq.putBlob(v1.MediaTypeImageLayer, m.layer)))
+	w.images = append(slices.DeleteFunc(w.images, func(old *modelImage) bool { return old.tag == tag }), m)
+	w.touched = m
+	return m
+}
+
+// publish signs and scans a new image.
+func (w *world) publish(m *modelImage, vulnerable bool) {
+	w.sign(m)
+	m.vulnerable = vulnerable
+	w.scan(w.hq, m)
+}
+
+// sign signs with a random key, in one of cosign's two formats.
+func (w *world) sign(m *modelImage) {
+	m.signer = w.random.IntN(len(w.signers))
+	signer, config := w.signers[m.signer], w.hq.putBlob(v1.MediaTypeEmptyJSON, []byte("{}"))
+	if w.chance(3) {
+		payload, annotations := signer.Legacy(m.Descriptor)
+		layer := w.hq.putBlob(string(signaturetest.Legacy), payload)
+		layer.Annotations = annotations
+		m.signature = images.DigestTag(m.Digest) + ".sig"
+		w.hq.putManifest(m.signature, imagestest.Image(w.t, config, nil, layer))
+		return
+	}
+	attach := func(manifest *v1.Manifest) {
+		manifest.Subject, manifest.ArtifactType = &m.Descriptor, string(signaturetest.Bundle)
+	}
+	layer := w.hq.putBlob(string(signaturetest.Bundle), signer.Bundle(m.Descriptor))
+	m.signature = string(w.hq.putManifest("", imagestest.Image(w.t, config, attach, layer)).Digest)
+}
+
+func (w *world) revoke(m *modelImage) {
+	w.hq.must(http.StatusAccepted, "ci", "DELETE", prodApp+"manifests/"+m.signature, "", nil)
+	m.signature = ""
+}
+
+// scan stores an image's true findings at a site, if the site has the image.
+func (w *world) scan(s *worldSite, m *modelImage) {
+	findings := ""
+	if m.vulnerable {
+		findings = `{"id": "CVE-2019-10744", "severity": "critical", "package": "lodash", "version": "4.17.4", "fix": "4.17.12"}`
+	}
+	report := `{"report": {"scanner": "test", "packages": [{"name": "lodash", "version": "4.17.4"}], "findings": [` + findings + `]}}`
+	status, body := s.do("scanner", "POST", "/ui/scans/prod/app@"+string(m.Digest), "application/json", []byte(report))
+	require.True(w.t, status < 300 || status == http.StatusNotFound && s != w.hq, "%d: %s", status, body)
+	m.scanned = m.scanned || s == w.hq
+}
+
+func (w *world) scanAll(s *worldSite) {
+	for _, m := range w.live() {
+		w.scan(s, m)
+	}
+	s.hasScanner = true
+}
+
+// findVulnerability lets every site that has a scanner find a new vulnerability.
+func (w *world) findVulnerability(m *modelImage) {
+	m.vulnerable = true
+	w.scan(w.hq, m)
+	if w.follower.hasScanner {
+		w.scan(w.follower, m)
+	}
+}
+
+func (w *world) delete(m *modelImage) {
+	w.hq.run(0, "rm prod/app:"+m.tag)
+	m.deleted = true
+}
+
+func (w *world) undelete() {
+	if i := slices.IndexFunc(w.images, func(m *modelImage) bool { return m.deleted }); i >= 0 {
+		m := w.images[i]
+		w.t.Log("  ", m.tag)
+		w.await("the undeletion", func() bool { // A restored registry must first compare its evicted blobs with the bucket.
+			return runIn(w.t, w.hq.dir, "undelete", "prod/app:"+m.tag).status == 0
+		})
+		m.deleted = false
+		w.touched = m
+	}
+}
+
+// noteExpired updates the model. Retention may delete any nightly builds except for the newest.
+func (w *world) noteExpired() {
+	nightly := slices.DeleteFunc(w.live(), func(m *modelImage) bool { return !m.isNightly() })
+	for _, m := range nightly[:max(0, len(nightly)-keptNightlies)] {
+		m.deleted = w.hq.pull("ci", m.tag) == http.StatusNotFound
+	}
+}
+
+func (w *world) collectNow() {
+	w.hq.run(0, "garbage-collect --now --include-expired")
+	w.noteExpired()
+	w.images = w.live()
+}
+
+func (w *world) pushUnderQuota() {
+	want := http.StatusForbidden
+	if w.quotaTags < tagQuota {
+		want = http.StatusCreated
+		w.quotaTags++
+	}
+	w.serial++
+	tag := fmt.Sprint("t", w.serial)
+	w.hq.must(want, "ci", "PUT", "/v2/dev/app/manifests/"+tag, ociIndex, []byte(emptyIndex(tag)))
+}
+
+// changePolicy reloads both sites with new rules.
+func (w *world) changePolicy() {
+	w.policy = worldPolicy{reportOnly: w.chance(5), distrustsSecondKey: w.chance(3), admitsGuest: w.chance(2), robotIsAdmin: w.chance(2)}
+	if w.chance(3) {
+		w.with(func(m *modelImage) bool { return !w.accepts(m) }, func(m *modelImage) { w.policy.excepted = m.Digest })
+	}
+	w.t.Logf("   %+v", w.policy)
+	for _, s := range []*worldSite{w.hq, w.follower} {
+		w.configure(s)
+		require.NoError(w.t, s.server.Reload())
+	}
+}
+
+// restore replaces the disk of the main site. The large layers stay in the bucket.
+func (w *world) restore() {
+	w.hq.run(0, "bucket sync")
+	w.hq.shutDown()
+	require.NoError(w.t, os.RemoveAll(filepath.Join(w.hq.dir, "data")))
+	w.hq.run(0, "restore s3://images/production --claim --tokens")
+	var report fsck.Report
+	w.hq.json(0, "fsck", &report)
+	require.Positive(w.t, report.Evicted.Blobs)
+	require.NoError(w.t, w.hq.start())
+	w.images = w.live() // A backup holds no deleted images.
+}
+
+func (w *world) switchFollower() {
+	w.promoted = !w.promoted
+	if w.promoted {
+		w.follower.run(0, "follow promote hq")
+		return
+	}
+	w.follower.run(0, "follow failback hq")
+	if w.follower.hasScanner {
+		w.awaitFollower()
+		w.scanAll(w.follower)
+	}
+}
+
+// importCopy fills a new registry from the running main site, and checks it once.
+func (w *world) importCopy() {
+	s, password := w.newSite("copy", ""), filepath.Join(w.t.TempDir(), "password")
+	require.NoError(w.t, os.WriteFile(password, []byte(worldPassword), 0o600))
+	s.run(0, "import "+w.hq.base+" prod --username ci --password-file "+password)
+	require.NoError(w.t, s.start())
+	defer s.shutDown()
+	w.checkRefusals(s)
+	w.checkContent(s)
+	w.checkAgreement(s, w.images[0])
+}
+
+// await waits for a condition. Unlike require.Eventually, it lets the condition fail the test.
+func (w *world) await(what string, done func() bool) {
+	w.t.Helper()
+	for deadline := time.Now().Add(storeTimeout); !done(); time.Sleep(10 * time.Millisecond) {
+		require.True(w.t, time.Now().Before(deadline), "timeout while waiting for %s", what)
+	}
+}
+
+func decodeAs[T any](t *testing.T, content []byte) (v T) {
+	t.Helper()
+	require.NoError(t, json.Unmarshal(content, &v), "%s", content)
+	return v
+}
