@@ -3,7 +3,6 @@ package follow
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -20,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/lease"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -136,20 +136,13 @@ const (
 // errLeaseHeld means that another process follows the source.
 var errLeaseHeld = errors.New("another process has the lease")
 
-// lease is one process's view of the lease that determines which process follows the source.
-type lease struct {
-	holder string           // identifies this process
-	seen   format.Timestamp // the version of the lease's record that was last read
-	since  time.Time        // when that version was first read, by the monotonic clock
-}
-
 // Run follows the source whenever this process has the lease, until ctx ends.
 func (f *Follower) Run(ctx context.Context) {
-	l := &lease{holder: rand.Text()}
+	l := lease.New(lease.Options{Duration: leaseDuration, Exclusive: f.opt.Exclusive, Now: f.now})
 	passed := make(chan struct{}, 1)
 	var stop func() // nil unless this process is following the source
 	for ctx.Err() == nil {
-		switch err := f.renew(ctx, l, l.holder); {
+		switch err := f.renew(ctx, l, l.Holder()); {
 		case err == nil && stop == nil:
 			f.opt.Logger.Info("this process follows the source", "url", f.opt.Client.URL)
 			stop = f.startPasses(ctx, passed)
@@ -201,7 +194,7 @@ func (f *Follower) startPasses(ctx context.Context, passed chan<- struct{}) (sto
 
 // renew takes or renews the lease for the given holder. If the holder is "", it releases the lease.
 // The lease's record also contains the status, so that other processes can read it.
-func (f *Follower) renew(ctx context.Context, l *lease, holder string) error {
+func (f *Follower) renew(ctx context.Context, l *lease.Lease, holder string) error {
 	// Use the disk's reserve, so that the status can be stored even if it has to report a full
 	// disk.
 	ctx, cancel := context.WithTimeout(kv.UseReserve(ctx), renewInterval)
@@ -210,19 +203,13 @@ func (f *Follower) renew(ctx context.Context, l *lease, holder string) error {
 	if err != nil {
 		return err
 	}
-	if rec != nil && rec.Timestamp != l.seen {
-		l.seen, l.since = rec.Timestamp, time.Now()
-	}
 	f.mu.Lock()
-	if rec != nil && stored.Holder != l.holder {
+	if rec != nil && stored.Holder != l.Holder() {
 		f.status = stored.Status
 	}
 	status := f.status
 	f.mu.Unlock()
-	// The second condition uses this process's monotonic clock. It lets the lease expire even if
-	// the holder's clock was far ahead when the holder last renewed the lease.
-	expired := f.now().Sub(stored.Renewed) > leaseDuration || time.Since(l.since) > leaseDuration
-	if stored.Holder != l.holder && stored.Holder != "" && !expired && !f.opt.Exclusive {
+	if !l.Available(lease.Term{Holder: stored.Holder, Renewed: stored.Renewed}) {
 		return errLeaseHeld
 	}
 	settings := Settings{f.opt.Client.URL, f.opt.Repositories, f.opt.Tags, f.opt.Into, f.opt.Deletions, f.opt.Tokens != nil}.digest()

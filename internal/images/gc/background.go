@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/lease"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -93,7 +94,7 @@ func (c *Collector) Start() (stop func()) {
 		defer close(ended)
 		defer strays.Wait()
 		defer c.storeLastPulls()
-		holder := images.NewUploadID()
+		l := c.newLease("")
 		var retained, handled, reviewed time.Time
 		if !c.opt.ReadOnly {
 			c.InitCursors(ctx)
@@ -122,7 +123,7 @@ func (c *Collector) Start() (stop func()) {
 				continue
 			}
 			retention := c.records.Tasks().Task("retention")
-			if ours, err := c.takeLease(ctx, holder); err != nil {
+			if ours, err := c.takeLease(ctx, l); err != nil {
 				c.task().Report(ctx, err)
 				continue
 			} else if !ours {
@@ -294,30 +295,37 @@ func (c *Collector) runOnce(ctx context.Context) {
 	}, how...)...)
 }
 
+// leaseDuration is two average intervals between runs, so the holder keeps the lease by running
+// again.
+const leaseDuration = 2 * runInterval
+
+// newLease returns the garbage collection lease. If holder is empty, it is random.
+func (c *Collector) newLease(holder string) *lease.Lease {
+	return lease.New(lease.Options{Duration: leaseDuration, Holder: holder, Now: c.opt.Now})
+}
+
 // takeLease tries to take the garbage collection lease, and reports whether this registry may
 // collect garbage now. The lease is not renewed during a run, because concurrent runs are safe and
-// only waste work. The lease lasts two average intervals between runs, so its holder keeps it by
-// running again.
-func (c *Collector) takeLease(ctx context.Context, holder string) (bool, error) {
+// only waste work. The record's timestamp is the time of the renewal.
+func (c *Collector) takeLease(ctx context.Context, l *lease.Lease) (bool, error) {
 	ctx = kv.Reclaim(ctx)
 	rec, err := c.records.Read(ctx, db.CollectorLeaseKey)
 	if err != nil {
 		return false, err
 	}
-	future := rec != nil && c.records.FromTheFuture(rec.Timestamp)
-	if !future && db.Visible(rec) && string(rec.Inline) != holder && rec.Timestamp.Time().Add(2*runInterval).After(c.opt.Now()) {
+	if db.Visible(rec) && !l.Available(lease.Term{Holder: string(rec.Inline), Renewed: rec.Timestamp.Time()}) {
 		return false, nil
 	}
 	ts := c.records.Now()
-	mine := &format.Record{State: format.StateLive, Timestamp: ts, Mtime: ts, Name: db.CollectorLeaseKey, Inline: []byte(holder)}
-	if future { // a lease from a wrong clock would block collection until that time
+	mine := &format.Record{State: format.StateLive, Timestamp: ts, Mtime: ts, Name: db.CollectorLeaseKey, Inline: []byte(l.Holder())}
+	if rec != nil && c.records.FromTheFuture(rec.Timestamp) { // An ordinary write would lose against it.
 		return true, c.records.Reset(ctx, mine)
 	}
 	if err := c.records.Write(ctx, mine); err != nil {
 		return false, err
 	}
 	rec, err = c.records.Read(ctx, db.CollectorLeaseKey)
-	return err == nil && rec != nil && string(rec.Inline) == holder, err
+	return err == nil && rec != nil && string(rec.Inline) == l.Holder(), err
 }
 
 // LastRun returns the time at which a registry last took the garbage collection lease, and the time
@@ -330,7 +338,7 @@ func (c *Collector) LastRun(ctx context.Context) (at, again time.Time, err error
 		return at, again, err
 	}
 	at = rec.Timestamp.Time()
-	return at, at.Add(2 * runInterval), nil
+	return at, at.Add(leaseDuration), nil
 }
 
 // CheckClock returns an error if a registry has used this storage with a clock far ahead of this

@@ -14,7 +14,7 @@ const (
 )
 
 func (c *Collector) Lease(ctx context.Context, holder string) (bool, error) {
-	return c.takeLease(ctx, holder)
+	return c.takeLease(ctx, c.newLease(holder))
 }
 
 func (c *Collector) FreeSpace(ctx context.Context) (uploads int, bytes int64, err error) {

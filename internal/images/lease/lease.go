@@ -1,0 +1,70 @@
+// Package lease decides which of the processes that share a storage runs a background job. Each job
+// stores the current Term in a record of its own.
+//
+// A lease only saves work. A holder can pause for any time, so each job must stay safe when two
+// processes run it at once.
+package lease
+
+import (
+	"crypto/rand"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// Term is the stored state of a lease. The zero value is a free lease.
+type Term struct {
+	Holder  string
+	Renewed time.Time // according to the holder's clock
+}
+
+// Options configure a Lease.
+type Options struct {
+	// Duration is how long a term lasts after its renewal.
+	Duration time.Duration
+	// Exclusive says that no other process serves the storage, so that the term of a crashed
+	// process need not run out first.
+	Exclusive bool
+	// Holder identifies this process. Default: a random text.
+	Holder string
+	// Now returns the time. Default: time.Now.
+	Now func() time.Time
+}
+
+// Lease is one process's view of a lease. It is not safe for concurrent use, except for Holder.
+type Lease struct {
+	opt   Options
+	seen  Term      // the last term of another process
+	since time.Time // when this process first saw that term
+}
+
+// New returns a Lease.
+func New(opt Options) *Lease {
+	if opt.Holder == "" {
+		opt.Holder = rand.Text()
+	}
+	if opt.Now == nil {
+		opt.Now = time.Now
+	}
+	return &Lease{opt: opt}
+}
+
+// Holder returns the name of this process in a Term.
+func (l *Lease) Holder() string { return l.opt.Holder }
+
+// Available reports whether this process may replace the stored term with its own.
+//
+// A term ends Duration after its renewal. If the holder's clock is ahead, it also ends once this
+// process has seen no renewal for Duration. A term from the far future ends immediately. A process
+// whose own clock is ahead takes the lease early, and then keeps it.
+func (l *Lease) Available(stored Term) bool {
+	if stored.Holder == "" || stored.Holder == l.opt.Holder || l.opt.Exclusive {
+		return true
+	}
+	now := l.opt.Now()
+	if stored.Holder != l.seen.Holder || !stored.Renewed.Equal(l.seen.Renewed) {
+		l.seen, l.since = stored, now
+	}
+	age := now.Sub(stored.Renewed)
+	return age >= l.opt.Duration || now.Sub(l.since).Abs() >= l.opt.Duration || age < -format.MaxAhead
+}
