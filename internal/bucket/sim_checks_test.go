@@ -78,7 +78,7 @@ func (s *sim) checkDeletionAllowed(op *operation, key string) {
 	if own[len(own)-1].Name == name && !s.dropped[name.Branch] && !s.isContinued(h, name) {
 		s.failf("the last snapshot of the branch %s expires", name.Branch)
 	}
-	if own[0].Name != name || len(own) == 1 || h.SupersededBy(name.Branch) != "" {
+	if h.Chain(own[len(own)-1].Name)[0].Name != name || len(own) == 1 || h.SupersededBy(name.Branch) != "" {
 		return
 	}
 	// A paused writer can publish a low sequence number days late, so the order of names misleads.
