@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -39,6 +40,7 @@ type bucketSite struct {
 	stop      func()
 	storage   *backend.Storage
 	server    *server.Server
+	log       slog.Handler // nil discards the log
 }
 
 // newBucketSite writes the configuration. It creates no data directory.
@@ -54,7 +56,7 @@ func newBucketSite(t *testing.T, s *s3test.Server) *bucketSite {
 func (s *bucketSite) start() error {
 	settings, err := config.Load(filepath.Join(s.dir, "registry.yml"))
 	require.NoError(s.t, err)
-	server, err := server.New(s.t.Context(), settings, slog.New(slog.DiscardHandler))
+	server, err := server.New(s.t.Context(), settings, slog.New(cmp.Or(s.log, slog.DiscardHandler)))
 	if err != nil {
 		return err
 	}

@@ -22,7 +22,7 @@ services:
       REGISTRY_HTTP_ADDR: 127.0.0.1:5000
     secrets: [cluster]
     volumes: ["images:/var/lib/elliptics-registry"]
-    stop_grace_period: 30s
+    stop_grace_period: 60s
 
 secrets:
   cluster: {file: ./cluster.secret}

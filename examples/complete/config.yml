@@ -257,6 +257,7 @@ health:
 #  region: eu-central-1               # default: AWS_REGION, or ask the server
 #  credentials: aws                   # the role of the pod or instance, or an AWS credentials file; default: AWS_* variables
 #  history: 7d                        # how far back a restore can go
+#  stoptimeout: 10s                   # how long a stopping server waits for the backup of its last changes
 #  local: 200GiB                      # keep about this much on each disk, and the other layers only in the bucket; default: everything
 #  restore: true                      # an empty registry recovers from the bucket when it starts; default: it refuses a used bucket
 #follow:                  # keep copies of other registries' repositories: see docs/follow.md

@@ -27,7 +27,7 @@ func Sync(ctx context.Context, store *images.Store, progress func(Status)) (Stat
 		if err != nil {
 			return s, err
 		}
-		if done, err := s.answers(request); done {
+		if done, err := s.answers(s.sync, request); done {
 			return s, err
 		}
 		if s.State != StateStopped {
@@ -42,14 +42,14 @@ func Sync(ctx context.Context, store *images.Store, progress func(Status)) (Stat
 	}
 }
 
-// answers reports whether the status is the result of the given call of Sync.
-func (s Status) answers(request uint64) (done bool, err error) {
+// answers reports whether the status is the result of the request with the given number.
+func (s Status) answers(p progress, request uint64) (done bool, err error) {
 	switch {
 	case s.ReadOnly != "":
 		return true, errors.New(s.ReadOnly)
-	case s.attempted < request:
+	case p.attempted < request:
 		return false, nil
-	case s.served >= request:
+	case p.served >= request:
 		return true, nil
 	case s.Error != "":
 		return true, errors.New(s.Error)

@@ -1,10 +1,36 @@
 // Package bucket continuously backs up a registry to an S3 bucket. Package layout defines the
 // objects, package catalog finds the changes, and package restore reads a backup.
 //
-// Only requests for evicted blobs wait for the bucket. One process holds a lease and works in
-// rounds (publisher.go). A round scans the registry, queues the blobs that the bucket lacks
-// (uploader.go), and publishes a snapshot if anything has changed. The snapshot is complete once
-// those blobs have been uploaded.
+// Only requests for evicted blobs wait for the bucket.
+//
+// # Terms
+//
+//   - The leader is the process that holds the lease, and does the work (leader.go).
+//   - The catalog lists the registry's manifests, tags, and tokens. A scan brings it up to date,
+//     and queues the blobs that the bucket lacks (uploader.go).
+//   - A part is an object with a share of the catalog, and a snapshot is an object that lists the
+//     parts of one scan. To publish is to write both. A snapshot is complete once the bucket has
+//     all of its blobs.
+//   - A checkpoint states that a complete snapshot has every change up to a certain time.
+//   - A round scans, publishes if anything has changed, records checkpoints, and lets old snapshots
+//     expire (publisher.go).
+//   - The inventory is the leader's listing of the objects that a snapshot may rely on.
+//   - A sync is a round that begins with a new inventory and an empty catalog.
+//   - A sweep deletes the objects that nothing needs. Users know it as the cleanup. To condemn an
+//     object is to announce its deletion.
+//   - A branch is the sequence of snapshots that one copy of the registry writes. It is open until
+//     another branch supersedes it. To claim the bucket is to start a branch that supersedes all
+//     others.
+//   - A fork is the snapshot from which a branch continues, and a chain is the sequence of
+//     snapshots that leads through the forks to a snapshot. Snapshots outside the open branch's
+//     chain are abandoned.
+//
+// # Scheduling
+//
+// A pure function decides when a round starts (schedule.go). The leader looks for changes about
+// once a second, and publishes them early as long as the requests stay within a budget. Without
+// changes, a round runs every 30 seconds. Other processes ask for a sync, or for the last round of
+// a stop (stop.go), by raising a counter in the registry's records.
 //
 // # Deleting safely
 //
@@ -25,8 +51,8 @@
 // A copied or rolled-back data directory makes two registries believe that they own a branch. Each
 // reserves the name of a snapshot in its own records before writing it (state.go), and lists the
 // snapshots afterwards. A registry that finds a name that it did not reserve continues on a new
-// branch. While several branches are open, nothing expires or is deleted. Claim starts a branch
-// that supersedes all others, and a registry whose branch is superseded becomes read-only.
+// branch. While several branches are open, nothing expires or is deleted. A registry whose branch
+// is superseded becomes read-only. The chain of the open branch expires as one history.
 //
 // # Eviction
 //

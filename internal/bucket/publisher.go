@@ -21,11 +21,13 @@ type publisher struct {
 	uploads *uploader
 
 	state   *state.Record[state.State] // as of the start of the round, with the round's own changes
-	request uint64                     // the call of Sync that is being served
+	serving requests                   // the requests that the next checkpoint serves
 
 	inventory *inventory // nil after forget
 	listed    time.Time  // when the inventory was listed
 	catalog   *catalog.Catalog
+	// hourlyDue makes the next scan also read the facts that otherwise wait for the next hour.
+	hourlyDue bool
 	parts     map[string]layout.Part // the reusable parts, by fingerprint
 	// head is the last published snapshot, if the sweeps were checked after it was written.
 	head      layout.Name
@@ -54,8 +56,17 @@ const (
 	relistAfter = sweepInterval + 2*time.Hour
 )
 
-// errAgain means that the publisher's knowledge was outdated, and that the round must be repeated.
-var errAgain = errors.New("the bucket keeps changing; check that no other process writes to its prefix")
+// outdatedError means that the publisher's knowledge was outdated, and that the round must be
+// repeated. Its text is reported only if that keeps happening.
+type outdatedError string
+
+func (e outdatedError) Error() string { return string(e) }
+
+const (
+	errBucketChanged  outdatedError = "the bucket keeps changing; check that no other process writes to its prefix"
+	errStateChanged   outdatedError = "another process keeps changing the state of the backup; check the clocks of the machines"
+	errContentChanged outdatedError = "manifests or blobs keep becoming unreadable during the backup; run fsck"
+)
 
 func newPublisher(b *Backup) *publisher {
 	evictAbove, maxPause := b.maxResident, evictRetry
@@ -85,36 +96,47 @@ func (p *publisher) rescan() {
 	p.waiting = nil
 }
 
-// run performs a round. Without capture, the round publishes only if it finds that it has to.
-func (p *publisher) run(ctx context.Context, request uint64, capture bool) (err error) {
+// run performs a round, and reports whether it has contacted the bucket. Even a confirmingRound
+// scans the registry if it finds that it has to.
+func (p *publisher) run(ctx context.Context, requested requests, kind roundKind) (contacted bool, err error) {
 	for range 4 {
-		if err = p.round(ctx, request, capture); !errors.Is(err, errAgain) {
+		contacted, err = p.round(ctx, requested, kind)
+		if _, outdated := errors.AsType[outdatedError](err); !outdated {
 			break
 		}
 	}
-	return err
+	return contacted || err != nil, err
 }
 
-func (p *publisher) round(ctx context.Context, request uint64, capture bool) error {
-	if err := p.begin(ctx, request); err != nil {
-		return err
+func (p *publisher) round(ctx context.Context, requested requests, kind roundKind) (contacted bool, err error) {
+	if err := p.begin(ctx, requested); err != nil {
+		return false, err
 	}
 	if p.inventory == nil {
 		if err := p.connect(ctx); err != nil {
-			return err
+			return true, err
 		}
 	}
-	if capture || p.head.IsZero() {
+	before := p.head
+	if kind != confirmingRound || p.head.IsZero() {
 		if err := p.capture(ctx); err != nil {
-			return err
+			return true, err
 		}
 	}
+	if kind == earlyRound && p.head == before {
+		return false, nil
+	}
+	return true, p.confirm(ctx)
+}
+
+// confirm checks the snapshots in the bucket, records the checkpoints, and expires old snapshots.
+func (p *publisher) confirm(ctx context.Context) error {
 	if err := p.observe(ctx); err != nil {
 		return err
 	}
 	if !p.history.Has(p.head) { // The bucket was emptied or replaced.
 		p.forget()
-		return errAgain
+		return errBucketChanged
 	}
 	if err := p.advance(ctx); err != nil {
 		return err
@@ -130,7 +152,7 @@ func (p *publisher) round(ctx context.Context, request uint64, capture bool) err
 }
 
 // begin loads the state, and discards the cached listings if they may be outdated.
-func (p *publisher) begin(ctx context.Context, request uint64) error {
+func (p *publisher) begin(ctx context.Context, requested requests) error {
 	current, err := state.Load(ctx, p.store)
 	if err != nil {
 		return err
@@ -138,26 +160,32 @@ func (p *publisher) begin(ctx context.Context, request uint64) error {
 	if p.state == nil || p.state.Timestamp() != current.Timestamp() || p.opt.Now().Sub(p.listed).Abs() > relistAfter {
 		p.forget()
 	}
+	p.state = current
+	if requested.stop != p.serving.stop {
+		p.serving.stop = requested.stop
+		p.hourlyDue = true
+		p.uploads.retryNow()
+	}
 	// Sync proves its result from scratch. Another call waits for a running proof, which it could
 	// otherwise keep from ever finishing.
-	p.state = current
-	if request != p.request && !p.isServing() {
-		p.request = request
+	if requested.sync != p.serving.sync && !p.isServing() {
+		p.serving.sync = requested.sync
 		p.forget()
 		p.uploads.forgetCorrupt()
 	}
 	return checkWriter(&current.Value)
 }
 
+// isServing reports whether a sync is waiting for its uploads.
 func (p *publisher) isServing() bool {
-	return p.request > p.state.Value.Synced.Request && len(p.waiting) > 0
+	return len(p.waiting) > 0 && p.serving.sync > p.state.Value.Synced.Request
 }
 
 // save stores the state, provided that no other process has changed it since the round began.
 func (p *publisher) save(ctx context.Context) error {
 	err := p.state.Save(ctx)
 	if errors.Is(err, kv.ErrStale) {
-		return errAgain // The next round finds the new version, and forgets the bucket.
+		return errStateChanged // The next round finds the new version, and forgets the bucket.
 	}
 	return err
 }
@@ -171,7 +199,10 @@ func (p *publisher) connect(ctx context.Context) error {
 	}
 	if s.ID != id || s.URL != p.bucket.String() || s.Branch == "" {
 		// Another bucket may be an incomplete copy, so its snapshots prove nothing.
-		if s.ID, s.URL, s.Synced = id, p.bucket.String(), (state.Checkpoint{}); s.Branch == "" {
+		s.ID = id
+		s.URL = p.bucket.String()
+		s.Synced = state.Checkpoint{}
+		if s.Branch == "" {
 			s.Branch = newBranch(p.bucket)
 		}
 		if err := p.save(ctx); err != nil {
@@ -192,15 +223,13 @@ func (p *publisher) connect(ctx context.Context) error {
 		return err
 	}
 	p.parts = make(map[string]layout.Part)
-	if own := p.history.Of(s.Branch); len(own) > 0 {
-		last, err := p.bucket.ReadSnapshot(ctx, own[len(own)-1].Name)
-		if err != nil && !errors.Is(err, layout.ErrDamaged) {
-			return err
-		}
-		for _, part := range last.Parts {
-			if inv.parts[part.Key] == part.Size {
-				p.parts[part.Fingerprint] = part
-			}
+	last, err := p.lastParts(ctx)
+	if err != nil {
+		return err
+	}
+	for _, part := range last {
+		if inv.parts[part.Key] == part.Size {
+			p.parts[part.Fingerprint] = part
 		}
 	}
 	p.inventory = inv
@@ -208,6 +237,29 @@ func (p *publisher) connect(ctx context.Context) error {
 	inv.parts = nil
 	p.uploads.use(inv)
 	return nil
+}
+
+// lastParts returns the parts of the newest snapshot that leads to the registry's content, so that
+// neither a restart nor a restore uploads the catalog again.
+func (p *publisher) lastParts(ctx context.Context) ([]layout.Part, error) {
+	s := &p.state.Value
+	var name layout.Name
+	if own := p.history.Of(s.Branch); len(own) > 0 {
+		name = own[len(own)-1].Name
+	} else if len(s.Ancestors) > 0 {
+		name = s.Ancestors[len(s.Ancestors)-1]
+	}
+	if !p.history.Has(name) {
+		return nil, nil
+	}
+	last, err := p.bucket.ReadSnapshot(ctx, name)
+	if errors.Is(err, layout.ErrDamaged) || errors.Is(err, layout.ErrExpired) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	return last.Parts, nil
 }
 
 func newBranch(b *layout.Bucket) string { return b.NewID()[:12] }
@@ -240,7 +292,7 @@ func (p *publisher) observe(ctx context.Context) error {
 	if err := p.save(ctx); err != nil {
 		return err
 	}
-	return errAgain
+	return errBucketChanged
 }
 
 // hasLostNewest reports whether the newest snapshot of a branch has disappeared between two
@@ -256,9 +308,11 @@ func (p *publisher) capture(ctx context.Context) error {
 		p.catalog = catalog.New(p.store, catalog.Options{Salt: p.state.Value.ID, Need: p.uploads.need, Tokens: p.opt.Tokens, PartSize: p.catalogPart})
 	}
 	began, scan := p.opt.Now(), p.uploads.beginScan()
+	// RefreshHourly if p.hourlyDue || p.state.Value.IsHourOver(began)
 	if err := p.catalog.Scan(ctx); err != nil {
 		return err
 	}
+	p.hourlyDue = false
 	parts, problems := p.catalog.Parts(), p.catalog.Problems()
 	unchanged := slices.EqualFunc(parts, p.headParts, func(a catalog.Part, b layout.Part) bool { return a.Fingerprint == b.Fingerprint })
 	if !unchanged || p.head.IsZero() || len(problems) != p.problems || p.state.Value.IsHourOver(began) {
@@ -267,7 +321,10 @@ func (p *publisher) capture(ctx context.Context) error {
 		}
 	}
 	p.uploads.setPublished(p.state.Value.Branch, scan)
-	next := pending{state.Checkpoint{Snapshot: p.head, Time: began, Request: p.request, Problems: slices.Clone(problems[:min(len(problems), maxProblems)]), ProblemCount: len(problems)}, scan}
+	next := pending{scan: scan, Checkpoint: state.Checkpoint{
+		Snapshot: p.head, Time: began, Request: p.serving.sync, Stop: p.serving.stop,
+		Problems: slices.Clone(problems[:min(len(problems), maxProblems)]), ProblemCount: len(problems),
+	}}
 	if last := len(p.waiting) - 1; last >= 0 && (p.waiting[last].Snapshot == p.head || last == maxWaiting) {
 		p.waiting = p.waiting[:last]
 	}
@@ -282,7 +339,7 @@ func (p *publisher) publish(ctx context.Context, parts []catalog.Part) (err erro
 	snapshot.Manifests, snapshot.Tags = p.catalog.Count()
 	if snapshot.Parts, err = p.writeParts(ctx, parts); errors.Is(err, catalog.ErrChanged) {
 		p.catalog = nil
-		return errAgain
+		return errContentChanged
 	} else if err != nil {
 		return err
 	}
@@ -303,7 +360,7 @@ func (p *publisher) publish(ctx context.Context, parts []catalog.Part) (err erro
 	}
 	if !p.inventory.knows(sweeps) {
 		p.forget()
-		return errAgain
+		return errBucketChanged
 	}
 	p.head = name
 	p.headParts = snapshot.Parts
@@ -345,7 +402,7 @@ func (p *publisher) advance(ctx context.Context) error {
 	done, lost := p.uploads.progress()
 	if lost {
 		p.rescan()
-		return errAgain
+		return errContentChanged
 	}
 	s, advanced := &p.state.Value, false
 	for ; len(p.waiting) > 0 && p.waiting[0].scan <= done; p.waiting = p.waiting[1:] {

@@ -2,6 +2,7 @@ package bucket_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/md5"
 	"fmt"
@@ -16,12 +17,13 @@ import (
 
 // simBucket is the state of a simulated S3 server.
 type simBucket struct {
-	keys    []string // in order
-	objects map[string]simObject
-	uploads map[string]*simUpload // by ID
-	ever    map[string][]byte     // the content that each key has ever had
-	skew    time.Duration         // of the server's clock
-	late    []lateRequest
+	keys     []string // in order
+	objects  map[string]simObject
+	uploads  map[string]*simUpload // by ID
+	ever     map[string][]byte     // the content that each key has ever had
+	skew     time.Duration         // of the server's clock
+	late     []lateRequest
+	pageSize int // the keys in a page of a listing; by default, very few
 }
 
 type simObject struct {
@@ -155,6 +157,7 @@ func (c simClient) List(ctx context.Context, prefix string, f func(s3.Object) er
 	if prefix == "sweeps/" {
 		pageSize = 1
 	}
+	pageSize = cmp.Or(c.bucket.pageSize, pageSize)
 	for after := ""; ; {
 		var page []s3.Object
 		more := false

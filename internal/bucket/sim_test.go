@@ -251,8 +251,10 @@ func (s *sim) step() {
 	case n < 54:
 		p.Upload(s.begin("upload", p), s.chance(50))
 		s.round(r, p, false)
-	case n < 66:
+	case n < 60:
 		s.work(r, p)
+	case n < 66:
+		s.scheduledStep(r)
 	case n < 70:
 		s.sync(r)
 	case n < 75:
@@ -328,14 +330,23 @@ func (s *sim) round(r *simRegistry, p *simProcess, capture bool) (status bucket.
 	if p.publishes || p.ctx.Err() != nil {
 		return status
 	}
+	return s.runRound(r, p, func(ctx context.Context) (bucket.Status, error) { return p.Round(ctx, capture) })
+}
+
+// runRound is the part of round that the schedule shares. A status without a state means that no
+// round has run.
+func (s *sim) runRound(r *simRegistry, p *simProcess, run func(context.Context) (bucket.Status, error)) bucket.Status {
 	p.publishes = true
 	ctx := s.begin("round", p)
-	status, err := p.Round(ctx, capture)
+	status, err := run(ctx)
 	p.publishes = false
 	if p.ctx.Err() != nil {
 		return bucket.Status{}
 	}
 	require.NoError(s.t, err)
+	if status.State == "" {
+		return status
+	}
 	s.logf("%s: %s, %s %v", r, status.State, status.Snapshot, status.Advice())
 	if h := operationOf(ctx).history; h != nil && status.Error+status.ReadOnly == "" && h.SupersededBy(status.Branch) != "" {
 		s.failf("%s continues on the superseded branch %s", r, status.Branch)
@@ -611,6 +622,7 @@ func (s *sim) heal() {
 		s.checkWayBack(r)
 	}
 	s.checkSyncReplacesObject(r)
+	s.checkSchedule(r)
 
 	s.deleteAll(r)
 	s.advance(2 * time.Hour)

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -86,8 +85,12 @@ type Status struct {
 	// ReadOnly is the reason why the registry must refuse changes, or "".
 	ReadOnly string `json:"read_only,omitempty"`
 
-	served, attempted uint64 // numbers of calls of Sync
+	sync, stop progress
 }
+
+// progress holds the numbers of the last request that a round has attempted, and of the last one
+// that a checkpoint has served.
+type progress struct{ attempted, served uint64 }
 
 const reportRecord state.Key[report] = "bucket:report"
 
@@ -98,6 +101,8 @@ type report struct {
 	Renewed time.Time `json:"renewed"`
 	// Request is the number of the last call of Sync before the last round.
 	Request uint64 `json:"request,omitempty"`
+	// Stop is the same for the requests of stopping processes.
+	Stop uint64 `json:"stop,omitempty"`
 	// Checked is true once the holder has finished a round.
 	Checked       bool     `json:"checked,omitempty"`
 	Error         string   `json:"error,omitempty"`
@@ -112,29 +117,10 @@ type report struct {
 	Superseded    []string `json:"superseded,omitempty"`
 }
 
-// isLeased also distrusts a renewal in the future, which a wrong clock would make last too long.
+// isLeased reports whether the status can rely on a running leader. A renewal in the future proves
+// nothing.
 func (r *report) isLeased(now time.Time) bool {
 	return r.Holder != "" && now.Sub(r.Renewed).Abs() < leaseDuration
-}
-
-// describe returns the report for a round that ended with the given error.
-func (p *publisher) describe(request uint64, err error) report {
-	r := report{Request: request, Checked: true}
-	if err != nil {
-		r.Error = err.Error()
-	}
-	if p.history == nil {
-		return r
-	}
-	own := p.state.Value.Branch
-	r.Open = slices.DeleteFunc(p.history.Open(), func(branch string) bool { return branch == own })
-	for _, e := range p.history.Abandoned(own) {
-		if !slices.Contains(r.Open, e.Branch) && !slices.Contains(r.Superseded, e.Branch) {
-			r.Superseded = append(r.Superseded, e.Branch)
-		}
-	}
-	slices.Sort(r.Superseded)
-	return r
 }
 
 var (
@@ -174,7 +160,8 @@ func readStatus(ctx context.Context, store *images.Store, now time.Time) (Status
 	r, st := &last.Value, &saved.Value
 	s := Status{
 		URL: cmp.Or(r.URL, st.URL), Running: r.isLeased(now), Branch: st.Branch, Synced: st.Synced.Time, Snapshot: st.Synced.Snapshot.String(),
-		Problems: st.Synced.Problems, ProblemCount: st.Synced.ProblemCount, served: st.Synced.Request, attempted: r.Request,
+		Problems: st.Synced.Problems, ProblemCount: st.Synced.ProblemCount,
+		sync: progress{attempted: r.Request, served: st.Synced.Request}, stop: progress{attempted: r.Stop, served: st.Synced.Stop},
 		Counted: r.Counted, Blobs: r.Blobs, Bytes: r.Bytes, PendingBlobs: r.PendingBlobs, PendingBytes: r.PendingBytes,
 		Error: r.Error, CleanupError: r.CleanupError, OpenBranches: r.Open, SupersededBranches: r.Superseded,
 	}

@@ -82,6 +82,22 @@ func signal(c chan struct{}) {
 	}
 }
 
+// drain undoes signal.
+func drain(c chan struct{}) {
+	select {
+	case <-c:
+	default:
+	}
+}
+
+// retryNow ends the pauses after failed uploads.
+func (u *uploader) retryNow() {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	u.failed = nil
+	broadcast(&u.retry)
+}
+
 // use replaces the inventory, and retries failed uploads immediately.
 func (u *uploader) use(inv *inventory) {
 	u.mu.Lock()

@@ -25,7 +25,13 @@ type Bucket struct {
 	Local Size
 	// Restore makes an empty registry recover from the backup in the bucket when it starts.
 	Restore bool
+	// StopTimeout is how long a stopping server waits for the backup of its last changes. Default:
+	// DefaultStopTimeout.
+	StopTimeout time.Duration
 }
+
+// DefaultStopTimeout is the default of Bucket.StopTimeout.
+const DefaultStopTimeout = 10 * time.Second
 
 // DefaultHistory is the default of Bucket.History.
 const DefaultHistory = 7 * 24 * time.Hour

@@ -77,7 +77,8 @@ func (s *Server) newBackup(ctx context.Context, b *layout.Bucket) error {
 	resident, _ := options.BucketLocal(s.config)
 	h.backup = bucket.New(h.store, b, bucket.Options{
 		Local: resident, Shortage: s.storage.Shortage, Free: s.storage.Free, MayEvict: s.storage.CheckEvictedRecords,
-		History: options.BucketHistory(s.config), Tokens: h.tokens.Save, Exclusive: standalone, Tasks: h.records.Tasks(), Logger: s.log,
+		History: options.BucketHistory(s.config), Tokens: h.tokens.Save, Exclusive: standalone, Member: s.storage.Cluster != nil,
+		Tasks: h.records.Tasks(), Logger: s.log,
 	})
 	if c := s.storage.Cluster; c != nil {
 		c.ReportEviction(func() (bool, int64) { return resident > 0, h.backup.Status().EvictedBytes })
@@ -86,24 +87,6 @@ func (s *Server) newBackup(ctx context.Context, b *layout.Bucket) error {
 	defer cancel()
 	_ = h.backup.Refresh(ctx) // The status shows the error.
 	return nil
-}
-
-// startBackup runs the backup in the background. The returned function waits until it has ended.
-func (s *Server) startBackup(ctx context.Context) (stop func()) {
-	if s.host.backup == nil {
-		return func() {}
-	}
-	run := s.host.backup.Run
-	if options.ReadOnly(s.config) {
-		run = s.host.backup.Watch
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		run(ctx)
-	}()
-	return func() { cancel(); <-done }
 }
 
 // suspended returns the reason why the state of the backup makes the registry read-only, or "".

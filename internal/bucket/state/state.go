@@ -86,6 +86,8 @@ type Checkpoint struct {
 	Time     time.Time   `json:"time"`
 	// Request is the number of the last call of Sync before that time.
 	Request uint64 `json:"request,omitempty"`
+	// Stop is the number of the last request for the last round of a stop before that time.
+	Stop uint64 `json:"stop,omitempty"`
 	// Problems lists the first items that the snapshot may lack, and ProblemCount counts all of
 	// them.
 	Problems     []images.Problem `json:"problems,omitempty"`

@@ -1,0 +1,69 @@
+package main
+
+import (
+	"bytes"
+	"io"
+	"log/slog"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
+)
+
+func TestStopBacksUpTheLastPushOrSaysSo(t *testing.T) {
+	t.Parallel()
+	const warning = `the bucket may lack the last changes; run \"bucket sync\"`
+	for name, tc := range map[string]struct {
+		fault func(*s3test.Server)
+		logs  []string
+	}{
+		"healthy": {func(*s3test.Server) {}, []string{"the bucket has all changes"}},
+		"denied":  {func(s *s3test.Server) { s.Refuse(http.StatusForbidden, "AccessDenied") }, []string{warning, "is denied"}},
+		"stalled": {func(s *s3test.Server) {
+			s.Intercept(func(_ http.ResponseWriter, r *http.Request) bool {
+				if r.Method != http.MethodPut || !strings.Contains(r.URL.Path, "/blobs/") {
+					return false
+				}
+				_, _ = io.Copy(io.Discard, r.Body)
+				<-r.Context().Done()
+				return true
+			})
+		}, []string{warning, "pending_blobs=2", "bucket.stoptimeout (3s)"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			fake := s3test.NewServer(t)
+			site := newBucketSite(t, fake)
+			var log bytes.Buffer
+			site.log = slog.NewTextHandler(&log, nil)
+			if name == "stalled" {
+				file := filepath.Join(site.dir, "registry.yml")
+				text, err := os.ReadFile(file)
+				require.NoError(t, err)
+				require.NoError(t, os.WriteFile(file, bytes.Replace(text, []byte("bucket: {"), []byte("bucket: {stoptimeout: 3s, "), 1), 0o600))
+			}
+			p := site.serve()
+			site.run(0, "bucket sync")
+			tc.fault(fake)
+			app := p.image("shop/app", "1.0", "anna", "the app", nil)
+			site.stop()
+			for _, want := range tc.logs {
+				require.Contains(t, log.String(), want)
+			}
+
+			fake.Intercept(nil)
+			if name != "healthy" {
+				site.run(0, "bucket sync")
+			}
+			restored := newBucketSite(t, fake)
+			restored.run(0, "restore s3://images/production --drill")
+			restored.serve()
+			restored.requireImage("shop/app:1.0", app, "the app")
+		})
+	}
+}

@@ -1,0 +1,35 @@
+package catalog
+
+import (
+	"context"
+	"crypto/sha256"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// Fingerprint returns a value that changes with each push, deletion, and change of a token, no
+// matter which process makes it. It costs much less than a scan. A push changes the value shortly
+// before a scan can see its tag. The function tokens is as in Options.
+func Fingerprint(ctx context.Context, store *images.Store, tokens func(context.Context, func(stored []byte) error) error) (string, error) {
+	ctx = kv.AsOf(ctx, time.Now())
+	list, err := store.DB().Records().List(ctx, db.CatalogList)
+	if err != nil {
+		return "", err
+	}
+	names, _ := list.Names("", list.Len())
+	repositories, err := store.Fingerprints(ctx, names)
+	if err != nil {
+		return "", err
+	}
+	hash := sha256.New()
+	for _, r := range repositories {
+		hash.Write([]byte(r.Fingerprint))
+	}
+	if tokens != nil {
+		err = tokens(ctx, func(stored []byte) error { hash.Write(stored); return nil })
+	}
+	return string(hash.Sum(nil)), err
+}

@@ -1,0 +1,216 @@
+package bucket
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/lease"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+const (
+	// stepInterval is how often the leader decides whether to start a round.
+	stepInterval = 200 * time.Millisecond
+	// renewInterval is how often the leader renews its lease, and how often every process reads the
+	// status.
+	renewInterval = 5 * time.Second
+	leaseDuration = 20 * time.Second
+	// sweepRetry is the minimum time between two sweeps of one process.
+	sweepRetry = time.Hour
+	// evictInterval is the time between two passes of the evictor.
+	evictInterval = time.Second
+
+	smallUploads = 32
+	largeUploads = 2
+)
+
+// acquireLease takes the lease if it is available, and reports whether this process now holds it.
+func (b *Backup) acquireLease(ctx context.Context) (bool, error) {
+	last, err := reportRecord.Load(ctx, b.store)
+	if err != nil || !b.lease.Available(lease.Term{Holder: last.Value.Holder, Renewed: last.Value.Renewed}) {
+		return false, err
+	}
+	err = b.saveReport(ctx, last, report{})
+	if errors.Is(err, kv.ErrStale) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// renewLease stores a report, unless another process has taken the lease.
+func (b *Backup) renewLease(ctx context.Context, next report) (lost bool, err error) {
+	last, err := reportRecord.Load(ctx, b.store)
+	if err != nil {
+		return false, err
+	}
+	if last.Value.Holder != b.lease.Holder() {
+		return true, nil
+	}
+	return false, b.saveReport(ctx, last, next)
+}
+
+func (b *Backup) saveReport(ctx context.Context, last *state.Record[report], next report) error {
+	next.URL = b.bucket.String()
+	next.Holder = b.lease.Holder()
+	next.Renewed = b.opt.Now()
+	last.Value = next
+	return last.Save(ctx)
+}
+
+// releaseLease spares the next leader the wait for the end of the term.
+func (b *Backup) releaseLease(ctx context.Context) error {
+	last, err := reportRecord.Load(ctx, b.store)
+	if err != nil || last.Value.Holder != b.lease.Holder() {
+		return err
+	}
+	last.Value.Holder = ""
+	return last.Save(ctx)
+}
+
+// leader runs the goroutines of the process that holds the lease.
+type leader struct {
+	*Backup
+	scheduler          *scheduler
+	uploads            *uploader
+	changed, needSweep chan struct{}
+
+	mu                 sync.Mutex
+	report             report
+	sweepErr, evictErr error
+}
+
+func newLeader(b *Backup) *leader {
+	s := newScheduler(b)
+	return &leader{Backup: b, scheduler: s, uploads: s.publisher.uploads, changed: make(chan struct{}, 1), needSweep: make(chan struct{})}
+}
+
+func (b *Backup) roundTask() *task.Task { return b.opt.Tasks.Task("backup") }
+
+func (b *Backup) cleanupTask() *task.Task { return b.opt.Tasks.Task("bucket cleanup") }
+
+// run returns when ctx has ended or the lease is lost.
+func (l *leader) run(ctx context.Context) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	if !l.opt.KeepInPlace {
+		wg.Go(func() { l.evictLoop(ctx) })
+	}
+	wg.Go(func() { l.roundLoop(ctx) })
+	wg.Go(func() { l.sweepLoop(ctx) })
+	for range smallUploads {
+		wg.Go(func() { l.uploads.work(ctx, smallQueue) })
+	}
+	for range largeUploads {
+		wg.Go(func() { l.uploads.work(ctx, largeQueue) })
+	}
+	l.renewLoop(ctx)
+	cancel()
+	wg.Wait()
+	release, stop := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+	defer stop()
+	_ = l.releaseLease(release) // After a failure, the term runs out.
+}
+
+func (l *leader) renewLoop(ctx context.Context) {
+	for {
+		lost, _ := l.renew(ctx) // The status shows a failure of the storage.
+		_ = l.Refresh(ctx)
+		if lost {
+			return
+		}
+		select {
+		case <-l.changed:
+		case <-time.After(renewInterval):
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// renew renews the lease with the current report.
+func (l *leader) renew(ctx context.Context) (lost bool, err error) {
+	l.mu.Lock()
+	r := l.report
+	r.EvictionError = errorText(l.evictErr)
+	l.mu.Unlock()
+	l.uploads.describe(&r)
+	return l.renewLease(ctx, r)
+}
+
+func (l *leader) roundLoop(ctx context.Context) {
+	for {
+		if l.scheduler.step(ctx) && ctx.Err() == nil {
+			l.finishRound(ctx)
+		}
+		if sleep.For(ctx, stepInterval) != nil {
+			return
+		}
+	}
+}
+
+// finishRound reports the outcome of a round, and starts a sweep if one is due.
+func (l *leader) finishRound(ctx context.Context) {
+	r := l.scheduler.report()
+	l.mu.Lock()
+	cleanupErr := cmp.Or(l.scheduler.publisher.cleanupErr, l.sweepErr)
+	r.CleanupError = errorText(cleanupErr)
+	l.report = r
+	l.mu.Unlock()
+	signal(l.changed)
+	l.uploads.describe(&r)
+	switch {
+	case errors.Is(l.scheduler.failure, errDrill):
+		l.roundTask().Skip()
+	case r.Error != "":
+		l.roundTask().Report(ctx, errors.New(r.Error))
+	default:
+		l.roundTask().Report(ctx, nil)
+		l.cleanupTask().Report(ctx, cleanupErr)
+	}
+	if l.scheduler.failure == nil && l.scheduler.publisher.sweepDue {
+		signal(l.needSweep)
+	}
+}
+
+func (l *leader) sweepLoop(ctx context.Context) {
+	for {
+		select {
+		case <-l.needSweep:
+		case <-ctx.Done():
+			return
+		}
+		err := l.sweep(ctx)
+		l.mu.Lock()
+		l.sweepErr = err
+		l.mu.Unlock()
+		// The next hourly snapshot also shows the publisher that the sweep is no longer due.
+		_ = sleep.For(ctx, sweepRetry+5*interval)
+	}
+}
+
+func (l *leader) evictLoop(ctx context.Context) {
+	passes := l.opt.Tasks.Task("eviction")
+	defer passes.Skip()
+	for pause := time.Duration(0); sleep.For(ctx, pause) == nil; {
+		err := l.scheduler.evictor.Pass(ctx)
+		l.mu.Lock()
+		l.evictErr = err
+		l.mu.Unlock()
+		if err != nil {
+			pause = min(max(2*pause, evictInterval), evictRetry)
+		} else {
+			pause = evictInterval
+		}
+		if err != nil || l.opt.Local > 0 {
+			passes.Report(ctx, err)
+		} else {
+			passes.Skip()
+		}
+	}
+}

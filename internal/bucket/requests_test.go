@@ -1,0 +1,67 @@
+package bucket_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+)
+
+// meter runs one process by its schedule with a fake clock, and counts its requests.
+type meter struct {
+	scenario
+	process  *bucket.Process
+	requests map[string]int // by method and first path element, such as "PUT indexes"
+}
+
+func newMeter(t *testing.T) *meter {
+	m := &meter{scenario: newScenario(t), requests: make(map[string]int)}
+	m.bucket.pageSize = 1000
+	b := layout.New(hookedClient{simClient{m.sim, nil}, m.checker.String(), func(request string) error {
+		kind, _, _ := strings.Cut(request, "/")
+		m.requests[kind]++
+		return nil
+	}})
+	b.Parallel = 1
+	m.process = bucket.NewProcess(bucket.New(m.r.clients, b, bucket.Options{History: 7 * 24 * time.Hour, Now: m.clock}))
+	return m
+}
+
+// second lets a second pass, in the given number of steps.
+func (m *meter) second(steps time.Duration) {
+	ctx := m.clientContext(m.r)
+	for range steps {
+		m.advance(time.Second / steps)
+		_, err := m.process.Tick(ctx)
+		require.NoError(m.t, err)
+		for m.process.Upload(ctx, false) {
+		}
+	}
+}
+
+// total adds the requests of a sweep, and returns the number of all requests except for the PUTs of
+// blobs.
+func (m *meter) total() (n int) {
+	require.NoError(m.t, m.process.Sweep(m.clientContext(m.r)))
+	status, err := m.process.ReadStatus(m.t.Context())
+	require.NoError(m.t, err)
+	require.Equal(m.t, bucket.StateInSync, status.State)
+	delete(m.requests, "PUT blobs")
+	for _, count := range m.requests {
+		n += count
+	}
+	m.t.Logf("%d requests: %v", n, m.requests)
+	return n
+}
+
+func TestRequestsOfAnIdleDay(t *testing.T) {
+	m := newMeter(t)
+	for range 24 * 60 * 60 {
+		m.second(1)
+	}
+	require.Less(t, m.total(), 3200, "docs/bucket.md states this cost")
+}

@@ -1,0 +1,73 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/systemd"
+)
+
+// startBackup runs the backup in the background. The returned function must be called after the
+// drain. It backs up the last changes, and waits until the backup has ended.
+func (s *Server) startBackup(ctx context.Context) (stop func()) {
+	b := s.host.backup
+	if b == nil {
+		return func() {}
+	}
+	running, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	var backup sync.WaitGroup
+	if options.ReadOnly(s.config) {
+		backup.Go(func() { b.Watch(running) })
+		return func() { cancel(); backup.Wait() }
+	}
+	backup.Go(func() { b.Run(running) })
+	announced := make(chan struct{})
+	skipAnnouncement := context.AfterFunc(ctx, func() {
+		defer close(announced)
+		ctx, cancel := context.WithTimeout(running, announceTimeout)
+		defer cancel()
+		_ = b.AnnounceStop(ctx) // Without a quorum, the last round fails too, and logs the cause.
+	})
+	return func() {
+		if !skipAnnouncement() {
+			<-announced
+		}
+		s.finishBackup(running, b)
+		cancel()
+		backup.Wait()
+	}
+}
+
+const announceTimeout = 2 * time.Second
+
+// finishBackup runs the last round, and logs what the bucket lacks.
+func (s *Server) finishBackup(ctx context.Context, b *bucket.Backup) {
+	timeout := cmp.Or(s.config.Bucket.StopTimeout, config.DefaultStopTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	s.logWarning(systemd.Stopping("backing up the last changes"))
+	status, err := b.Finish(ctx)
+	if err != nil && ctx.Err() != nil {
+		err = fmt.Errorf("not finished within bucket.stoptimeout (%v)", timeout)
+	}
+	switch {
+	case status.State == bucket.StateDrill:
+	case err != nil:
+		synced := "never"
+		if !status.Synced.IsZero() {
+			synced = status.Synced.Format(time.RFC3339)
+		}
+		s.log.Warn(`the bucket may lack the last changes; run "bucket sync" before you discard the registry's data`,
+			"synced", synced, "pending_blobs", status.PendingBlobs, "pending_bytes", status.PendingBytes, "error", err)
+	case status.ProblemCount > 0:
+		s.log.Warn(`the bucket has all changes, except for damaged items; "bucket status" lists them`, "snapshot", status.Snapshot, "items", status.ProblemCount)
+	default:
+		s.log.Info("the bucket has all changes", "snapshot", status.Snapshot)
+	}
+}
