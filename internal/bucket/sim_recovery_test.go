@@ -186,8 +186,8 @@ func (rec *simRecovery) serve() *simRegistry {
 // loseDisk replaces a registry with one that recovers by itself. The recovery can crash, and the old
 // registry sometimes keeps running.
 func (s *sim) loseDisk(old *simRegistry) {
+	since := len(old.log) - 1 // Clients can change the registry during the sync.
 	status, err := s.sync(old)
-	since := len(old.log) - 1
 	open := s.history().Open()
 	isOwner := err == nil && slices.Equal(open, []string{status.Branch}) && !s.isOvertaken(old, s.history(), status.Branch)
 	starts := s.started
