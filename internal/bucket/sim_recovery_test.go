@@ -183,8 +183,8 @@ func (rec *simRecovery) serve() *simRegistry {
 	return r
 }
 
-// loseDisk replaces a registry with one that recovers by itself. The recovery can crash, and the old
-// registry sometimes keeps running.
+// loseDisk replaces a registry with one that recovers by itself. The recovery can crash, and the
+// old registry sometimes keeps running.
 func (s *sim) loseDisk(old *simRegistry) {
 	since := len(old.log) - 1 // Clients can change the registry during the sync.
 	status, err := s.sync(old)
@@ -288,7 +288,9 @@ func (c scenario) recoverDuringUploads() {
 	r := c.requireRecovery(rec)
 	c.work(r, r.processes[0])
 	require.NoError(c.t, c.evict(r, r.processes[0]))
-	require.False(c.t, c.work(r, r.processes[0]).Evicts, "all blobs have returned")
+	if c.work(r, r.processes[0]).Evicts {
+		c.failf("without local, not all blobs return")
+	}
 }
 
 // recoverWithCrashes kills one attempt after another, each a little later. The registry changes in
@@ -386,7 +388,9 @@ func (c scenario) recoverTwice() {
 		}
 		status, err := bucket.ReadStatus(c.t.Context(), r.clients)
 		require.NoError(c.t, err)
-		require.Empty(c.t, c.history().Abandoned(status.Branch), "the recoveries leave one history")
+		if abandoned := c.history().Abandoned(status.Branch); len(abandoned) > 0 {
+			c.failf("a recovery leaves the snapshots %v outside its history", abandoned)
+		}
 		require.Len(c.t, status.Recovery.Problems, 1)
 		require.Equal(c.t, simTags[0], status.Recovery.Problems[0].Tag)
 	}

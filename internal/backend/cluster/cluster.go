@@ -48,8 +48,8 @@ type Config struct {
 	// Waits, if not nil, is called periodically while Open waits for other machines.
 	Waits func()
 	// BeforeForming, if not nil, is called on the machine that is about to form a new cluster,
-	// after all seeds have answered. It may write to the group directly, and the cluster then begins
-	// with those records. If it fails, no cluster forms.
+	// after all seeds have answered. It may write to the group directly, and the cluster then
+	// begins with those records. If it fails, no cluster forms.
 	BeforeForming func(context.Context) error
 
 	// Tests replace the following fields.

@@ -22,8 +22,8 @@ import (
 //
 //   - It always loads the newest snapshot, and erases what an earlier attempt has loaded.
 //   - It accepts only the loss that a crash causes: images whose upload had not finished.
-//   - With Options.Claim, it leaves the blobs in the bucket, from which the running registry fetches
-//     them. Its claim is in effect when it returns.
+//   - With Options.Claim, it leaves the blobs in the bucket, from which the running registry
+//     fetches them. Its claim is in effect when it returns.
 //
 // If it fails with bucket.ErrOvertaken or s3.ErrUnavailable, another attempt can succeed. That
 // attempt needs a store without caches. Other errors need an operator.
