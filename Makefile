@@ -105,7 +105,7 @@ soak-models: ## run the models and the simulations with many seeds, and with the
 	$(GO) test -timeout 1h ./internal/images/follow -run TestPollsProgressUnderRateLimits -count 200 -cpu 1,4
 
 soak-faults: ## run each chaos test for SOAK, and the tests of damage and of full disks at a large size
-	E2E_CHAOS=$(SOAK) E2E_LIFE=$(SOAK) E2E_DAMAGE=250 E2E_DISK=50 E2E_EVICTION=1024 E2E_FULL=1 E2E_GROWTH=10240 E2E_MEMORY=1024 $(GO) test -tags e2e -timeout 0 -parallel 1 -v -run 'Chaos|Life|DamagedData|DiskThatFails|FullDisk|TenDisks|GrowAndRejoin|TestMemory' ./e2e -for $(SOAK)
+	E2E_CHAOS=$(SOAK) E2E_LIFE=$(SOAK) E2E_DAMAGE=250 E2E_DISK=50 E2E_EVICTION=1024 E2E_FULL=1 E2E_GROWTH=10240 E2E_MEMORY=1024 E2E_RECOVERY=100 $(GO) test -tags e2e -timeout 0 -parallel 1 -v -run 'Chaos|Life|DamagedData|DiskThatFails|FullDisk|TenDisks|DiskIsLost|GrowAndRejoin|TestMemory' ./e2e -for $(SOAK)
 
 nightly: ## run the slow checks: fuzzing, shifted clocks, cross builds, govulncheck, Kubernetes, and soak
 	.ci/run nightly

@@ -17,6 +17,7 @@
 //	E2E_DAMAGE=1000 E2E_DISK=200 go test -tags e2e -timeout 2h -v -run 'DamagedData|DiskThatFails' ./e2e
 //
 // E2E_EVICTION=1024 gives the disks of TestEvictionHoldsTenDisks that size in MiB.
+// E2E_RECOVERY=100 sets the number of disks that the tests TestDiskIsLost... destroy.
 //
 // TestLife takes E2E_LIFE and E2E_LIFE_SEED in the same way. TestChaosGroups and TestChaosCluster
 // run separately, through "make chaos". The flag -program makes any test use an existing binary.

@@ -64,6 +64,9 @@ const firstWithClusters = "elliptics-registry-fa26b40"
 // lastWithoutBuckets is the name of a build of the last version that cannot back up to a bucket.
 const lastWithoutBuckets = "elliptics-registry-b4c51f1"
 
+// lastWithoutRecovery is the name of a build of the last version that cannot recover by itself.
+const lastWithoutRecovery = "elliptics-registry-d4bd919"
+
 // distributionWithS3 is the name of a build of Distribution that includes its s3 driver.
 const distributionWithS3 = "distribution-s3"
 
@@ -118,6 +121,9 @@ var tools = map[string]func() error{
 	}),
 	lastWithoutBuckets: sync.OnceValue(func() error {
 		return buildCommit("b4c51f114f64a37529fe0b28788c25550a9b8571", lastWithoutBuckets)
+	}),
+	lastWithoutRecovery: sync.OnceValue(func() error {
+		return buildCommit("d4bd9191918deb829088f499fe7d9399f38770e5", lastWithoutRecovery)
 	}),
 	firstWithClusters: sync.OnceValue(func() error { return buildCommit("fa26b40e8fdeb3ea38c11e838cc9c24487224556", firstWithClusters) }),
 	"crane":           tool("../tools", "github.com/google/go-containerregistry/cmd/crane"),
