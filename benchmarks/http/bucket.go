@@ -29,7 +29,7 @@ type buckets struct {
 	proxy          *bucketProxy
 }
 
-// run prints the table that the flags -evicted and -images select.
+// run prints the table that the flags -recovery, -evicted, and -images select.
 func (b *buckets) run(ctx context.Context, o options, out io.Writer) (err error) {
 	u, err := url.Parse(o.bucket)
 	if err != nil || u.Scheme != "http" || len(u.Path) < 2 {
@@ -46,6 +46,8 @@ func (b *buckets) run(ctx context.Context, o options, out io.Writer) (err error)
 	defer func() { err = errors.Join(err, proxy.Close()) }()
 	b.name, b.endpoint = strings.Trim(u.Path, "/"), "http://"+proxy.Addr
 	switch {
+	case o.recovery:
+		return b.printRecoveries(ctx, o, out)
 	case o.evicted && o.images > 0:
 		return b.printRestores(ctx, o.images, int64(o.layer), out)
 	case o.evicted:
@@ -84,14 +86,16 @@ func (b *buckets) startDistribution(ctx context.Context, dir, prefix string) (*s
 	return s, s.serve(ctx, setup{dir: dir}, storage, []string{"OTEL_TRACES_EXPORTER=none", "AWS_EC2_METADATA_DISABLED=true"}, b.distribution, "serve")
 }
 
-// command runs a command of this registry, and returns its peak RSS in bytes.
-func (b *buckets) command(ctx context.Context, args ...string) (peak int64, err error) {
+// command runs a command of this registry, and returns its CPU time and its peak RSS.
+func (b *buckets) command(ctx context.Context, args ...string) (used counters, err error) {
 	cmd := exec.CommandContext(ctx, b.ours, args...)
 	cmd.Env = append(os.Environ(), "AWS_ENDPOINT_URL="+b.endpoint)
 	if text, err := cmd.CombinedOutput(); err != nil {
-		return 0, fmt.Errorf("%s: %w\n%s", cmd, err, text)
+		return used, fmt.Errorf("%s: %w\n%s", cmd, err, text)
 	}
-	return cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss << 10, nil
+	used.cpu = (cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()).Seconds()
+	used.peak = cmd.ProcessState.SysUsage().(*syscall.Rusage).Maxrss << 10
+	return used, nil
 }
 
 func (b *buckets) sync(ctx context.Context, dir string) error {
@@ -210,12 +214,15 @@ func (b *buckets) costs(ctx context.Context, images, repositories int) (row []st
 	catalog := b.proxy.catalog.Load()
 	b.say("restoring")
 	restore, err := b.command(ctx, "restore", "s3://"+b.name+"/"+prefix, "--drill", "--data", filepath.Join(dir, "restored"))
-	return []string{fmt.Sprint(repositories), fmt.Sprint(catalog >> 10), fmt.Sprint(without.resident >> 20), fmt.Sprint(with.peak >> 20), fmt.Sprint(restore >> 20)},
+	return []string{fmt.Sprint(repositories), fmt.Sprint(catalog >> 10), fmt.Sprint(without.resident >> 20), fmt.Sprint(with.peak >> 20), fmt.Sprint(restore.peak >> 20)},
 		errors.Join(err, os.RemoveAll(dir))
 }
 
 // runBuckets builds the programs that the flags do not name, and measures the backup.
 func runBuckets(ctx context.Context, o options, c comparison) error {
+	if o.recovery && o.images < 1 {
+		return errors.New("-recovery needs -images")
+	}
 	b := buckets{comparison: c, ours: o.ours, distribution: o.distribution, settle: o.settle}
 	if b.ours == "" {
 		b.ours = filepath.Join(c.dir, "elliptics-registry")

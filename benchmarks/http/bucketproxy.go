@@ -16,11 +16,14 @@ const (
 	bucketRate  = 80 << 20 // bytes per second on each connection
 )
 
-// bucketProxy makes a local S3 server as slow as one in a cloud, and counts bytes.
+// bucketProxy makes a local S3 server as slow as one in a cloud, and counts requests and bytes.
 type bucketProxy struct {
 	next       http.Handler
 	catalog    atomic.Int64 // the uploaded bytes of indexes and snapshots
 	downloaded atomic.Int64 // the bytes of all response bodies
+
+	// These count finished requests: all of them, and the uploads of blobs and of snapshots.
+	requests, blobPuts, snapshotPuts atomic.Int64
 }
 
 func newBucketProxy(endpoint *url.URL) *bucketProxy {
@@ -45,6 +48,14 @@ func (p *bucketProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	time.Sleep(bucketDelay)
 	r.Body = &throttled{ReadCloser: r.Body}
 	p.next.ServeHTTP(w, r)
+	p.requests.Add(1)
+	switch {
+	case r.Method != http.MethodPut:
+	case strings.Contains(r.URL.Path, "/blobs/"):
+		p.blobPuts.Add(1)
+	case strings.Contains(r.URL.Path, "/snapshots/"):
+		p.snapshotPuts.Add(1)
+	}
 }
 
 // throttled limits a body to bucketRate.

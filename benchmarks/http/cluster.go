@@ -72,7 +72,7 @@ func (c *cluster) start(ctx context.Context, members int) error {
 		c.urls, c.processes = append(c.urls, "http://"+addr), append(c.processes, p)
 	}
 	for i, p := range c.processes {
-		if err := p.await(ctx, c.urls[i], nil); err != nil {
+		if err := p.await(ctx, c.urls[i], nil, 0); err != nil {
 			return err
 		}
 	}

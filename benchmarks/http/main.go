@@ -12,6 +12,7 @@
 //	go -C benchmarks/http run . -cache 127.0.0.1:5555 [-rounds 3] [-size 512MiB] [-url zot=http://127.0.0.1:5001]
 //	go -C benchmarks/http run . -bucket http://127.0.0.1:9000/BUCKET [-size 1GiB] [-images 100000]
 //	go -C benchmarks/http run . -bucket http://127.0.0.1:9000/BUCKET -evicted [-size 1GiB] [-images 100000 [-layer 2MiB]]
+//	go -C benchmarks/http run . -bucket http://127.0.0.1:9000/BUCKET -recovery -images 10000 [-layer 2MiB] [-period 5m] [-old PROGRAM]
 package main
 
 import (
@@ -50,14 +51,14 @@ type options struct {
 	ours, old, distribution, rows, servers, dir, json, growth, store, cache, bucket string
 	rounds, groups, cluster, crowd, images                                          int
 	counts                                                                          float64
-	stall, links, reuse, evicted                                                    bool
-	settle, limit                                                                   time.Duration
+	stall, links, reuse, evicted, recovery                                          bool
+	settle, limit, period                                                           time.Duration
 	size, layer                                                                     byteSize
 	others                                                                          others
 }
 
 func parse() options {
-	o := options{size: byteSize(load.FullScale.Size), layer: 100}
+	o := options{size: byteSize(load.FullScale.Size), layer: smallLayer}
 	flag.StringVar(&o.ours, "ours", "", "elliptics-registry `program` to measure (default: built from this repository)")
 	flag.StringVar(&o.distribution, "distribution", "", "CNCF Distribution `program` to measure (default: built from ./distribution)")
 	flag.StringVar(&o.old, "old", "", "fails if this registry is slower in any row than this older `program`")
@@ -80,7 +81,9 @@ func parse() options {
 	flag.StringVar(&o.bucket, "bucket", "", "compares the backup with Distribution's s3 driver, on the bucket at this `URL`, with the AWS_* variables")
 	flag.IntVar(&o.images, "images", 0, "with -bucket: measures memory and the catalog's size instead, with this `number` of images")
 	flag.BoolVar(&o.evicted, "evicted", false, "with -bucket: measures pulls of evicted layers instead or, with -images, a restore with bucket.local")
-	flag.Var(&o.layer, "layer", "with -evicted and -images: `size` of the layer of each image")
+	flag.BoolVar(&o.recovery, "recovery", false, "with -bucket and -images: measures the recovery from an empty disk instead; -old then names a program that needs the restore command")
+	flag.DurationVar(&o.period, "period", 0, "with -recovery: also measures the backup's lag, and each of its rates of requests for this `time`")
+	flag.Var(&o.layer, "layer", "with -images, and -evicted or -recovery: `size` of the layer of each image")
 	flag.BoolVar(&o.stall, "stall", false, "shows the memory that 600 stalled pushes and 800 stalled pulls take")
 	flag.DurationVar(&o.settle, "settle", 10*time.Second, "with -stall, -crowd and -images: `time` to wait before memory is measured")
 	flag.BoolVar(&o.links, "links", false, "measures pushes and pulls over TLS and long links, with real clients; see links.go for the keys of -rows")

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -51,6 +52,8 @@ type server struct {
 	processes []*process // empty if this program has not started the registry
 	links     []*delay.Link
 	shared    bool // the processes outlive the measurement; see reuse
+
+	startTimeout time.Duration // default: 30 seconds
 }
 
 // addr returns the host and port of the registry.
@@ -251,15 +254,15 @@ func (s *server) listen(ctx context.Context, cert *certificate, start func(addr 
 	if cert != nil {
 		s.url = "https://" + addr
 	}
-	if err := p.await(ctx, s.url, cert); err != nil {
+	if err := p.await(ctx, s.url, cert, s.startTimeout); err != nil {
 		return errors.Join(err, s.stop())
 	}
 	return nil
 }
 
-// await waits until the process serves a registry at a URL.
-func (p *process) await(ctx context.Context, url string, cert *certificate) error {
-	const timeout = 30 * time.Second
+// await waits until the process serves a registry at a URL. A timeout of 0 selects the default.
+func (p *process) await(ctx context.Context, url string, cert *certificate, timeout time.Duration) error {
+	timeout = cmp.Or(timeout, 30*time.Second)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	c := load.NewTLSClient(url, cert.clientConfig(), load.HTTP1)
