@@ -30,6 +30,9 @@ func (l accessLog) ended(x *exchange) {
 			attrs = append(attrs, slog.String("ns", ns))
 		}
 	}
+	if x.digest != "" && x.status < 400 {
+		attrs = append(attrs, slog.String("digest", x.digest))
+	}
 	if x.refused != "" && x.status >= 400 {
 		attrs = append(attrs, slog.String("reason", fmt.Sprintf("%.500s", x.refused))) // It can quote a token's claims.
 	} else if x.cut {

@@ -147,6 +147,18 @@ func TestAccessLog(t *testing.T) {
 	require.NotEqual(t, lines[1]["id"], lines[2]["id"])
 }
 
+// A tag can move, so only the digest says which image a client has received.
+func TestAccessLogNamesTheDigestOfATag(t *testing.T) {
+	_, stdout := capture(t)
+	r := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t)), more: "log: {formatter: json}"}.load(t))
+	d := pushImage(t, r.url, "", "app", "1")
+	stdout.requests(t, 3)
+	request(t, "GET", r.url+"/v2/app/manifests/1", nil)
+	require.Equal(t, d, stdout.requests(t, 4)[3]["digest"])
+	request(t, "GET", r.url+"/v2/app/manifests/2", nil)
+	require.NotContains(t, stdout.requests(t, 5)[4], "digest")
+}
+
 // Addresses and request IDs in headers are logged only if they come from a trusted proxy.
 func TestAccessLogTrustsOnlyProxies(t *testing.T) {
 	_, stdout := capture(t)

@@ -25,7 +25,8 @@ type exchange struct {
 	began      time.Time
 
 	// The following fields are set when the request ends.
-	status  int // sent to the client
+	status  int    // sent to the client
+	digest  string // of the manifest that was sent or stored, or ""
 	in, out int64
 	took    time.Duration
 	cut     bool // the request was incomplete
@@ -79,6 +80,9 @@ func observe(next http.Handler, prefix string, proxies trustedProxies, observers
 			x.in = body.n
 			x.out = out.n
 			x.took = time.Since(x.began)
+			if x.route == "manifest" {
+				x.digest = out.Header().Get("Docker-Content-Digest")
+			}
 			x.cut = errors.Is(body.err, io.ErrUnexpectedEOF)
 			if x.status == 0 {
 				x.status = http.StatusOK // net/http sends this status by default.
