@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -237,10 +238,11 @@ All registries accept the token immediately.` + cli.ExitHelp,
 }
 
 func tokenListCommand() *cobra.Command {
+	var api apiFlags
 	var flags settingsFlags
 	var asJSON bool
 	cmd := &cobra.Command{
-		Use:     "list",
+		Use:     "list [URL]",
 		Aliases: []string{"ls"},
 		Short:   "List tokens, with the day of their last use",
 		Long: `List the tokens of robots and users, with their owner, restrictions, expiry, and the day
@@ -248,9 +250,17 @@ of their last use. If any token was created on the web page, the list also names
 creators. Secrets are not stored. Expired tokens stay in the list for a week.
 "ended" marks a token that is invalid because its owner was removed or changed their
 password. A warning follows for each token that expires within 14 days, or that does not
-agree with the access rules.` + cli.ExitHelp,
-		Args: cobra.NoArgs,
-		RunE: cli.WithExitStatus(func(cmd *cobra.Command, _ []string) error {
+agree with the access rules.
+
+With a URL, list the tokens that the login manages in that registry.` + cli.ExitHelp,
+		Args: cobra.MaximumNArgs(1),
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
+			if err := checkTokenTarget(cmd, len(args) == 1); err != nil {
+				return err
+			}
+			if len(args) == 1 {
+				return withRemoteTokens(cmd.Context(), &api, args[0], func(_ *apiclient.Client, list *tokenList) error { return list.print(cmd, asJSON) })
+			}
 			settings, err := flags.loadExisting()
 			if err != nil {
 				return err
@@ -261,18 +271,23 @@ agree with the access rules.` + cli.ExitHelp,
 				for i := range all {
 					list.Tokens = append(list.Tokens, entryOf(&all[i], settings))
 				}
-				if asJSON {
-					return errors.Join(err, (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), list))
-				}
-				err = errors.Join(err, new(cli.DigestTable).Print(cmd.OutOrStdout(), list.rows()))
-				list.printWarnings(cli.PrintableLines(cmd.ErrOrStderr()))
-				return err
+				return errors.Join(err, list.print(cmd, asJSON))
 			})
 		}),
 	}
 	flags.add(cmd.Flags())
+	api.add(cmd.Flags())
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the list in JSON")
 	return cmd
+}
+
+func (l *tokenList) print(cmd *cobra.Command, asJSON bool) error {
+	if asJSON {
+		return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), l)
+	}
+	err := new(cli.DigestTable).Print(cmd.OutOrStdout(), l.rows())
+	l.printWarnings(cli.PrintableLines(cmd.ErrOrStderr()))
+	return err
 }
 
 func (l *tokenList) printWarnings(w io.Writer) {
@@ -326,16 +341,30 @@ func (l *tokenList) rows() [][]string {
 }
 
 func tokenRevokeCommand() *cobra.Command {
+	var api apiFlags
 	var flags settingsFlags
 	var asJSON bool
 	cmd := &cobra.Command{
-		Use:     "revoke ID|SECRET",
+		Use:     "revoke [URL] ID|SECRET",
 		Aliases: []string{"rm", "delete"},
 		Short:   "Revoke a token",
 		Long: `Revoke a token by its ID from "token list", or by its secret, for example one found in a
-leak. All registries refuse the token within ten seconds.` + cli.ExitHelp,
-		Args: cobra.ExactArgs(1),
+leak. All registries refuse the token within ten seconds.
+
+With a URL, revoke the token in that registry, from any machine. The login can be a password of
+somebody who manages the token, or a token with the permission admin.` + cli.ExitHelp,
+		Args: cobra.RangeArgs(1, 2),
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
+			if err := checkTokenTarget(cmd, len(args) == 2); err != nil {
+				return err
+			}
+			if len(args) == 2 {
+				gone, err := revokeRemoteToken(cmd.Context(), &api, args[0], args[1])
+				if err != nil {
+					return err
+				}
+				return printRevoked(cmd, gone, asJSON)
+			}
 			settings, err := flags.loadExisting()
 			if err != nil {
 				return err
@@ -347,15 +376,20 @@ leak. All registries refuse the token within ten seconds.` + cli.ExitHelp,
 				}
 				gone.Ended = true
 				audit.Write(access.Record{Action: access.ActionTokenRevoke, User: account(), Credential: gone.Credential(), For: gone.For.Name})
-				if asJSON {
-					return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), entryOf(&gone, settings))
-				}
-				_, err = fmt.Fprintf(cli.PrintableLines(cmd.OutOrStdout()), "revoked token %s of %s\n", gone.ID, gone.For.Name)
-				return err
+				return printRevoked(cmd, entryOf(&gone, settings), asJSON)
 			})
 		}),
 	}
 	flags.add(cmd.Flags())
+	api.add(cmd.Flags())
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the token in JSON")
 	return cmd
+}
+
+func printRevoked(cmd *cobra.Command, t tokenEntry, asJSON bool) error {
+	if asJSON {
+		return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), t)
+	}
+	_, err := fmt.Fprintf(cli.PrintableLines(cmd.OutOrStdout()), "revoked token %s of %s\n", t.ID, t.For)
+	return err
 }

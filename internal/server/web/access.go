@@ -305,8 +305,8 @@ func (h *Handler) revokeToken(r *request) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	if r.viewer.ByToken {
-		return nil, &Problem{http.StatusForbidden, "A token cannot revoke other tokens. Sign in with your password."}
+	if r.viewer.ByToken && !r.viewer.Admin {
+		return nil, &Problem{http.StatusForbidden, "A token needs the admin permission to revoke tokens. Sign in with your password."}
 	}
 	id := r.PostForm.Get("id")
 	if !slices.ContainsFunc(now.view.(*Access).Tokens, func(t Token) bool { return t.ID == id }) {

@@ -330,8 +330,8 @@ paths:
       operationId: revokeToken
       summary: Revoke a token
       description: >-
-        It requires a password or a session. Users revoke their own tokens and those of the robots that
-        they manage. Administrators revoke any token.
+        Users revoke their own tokens and those of the robots that they manage, with a password or a
+        session. Administrators revoke any token, and can also log in with a token.
       requestBody:
         required: true
         content:

@@ -49,3 +49,12 @@ func hashOf(secret string) (id, hash string) {
 	hash = hex.EncodeToString(sum[:])
 	return hash[:idLength], hash
 }
+
+// IDOf returns the ID of a token's secret. It returns any other text unchanged.
+func IDOf(idOrSecret string) string {
+	if !isSecret(idOrSecret) {
+		return idOrSecret
+	}
+	id, _ := hashOf(idOrSecret)
+	return id
+}

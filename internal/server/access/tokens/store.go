@@ -264,10 +264,7 @@ func (s *Store) List(ctx context.Context) ([]Token, error) {
 // Revoke revokes the token with the given ID or secret, and returns the token. All registries
 // refuse the token within seconds. Revoke fails with ErrTokenUnknown if there is no such token.
 func (s *Store) Revoke(ctx context.Context, idOrSecret string) (Token, error) {
-	id := idOrSecret
-	if isSecret(id) {
-		id, _ = hashOf(id)
-	}
+	id := IDOf(idOrSecret)
 	t, err := s.remove(ctx, id)
 	switch {
 	case err != nil:

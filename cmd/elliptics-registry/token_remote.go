@@ -1,0 +1,57 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+)
+
+// checkTokenTarget refuses the flags that do not apply, depending on whether a URL was given.
+func checkTokenTarget(cmd *cobra.Command, hasURL bool) error {
+	switch given := cmd.Flags().Changed; {
+	case hasURL && (given("config") || given("data")):
+		return cli.Usagef("a URL cannot be combined with --config or --data")
+	case !hasURL && (given("token-file") || given("ca")):
+		return cli.Usagef("--token-file and --ca need the registry's URL as the first argument")
+	}
+	return nil
+}
+
+// withRemoteTokens runs a tool on the tokens that the login manages in the registry at a URL.
+func withRemoteTokens(ctx context.Context, api *apiFlags, address string, tool func(*apiclient.Client, *tokenList) error) error {
+	client, _, err := api.connect(ctx, address)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	list := tokenList{Tokens: []tokenEntry{}}
+	if err := client.Tokens(ctx, &list); err != nil {
+		return explainAPIError(err)
+	}
+	for i, t := range list.Tokens {
+		list.Tokens[i].Used, _, _ = strings.Cut(t.Used, "T") // The API sends the day as a timestamp.
+	}
+	return explainAPIError(tool(client, &list))
+}
+
+// revokeRemoteToken revokes a token in the registry at a URL. It never sends the token's secret.
+func revokeRemoteToken(ctx context.Context, api *apiFlags, address, idOrSecret string) (gone tokenEntry, err error) {
+	err = withRemoteTokens(ctx, api, address, func(client *apiclient.Client, list *tokenList) error {
+		id := tokens.IDOf(idOrSecret)
+		i := slices.IndexFunc(list.Tokens, func(t tokenEntry) bool { return t.ID == id })
+		if i < 0 {
+			return cli.ProblemsError{Err: fmt.Errorf("%w among those that this login manages; the tokens of others need the permission admin", tokens.ErrTokenUnknown)}
+		}
+		gone = list.Tokens[i]
+		gone.Ended = true
+		return client.RevokeToken(ctx, id)
+	})
+	return gone, err
+}
