@@ -15,6 +15,9 @@ import (
 	"time"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
 )
 
 // watched is a registry on three nodes, with metrics.
@@ -285,7 +288,7 @@ func TestAlertsOfEmbeddedNode(t *testing.T) {
 	require.NoError(t, other.Close())
 	f.take(12)
 	f.fires("RegistryDiskNearlyFull")
-	require.NoError(t, os.Remove(other.Name()))
+	problemtest.Registry{URL: "http://" + p.addr}.Rehearse(t, "storage-nearly-full", func(problem.Problem) { require.NoError(t, os.Remove(other.Name())) })
 	f.take(1)
 	f.fires()
 	broken := false

@@ -102,14 +102,15 @@ func (f *film) value(metric, series, text string) string {
 // now returns the simulated time of the next step.
 func (f *film) now() time.Duration { return time.Duration(f.steps) * f.step }
 
-// fires expects exactly these alerts to fire at the latest step.
+// fires expects exactly these specific alerts to fire at the latest step. RegistryHasProblem is
+// ignored, because the registry's grace periods do not pass in simulated time.
 func (f *film) fires(names ...string) {
 	samples := []map[string]any{}
 	for _, name := range names {
 		samples = append(samples, map[string]any{"labels": `{alertname="` + name + `"}`, "value": 1})
 	}
 	f.checks = append(f.checks, map[string]any{
-		"expr":      `group by (alertname) (ALERTS{alertstate="firing"})`,
+		"expr":      `group by (alertname) (ALERTS{alertstate="firing",alertname!="RegistryHasProblem"})`,
 		"eval_time": (f.now() - f.step).String(), "exp_samples": samples,
 	})
 }

@@ -187,7 +187,7 @@ func TestWrongAdviceIsFound(t *testing.T) {
 		"run fsck --digest":                           true,
 		"run cluster repair on that machine":          true,
 		`run "gc --now"`:                              true,
-		"see elliptics-registry status":               true,
+		"see elliptics-registry state":                true,
 		"delete images, then `garbage-collect --all`": true,
 		`use "cluster rejoin --export DIR --force"`:   true,
 	} {

@@ -72,7 +72,7 @@ To try it: elliptics-registry serve`,
 	}
 	collect := garbageCollectCommand()
 	acceptOldFlags(collect)
-	addGroup(root, "Run", initCommand(), serveCommand(), healthCommand(), clusterCommand())
+	addGroup(root, "Run", initCommand(), serveCommand(), statusCommand(), healthCommand(), clusterCommand())
 	addGroup(root, "Manage images", lsCommand(), rmCommand(), historyCommand(), undeleteCommand(), repositoryCommand(), purgeCommand(), mirrorCommand(), followCommand())
 	addGroup(root, "Search and scan", searchCommand(), scanCommand())
 	addGroup(root, "Maintain the storage", duCommand(), collect, fsckCommand(), scrubCommand())

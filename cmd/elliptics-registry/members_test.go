@@ -17,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 )
 
 // testMember is one process of a cluster on loopback addresses.
@@ -237,4 +238,11 @@ func TestScrubFindsDivergedMember(t *testing.T) {
 	r = runProgram(t, nil, "export", rescued, "--config", m.config)
 	require.Zero(t, r.status, r.errOut)
 	require.Equal(t, []string{"latest"}, tagsIn(t, filepath.Join(rescued, "app")))
+
+	members[0].status().Rehearse(t, "cluster-diverged", func(p problem.Problem) {
+		require.Contains(t, p.Remedy, "cluster rejoin --export")
+		m.run(0, "cluster", "rejoin", "--export", rescued+"2")
+		m.kill()
+		m.start()
+	})
 }

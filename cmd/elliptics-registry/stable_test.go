@@ -22,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/importv1"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/scanner"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
@@ -112,6 +113,7 @@ var jsonDocuments = map[string]struct {
 	"repository rm":                  {"repository rm shop/old", removalReport{}},
 	"scan":                           {"", scanner.Outcome{}}, // the end-to-end tests run this command and the next
 	"search":                         {"", search.Results{}},
+	"status":                         {"", problem.Status{}}, // TestStatus runs it
 	"scrub":                          {"scrub", fsck.Report{}},
 	"token create":                   {"token create --for robot:ci --actions pull --expires 1d", newToken{}},
 	"token list":                     {"token list", tokenList{}},

@@ -10,6 +10,14 @@ groups:
         annotations:
           summary: "The registry {{ $labels.instance }} does not respond."
           description: "Check the process and its log."
+      - alert: RegistryHasProblem
+        # It covers everything that the command status lists, and gets its severity from the metric.
+        # The alerts below are more specific, and mostly report the same problems.
+        expr: max by (code, severity) (elliptics_registry_problems) > 0
+        for: 10m
+        annotations:
+          summary: "The registry has the problem {{ $labels.code }}."
+          description: "Run elliptics-registry status, which names the cause and the remedy."
       - alert: RegistryNotReady
         expr: elliptics_registry_ready == 0
         for: 1m

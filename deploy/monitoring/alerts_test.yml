@@ -13,6 +13,19 @@ tests:
         exp_alerts:
           - exp_labels: {"job": "elliptics-registry", "instance": "a", "severity": "critical"}
             exp_annotations: {"summary": "The registry a does not respond.", "description": "Check the process and its log."}
+  - name: RegistryHasProblem
+    interval: 1m
+    input_series:
+      - {series: 'elliptics_registry_problems{instance="a",code="scans-stopped",severity="warning"}', values: '1x60'}
+      - {series: 'elliptics_registry_problems{instance="b",code="scans-stopped",severity="warning"}', values: '1x60'}
+      - {series: 'elliptics_registry_problems{instance="a",code="cluster-machine-down",severity="warning"}', values: '0x10 1x5 0x45'}
+      - {series: 'elliptics_registry_problems{instance="a",code="storage-full",severity="critical"}', values: '0x60'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: RegistryHasProblem
+        exp_alerts:
+          - exp_labels: {"code": "scans-stopped", "severity": "warning"}
+            exp_annotations: {"summary": "The registry has the problem scans-stopped.", "description": "Run elliptics-registry status, which names the cause and the remedy."}
   - name: RegistryNotReady
     interval: 1m
     input_series:

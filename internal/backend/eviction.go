@@ -34,6 +34,20 @@ func (s *Storage) Spare() (bytes int64) {
 	return bytes
 }
 
+// LowSpace returns the free space on the disk of the embedded node, and whether it is less than half
+// of what eviction would keep free: a tenth of the disk, or 10 GiB on a large disk.
+func (s *Storage) LowSpace() (free int64, low bool) {
+	if s.Node == nil {
+		return 0, false
+	}
+	for _, st := range s.Node.Stores() {
+		if st.FreeBytes < wantedFree(st.DiskBytes)/2 {
+			return st.FreeBytes, true
+		}
+	}
+	return 0, false
+}
+
 // Free returns how many more bytes the fullest disk can hold, once its garbage has been compacted.
 // The figures for other machines may be a few seconds old.
 func (s *Storage) Free() (bytes int64) {

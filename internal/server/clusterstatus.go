@@ -45,9 +45,9 @@ func clusterNumbers(s *cluster.Status) (c metrics.Cluster, known bool) {
 	return c, true
 }
 
-// clusterProblems describes the problems of a cluster. The health check is public, so the messages
+// clusterReasons describes the problems of a cluster. The health check is public, so the messages
 // contain no machine names.
-func clusterProblems(s *cluster.Status) (problems []string) {
+func clusterReasons(s *cluster.Status) (problems []string) {
 	c, known := clusterNumbers(s)
 	switch {
 	case !known:

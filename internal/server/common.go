@@ -7,6 +7,7 @@ import (
 	"os"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
@@ -39,6 +40,24 @@ func commonSettings(running *config.Settings) map[string]string {
 		parts["bucket.history"] = options.BucketHistory(running.Config)
 		parts["bucket.local"] = int64(b.Local)
 	}
+	return digestsOf(parts)
+}
+
+// loadedSettings is like commonSettings, but covers what is in effect: the policy and the content of
+// the trusted keys as of the last successful reload, and the other sections as of the start.
+func loadedSettings(started, reloaded *config.Settings, trust *signature.TrustStore) map[string]string {
+	c := started.Config
+	auth := c.Auth
+	if auth.HTPasswd != nil {
+		auth.HTPasswd = &config.HTPasswd{Realm: auth.HTPasswd.Realm}
+	}
+	return digestsOf(map[string]any{
+		"auth": auth, "mirror": []any{c.Mirror, c.Proxy}, "validation": c.Validation,
+		"policy": reloaded.Config.Policy, "signatures": trust.Digest(),
+	})
+}
+
+func digestsOf(parts map[string]any) map[string]string {
 	digests := make(map[string]string, len(parts))
 	for name, part := range parts {
 		b, err := json.Marshal(part)

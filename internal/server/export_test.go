@@ -31,3 +31,6 @@ func (s *Server) SetDefaultAccessLog(log *slog.Logger) {
 		s.requestLog = accessLog{log}
 	}
 }
+
+// WithoutGracePeriods makes a registry report its problems at once. It must be called before Run.
+func WithoutGracePeriods(s *Server) { s.monitor.grace = gracePeriods{} }

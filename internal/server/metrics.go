@@ -4,15 +4,16 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/pullrules"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
-	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/metrics"
 )
@@ -33,22 +34,20 @@ const (
 // registryMetrics provides the metrics of a registry. Values that must be read from the storage are
 // refreshed in the background when a scrape finds them outdated.
 type registryMetrics struct {
-	metrics   *metrics.Metrics
-	tasks     *task.Runner
-	store     *images.Store
-	tokens    *tokens.Store // nil without authentication
-	read      func(ctx context.Context, name string) ([]byte, error)
-	pullRules *pullrules.Checker
+	metrics *metrics.Metrics
+	tasks   *task.Runner
+	store   *images.Store
+	read    func(ctx context.Context, name string) ([]byte, error)
+
+	violations atomic.Pointer[map[string]map[pullrules.Status]int] // see pullrules.Forecast.Counts
 
 	ctx  context.Context
 	stop context.CancelFunc
 	wg   sync.WaitGroup
 
-	mu                      sync.Mutex
-	usage, checks, expiries periodicRead
-	last                    []metrics.Check
-	forecast                periodicRead
-	violations              map[string]map[pullrules.Status]int // see pullrules.Forecast.Counts
+	mu            sync.Mutex
+	usage, checks periodicRead
+	last          []metrics.Check
 }
 
 // periodicRead schedules the refresh of one set of metrics from the storage.
@@ -57,16 +56,14 @@ type periodicRead struct {
 	next    time.Time
 }
 
-func newRegistryMetrics(s *config.Settings, opened *backend.Storage, h *host, ready *readiness) *registryMetrics {
-	n := &registryMetrics{tasks: h.records.Tasks(), store: h.store, pullRules: h.pullRules, read: readInline(h.records)}
+func newRegistryMetrics(s *config.Settings, opened *backend.Storage, h *host, ready *readiness, status *monitor) *registryMetrics {
+	n := &registryMetrics{tasks: h.records.Tasks(), store: h.store, read: readInline(h.records)}
 	n.ctx, n.stop = context.WithCancel(context.Background())
 	sources := metrics.Sources{
 		Version: s.Version, Commit: s.Commit, Health: ready.numbers, Nodes: opened.Nodes, Missing: opened.MissingGroups, Checks: n.lastChecks,
 		Storage: h.records.Stats, Garbage: h.collector.Stats, Mirror: h.mirror, Follow: h.followStatus,
 		Tasks: h.records.Tasks().Statuses, Violations: n.lastViolations,
-	}
-	if h.authorizer != nil {
-		n.tokens = h.tokens
+		Problems: func() []problem.Problem { return status.recent(n.ctx).Problems },
 	}
 	if h.notifier != nil {
 		sources.Queued, sources.Lost = h.notifier.Queued, h.notifier.Lost
@@ -111,32 +108,20 @@ func (n *registryMetrics) event(method string, e api.Event) {
 func (n *registryMetrics) lastChecks() []metrics.Check {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.refresh("checks", &n.checks, checksInterval, n.readChecks)
+	n.refresh("checks", &n.checks, checksInterval, func(ctx context.Context) error {
+		_, err := n.readChecks(ctx)
+		return err
+	})
 	n.refresh("usage", &n.usage, usageInterval, n.readUsage)
-	if n.tokens != nil {
-		n.refresh("tokens", &n.expiries, checksInterval, n.readExpiries)
-	}
 	return slices.Clone(n.last)
 }
 
-// lastViolations returns the cached numbers of images that violate pull rules, and starts a refresh
-// if they are outdated.
+// lastViolations returns the numbers of images that violate pull rules, as of the last forecast.
 func (n *registryMetrics) lastViolations() map[string]map[pullrules.Status]int {
-	if !n.pullRules.HasRules() {
-		return nil
+	if counts := n.violations.Load(); counts != nil {
+		return *counts
 	}
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	n.refresh("pull rules", &n.forecast, usageInterval, func(ctx context.Context) error {
-		forecast, err := n.pullRules.Forecast(ctx)
-		if err == nil {
-			n.mu.Lock()
-			defer n.mu.Unlock()
-			n.violations = forecast.Counts
-		}
-		return err
-	})
-	return n.violations
+	return nil
 }
 
 // refresh calls readValues in the background if the values are outdated. The caller must hold n.mu.
@@ -159,10 +144,11 @@ func (n *registryMetrics) refresh(name string, r *periodicRead, interval time.Du
 	})
 }
 
-func (n *registryMetrics) readChecks(ctx context.Context) error {
+// readChecks reads and caches the results of the last fsck and scrub runs.
+func (n *registryMetrics) readChecks(ctx context.Context) ([]metrics.Check, error) {
 	runs, err := backend.LastRuns(ctx, n.read)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	list := make([]metrics.Check, 0, len(runs))
 	for _, r := range runs {
@@ -171,20 +157,7 @@ func (n *registryMetrics) readChecks(ctx context.Context) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.last = list
-	return nil
-}
-
-func (n *registryMetrics) readExpiries(ctx context.Context) error {
-	expiring, err := n.tokens.Expiring(ctx, metrics.MaxTokens)
-	if err != nil {
-		return err
-	}
-	list := make([]metrics.Token, 0, len(expiring))
-	for _, t := range expiring {
-		list = append(list, metrics.Token{Owner: t.For.Name, ID: t.ID, Created: t.Created, Expires: t.Expires})
-	}
-	n.metrics.SetTokens(list)
-	return nil
+	return list, nil
 }
 
 func (n *registryMetrics) readUsage(ctx context.Context) error {

@@ -40,7 +40,7 @@ func (s *Server) newPages(parts hostParts) *web.Handler {
 		Version: s.version, Cluster: s.cluster, Trust: s.host.pullRules.Trust, PullRules: s.host.pullRules, Logger: s.log,
 		Status: s.monitor.check, RecentStatus: s.monitor.recent,
 		Done: func(r *http.Request, done web.Change) {
-			record := access.Record{Action: done.Action, User: done.User, Repository: done.Repository, Digest: done.Digest, Denied: done.Denied != "", Reason: done.Denied}
+			record := access.Record{Action: done.Action, User: done.User, Repository: done.Repository, Digest: done.Digest, Denied: done.Denied != "", Reason: cmp.Or(done.Denied, done.Failure)}
 			if done.Tag != "" {
 				record.Tags = []string{done.Tag}
 			}

@@ -270,13 +270,10 @@ auth: {htpasswd: {realm: test, path: %s}}
 				status, _ := get("/ui/cluster")
 				_, log := get("/ui/access")
 				require.Equal(t, status == http.StatusOK, strings.Contains(log, `"audit"`), log)
-				// A group is briefly not counted while the sync states of a new storage are being
-				// written.
-				requireSoon(t, func() bool {
-					_, page := request(t, "GET", r.url+"/ui/", nil, append(loginWith(secret), "Accept", "text/html")...)
-					require.Equal(t, status == http.StatusOK, strings.Contains(string(page), "of 3 replicas"))
-					return status != http.StatusOK || strings.Contains(string(page), "3 of 3 replicas")
-				}, "the page does not show all replicas")
+				_, page := request(t, "GET", r.url+"/ui/", nil, append(loginWith(secret), "Accept", "text/html")...)
+				require.Equal(t, status == http.StatusOK, strings.Contains(string(page), `href="/ui/status"`))
+				problems, _ := get("/ui/status")
+				require.Equal(t, status, problems)
 				return status == http.StatusOK
 			}
 			require.False(t, manages(&access.Limits{Repositories: policy.Patterns{"public/**"}}))

@@ -2,33 +2,61 @@ package server
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"time"
 
+	"github.com/dustin/go-humanize"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 )
 
 // problemSources lists everything that can be wrong with this registry. A feature adds one line.
 func (s *Server) problemSources() []problem.Source {
 	return []problem.Source{
+		{Name: "the storage", Check: s.storageProblems},
 		{Name: "the configuration", Check: s.reloadProblems},
+		{Name: "the background tasks", Check: s.taskProblems},
+		{Name: "lost content", Check: s.newContentCheck()},
+		{Name: "the cluster", Check: s.clusterProblems, Shared: true, Interval: 5 * time.Second},
+		{Name: "the backup", Check: s.backupProblems, Shared: true},
 		{Name: "the recovery", Check: s.recoveryProblems, Shared: true, Interval: 5 * time.Second},
 		{Name: "the certificate", Check: s.certificateProblems},
 		{Name: "the scan results", Check: s.unscannedProblems, Shared: true, Interval: time.Minute},
+		{Name: "the followed registries", Check: s.followProblems, Shared: true},
+		{Name: "fsck and scrub", Check: s.maintenanceProblems, Shared: true, Interval: checksInterval},
+		{Name: "the tokens", Check: s.tokenProblems, Shared: true, Interval: checksInterval},
+		{Name: "the scans", Check: s.scanProblems, Shared: true, Interval: usageInterval},
+		{Name: "the pull rules", Check: s.forecastProblems, Shared: true, Interval: usageInterval},
 	}
 }
 
 const (
-	// statusTimeout limits how long a request for the status waits for the checks.
+	// statusTimeout limits how long a request for the status waits for the checks. It suffices for
+	// the survey of a cluster, followed by cluster.ReportTimeout.
 	statusTimeout = 12 * time.Second
 	// recentTimeout limits how long a page or a scrape waits for outdated checks.
 	recentTimeout = 250 * time.Millisecond
 )
 
+// gracePeriods say how long a state may last before it is a problem. Tests shorten them.
+type gracePeriods struct {
+	startup time.Duration // states that a healthy registry passes through when it starts
+	task    time.Duration // a failing background task
+	scan    time.Duration // images that await a scan, while no scan arrives
+}
+
 // monitor computes the status of the registry.
 type monitor struct {
 	version       string
+	cluster       *cluster.Cluster // nil unless this is a cluster member
 	local, shared *problem.Monitor // see problem.Source.Shared
+	started       time.Time
+	grace         gracePeriods
+	members       atomic.Pointer[[]problem.Machine] // the result of the last check of the cluster
 }
 
 func (s *Server) newMonitor() *monitor {
@@ -40,29 +68,70 @@ func (s *Server) newMonitor() *monitor {
 			local = append(local, source)
 		}
 	}
-	return &monitor{version: s.version, local: problem.NewMonitor(local...), shared: problem.NewMonitor(shared...)}
+	return &monitor{
+		version: s.version, cluster: s.storage.Cluster, local: problem.NewMonitor(local...), shared: problem.NewMonitor(shared...),
+		started: time.Now(), grace: gracePeriods{startup: time.Minute, task: taskGrace, scan: time.Hour},
+	}
 }
+
+func (m *monitor) isStarting() bool { return time.Since(m.started) < m.grace.startup }
 
 // check runs all checks.
 func (m *monitor) check(ctx context.Context) problem.Status {
-	return m.report(ctx, statusTimeout, (*problem.Monitor).Check)
+	return m.status(ctx, statusTimeout, (*problem.Monitor).Check)
 }
 
 // recent returns the status from recent results of the checks.
 func (m *monitor) recent(ctx context.Context) problem.Status {
-	return m.report(ctx, recentTimeout, (*problem.Monitor).Recent)
+	return m.status(ctx, recentTimeout, (*problem.Monitor).Recent)
 }
 
-func (m *monitor) report(ctx context.Context, timeout time.Duration, list func(*problem.Monitor, context.Context) []problem.Problem) problem.Status {
+func (m *monitor) status(ctx context.Context, timeout time.Duration, list func(*problem.Monitor, context.Context) []problem.Problem) problem.Status {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	shared := make(chan []problem.Problem)
 	go func() { shared <- list(m.shared, ctx) }()
 	local := list(m.local, ctx)
-	return problem.NewStatus(slices.Concat(local, <-shared), []problem.Machine{{Version: m.version}})
+	if m.cluster != nil {
+		for i := range local {
+			local[i].Machines = []string{m.cluster.Self().Name}
+		}
+	}
+	problems := slices.Concat(local, <-shared)
+	if members := m.members.Load(); members != nil {
+		return problem.NewStatus(problems, *members)
+	}
+	return problem.NewStatus(problems, []problem.Machine{{Version: m.version}})
+}
+
+// report answers another member of the cluster.
+func (m *monitor) report(ctx context.Context) cluster.Report {
+	return cluster.Report{Version: m.version, Problems: m.local.Check(ctx)}
 }
 
 func (m *monitor) close() {
 	m.shared.Close()
 	m.local.Close()
+}
+
+// clusterProblems reports the problems of the cluster, and those of the other members.
+func (s *Server) clusterProblems(ctx context.Context) ([]problem.Problem, error) {
+	if s.storage.Cluster == nil {
+		return nil, nil
+	}
+	problems, members := s.storage.Cluster.Check(ctx, s.version, s.monitor.isStarting())
+	s.monitor.members.Store(&members)
+	return problems, nil
+}
+
+// elapsed returns the time between t and now in words, such as "3 days".
+func elapsed(t time.Time) string { return strings.TrimSpace(humanize.RelTime(t, time.Now(), "", "")) }
+
+// examples joins the first few items of a list.
+func examples(items []string) string {
+	const shown = 5
+	if len(items) > shown {
+		return fmt.Sprintf("%s; and %d more", strings.Join(items[:shown], "; "), len(items)-shown)
+	}
+	return strings.Join(items, "; ")
 }

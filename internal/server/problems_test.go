@@ -1,29 +1,215 @@
 package server_test
 
 import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
+
+func (r *running) status() problemtest.Registry { return problemtest.Registry{URL: r.url} }
+
+func (r *running) statusFor(user string) problemtest.Registry {
+	return problemtest.Registry{URL: r.url, User: user, Password: secrettest.Password(user)}
+}
 
 func TestFailedReloadIsAProblem(t *testing.T) {
 	t.Parallel()
-	settings := configFile{elliptics: "embedded: " + t.TempDir()}.load(t)
+	audit := filepath.Join(t.TempDir(), "audit")
+	settings := configFile{elliptics: "embedded: " + t.TempDir(), more: "log: {level: error, accesslog: {disabled: true}, audit: " + audit + "}"}.load(t)
 	r := run(t, settings)
-	status := problemtest.Registry{URL: r.url}
-	require.Empty(t, status.Status(t).Problems)
-
 	valid, err := os.ReadFile(settings.File)
 	require.NoError(t, err)
 	require.NoError(t, os.WriteFile(settings.File, append(valid, "signatures: [{file: missing.pub}]\n"...), 0o600))
 	require.Error(t, r.Reload())
-	status.Rehearse(t, "config-reload-failed", func(p problem.Problem) {
+	r.status().Rehearse(t, "config-reload-failed", func(p problem.Problem) {
 		require.Contains(t, p.Cause, "missing.pub")
 		require.NoError(t, os.WriteFile(settings.File, valid, 0o600))
 		require.NoError(t, r.Reload())
+	})
+	records, err := os.ReadFile(audit)
+	require.NoError(t, err)
+	require.Regexp(t, `^\{.*"action":"reload","reason":".*missing.pub.*\}\n\{.*"action":"reload"\}\n$`, string(records))
+}
+
+func TestProblemsOfGroups(t *testing.T) {
+	t.Parallel()
+	c := ellipticstest.Start(t, 1, 2, 3)
+	debug := porttest.Address(t)
+	r := run(t, configFile{http: "debug: {addr: " + debug + ", prometheus: {enabled: true}}", elliptics: onCluster(c, 1, 2, 3)}.load(t))
+	status := r.status()
+	status.RequireHealthy(t)
+	header := func() string {
+		_, page := request(t, "GET", r.url+"/ui/", nil, "Accept", "text/html")
+		return string(page)
+	}
+	require.Contains(t, header(), `href="/ui/status">No problems</a>`)
+
+	c.Stop(2)
+	status.Rehearse(t, "storage-unreachable", func(p problem.Problem) {
+		require.Contains(t, p.Cause, c.Remote(2))
+		requireSoon(t, func() bool {
+			return scrape(t, debug, c)[`elliptics_registry_problems{code="storage-unreachable",severity="warning"}`] == "1" &&
+				strings.Contains(header(), `<a class="state warning" href="/ui/status">1 problem</a>`)
+		}, "the metric and the header show the problem")
+		c.Restart(2)
+	})
+	require.Equal(t, "0", scrape(t, debug, c)[`elliptics_registry_problems{code="storage-unreachable",severity="warning"}`])
+
+	refuseWrites := func(reason wire.Status) (stop func(problem.Problem)) {
+		failure := c.Fail(0, wire.CmdWrite, -1, node.Fault{Status: reason})
+		pushBlob(t, r.url, random(10))
+		return func(problem.Problem) { failure.Stop() }
+	}
+	status.Rehearse(t, "storage-full", refuseWrites(wire.ErrNoSpace))
+	status.Rehearse(t, "storage-read-only", refuseWrites(wire.ErrReadOnly))
+
+	c.Stop(1)
+	c.Stop(2)
+	status.Rehearse(t, "registry-unavailable", func(problem.Problem) {
+		c.Restart(1)
+		c.Restart(2)
+	})
+	status.AwaitHealthy(t)
+}
+
+func TestBackfillIsAProblem(t *testing.T) {
+	t.Parallel()
+	c := ellipticstest.Start(t, 1, 2, 3)
+	settings := configFile{elliptics: onCluster(c, 1, 2, 3)}.load(t)
+	markInSync(t, c, settings, 2, 3)
+	obstacle := c.Fail(0, wire.CmdIterator, -1, node.Fault{Status: wire.ErrAgain})
+	run(t, settings, server.WithoutGracePeriods).status().Rehearse(t, "storage-backfilling", func(problem.Problem) { obstacle.Stop() })
+}
+
+// A status never says "ok" for a subject that it could not check.
+func TestFailedCheckIsAProblem(t *testing.T) {
+	t.Parallel()
+	c := ellipticstest.Start(t, 1)
+	r := run(t, configFile{elliptics: onCluster(c)}.load(t))
+	require.NoError(t, r.Storage().SaveLastRun(t.Context(), backend.LastRun{Command: "fsck", Ended: time.Now()}))
+	// Learn which keys the readiness probe reads, and let the reads of all other keys fail.
+	var probed sync.Map
+	learning := c.FailIf(0, -1, node.Fault{}, func(h wire.Header) bool { probed.Store(h.ID, true); return false })
+	require.NoError(t, r.Storage().Store().Probe(t.Context())[0].Err)
+	learning.Stop()
+	failure := c.FailIf(0, -1, node.Fault{Status: wire.ErrAgain}, func(h wire.Header) bool {
+		_, isProbe := probed.Load(h.ID)
+		return h.Command == wire.CmdRead && !isProbe
+	})
+	r.status().Rehearse(t, "status-incomplete", func(problem.Problem) { failure.Stop() })
+}
+
+func TestFailingTaskIsAProblem(t *testing.T) {
+	t.Parallel()
+	var repaired atomic.Bool
+	receiver := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if !repaired.Load() {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
+	}))
+	t.Cleanup(receiver.Close)
+	r := run(t, configFile{
+		elliptics: "embedded: " + t.TempDir(), more: "notifications: {endpoints: [{name: deploy, url: '" + receiver.URL + "', backoff: 50ms}]}",
+	}.load(t), server.WithoutGracePeriods)
+	pushImage(t, r.url, "", "app", "1")
+	r.status().Rehearse(t, "task-failing", func(p problem.Problem) {
+		require.Contains(t, p.Cause, "webhook deploy")
+		repaired.Store(true)
+	})
+}
+
+func TestExpiringTokenIsAProblem(t *testing.T) {
+	t.Parallel()
+	const day = 24 * time.Hour
+	r := runWithScanner(t, "")
+	create := func(age, left time.Duration) string {
+		store := tokens.New(r.Storage().Store(), tokens.Options{Now: func() time.Time { return time.Now().Add(-age) }})
+		token, _, err := store.Create(t.Context(), tokens.Token{For: policy.User{Name: "robot:ci"}, Expires: time.Now().Add(left)})
+		require.NoError(t, err)
+		return token.ID
+	}
+	create(300*day, 20*day)
+	create(day, 6*day)
+	r.statusFor("root").RequireHealthy(t)
+	id := create(80*day, 10*day)
+	r.statusFor("root").Rehearse(t, "token-expiring", func(p problem.Problem) {
+		require.Contains(t, p.Cause, id+" of robot:ci")
+		resp, b := as(t, "root", "POST", r.url+"/ui/tokens/revoke", fmt.Appendf(nil, `{"id": %q}`, id), "Content-Type", "application/json")
+		require.Equal(t, http.StatusOK, resp.StatusCode, "%s", b)
+	})
+}
+
+func TestStoppedScannerIsAProblem(t *testing.T) {
+	t.Parallel()
+	audit, debug := filepath.Join(t.TempDir(), "audit"), porttest.Address(t)
+	c := ellipticstest.Start(t, 1)
+	file := configFile{
+		elliptics: onCluster(c),
+		more:      "log: {level: error, accesslog: {disabled: true}, audit: " + audit + "}\n" + fmt.Sprintf(scanRules, passwords(t, "alice", "bob", "scanner", "root")),
+	}
+	patient := run(t, file.load(t))
+	file.http = "debug: {addr: " + debug + ", prometheus: {enabled: true}}"
+	r := run(t, file.load(t), server.WithoutGracePeriods)
+	status := r.statusFor("root")
+	first := pushPlatformImage(t, r.url, "alice", "shop/first")
+	pushPlatformImage(t, r.url, "alice", "without-scanner")
+	status.RequireHealthy(t)
+	require.Equal(t, http.StatusOK, storeScan(t, r.url, "scanner", "shop/first", first))
+	status.RequireHealthy(t)
+
+	second := pushPlatformImage(t, r.url, "alice", "shop/second")
+	patient.statusFor("root").RequireHealthy(t)
+	status.Rehearse(t, "scans-stopped", func(p problem.Problem) {
+		require.Contains(t, p.Cause, "Images that wait: 1.")
+		series := scrape(t, debug, c)
+		require.Equal(t, "1", series["elliptics_registry_scans_due"])
+		require.Contains(t, series, "elliptics_registry_scan_last_timestamp_seconds")
+		for _, user := range []string{"", "alice", "scanner"} {
+			for _, format := range []string{"text/html", "application/json"} {
+				resp, page := as(t, user, "GET", r.url+"/ui/status", nil, "Accept", format)
+				require.Equal(t, http.StatusForbidden, resp.StatusCode, user)
+				require.NotContains(t, string(page), "problem", user)
+			}
+			resp, _ := as(t, user, "GET", r.url+server.LocalStatusPath, nil)
+			require.Equal(t, http.StatusNotFound, resp.StatusCode, user)
+		}
+		require.Equal(t, http.StatusOK, storeScan(t, r.url, "scanner", "shop/second", second))
+	})
+	records, err := os.ReadFile(audit)
+	require.NoError(t, err)
+	require.Regexp(t, `"action":"scan","user":"scanner".*"repository":"shop/second","digest":"`+second, string(records))
+}
+
+func TestUpcomingRefusalIsAProblem(t *testing.T) {
+	t.Parallel()
+	signer := signaturetest.NewSigner(t)
+	rules := strings.Replace(pullRules(t, signer.KeyFile, "shop/**", "report"), "scan: [scanner]", "admin: [eve]", 1)
+	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: rules}.load(t))
+	pushImage(t, r.url, "alice", "shop/app", "v1")
+	resp, manifest := as(t, "bob", "GET", r.url+"/v2/shop/app/manifests/v1", nil)
+	r.statusFor("eve").Rehearse(t, "pull-rule-will-refuse", func(problem.Problem) {
+		signImage(t, r.url, signer, putManifest(t, r.url, "v1", resp.Header.Get("Content-Type"), manifest))
 	})
 }

@@ -59,7 +59,8 @@ type Condition struct {
 	// affect Status, because requests do not depend on them.
 	FailingTasks []string `json:"failing_tasks,omitempty"`
 
-	noQuorum bool // Metrics must report this as not ready, even if stale pulls work.
+	backfillObstacle string // see the function of that name
+	noQuorum         bool   // Metrics must report this as not ready, even if stale pulls work.
 }
 
 // ready reports whether /readyz should succeed. A member that is catching up is not ready, so that
@@ -175,8 +176,9 @@ func (r *readiness) condition(ctx context.Context) Condition {
 		}
 		c.Groups = append(c.Groups, g)
 	}
-	if obstacle := backfillObstacle(probes, slices.Concat(full, readOnly), r.readOnly); obstacle != "" {
-		c.Reasons = append(c.Reasons, obstacle)
+	c.backfillObstacle = backfillObstacle(probes, slices.Concat(full, readOnly), r.readOnly)
+	if c.backfillObstacle != "" {
+		c.Reasons = append(c.Reasons, c.backfillObstacle)
 	}
 	canRead := quorum.CanRead(probes)
 	unreachableNodes := 0
@@ -200,7 +202,7 @@ func (r *readiness) condition(ctx context.Context) Condition {
 		c.Reasons = append(c.Reasons, reason)
 	}
 	if r.cluster != nil {
-		c.Reasons = append(c.Reasons, clusterProblems(r.cluster.Watched())...)
+		c.Reasons = append(c.Reasons, clusterReasons(r.cluster.Watched())...)
 	}
 	if len(c.Reasons) > 0 {
 		c.Status = statusDegraded
@@ -242,7 +244,7 @@ func (r *readiness) condition(ctx context.Context) Condition {
 // name other hosts.
 func failingTasks(statuses []task.Status) (names []string) {
 	for _, s := range statuses {
-		if s.FailingFor() > time.Minute {
+		if s.FailingFor() > taskGrace {
 			names = append(names, s.Name)
 		}
 	}
@@ -308,7 +310,7 @@ func ownRoute(path string) string {
 	switch {
 	case path == "/", strings.Contains(path, "/ui/"):
 		return "page"
-	case slices.Contains(healthPaths, path):
+	case slices.Contains(healthPaths, path), path == LocalStatusPath:
 		return path[1:]
 	}
 	return "other"

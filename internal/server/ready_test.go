@@ -61,6 +61,7 @@ func golden(series map[string]string) string {
 		switch value := series[s]; {
 		case reviewed.MatchString(s):
 		case strings.HasPrefix(s, "elliptics_registry_task_"): // these appear with each task's first attempt
+		case strings.HasPrefix(s, "elliptics_registry_problems"): // every feature adds its codes
 		case states.MatchString(s):
 			fmt.Fprintln(&b, s, value)
 		case counts.MatchString(s) && value != "0":

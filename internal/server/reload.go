@@ -10,8 +10,12 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/systemd"
 )
+
+// actionReload is the action of a reload in the audit log.
+const actionReload = "reload"
 
 // reloader is a part of the registry that can reload its files.
 type reloader struct {
@@ -48,8 +52,14 @@ func (s *Server) Reload() error {
 	if len(done) > 0 {
 		s.log.Info("reloaded", "parts", done)
 	}
+	err := errors.Join(errs...)
+	record := access.Record{Action: actionReload}
+	if err != nil {
+		record.Reason = err.Error()
+	}
+	s.host.audit.Write(record)
 	s.logWarning(systemd.Ready(s.status()))
-	return errors.Join(errs...)
+	return err
 }
 
 var reloadFailed = problem.Define("config-reload-failed", problem.Warning)
@@ -60,6 +70,17 @@ func (s *Server) reloadProblems(context.Context) ([]problem.Problem, error) {
 		return *problems, nil
 	}
 	return nil, nil
+}
+
+// setRules applies the policies and the trusted keys of a reloaded configuration.
+func (s *Server) setRules(reloaded *config.Settings, log *slog.Logger) error {
+	if err := s.host.setRules(reloaded, log); err != nil {
+		return err
+	}
+	if c := s.storage.Cluster; c != nil {
+		c.SetLoaded(loadedSettings(s.settings, reloaded, s.host.pullRules.Trust()))
+	}
+	return nil
 }
 
 // reloadConfiguration applies the log level, the policies, and the trusted keys from the

@@ -61,6 +61,7 @@ func (s *Server) routes(checks *health.Registry) http.Handler {
 	for _, path := range healthPaths {
 		table[path] = healthChecks(s.ready.condition)
 	}
+	table["GET "+LocalStatusPath] = http.HandlerFunc(s.serveLocalStatus)
 
 	mux := http.NewServeMux()
 	for pattern, handler := range table {

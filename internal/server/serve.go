@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -44,6 +45,7 @@ type Server struct {
 	failed    chan error   // errors of the HTTP servers
 	debug     *debugServer // nil if not configured
 	version   string       // version of the program
+	statusKey string       // the secret for LocalStatusPath; "" without a data directory
 	announced string       // path of listeningFile; "" if it was not written
 
 	tls          *serverTLS   // nil without TLS
@@ -111,6 +113,7 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 		return nil, err
 	}
 	server.announce(s.Storage.Embedded, server.listener.Addr())
+	server.writeStatusKey(s.Storage.Embedded)
 	if server.flush != nil {
 		server.storage.Trace(traceGroups())
 	}
@@ -128,11 +131,12 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 	if c := server.storage.Cluster; c != nil {
 		server.onReload("the secret of the cluster", c.Reload)
 		c.CompareSettings(func() map[string]string { return commonSettings(s) })
+		c.SetLoaded(loadedSettings(s, s, parts.trust))
 	}
 	if s.File != "" {
 		server.onReload("log.level, policy, and signatures", func() error {
 			defer server.pages.RulesChanged()
-			return reloadConfiguration(s, server.host.setRules, log)
+			return reloadConfiguration(s, server.setRules, log)
 		})
 	}
 	if err := server.newFollowers(parts.followed); err != nil {
@@ -150,7 +154,7 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 	}
 	server.ready.tasks, server.ready.readOnly = server.host.records.Tasks(), options.ReadOnly(s.Config)
 	server.monitor = server.newMonitor()
-	server.metrics = newRegistryMetrics(s, server.storage, server.host, server.ready)
+	server.metrics = newRegistryMetrics(s, server.storage, server.host, server.ready, server.monitor)
 	server.pages = server.newPages(parts)
 	server.host.event = func(method string, e api.Event) {
 		server.metrics.event(method, e)
@@ -163,6 +167,9 @@ func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, 
 	}
 	if !s.Config.Log.AccessLog.Disabled {
 		server.requestLog = accessLog{accessLogger(s.Config.Log)}
+	}
+	if c := server.storage.Cluster; c != nil {
+		c.ServeReport(server.monitor.report)
 	}
 	server.handler, server.proxies = server.routes(checks), parts.proxies
 	return server, nil
@@ -301,6 +308,7 @@ func (s *Server) close() error {
 	}
 	if s.announced != "" {
 		_ = os.Remove(s.announced) // If this fails, the next start replaces the file.
+		_ = os.Remove(filepath.Join(filepath.Dir(s.announced), statusKeyFile))
 	}
 	if s.debug != nil {
 		errs = append(errs, s.debug.close())

@@ -50,8 +50,9 @@ func (c *Client) Close() { c.http.CloseIdleConnections() }
 
 // Error is an error response of the registry.
 type Error struct {
-	Status  int    `json:"-"`
-	Message string `json:"error"`
+	Status  int      `json:"-"`
+	Message string   `json:"error"`
+	Reasons []string `json:"reasons"` // only from /readyz
 }
 
 func (e *Error) Error() string {

@@ -100,12 +100,12 @@ func (s *Status) nextStep() Step {
 		return Step{ActionStart, silent[0], fmt.Sprintf("Start %s, which may have the only intact copy of some data. "+
 			"The removal continues after five minutes. If you need more time, cancel it with cluster remove --cancel.", quoteAll(silent))}
 	}
-	for _, p := range s.problems() {
+	for _, f := range s.faults() {
 		// A leaving member whose data is not needed requires action only if the quorum depends on
 		// it.
-		names := s.names(func(m *State) bool { return p.affects(m) && (!m.Leaving || s.MayFail < 0 && m.Votes) })
+		names := s.names(func(m *State) bool { return f.affects(m) && (!m.Leaving || s.MayFail < 0 && m.Votes) })
 		if len(names) > 0 {
-			return Step{p.action, names[0], strings.NewReplacer("NAMES", quoteAll(names), "NAME", names[0]).Replace(p.text)}
+			return Step{f.action, names[0], f.advice(names)}
 		}
 	}
 	switch voters := s.names(func(m *State) bool { return m.Votes }); {
@@ -123,17 +123,21 @@ func rejoinAdvice(where string) string {
 	return where + ", run elliptics-registry cluster rejoin --export DIRECTORY to save its images, and restart its registry."
 }
 
-// problem describes something that can be wrong with a member, and the remedy. In problem.text, the
+// fault describes something that can be wrong with a member, and the remedy. In fault.text, the
 // placeholder NAMES stands for all affected members, and NAME stands for the first of them.
-type problem struct {
+type fault struct {
 	affects func(*State) bool
 	action  Action
 	text    string
 }
 
-// problems returns the possible problems of members, in the order in which the operator should fix
+func (f fault) advice(names []string) string {
+	return strings.NewReplacer("NAMES", quoteAll(names), "NAME", names[0]).Replace(f.text)
+}
+
+// faults returns the possible faults of members, in the order in which the operator should fix
 // them.
-func (s *Status) problems() []problem {
+func (s *Status) faults() []fault {
 	unreachable := "Restart NAMES, or check the network. " +
 		"If a machine is gone permanently, start a replacement with the same name and an empty data directory, or run elliptics-registry cluster remove NAME."
 	full := "Free space on NAMES: enlarge the disk, or delete images and run garbage-collect --now."
@@ -145,7 +149,7 @@ func (s *Status) problems() []problem {
 		unreachable = "Restart NAMES, or check the network. If the machines are gone permanently, see elliptics-registry cluster recover --help."
 		full = "Free space on NAMES: enlarge the disk, or remove other files from it."
 	}
-	return []problem{
+	return []fault{
 		{(*State).isUnreachable, ActionStart, unreachable},
 		{func(m *State) bool { return m.Outdated }, ActionUpgrade, "Upgrade the registry on NAMES to the version of the other machines."},
 		{func(m *State) bool { return m.diskFails() && !m.Full }, ActionRepairDisk, "Repair the disk of NAMES, then restart the registry there."},
@@ -161,6 +165,8 @@ func (s *Status) problems() []problem {
 		{func(m *State) bool { return m.Replaced }, ActionWait, "Wait for the new data directory of NAMES to join. " +
 			"If that does not happen within a minute, stop the registry there, move its data directory aside, and start it again."},
 		{func(m *State) bool { return !m.Complete }, ActionWait, "Wait for NAMES to catch up."},
+		{(*State).hasLoadedOtherSettings, ActionCopyConfig, "Give all machines the same configuration and key files. " +
+			"Then reload the registry on NAMES with SIGHUP, or restart it if more than the policy and the keys has changed."},
 		{func(m *State) bool { return len(m.Differs) > 0 }, ActionCopyConfig, "Copy the configuration and the password file from another machine to NAMES. " +
 			"Entering the same password again gives a different file."},
 	}

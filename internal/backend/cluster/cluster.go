@@ -92,6 +92,8 @@ type Cluster struct {
 	saving   sync.Mutex // serializes updateIdentity
 	own      atomic.Pointer[identity]
 	settings atomic.Pointer[map[string]string]
+	loaded   atomic.Pointer[map[string]string]
+	report   atomic.Pointer[func(context.Context) Report]
 	watched  atomic.Pointer[Status]
 	eviction atomic.Pointer[func() (evicts bool, bytes int64)]
 

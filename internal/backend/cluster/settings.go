@@ -3,6 +3,7 @@ package cluster
 import (
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
@@ -28,17 +29,35 @@ func (c *Cluster) CompareSettings(read func() map[string]string) {
 	})
 }
 
+// SetLoaded sets the digests of the settings that are in effect on this member. They can differ
+// between members whose configuration files are equal: a file that the configuration names may
+// differ, or a member may not have been reloaded.
+func (c *Cluster) SetLoaded(digests map[string]string) { c.loaded.Store(&digests) }
+
+// loadedSuffix marks the entries of State.Differs that come from State.Loaded.
+const loadedSuffix = " (as loaded)"
+
+func (s *State) hasLoadedOtherSettings() bool {
+	return slices.ContainsFunc(s.Differs, func(name string) bool { return strings.HasSuffix(name, loadedSuffix) })
+}
+
 // compareSettings sets Differs for each member whose settings differ from the most common settings.
 func compareSettings(machines []State) {
+	compareDigests(machines, "", func(m *State) map[string]string { return m.Settings })
+	compareDigests(machines, loadedSuffix, func(m *State) map[string]string { return m.Loaded })
+}
+
+// compareDigests skips the members that report no digests, such as those of earlier versions.
+func compareDigests(machines []State, suffix string, digestsOf func(*State) map[string]string) {
 	var names []string
 	for i := range machines {
-		names = slices.AppendSeq(names, maps.Keys(machines[i].Settings))
+		names = slices.AppendSeq(names, maps.Keys(digestsOf(&machines[i])))
 	}
 	slices.Sort(names)
 	for _, name := range slices.Compact(names) {
 		votes, common := map[string]int{}, ""
-		for _, m := range machines {
-			if digest := m.Settings[name]; digest != "" {
+		for i := range machines {
+			if digest := digestsOf(&machines[i])[name]; digest != "" {
 				votes[digest]++
 				if votes[digest] > votes[common] {
 					common = digest
@@ -46,8 +65,9 @@ func compareSettings(machines []State) {
 			}
 		}
 		for i := range machines {
-			if m := &machines[i]; len(m.Settings) > 0 && m.Settings[name] != common {
-				m.Differs = append(m.Differs, name)
+			m := &machines[i]
+			if digests := digestsOf(m); len(digests) > 0 && digests[name] != common && !slices.Contains(m.Differs, name) {
+				m.Differs = append(m.Differs, name+suffix)
 			}
 		}
 	}

@@ -102,6 +102,7 @@ type State struct {
 	Clock    string            `json:"clock,omitempty"`    // the offset of the member's clock, if it exceeds maxSkew
 	Secrets  int               `json:"secrets,omitempty"`  // number of cluster secrets that the member has loaded
 	Settings map[string]string `json:"settings,omitempty"` // digests of the parts of the configuration; see CompareSettings
+	Loaded   map[string]string `json:"loaded,omitempty"`   // digests of the settings in effect; see SetLoaded
 	Differs  []string          `json:"differs,omitempty"`  // names of the settings that differ from the majority's
 
 	raft configuration // the member's applied Raft configuration
@@ -221,6 +222,9 @@ func (c *Cluster) Self() State {
 	s := State{ID: own.Member, Role: RoleLearner, Time: c.cfg.now(), Secrets: c.secrets.Len(), Replaces: own.Replaces}
 	if settings := c.settings.Load(); settings != nil {
 		s.Settings = *settings
+	}
+	if loaded := c.loaded.Load(); loaded != nil {
+		s.Loaded = *loaded
 	}
 	c.mu.Lock()
 	if m := c.members.find(own.Member); m != nil {

@@ -25,7 +25,8 @@ type Source struct {
 // checkTimeout limits one call of Source.Check, which continues when its caller stops waiting.
 const checkTimeout = 5 * time.Minute
 
-var checkFailed = Define("status-incomplete", Warning)
+// Incomplete is the problem of a status that could not cover everything.
+var Incomplete = Define("status-incomplete", Warning)
 
 // Monitor runs sources on demand, and caches their results. It does no work between calls, and is
 // safe for concurrent use.
@@ -124,16 +125,16 @@ func (m *Monitor) run(c *check) {
 }
 
 func (m *Monitor) results(reportUnfinished bool) (problems []Problem) {
-	const remedy = "Fix any problem of the storage first, and then check the status again."
+	const remedy = "Check the status again in a minute. If the problem remains, read the log."
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, c := range m.checks {
 		problems = append(problems, c.problems...)
 		switch {
 		case c.err != nil:
-			problems = append(problems, checkFailed.New(fmt.Sprintf("The check of %s failed: %v", c.Name, c.err), remedy))
+			problems = append(problems, Incomplete.New(fmt.Sprintf("The check of %s failed: %v", c.Name, c.err), remedy))
 		case reportUnfinished && c.running != nil && !c.isRecent():
-			problems = append(problems, checkFailed.New(fmt.Sprintf("The check of %s has not finished yet.", c.Name), remedy))
+			problems = append(problems, Incomplete.New(fmt.Sprintf("The check of %s has not finished yet.", c.Name), remedy))
 		}
 	}
 	return problems

@@ -94,9 +94,12 @@ type Status struct {
 const OK = "ok"
 
 // NewStatus lists the critical problems first, and merges a problem that several machines have
-// reported.
+// reported. Beside a critical problem, it omits Incomplete, which is then merely a symptom.
 func NewStatus(problems []Problem, machines []Machine) Status {
 	problems = slices.SortedStableFunc(slices.Values(problems), compare)
+	if len(problems) > 0 && problems[0].Severity == Critical {
+		problems = slices.DeleteFunc(problems, func(p Problem) bool { return p.Code == Incomplete.Code })
+	}
 	s := Status{Verdict: OK, Problems: []Problem{}, Machines: machines}
 	for _, p := range problems {
 		last := len(s.Problems) - 1

@@ -14,6 +14,7 @@ import (
 	"regexp"
 
 	"github.com/bmatcuk/doublestar/v4"
+	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
@@ -36,7 +37,8 @@ type Source struct {
 // authority is the trust material of one Source.
 type authority struct {
 	Source
-	fileName string // the base name of the file
+	fileName string          // the base name of the file
+	contents []digest.Digest // of the files that were read
 	keys     []crypto.PublicKey
 	cas      []*certificateAuthority
 	tsas     []*certificateAuthority    // timestamp authorities
@@ -96,6 +98,7 @@ func load(source Source) (*authority, error) {
 	if err != nil {
 		return nil, err
 	}
+	a.contents = append(a.contents, digest.FromBytes(content))
 	if bytes.HasPrefix(bytes.TrimSpace(content), []byte("{")) {
 		err = a.loadTrustedRoot(content)
 	} else {
@@ -180,6 +183,7 @@ func (a *authority) loadTimestampAuthorities() error {
 	if err != nil {
 		return err
 	}
+	a.contents = append(a.contents, digest.FromBytes(content))
 	tsa := new(certificateAuthority)
 	for _, block := range a.decodePEM("timestamps", content) {
 		if block.Type != "CERTIFICATE" {

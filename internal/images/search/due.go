@@ -52,22 +52,13 @@ func (x *Index) Due(ctx context.Context, visible func(repository string) bool, m
 	}
 	now := x.now()
 	var due []found
-	for batch := range slices.Chunk(v.repositories, listBatch) {
-		keys := make([]string, len(batch))
-		for i, r := range batch {
-			keys[i] = db.PulledList(r.name)
+	err = x.eachImage(ctx, v, func(f found, pulled *store.List) {
+		if f.manifest.isDue(now, maxAge, pulled) {
+			due = append(due, f)
 		}
-		pulled, err := x.records.ListAll(ctx, keys...)
-		if err != nil {
-			return nil, err
-		}
-		for i, r := range batch {
-			for j := range r.manifests {
-				if m := &r.manifests[j]; m.isImage && m.isDue(now, maxAge, pulled[i]) {
-					due = append(due, found{repository: r, manifest: m})
-				}
-			}
-		}
+	})
+	if err != nil {
+		return nil, err
 	}
 	slices.SortFunc(due, func(a, b found) int {
 		return cmp.Or(cmp.Compare(a.manifest.scan.attempted, b.manifest.scan.attempted), cmp.Compare(b.manifest.pushed, a.manifest.pushed))
@@ -77,6 +68,28 @@ func (x *Index) Due(ctx context.Context, visible func(repository string) bool, m
 		result.Images = append(result.Images, DueImage{f.repository.name, f.manifest.digest})
 	}
 	return result, nil
+}
+
+// eachImage calls f for each platform image in a view, with the list of pulls in its repository.
+func (x *Index) eachImage(ctx context.Context, v *view, f func(image found, pulled *store.List)) error {
+	for batch := range slices.Chunk(v.repositories, listBatch) {
+		keys := make([]string, len(batch))
+		for i, r := range batch {
+			keys[i] = db.PulledList(r.name)
+		}
+		pulled, err := x.records.ListAll(ctx, keys...)
+		if err != nil {
+			return err
+		}
+		for i, r := range batch {
+			for j := range r.manifests {
+				if m := &r.manifests[j]; m.isImage {
+					f(found{repository: r, manifest: m}, pulled[i])
+				}
+			}
+		}
+	}
+	return nil
 }
 
 func (m *manifest) isDue(now time.Time, maxAge time.Duration, pulled *store.List) bool {

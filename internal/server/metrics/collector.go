@@ -2,6 +2,7 @@ package metrics
 
 import (
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -103,7 +104,10 @@ var (
 )
 
 // collector reads the sources at each scrape.
-type collector struct{ s Sources }
+type collector struct {
+	s     Sources
+	scans *atomic.Pointer[scanBacklog]
+}
 
 // Describe implements prometheus.Collector.
 func (c *collector) Describe(ch chan<- *prometheus.Desc) {
@@ -114,6 +118,10 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (c *collector) Collect(ch chan<- prometheus.Metric) {
+	if c.s.Problems != nil { // This comes first, because the checks also refresh other metrics.
+		collectProblems(ch, c.s.Problems())
+	}
+	collectScans(ch, c.scans.Load())
 	if c.s.Health != nil {
 		collectHealth(ch, c.s.Health())
 	}

@@ -3,6 +3,7 @@ package metrics
 import (
 	"net/http"
 	"runtime"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/follow"
@@ -27,6 +29,7 @@ const namespace = "elliptics_registry"
 // Sources are the functions that provide values at each scrape. A nil function provides none.
 type Sources struct {
 	Version, Commit string
+	Problems        func() []problem.Problem
 	Health          func() Health
 	Cluster         func() (Cluster, bool) // returns false while the status is unknown
 	Nodes           func() []elliptics.RemoteStatus
@@ -98,6 +101,7 @@ type Metrics struct {
 	inFlight                prometheus.Gauge
 	repositories            *repositories
 	distribution            *distribution
+	scans                   atomic.Pointer[scanBacklog] // nil until scanning has begun
 }
 
 // New returns a new Metrics, in which the most used repositories get their own time series.
@@ -126,7 +130,7 @@ func New(s Sources, maxRepositories int) *Metrics {
 	})
 	build.Set(1)
 	m.registry.MustRegister(build, m.requests, m.duration, m.received, m.sent, m.aborted, m.inFlight, m.repositories,
-		&collector{s}, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
+		&collector{s, &m.scans}, collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	m.registry.MustRegister(m.distribution.collectors()...)
 	return m
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -33,6 +34,9 @@ func everything() metrics.Sources {
 	now := time.Unix(1e9, 0)
 	buckets := make([]uint64, len(elliptics.LatencyBuckets())+1)
 	return metrics.Sources{
+		Problems: func() []problem.Problem {
+			return []problem.Problem{{Code: "of-a-later-version", Severity: problem.Warning}}
+		},
 		Version: "1.0", Commit: "abc",
 		Health:  func() metrics.Health { return metrics.Health{Groups: []metrics.GroupHealth{{Group: 1, Up: true}}} },
 		Cluster: func() (metrics.Cluster, bool) { return metrics.Cluster{Machines: 3}, true },
@@ -76,6 +80,7 @@ func TestNamesInUseAreExported(t *testing.T) {
 	m.Pulled("hello")
 	m.Used("hello", images.Usage{Tags: 1})
 	m.Catalogued(1)
+	m.SetScans(1, time.Now())
 	m.SetTokens([]metrics.Token{{Owner: "robot:ci", ID: "1"}})
 	exported := scrape(t, m)
 	name := regexp.MustCompile(`elliptics_registry_[a-z_]+`)

@@ -83,7 +83,8 @@ func (c *Cluster) up() (n int) {
 	return n
 }
 
-func (c *Cluster) summary() string {
+// Summary returns a count such as "2 of 3 machines", or "" for a single server.
+func (c *Cluster) Summary() string {
 	if len(c.Machines) > 1 {
 		up := 0
 		for _, m := range c.Machines {
@@ -94,7 +95,7 @@ func (c *Cluster) summary() string {
 		return fmt.Sprintf("%d of %d machines", up, len(c.Machines))
 	}
 	if len(c.Replicas) == 1 {
-		return c.Status
+		return ""
 	}
 	return fmt.Sprintf("%d of %d replicas", c.up(), len(c.Replicas))
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
 
@@ -23,6 +24,8 @@ func TestShow(t *testing.T) {
 		t.Skip("it is for people: see -show")
 	}
 	s := newOldSite(t, func(o *Options) {
+		o.Status = func(context.Context) problem.Status { return problem.NewStatus(nil, make([]problem.Machine, 3)) }
+		o.RecentStatus = o.Status
 		o.Cluster = func(context.Context) Cluster {
 			return Cluster{
 				Status: "ok", Needed: 2,

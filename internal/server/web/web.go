@@ -120,7 +120,7 @@ type Options struct {
 	Now func() time.Time
 }
 
-// Change is a deletion, a restore, or a denied scan result, for the audit log.
+// Change is a deletion, a restore, or a scan result, for the audit log.
 type Change struct {
 	Action     string // "delete", "undelete", "purge", or "scan"
 	User       string
@@ -128,6 +128,7 @@ type Change struct {
 	Tag        string        // "" for none
 	Digest     digest.Digest // "" for a whole repository, or for a tag regardless of its digest
 	Denied     string        // the reason for the denial, or ""
+	Failure    string        // why a scan has no result, or ""
 }
 
 // pageTimeout bounds the work for one page.
@@ -410,13 +411,13 @@ type frame struct {
 	Host      string
 	Version   string
 	Viewer    *Viewer
-	Path      string // this page's path, to return to after signing in
-	SignIn    bool   // signing in may show more
-	Condition string // the cluster's condition: ok, degraded, or unavailable
-	Summary   string // such as "3 of 3 replicas" for administrators
-	Note      note   // the message about the last change
-	PullRules bool   // the registry has pull rules
-	Assets    string // see assetsVersion
+	Path      string          // this page's path, to return to after signing in
+	SignIn    bool            // signing in may show more
+	Condition string          // the storage's condition, such as "degraded"; empty if Status is set
+	Status    *problem.Status // nil unless the viewer is an administrator
+	Note      note            // the message about the last change
+	PullRules bool            // the registry has pull rules
+	Assets    string          // see assetsVersion
 }
 
 func (h *Handler) frame(r *request, p *page) *frame {
@@ -426,12 +427,11 @@ func (h *Handler) frame(r *request, p *page) *frame {
 		PullRules: h.hasPullRules(),
 	}
 	f.Note = h.note(r.Context(), r.URL.Query())
-	if h.opt.Cluster != nil {
-		c := h.opt.Cluster(r.Context())
-		f.Condition, f.Summary = c.Status, c.Status
-		if r.viewer.Admin {
-			f.Summary = c.summary()
-		}
+	switch {
+	case r.viewer.Admin && h.opt.RecentStatus != nil:
+		f.Status = new(h.opt.RecentStatus(r.Context()))
+	case h.opt.Cluster != nil:
+		f.Condition = h.opt.Cluster(r.Context()).Status
 	}
 	return f
 }

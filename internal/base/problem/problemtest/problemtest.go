@@ -46,10 +46,22 @@ func (r Registry) Await(t testing.TB, code string) problem.Problem {
 	return p
 }
 
+// RequireHealthy requires that the registry has no problem right now.
+func (r Registry) RequireHealthy(t testing.TB) {
+	t.Helper()
+	status := r.Status(t)
+	require.True(t, isHealthy(status), "problems: %+v", status.Problems)
+}
+
+// isHealthy tolerates a nearly full disk, which depends on the machine that runs the test.
+func isHealthy(status problem.Status) bool {
+	return !slices.ContainsFunc(status.Problems, func(p problem.Problem) bool { return p.Code != "storage-nearly-full" })
+}
+
 // AwaitHealthy waits until the registry reports no problem.
 func (r Registry) AwaitHealthy(t testing.TB) {
 	t.Helper()
-	r.await(t, "the registry is not healthy", func(status problem.Status) bool { return status.Verdict == problem.OK })
+	r.await(t, "the registry is not healthy", isHealthy)
 }
 
 // Status returns the current status.

@@ -1,0 +1,192 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"net/url"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/spf13/cobra"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+)
+
+const statusHelp = `List the problems of the registry at URL, each with its cause and its remedy. The login needs the
+permission admin. In a cluster, the machine that answers asks all the others, so URL can be that
+of a load balancer.
+
+Without a URL, check the registry that runs on this machine. That needs no login, but access to
+its data directory. A registry without a data directory needs a login.
+
+Exit status: 0 no problems, 1 problems, 2 wrong usage or login, 3 the registry did not answer.`
+
+func statusCommand() *cobra.Command {
+	var flags settingsFlags
+	var api apiFlags
+	var asJSON bool
+	cmd := &cobra.Command{
+		Use:   "status [URL]",
+		Short: "List the problems of a running registry, and their remedies",
+		Long:  statusHelp,
+		Args:  cobra.MaximumNArgs(1),
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) (err error) {
+			var status problem.Status
+			switch {
+			case len(args) == 0 && api.ca != "":
+				return cli.Usagef("--ca needs a URL")
+			case len(args) == 0:
+				status, err = localStatus(cmd.Context(), &flags, &api)
+			case flags.given("config") || flags.given("data"):
+				return cli.Usagef("a URL cannot be combined with --config or --data")
+			default:
+				status, err = remoteStatus(cmd.Context(), &api, args[0])
+			}
+			if err != nil {
+				return err
+			}
+			if asJSON {
+				err = (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), status)
+			} else {
+				err = printStatus(cmd.OutOrStdout(), status)
+			}
+			if err == nil && status.Verdict != problem.OK {
+				err = cli.ProblemsError{Err: errors.New("the registry needs attention")}
+			}
+			return err
+		}),
+	}
+	flags.add(cmd.Flags())
+	api.add(cmd.Flags())
+	cmd.Flags().BoolVar(&asJSON, "json", false, "print JSON")
+	return cmd
+}
+
+func remoteStatus(ctx context.Context, api *apiFlags, address string) (problem.Status, error) {
+	client, _, err := api.connect(ctx, address)
+	if err != nil {
+		return problem.Status{}, err
+	}
+	defer client.Close()
+	status, err := client.Problems(ctx)
+	return completeStatus(ctx, client, status, err)
+}
+
+func localStatus(ctx context.Context, flags *settingsFlags, api *apiFlags) (status problem.Status, err error) {
+	flags.findInstalled()
+	settings, err := flags.load()
+	if err != nil {
+		return status, err
+	}
+	key, err := statusKey(settings)
+	if err != nil {
+		return status, err
+	}
+	if running, ok := withRunningAddress(settings); ok {
+		settings = running
+	}
+	network, address, ready, err := selfAddress(settings)
+	if err != nil {
+		return status, err
+	}
+	base, err := url.Parse(ready)
+	if err != nil {
+		return status, err
+	}
+	base.Path = settings.Config.HTTP.Prefix
+	client := apiclient.NewLocal(base, func(ctx context.Context, _ bool) (user, password string, err error) {
+		if key != "" {
+			return "status", key, nil
+		}
+		return api.readLogin(ctx, cmp.Or(settings.Config.HTTP.Host, base.String()))
+	}, network, address)
+	defer client.Close()
+	if key != "" {
+		err = client.GetRoot(ctx, server.LocalStatusPath, &status)
+	} else {
+		status, err = client.Problems(ctx)
+	}
+	return completeStatus(ctx, client, status, err)
+}
+
+// statusKey returns the secret that replaces a login on this machine, or "" if there is none.
+func statusKey(settings *config.Settings) (string, error) {
+	dir := settings.Storage.Embedded
+	if dir == "" {
+		return "", nil
+	}
+	key, err := server.ReadStatusKey(dir)
+	switch {
+	case errors.Is(err, fs.ErrPermission):
+		return "", cli.Usagef("%w; run the command as the registry's user, or give the registry's URL", err)
+	case backend.InUse(settings.Storage) == nil: // Only another registry could answer at the address.
+		return "", fmt.Errorf("no registry is running on %s; start it, or give its URL, --config, or --data", dir)
+	}
+	return key, nil // A registry that is starting, or that runs an earlier version, has no key.
+}
+
+// completeStatus handles the result of a request for the status. If the registry has refused the
+// request, its public health check may still explain why.
+func completeStatus(ctx context.Context, client *apiclient.Client, status problem.Status, err error) (problem.Status, error) {
+	switch code := apiclient.Status(err); {
+	case err == nil && status.Verdict == "":
+		return status, errors.New("the response is not a status; check the URL")
+	case code == 0:
+		return status, explainAPIError(err)
+	case code == http.StatusForbidden:
+		return status, cli.Usagef(`the status requires the permission admin; give an administrator's token with --token-file, or use "docker login"`)
+	}
+	ready, reasons, readyErr := client.Readiness(ctx)
+	var p problem.Problem
+	switch {
+	case readyErr == nil && !ready && len(reasons) > 0:
+		p = server.Unavailable.New("The registry is unavailable: "+strings.Join(reasons, "; "), `Read its log, or run "status" on its machine.`)
+	case readyErr == nil && ready && apiclient.Status(err) == http.StatusNotFound:
+		p = problem.Incomplete.New("The registry has no status at this URL. Its health check reports: "+cmp.Or(strings.Join(reasons, "; "), "ok"),
+			"If it runs an earlier version, upgrade it. If it has an http.prefix, add that to the URL.")
+	default:
+		return status, explainAPIError(err)
+	}
+	return problem.NewStatus([]problem.Problem{p}, []problem.Machine{{}}), nil
+}
+
+func printStatus(out io.Writer, status problem.Status) error {
+	t := tabwriter.NewWriter(out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(t, status.Summary())
+	for _, p := range status.Problems {
+		cause := p.Cause
+		if len(p.Machines) > 0 {
+			cause = "On " + strings.Join(p.Machines, ", ") + ": " + cause
+		}
+		fmt.Fprintf(t, "%s\t%s\t%s\n", cli.Printable(string(p.Severity)), cli.Printable(p.Code), cli.Printable(cause))
+		fmt.Fprintf(t, "\t\t%s\n", cli.Printable(p.Remedy))
+	}
+	fmt.Fprintln(t, "Version:", cli.Printable(describeVersions(status.Machines)))
+	return t.Flush()
+}
+
+// describeVersions returns the version of the machines, or that of each machine if they differ.
+func describeVersions(machines []problem.Machine) string {
+	var each []string
+	common := ""
+	for i, m := range machines {
+		version := cmp.Or(m.Version, "unknown")
+		each = append(each, version+" on "+m.Name)
+		if i == 0 {
+			common = version
+		} else if version != common {
+			common = ""
+		}
+	}
+	return cmp.Or(common, strings.Join(each, ", "))
+}

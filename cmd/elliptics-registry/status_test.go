@@ -1,0 +1,227 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem/problemtest"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
+)
+
+func (m *testMember) status() problemtest.Registry { return problemtest.Registry{URL: m.base} }
+
+// requireHealthy runs the command status, and requires that it reports no problem.
+func requireHealthy(t *testing.T, args ...string) {
+	t.Helper()
+	r := runProgram(t, nil, append([]string{"status"}, args...)...)
+	if strings.Contains(r.out, "storage-nearly-full") {
+		t.Skip("the disk of this machine is nearly full")
+	}
+	require.Zero(t, r.status, "%v: %s%s", args, r.out, r.errOut)
+	require.Regexp(t, `^No problems( in 3 machines)?\nVersion: \S+\n$`, r.out)
+}
+
+func TestNewRegistriesAreHealthy(t *testing.T) {
+	t.Parallel()
+	source := startSite(t, "embedded", "")[0]
+	source.pushTag("v1", http.StatusCreated)
+	for _, kind := range siteBackends {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			sections := fmt.Sprintf("follow: [{name: hq, url: %q}]\n", source.base)
+			if kind != "groups" {
+				o := s3test.NewServer(t).Options
+				sections += fmt.Sprintf("bucket: {url: %s, endpoint: %s, region: %s, credentials: %s}", o.URL, o.Endpoint, o.Region, o.Credentials)
+			}
+			members := startSite(t, kind, sections)
+			requireHealthy(t, members[0].base)
+			requireHealthy(t, "--config", members[len(members)-1].config)
+		})
+	}
+}
+
+func TestStatus(t *testing.T) {
+	t.Parallel()
+	m := startSite(t, "embedded", "policy: {access: [{name: a, repositories: ['**'], push: ['robot:ci'], admin: ['robot:admin']}]}")[0]
+	token := func(owner string) (file, secret string) {
+		file, secret = filepath.Join(t.TempDir(), "token"), m.run(0, "token", "create", "--for", owner).out
+		require.NoError(t, os.WriteFile(file, []byte(secret), 0o600))
+		return file, strings.TrimSpace(secret)
+	}
+	run := func(status int, args ...string) result {
+		t.Helper()
+		r := runProgram(t, nil, args...)
+		require.Equal(t, status, r.status, "%v: %s%s", args, r.out, r.errOut)
+		return r
+	}
+	admin, _ := token("robot:admin")
+	ci, leaked := token("robot:ci")
+	requireHealthy(t, m.base, "--token-file", admin)
+	requireHealthy(t, "--config", m.config)
+	require.Contains(t, run(cli.StatusUsage, "status", m.base).errOut, "permission admin")
+	require.Contains(t, run(cli.StatusUsage, "status", m.base, "--token-file", ci).errOut, "permission admin")
+	run(cli.StatusUsage, "status", m.base, "--config", m.config)
+
+	// Only an administrator's token can revoke tokens.
+	require.Contains(t, run(0, "token", "list", m.base, "--token-file", admin).out, "robot:ci")
+	require.NotContains(t, run(0, "token", "list", m.base, "--token-file", ci).out, "robot:admin")
+	require.Contains(t, run(cli.StatusIncomplete, "token", "revoke", m.base, leaked, "--token-file", ci).errOut, "admin permission")
+	require.Contains(t, run(0, "token", "revoke", m.base, leaked, "--token-file", admin).out, "of robot:ci")
+	run(cli.StatusProblems, "token", "revoke", m.base, leaked, "--token-file", admin)
+	require.Contains(t, run(cli.StatusUsage, "status", m.base, "--token-file", ci).errOut, "401")
+
+	require.NoError(t, os.Rename(m.config, m.config+".moved"))
+	require.NoError(t, m.process.Process.Signal(syscall.SIGHUP))
+	secret, err := os.ReadFile(admin)
+	require.NoError(t, err)
+	problemtest.Registry{URL: m.base, User: "token", Password: strings.TrimSpace(string(secret))}.Await(t, "config-reload-failed")
+	require.NoError(t, os.Rename(m.config+".moved", m.config))
+	require.Regexp(t, `^1 problem\nwarning  config-reload-failed  The reload .*\n +Correct the error.*\nVersion: `, run(cli.StatusProblems, "status", "--config", m.config).out)
+	var status problem.Status
+	require.NoError(t, json.Unmarshal([]byte(run(cli.StatusProblems, "status", m.base, "--token-file", admin, "--json").out), &status))
+	require.Equal(t, "warning", status.Verdict)
+
+	m.kill()
+	run(cli.StatusIncomplete, "status", m.base, "--token-file", admin)
+	require.Contains(t, run(cli.StatusIncomplete, "status", "--config", m.config).errOut, "no registry is running")
+}
+
+// The command works while a load balancer sends some requests to machines without a status.
+func TestStatusOfOtherServers(t *testing.T) {
+	t.Parallel()
+	target, err := url.Parse(startSite(t, "embedded", "")[0].base)
+	require.NoError(t, err)
+	var requests atomic.Int32
+	for want, handler := range map[string]http.HandlerFunc{
+		`Version: \w`: func(w http.ResponseWriter, r *http.Request) {
+			if requests.Add(1) < 3 {
+				http.NotFound(w, r)
+				return
+			}
+			httputil.NewSingleHostReverseProxy(target).ServeHTTP(w, r)
+		},
+		"status-incomplete .* no status at this URL": func(w http.ResponseWriter, r *http.Request) {
+			if r.URL.Path != "/readyz" {
+				w.WriteHeader(http.StatusNotFound)
+			}
+			fmt.Fprint(w, `{"status": "ok"}`)
+		},
+		`critical +registry-unavailable .*is starting\\x1b`: func(w http.ResponseWriter, _ *http.Request) {
+			http.Error(w, `{"status": "unavailable", "reasons": ["the registry is starting\u001b"]}`, http.StatusServiceUnavailable)
+		},
+		"not a status; check the URL": func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "{}") },
+	} {
+		other := httptest.NewServer(handler)
+		r := runProgram(t, nil, "status", other.URL)
+		other.Close()
+		require.Regexp(t, want, r.out+r.errOut)
+	}
+	require.EqualValues(t, 3, requests.Load())
+}
+
+func TestProblemsOfAFollower(t *testing.T) {
+	t.Parallel()
+	source := startSite(t, "embedded", "")[0]
+	source.pushTag("v1", http.StatusCreated)
+	m := startSite(t, "embedded", fmt.Sprintf("follow: [{name: hq, url: %q, check: 100ms}]", source.base))[0]
+	m.awaitFollowStatus("in sync")
+	source.kill()
+	m.status().Rehearse(t, "follow-behind", func(problem.Problem) { source.start() })
+	m.run(0, "follow", "promote", "hq")
+	m.status().Rehearse(t, "follow-differs", func(p problem.Problem) {
+		require.Contains(t, p.Remedy, "follow failback hq")
+		m.run(0, "follow", "failback", "hq")
+	})
+}
+
+// damageLayer changes a byte of a layer in the data directory of a running registry.
+func damageLayer(t *testing.T, data, layer string) {
+	t.Helper()
+	segments, err := filepath.Glob(filepath.Join(data, "group-1", "*.seg"))
+	require.NoError(t, err)
+	content, err := os.ReadFile(segments[0])
+	require.NoError(t, err)
+	file, err := os.OpenFile(segments[0], os.O_WRONLY, 0)
+	require.NoError(t, err)
+	defer file.Close()
+	_, err = file.WriteAt([]byte("?"), int64(strings.Index(string(content), layer[:1000])))
+	require.NoError(t, err)
+}
+
+func TestProblemsOfTheBackup(t *testing.T) {
+	t.Parallel()
+	fake := s3test.NewServer(t)
+	site := newBucketSite(t, fake)
+	p := site.serve()
+	status := problemtest.Registry{URL: site.base}
+	site.run(0, "bucket sync")
+	fake.Refuse(http.StatusForbidden, "AccessDenied")
+	layer := strings.Repeat("layer", 50_000)
+	p.image("shop/app", "1.0", "anna", layer, nil)
+	status.Rehearse(t, "backup-behind", func(problem.Problem) {
+		damageLayer(t, filepath.Join(site.dir, "data"), layer)
+		fake.Intercept(nil)
+	})
+	status.Rehearse(t, "backup-needs-attention", func(found problem.Problem) {
+		require.Contains(t, found.Cause, "shop/app")
+		p.image("shop/app", "1.0", "anna", layer, nil)
+		site.run(0, "bucket sync")
+	})
+}
+
+func TestClaimedBucketIsAProblem(t *testing.T) {
+	t.Parallel()
+	fake := s3test.NewServer(t)
+	site := newBucketSite(t, fake)
+	p := site.serve()
+	p.image("shop/app", "1.0", "anna", "the app", nil)
+	site.run(0, "bucket sync")
+	newBucketSite(t, fake).run(0, "restore s3://images/production --claim")
+	site.run(cli.StatusIncomplete, "bucket sync")
+	problemtest.Registry{URL: site.base}.Rehearse(t, "backup-superseded", func(p problem.Problem) {
+		require.Contains(t, p.Remedy, "bucket claim")
+		site.run(0, "bucket claim")
+	})
+}
+
+func TestProblemsOfMaintenance(t *testing.T) {
+	t.Parallel()
+	members, _ := startTestCluster(t, 1)
+	m := members[0]
+	status := m.status()
+	layer := strings.Repeat("layer", 50_000)
+	damageLayer(t, m.data, layer)
+	if resp, err := http.Get(m.base + "/v2/app/blobs/" + digest.FromString(layer).String()); err == nil {
+		resp.Body.Close()
+	}
+	status.Rehearse(t, "storage-content-lost", func(problem.Problem) { m.run(cli.StatusProblems, "fsck", "--repair") })
+	status.Rehearse(t, "maintenance-damage-left", func(problem.Problem) {
+		pushTestImage(t, members)
+		m.run(0, "fsck", "--repair")
+	})
+}
+
+func TestOverdueScrubIsAProblem(t *testing.T) {
+	t.Parallel()
+	site := newBucketSite(t, s3test.NewServer(t))
+	site.serve()
+	require.NoError(t, site.storage.SaveLastRun(t.Context(), backend.LastRun{Command: "scrub", Ended: time.Now().AddDate(0, -2, 0), Complete: true}))
+	problemtest.Registry{URL: site.base}.Rehearse(t, "maintenance-overdue", func(problem.Problem) { site.run(0, "scrub") })
+}

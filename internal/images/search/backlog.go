@@ -1,0 +1,43 @@
+package search
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+)
+
+// Backlog describes the work that awaits the scanners.
+type Backlog struct {
+	Due         int       // the number of images that need a scan
+	Overdue     int       // the number of those that have waited for longer than the given delay
+	LastAttempt time.Time // when the newest result or failure was stored; zero if there is none
+}
+
+// Backlog counts the images that Due would return. It fails if the index is incomplete.
+func (x *Index) Backlog(ctx context.Context, visible func(repository string) bool, delay time.Duration) (b Backlog, err error) {
+	v, err := x.view(ctx, visible)
+	if err != nil {
+		return b, err
+	}
+	if v.pending > 0 {
+		return b, fmt.Errorf("%d of %d repositories are not indexed yet", v.pending, v.visible)
+	}
+	now := x.now()
+	earlier := now.Add(-delay)
+	err = x.eachImage(ctx, v, func(f found, pulled *store.List) {
+		m := f.manifest
+		if at := m.scan.attempted; at != 0 && at.Time().After(b.LastAttempt) {
+			b.LastAttempt = at.Time()
+		}
+		if !m.isDue(now, 0, pulled) {
+			return
+		}
+		b.Due++
+		if m.version.Time().Before(earlier) && m.isDue(earlier, 0, pulled) {
+			b.Overdue++
+		}
+	})
+	return b, err
+}

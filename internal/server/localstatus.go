@@ -1,0 +1,48 @@
+package server
+
+import (
+	"crypto/rand"
+	"crypto/subtle"
+	"encoding/json"
+	"net/http"
+	"os"
+	"path/filepath"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
+)
+
+// LocalStatusPath serves the status to a client that can read the data directory, which it proves
+// by sending the result of ReadStatusKey as its password. Such a client needs neither a login nor
+// working storage. Like the health checks, the path ignores http.prefix.
+const LocalStatusPath = "/statusz"
+
+// statusKeyFile is the file in the data directory with the secret for LocalStatusPath. Each start
+// generates a new secret.
+const statusKeyFile = "status.key"
+
+// ReadStatusKey returns the secret of the registry that runs on a data directory.
+func ReadStatusKey(dir string) (string, error) {
+	key, err := os.ReadFile(filepath.Join(dir, statusKeyFile))
+	return string(key), err
+}
+
+func (s *Server) writeStatusKey(dir string) {
+	if dir == "" {
+		return
+	}
+	s.statusKey = rand.Text()
+	if err := atomicfile.Write(filepath.Join(dir, statusKeyFile), []byte(s.statusKey), 0o600); err != nil {
+		s.log.Warn("cannot store a key in the data directory: status needs a URL and a login", "error", err)
+	}
+}
+
+func (s *Server) serveLocalStatus(w http.ResponseWriter, r *http.Request) {
+	w.Header().Set("Cache-Control", "no-store")
+	_, password, _ := r.BasicAuth()
+	if s.statusKey == "" || subtle.ConstantTimeCompare([]byte(password), []byte(s.statusKey)) != 1 {
+		http.NotFound(w, r)
+		return
+	}
+	w.Header().Set("Content-Type", "application/json")
+	_ = json.NewEncoder(w).Encode(s.monitor.check(r.Context())) // The client notices a truncated response.
+}

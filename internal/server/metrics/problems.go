@@ -1,0 +1,44 @@
+package metrics
+
+import (
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+)
+
+var (
+	problemsDesc = desc("problems", "Problems of the whole registry, as the command status lists them.", "code", "severity")
+	scansDueDesc = desc("scans_due", "Images that await a vulnerability scan.")
+	lastScanDesc = desc("scan_last_timestamp_seconds", "Time at which the last result or failure of a scan was stored.")
+)
+
+func collectProblems(ch chan<- prometheus.Metric, problems []problem.Problem) {
+	counts := make(map[problem.Kind]int)
+	for _, kind := range problem.Kinds() {
+		counts[kind] = 0
+	}
+	for _, p := range problems { // Another member of a cluster can report a kind that this version lacks.
+		counts[problem.Kind{Code: p.Code, Severity: p.Severity}]++
+	}
+	for kind, n := range counts {
+		ch <- gauge(problemsDesc, float64(n), kind.Code, string(kind.Severity))
+	}
+}
+
+// scanBacklog is the state of the scans.
+type scanBacklog struct {
+	due  int
+	last time.Time
+}
+
+// SetScans sets the number of images that await a scan, and the time of the last scan.
+func (m *Metrics) SetScans(due int, last time.Time) { m.scans.Store(&scanBacklog{due, last}) }
+
+func collectScans(ch chan<- prometheus.Metric, b *scanBacklog) {
+	if b != nil {
+		ch <- gauge(scansDueDesc, float64(b.due))
+		ch <- gauge(lastScanDesc, seconds(b.last))
+	}
+}

@@ -1,0 +1,107 @@
+package server_test
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
+	"github.com/elliptics-registry/elliptics-registry/internal/server"
+)
+
+// trio is a cluster of three registries.
+type trio struct {
+	machines [3]*running
+	settings [3]*config.Settings
+	names    [3]string
+}
+
+func startTrio(t *testing.T, sections string, prepare ...func(*server.Server)) *trio {
+	t.Helper()
+	secret := filepath.Join(t.TempDir(), "secret")
+	require.NoError(t, os.WriteFile(secret, []byte(peers.NewSecret()), 0o600))
+	c := &trio{names: [3]string{porttest.Address(t), porttest.Address(t), porttest.Address(t)}}
+	var all sync.WaitGroup
+	for i, name := range c.names {
+		storage := fmt.Sprintf("embedded: %s\ncluster: [%s]\nclusterlisten: %s\nsecret: %s\n", t.TempDir(), strings.Join(c.names[:], ", "), name, secret)
+		c.settings[i] = configFile{elliptics: storage, more: sections}.load(t)
+		c.settings[i].Version = "1.0"
+		all.Go(func() { c.machines[i] = run(t, c.settings[i], prepare...) })
+	}
+	all.Wait()
+	return c
+}
+
+func TestProblemsOfACluster(t *testing.T) {
+	t.Parallel()
+	c := startTrio(t, "")
+	for _, m := range c.machines {
+		m.status().RequireHealthy(t)
+	}
+	status := c.machines[0].status()
+	require.ElementsMatch(t, []problem.Machine{{Name: c.names[0], Version: "1.0"}, {Name: c.names[1], Version: "1.0"}, {Name: c.names[2], Version: "1.0"}}, status.Status(t).Machines)
+	requireSoon(t, func() bool { return c.machines[0].Storage().Cluster.Status(t.Context()).MayFail == 1 }, "all machines become voters")
+
+	c.machines[2].end(t)()
+	status.Rehearse(t, "cluster-machine-down", func(p problem.Problem) {
+		require.Contains(t, p.Remedy, c.names[2])
+		c.settings[2].Version = "1.1"
+		c.machines[2] = run(t, c.settings[2])
+	})
+	status.Rehearse(t, "cluster-versions-differ", func(problem.Problem) {
+		c.machines[2].end(t)()
+		c.settings[2].Version = "1.0"
+		c.machines[2] = run(t, c.settings[2])
+	})
+
+	c.machines[1].end(t)()
+	c.machines[2].end(t)()
+	status.Rehearse(t, "cluster-no-quorum", func(problem.Problem) {
+		var all sync.WaitGroup
+		all.Go(func() { c.machines[1] = run(t, c.settings[1]) })
+		all.Go(func() { c.machines[2] = run(t, c.settings[2]) })
+		all.Wait()
+	})
+	status.AwaitHealthy(t)
+}
+
+// The configuration files are equal throughout this test. Only the loaded keys differ.
+func TestMachineWithAnOldKeyIsAProblem(t *testing.T) {
+	t.Parallel()
+	key := signaturetest.NewSigner(t).KeyFile
+	c := startTrio(t, "signatures: [{file: "+key+"}]")
+	status := c.machines[0].status()
+	require.NoError(t, os.Remove(key))
+	require.Error(t, c.machines[1].Reload())
+	require.Equal(t, c.names[1:2], status.Await(t, "config-reload-failed").Machines, "one machine reports the problems of the others")
+
+	require.NoError(t, os.Rename(signaturetest.NewSigner(t).KeyFile, key))
+	require.NoError(t, c.machines[1].Reload())
+	require.NoError(t, c.machines[2].Reload())
+	status.Rehearse(t, "cluster-settings-differ", func(p problem.Problem) {
+		require.Contains(t, p.Cause, "signatures (as loaded)")
+		require.Contains(t, p.Remedy, c.names[0])
+		require.NoError(t, c.machines[0].Reload())
+	})
+	status.AwaitHealthy(t)
+}
+
+func TestUnfinishedRemovalIsAProblem(t *testing.T) {
+	t.Parallel()
+	c := startTrio(t, "", server.WithoutGracePeriods)
+	status := c.machines[0].status()
+	status.AwaitHealthy(t)
+	require.NoError(t, cluster.Control{Dir: c.settings[0].Storage.Embedded}.Remove(t.Context(), c.names[2]))
+	status.Rehearse(t, "cluster-degraded", func(p problem.Problem) { require.Contains(t, p.Remedy, "Wait until the removal") })
+	require.Len(t, status.Status(t).Machines, 2)
+}

@@ -1,0 +1,101 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/pullrules"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/metrics"
+)
+
+var (
+	tokenExpiring = problem.Define("token-expiring", problem.Warning)
+	scansStopped  = problem.Define("scans-stopped", problem.Warning)
+	willRefuse    = problem.Define("pull-rule-will-refuse", problem.Warning)
+)
+
+// The sources in this file read the storage, so they also update the metrics of their subjects.
+
+// tokenProblems reports the tokens that expire soon. A token with a short lifetime is reported only
+// in the last third of it.
+func (s *Server) tokenProblems(ctx context.Context) ([]problem.Problem, error) {
+	if s.host.authorizer == nil {
+		return nil, nil
+	}
+	tokens, err := s.host.tokens.Expiring(ctx, metrics.MaxTokens)
+	if err != nil {
+		return nil, err
+	}
+	var expiries []metrics.Token
+	var expiring []string
+	for _, t := range tokens {
+		expiries = append(expiries, metrics.Token{Owner: t.For.Name, ID: t.ID, Created: t.Created, Expires: t.Expires})
+		if t.ExpiresSoon(time.Now()) && time.Until(t.Expires) < t.Expires.Sub(t.Created)/3 {
+			expiring = append(expiring, fmt.Sprintf("%s of %s in %s", t.ID, t.For.Name, elapsed(t.Expires)))
+		}
+	}
+	s.metrics.metrics.SetTokens(expiries)
+	if len(expiring) == 0 {
+		return nil, nil
+	}
+	return []problem.Problem{tokenExpiring.New("Tokens expire soon: "+examples(expiring), `Replace each token, and then run "token revoke ID".`)}, nil
+}
+
+// abandonedScans is the time without a scan after which a registry without access rules or pull
+// rules no longer expects any. Such a registry has no setting that says whether scans are wanted.
+const abandonedScans = 30 * 24 * time.Hour
+
+// scanProblems reports a scanner that has stopped. It ignores the repositories that nobody may
+// scan, and a registry that has never had a scanner.
+func (s *Server) scanProblems(ctx context.Context) ([]problem.Problem, error) {
+	began, err := scans.New(s.host.store).Began(ctx)
+	if err != nil || began.IsZero() {
+		return nil, err
+	}
+	rules := s.host.store.DB().Rules()
+	hasScanner := func(repository string) bool {
+		return rules.Access == nil || slices.ContainsFunc(rules.Access.Rules, func(r policy.AccessRule) bool {
+			return len(r.Scan) > 0 && r.Repositories.Match(repository)
+		})
+	}
+	backlog, err := s.search.Backlog(ctx, hasScanner, s.monitor.grace.scan)
+	if err != nil {
+		return nil, err
+	}
+	last := backlog.LastAttempt
+	if last.IsZero() { // The scanned images have been deleted.
+		last = began
+	}
+	s.metrics.metrics.SetScans(backlog.Due, last)
+	isAbandoned := rules.Access == nil && len(rules.Pull) == 0 && time.Since(last) > abandonedScans
+	if backlog.Overdue == 0 || time.Since(last) < s.monitor.grace.scan || isAbandoned {
+		return nil, nil
+	}
+	remedy := `Start the scanner with "scan URL --every 10s", or read its log.`
+	if rules.Access != nil {
+		remedy += " If the images need no scans, remove the permission scan for their repositories."
+	}
+	return []problem.Problem{scansStopped.New(fmt.Sprintf("No scan has arrived for %s. Images that wait: %d.", elapsed(last), backlog.Due), remedy)}, nil
+}
+
+// forecastProblems reports the pull rules that are about to refuse images that clients use.
+func (s *Server) forecastProblems(ctx context.Context) (list []problem.Problem, err error) {
+	forecast, err := s.host.pullRules.Forecast(ctx)
+	if err != nil {
+		return nil, err
+	}
+	s.metrics.violations.Store(&forecast.Counts)
+	for _, rule := range slices.Sorted(maps.Keys(forecast.Counts)) {
+		if n := forecast.Counts[rule][pullrules.Upcoming] + forecast.Counts[rule][pullrules.Reported]; n > 0 {
+			list = append(list, willRefuse.New(fmt.Sprintf("Recently pulled images that the pull rule %q will refuse within 14 days, or would if it were enforced: %d.", rule, n),
+				"Sign or rebuild the images on the web page Refusals, or add exceptions."))
+		}
+	}
+	return list, nil
+}

@@ -1,0 +1,129 @@
+package server
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/metrics"
+)
+
+// Unavailable is the problem of a registry that cannot serve pulls.
+var Unavailable = problem.Define("registry-unavailable", problem.Critical)
+
+var (
+	storageUnreachable = problem.Define("storage-unreachable", problem.Warning)
+	storageBackfilling = problem.Define("storage-backfilling", problem.Warning)
+	storageReadOnly    = problem.Define("storage-read-only", problem.Critical)
+	storageFull        = problem.Define("storage-full", problem.Critical)
+	storageNearlyFull  = problem.Define("storage-nearly-full", problem.Warning)
+	contentLost        = problem.Define("storage-content-lost", problem.Critical)
+	damageLeft         = problem.Define("maintenance-damage-left", problem.Warning)
+	checkOverdue       = problem.Define("maintenance-overdue", problem.Warning)
+	taskFailing        = problem.Define("task-failing", problem.Warning)
+)
+
+const (
+	// taskGrace is how long a background task may fail before it is reported.
+	taskGrace = time.Minute
+	// maxCheckAge is the age at which the last fsck or scrub is overdue.
+	maxCheckAge = 45 * 24 * time.Hour
+)
+
+// storageProblems adds names and remedies to the condition that /readyz reports.
+func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _ error) {
+	const freeSpace = `Enlarge the disk, or delete images and run "garbage-collect --now".`
+	c := s.ready.condition(ctx)
+	if c.Status == statusUnavailable && (s.storage.Cluster == nil || !c.noQuorum) { // A cluster reports its own quorum.
+		list = append(list, Unavailable.New("The registry is unavailable: "+strings.Join(c.Reasons, "; "),
+			"Start any storage that is down, and fix any failing check of the configuration's health section."))
+	}
+	var unreachable []string
+	for _, n := range s.storage.Nodes() {
+		if n.Connections == 0 {
+			unreachable = append(unreachable, fmt.Sprintf("node %s is not connected", n.Address))
+		}
+	}
+	for _, g := range c.Groups {
+		switch g.State {
+		case groupUnreachable, groupPartial:
+			unreachable = append(unreachable, fmt.Sprintf("group %d does not answer for all of its data", g.Group))
+		case groupReadOnly:
+			list = append(list, storageReadOnly.New(fmt.Sprintf("Group %d is read-only, as after a disk error.", g.Group),
+				"Check the disk, and restart the registry or storage node that uses it."))
+		case groupFull:
+			list = append(list, storageFull.New(fmt.Sprintf("The disk of group %d is full.", g.Group), freeSpace))
+		case groupBackfilling:
+			if s.monitor.isStarting() && c.backfillObstacle == "" { // New storage begins in this state.
+				continue
+			}
+			list = append(list, storageBackfilling.New(fmt.Sprintf("Group %d has a new or wiped disk, and is not part of the quorum until it is backfilled.", g.Group),
+				cmp.Or(c.backfillObstacle, "Keep all nodes running until the backfill has finished.")))
+		}
+	}
+	if len(unreachable) > 0 && s.storage.Cluster == nil {
+		list = append(list, storageUnreachable.New(examples(unreachable),
+			`Restart the nodes, or check the network. If they were down for days, run "scrub" afterwards.`))
+	}
+	if free, low := s.storage.LowSpace(); low && !slices.ContainsFunc(c.Groups, func(g GroupState) bool { return g.State == groupFull }) {
+		list = append(list, storageNearlyFull.New(fmt.Sprintf("Only %s of the disk is free.", humanize.Bytes(uint64(free))), freeSpace))
+	}
+	return list, nil
+}
+
+// newContentCheck returns a check that reports content that this process has found to be lost,
+// until a later run of fsck takes over that report.
+func (s *Server) newContentCheck() func(context.Context) ([]problem.Problem, error) {
+	var known uint64      // the number of quarantined records at the last check
+	var noticed time.Time // when that number last rose; zero if fsck has run since then
+	return func(ctx context.Context) ([]problem.Problem, error) {
+		if n := s.host.records.Stats().Quarantined; n > known {
+			known = n
+			noticed = time.Now()
+		}
+		if noticed.IsZero() {
+			return nil, nil
+		}
+		runs, err := s.metrics.readChecks(ctx)
+		if slices.ContainsFunc(runs, func(r metrics.Check) bool { return r.Command == "fsck" && r.Complete && r.Ended.After(noticed) }) {
+			noticed = time.Time{}
+			return nil, nil
+		}
+		return []problem.Problem{contentLost.New("Stored content is damaged or missing in every replica.",
+			`Run "fsck --repair", and push the images that it lists again.`)}, err
+	}
+}
+
+// maintenanceProblems reports the results of the last fsck and scrub.
+func (s *Server) maintenanceProblems(ctx context.Context) (list []problem.Problem, err error) {
+	runs, err := s.metrics.readChecks(ctx)
+	for _, run := range runs {
+		if run.Left > 0 {
+			list = append(list, damageLeft.New(fmt.Sprintf("Problems that the last %s could not repair: %d.", run.Command, run.Left),
+				fmt.Sprintf("Run %q, follow the advice in its report, and run it again.", run.Command)))
+		}
+		if time.Since(run.Ended) > maxCheckAge {
+			list = append(list, checkOverdue.New(fmt.Sprintf("The last %s was %s ago.", run.Command, elapsed(run.Ended)),
+				fmt.Sprintf("Run %q, and schedule it at least monthly.", run.Command)))
+		}
+	}
+	return list, err
+}
+
+// taskProblems reports the background tasks that keep failing.
+func (s *Server) taskProblems(context.Context) (list []problem.Problem, _ error) {
+	for _, t := range s.host.records.Tasks().Statuses() {
+		hasOwnProblem := t.Name == "backup" || t.Name == "follow"
+		if t.FailingFor() > s.monitor.grace.task && !hasOwnProblem {
+			list = append(list, taskFailing.New(fmt.Sprintf("The background task %q is failing: %s", strings.TrimSpace(t.Name+" "+t.Target), t.Error),
+				"Remove the cause of the error. The task retries on its own."))
+		}
+	}
+	return list, nil
+}
