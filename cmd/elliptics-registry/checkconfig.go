@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
@@ -118,12 +119,12 @@ func (f *checkConfigFlags) check(cmd *cobra.Command, s *config.Settings) (found 
 	defer cancel()
 	text, err := checkStorage(ctx, cmd, s)
 	if err == nil {
-		text, err = checkBucket(ctx, s, text)
+		found, err = f.checkBucket(cmd.Context(), s)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", s.File, err)
 	}
-	return []string{text}, nil
+	return append([]string{text}, found...), nil
 }
 
 func summarizeConfig(s *config.Settings) string {
@@ -196,15 +197,33 @@ func checkStorage(ctx context.Context, cmd *cobra.Command, s *config.Settings) (
 	return fmt.Sprintf("every node is connected, and each group is on one: %v", s.Storage.Groups), nil
 }
 
-// checkBucket tries the bucket, if there is one, and appends the result to the text found.
-func checkBucket(ctx context.Context, s *config.Settings, found string) (string, error) {
+// minPartTimeout gives the upload of a large part enough time on a slow link.
+const minPartTimeout = 2 * time.Minute
+
+// versioningWarning is for a bucket in which s3.KeepsVersions has found versioning.
+const versioningWarning = "the bucket has versioning, so it keeps the content of deleted objects; " +
+	"add a lifecycle rule that expires noncurrent versions, or delete them yourself"
+
+// checkBucket tries the bucket, if there is one, and describes the result.
+func (f *checkConfigFlags) checkBucket(parent context.Context, s *config.Settings) (found []string, err error) {
 	b, err := options.Bucket(s)
 	if b == nil {
-		return found, err
+		return nil, err
 	}
+	ctx, cancel := context.WithTimeout(parent, f.timeout)
+	defer cancel()
 	snapshots, err := bucket.Check(ctx, b)
+	if err == nil {
+		ctx, cancel := context.WithTimeout(parent, max(f.timeout, minPartTimeout))
+		defer cancel()
+		err = bucket.CheckPartSize(ctx, b)
+	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("%s did not answer in time; check the endpoint and the network, or raise --timeout", b)
 	}
-	return fmt.Sprintf("%s; %s allows every operation, and has %s", found, b, cli.Plural(snapshots, "snapshot")), err
+	found = []string{fmt.Sprintf("%s allows every operation, and has %s", b, cli.Plural(snapshots, "snapshot"))}
+	if s3.KeepsVersions(b.Client) {
+		found = append(found, "warning: "+versioningWarning)
+	}
+	return found, err
 }

@@ -164,6 +164,9 @@ func purgeBucket(t *bucketTool, backup *bucket.Backup, request bucket.Purge) (do
 	for _, d := range done.Blobs {
 		fmt.Fprintf(t.text(), "%s blob %s from the bucket\n", verb, d)
 	}
+	if done.Versioned {
+		fmt.Fprintln(t.cmd.ErrOrStderr(), "warning:", versioningWarning)
+	}
 	for _, d := range done.Kept {
 		fmt.Fprintf(t.text(), "kept blob %s in the bucket, because the registry still has it\n", d)
 	}

@@ -255,7 +255,9 @@ health:
 #  url: s3://images/production
 #  endpoint: https://s3.example.com   # default: AWS_ENDPOINT_URL, or AWS
 #  region: eu-central-1               # default: AWS_REGION, or ask the server
-#  credentials: aws                   # the role of the pod or instance, or an AWS credentials file; default: AWS_* variables
+#  credentials: aws                   # the role of the pod or instance, an AWS credentials file, or a directory with a file for each variable; default: AWS_* variables
+#  addressing: virtual                # or path: whether the bucket's name is in the host name; default: virtual only for AWS, Google, and Alibaba
+#  encryption: aws:kms                # or AES256, or the ARN of a KMS key; default: that of the bucket
 #  history: 7d                        # how far back a restore can go
 #  stoptimeout: 10s                   # how long a stopping server waits for the backup of its last changes
 #  local: 200GiB                      # keep about this much on each disk, and the other layers only in the bucket; default: everything

@@ -10,6 +10,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
+	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 )
 
 // Purge selects the blobs to delete from the bucket, regardless of the snapshots that need them.
@@ -31,6 +32,8 @@ type Purged struct {
 	Kept []digest.Digest `json:"kept"`
 	// Snapshots lists the snapshots from which some images can no longer be restored.
 	Snapshots []layout.Name `json:"snapshots"`
+	// Versioned is true if the bucket has kept the deleted content as noncurrent versions.
+	Versioned bool `json:"versioned,omitempty"`
 }
 
 // Purge deletes the objects of the selected blobs, unless the registry still has those blobs. The
@@ -82,7 +85,9 @@ func (b *Backup) Purge(ctx context.Context, request Purge) (done Purged, err err
 	if err != nil || request.DryRun {
 		return done, err
 	}
-	return done, b.destroy(ctx, keys)
+	err = b.destroy(ctx, keys)
+	done.Versioned = s3.KeepsVersions(b.bucket.Client)
+	return done, err
 }
 
 // destroy condemns objects before it deletes them, so that no later snapshot relies on them if the

@@ -17,8 +17,12 @@ type Bucket struct {
 	URL      string // s3://BUCKET/PREFIX
 	Endpoint string `is:"url"`
 	Region   string
-	// Credentials is the path of an AWS credentials file, or "aws" for a cloud role.
+	// Credentials is the path of an AWS credentials file or of a directory with a file for each
+	// AWS_* variable, or "aws" for a cloud role.
 	Credentials string `is:"path"`
+	Addressing  string `is:"path|virtual"`
+	// Encryption is AES256, aws:kms, or the ARN of a KMS key.
+	Encryption string
 	// History is how far back a restore can go. Default: DefaultHistory.
 	History time.Duration
 	// Local is how much of the layers each disk keeps. If it is 0, the disks keep everything.

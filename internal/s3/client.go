@@ -2,36 +2,20 @@ package s3
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/md5"
-	"crypto/x509"
 	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
 	"net/http"
-	"os"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/encrypt"
 )
-
-// Options select a bucket, and the server that has it. Empty fields fall back to the standard
-// environment variables of AWS.
-type Options struct {
-	// URL is s3://BUCKET or s3://BUCKET/PREFIX.
-	URL string
-	// Endpoint is the URL of the server. Default: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, or AWS.
-	Endpoint string
-	// Region defaults to AWS_REGION, AWS_DEFAULT_REGION, or the region that the server names.
-	Region string
-	// Credentials is the path of an AWS credentials file, or CloudRole. Default: AWS_ACCESS_KEY_ID
-	// and AWS_SECRET_ACCESS_KEY, AWS_SHARED_CREDENTIALS_FILE, or ~/.aws/credentials.
-	Credentials string
-}
 
 const (
 	// stallTimeout limits how long a request may take without progress.
@@ -45,59 +29,14 @@ const (
 	attempts = 6
 )
 
-// New returns a Client. It reads the credentials, but contacts no server.
-func New(opt Options) (Client, error) {
-	location, err := ParseURL(opt.URL)
-	if err != nil {
-		return nil, err
-	}
-	endpoint, err := ParseEndpoint(cmp.Or(opt.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com"))
-	if err != nil {
-		return nil, fmt.Errorf("the bucket's endpoint: %w", err)
-	}
-	creds, source, err := findCredentials(opt.Credentials)
-	if err != nil {
-		return nil, err
-	}
-	transport, err := newTransport()
-	if err != nil {
-		return nil, err
-	}
-	core, err := minio.NewCore(endpoint.Host, &minio.Options{
-		Creds: creds, Secure: endpoint.Scheme == "https", Transport: transport, MaxRetries: attempts,
-		Region: cmp.Or(opt.Region, os.Getenv("AWS_REGION"), os.Getenv("AWS_DEFAULT_REGION")),
-	})
-	if err != nil {
-		return nil, fmt.Errorf("the bucket's endpoint: %w", err)
-	}
-	return &client{core: core, location: location, endpoint: endpoint.String(), credentials: source, downloadTimeout: downloadTimeout}, nil
-}
-
-func newTransport() (*http.Transport, error) {
-	t, err := minio.DefaultTransport(true)
-	if err != nil {
-		return nil, err
-	}
-	t.MaxIdleConnsPerHost = 64 // Uploads of small blobs use this many connections.
-	if file := os.Getenv("AWS_CA_BUNDLE"); file != "" {
-		pem, err := os.ReadFile(file)
-		if err != nil {
-			return nil, fmt.Errorf("AWS_CA_BUNDLE: %w", err)
-		}
-		t.TLSClientConfig.RootCAs = x509.NewCertPool()
-		if !t.TLSClientConfig.RootCAs.AppendCertsFromPEM(pem) {
-			return nil, fmt.Errorf("AWS_CA_BUNDLE: %s contains no certificate in PEM format", file)
-		}
-	}
-	return t, nil
-}
-
 // client implements Client with minio-go.
 type client struct {
 	core        *minio.Core
 	location    Location
 	endpoint    string
-	credentials string // describes the source of the credentials
+	credentials string             // describes the source of the credentials
+	encryption  encrypt.ServerSide // nil for the bucket's default
+	versions    *versionDetector
 
 	downloadTimeout time.Duration
 }
@@ -138,7 +77,7 @@ func contentMD5(content []byte) string {
 func (c *client) Put(ctx context.Context, key string, content []byte) error {
 	return c.do(ctx, "s3:PutObject", key, len(content), func(ctx context.Context, key string) error {
 		_, err := c.core.PutObject(ctx, c.location.Bucket, key, bytes.NewReader(content), int64(len(content)), contentMD5(content), "",
-			minio.PutObjectOptions{DisableContentSha256: true})
+			minio.PutObjectOptions{DisableContentSha256: true, ServerSideEncryption: c.encryption})
 		return err
 	})
 }
@@ -227,7 +166,7 @@ func (c *client) List(ctx context.Context, prefix string, f func(Object) error) 
 func (c *client) StartUpload(ctx context.Context, key string) (u Upload, err error) {
 	u.Key = key
 	err = c.do(ctx, "s3:PutObject", key, 0, func(ctx context.Context, key string) (err error) {
-		u.ID, err = c.core.NewMultipartUpload(ctx, c.location.Bucket, key, minio.PutObjectOptions{})
+		u.ID, err = c.core.NewMultipartUpload(ctx, c.location.Bucket, key, minio.PutObjectOptions{ServerSideEncryption: c.encryption})
 		return err
 	})
 	return u, err

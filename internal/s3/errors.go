@@ -33,6 +33,10 @@ func (c *client) explain(ctx context.Context, permission, key string, err error)
 	if err == nil {
 		return nil
 	}
+	var credentials credentialsError
+	if errors.As(err, &credentials) {
+		return &requestError{text: credentials.Error()}
+	}
 	var response minio.ErrorResponse
 	errors.As(err, &response)
 	// The library also reports a proxy's page with status 404 as NoSuchKey, but without XMLName.
@@ -74,7 +78,7 @@ func (c *client) explainResponse(permission string, r *minio.ErrorResponse) stri
 	case r.Code == "InvalidAccessKeyId", says("no such key:"):
 		return fmt.Sprintf("%s does not know the access key; check %s, and the endpoint", c.endpoint, c.credentials)
 	case r.Code == "SignatureDoesNotMatch", says("invalid signature"):
-		return fmt.Sprintf("%s rejects the secret key; check %s", c.endpoint, c.credentials)
+		return fmt.Sprintf("%s rejects the secret key; check %s, and that no proxy changes the Host header", c.endpoint, c.credentials)
 	case r.Code == "ExpiredToken", r.Code == "InvalidToken":
 		return fmt.Sprintf("the session token has expired or is invalid; renew %s", c.credentials)
 	case r.Code == "AuthorizationHeaderMalformed", r.Code == "InvalidRegion", r.StatusCode == http.StatusMovedPermanently:
@@ -82,8 +86,10 @@ func (c *client) explainResponse(permission string, r *minio.ErrorResponse) stri
 			return fmt.Sprintf("%s is in the region %q; set bucket.region or AWS_REGION to that region", c, excerpt(r.Region))
 		}
 		return fmt.Sprintf("%s is in another region (%s); correct bucket.region or AWS_REGION", c, excerpt(r.Message))
-	case r.StatusCode == http.StatusForbidden: // MinIO also denies access to a missing bucket that the policy does not name.
-		return fmt.Sprintf("access to %s is denied; correct that URL, or grant the permission %s to the identity in %s", c, permission, c.credentials)
+	case r.StatusCode == http.StatusForbidden:
+		return c.explainDenial(permission, excerpt(r.Message))
+	case r.StatusCode == http.StatusRequestEntityTooLarge:
+		return fmt.Sprintf("%s refuses large requests with status 413; raise the limit of the proxy in front of it, such as client_max_body_size of nginx", c.endpoint)
 	case r.StatusCode == http.StatusTooManyRequests, r.Code == "SlowDown":
 		return fmt.Sprintf("%s is throttling requests; if this continues, raise the server's request limit", c.endpoint)
 	case r.StatusCode >= 500:
@@ -93,8 +99,28 @@ func (c *client) explainResponse(permission string, r *minio.ErrorResponse) stri
 		c.endpoint, permission, r.StatusCode, excerpt(r.Message))
 }
 
+// explainDenial quotes the server's reason, because the request may need more than its own
+// permission, such as a permission for an encryption key.
+func (c *client) explainDenial(permission, reason string) string {
+	text := fmt.Sprintf("access to %s is denied", c)
+	if reason != "" && !strings.EqualFold(strings.TrimSuffix(reason, "."), "Access Denied") {
+		text += " (" + reason + ")"
+	}
+	// MinIO also denies access to a missing bucket that the policy does not name.
+	text += fmt.Sprintf("; correct that URL, or grant the permission %s to the identity in %s", permission, c.credentials)
+	switch {
+	case strings.Contains(reason, "kms:"):
+		text += ", and the permissions for the KMS key"
+	case strings.Contains(strings.ToLower(reason), "virtual"):
+		text += ", or set bucket.addressing to virtual"
+	case permission == "s3:PutObject" && c.encryption == nil:
+		text += "; if the bucket's policy requires an encryption header, set bucket.encryption"
+	}
+	return text
+}
+
 // excerpt makes a server's text fit into a message of one line.
 func excerpt(text string) string {
 	text = strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r <= ' ' || r >= 0x7f }), " ")
-	return text[:min(len(text), 200)]
+	return text[:min(len(text), 500)]
 }

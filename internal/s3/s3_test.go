@@ -201,7 +201,8 @@ func TestErrorsNameTheRemedy(t *testing.T) {
 		code, remedy string
 	}{
 		{404, "NoSuchBucket", `no bucket "images"; create it`},
-		{403, "AccessDenied", "grant the permission s3:GetObject"},
+		{403, "AccessDenied", "(refused by the test); correct that URL, or grant the permission s3:GetObject"},
+		{413, "", "raise the limit of the proxy"},
 		{403, "InvalidAccessKeyId", "does not know the access key"},
 		{403, "SignatureDoesNotMatch", "rejects the secret key"},
 		{403, "RequestTimeTooSkewed", "synchronize both clocks"},
@@ -249,10 +250,7 @@ func TestEnvironment(t *testing.T) {
 		authorization.Store(r.Header.Get("Authorization"))
 		return false
 	})
-	for _, name := range strings.Fields("ACCESS_KEY_ID SECRET_ACCESS_KEY SHARED_CREDENTIALS_FILE PROFILE ENDPOINT_URL_S3") {
-		t.Setenv("AWS_"+name, "")
-	}
-	t.Setenv("HOME", t.TempDir())
+	s3.ClearEnvironment(t)
 	t.Setenv("AWS_ENDPOINT_URL", server.Options.Endpoint)
 	t.Setenv("AWS_REGION", "eu-north-1")
 	put := func() (string, error) {

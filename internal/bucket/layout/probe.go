@@ -27,6 +27,20 @@ func (b *Bucket) Probe(ctx context.Context) error {
 	return err
 }
 
+// ProbePart uploads and discards a part of the given size in bytes, which a proxy may refuse.
+func (b *Bucket) ProbePart(ctx context.Context, size int) error {
+	u, err := b.StartUpload(ctx, probesPrefix+b.NewID()+"/part")
+	if err != nil {
+		return err
+	}
+	_, err = b.PutPart(ctx, u, 1, make([]byte, size))
+	aborted := b.AbortUpload(ctx, u)
+	if err != nil {
+		return fmt.Errorf("cannot upload a part of %d MiB, as large layers need: %w", size>>20, err)
+	}
+	return aborted
+}
+
 func (b *Bucket) probeUploads(ctx context.Context, prefix string, content []byte) error {
 	aborted, err := b.StartUpload(ctx, prefix+"aborted")
 	if err != nil {

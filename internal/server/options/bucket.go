@@ -38,11 +38,13 @@ func BucketAt(c *config.Config, url string) (*layout.Bucket, error) {
 	if err != nil {
 		return nil, err
 	}
-	opt := s3.Options{URL: url}
+	opt := s3.Options{URL: url, RoleByDefault: c.Bucket.Credentials == s3.CloudRole}
 	if own, err := s3.ParseURL(c.Bucket.URL); err != nil || own.Bucket == location.Bucket {
 		opt.Endpoint = c.Bucket.Endpoint
 		opt.Region = c.Bucket.Region
 		opt.Credentials = c.Bucket.Credentials
+		opt.Addressing = c.Bucket.Addressing
+		opt.Encryption = c.Bucket.Encryption
 	}
 	client, err := s3.New(opt)
 	if err != nil {

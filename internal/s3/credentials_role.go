@@ -1,0 +1,65 @@
+package s3
+
+import (
+	"crypto/x509"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/minio/minio-go/v7/pkg/credentials"
+)
+
+const (
+	roleTimeout = 10 * time.Second
+	// roleRetryInterval is the pause after a failed attempt to renew credentials that are still
+	// valid.
+	roleRetryInterval = 30 * time.Second
+)
+
+// hasRoleVariables reports whether EKS or ECS has given this process a role. The role of an
+// instance has no such sign, and looking for it would query a metadata service.
+func hasRoleVariables() bool {
+	return getenv("AWS_WEB_IDENTITY_TOKEN_FILE")+getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI")+getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") != ""
+}
+
+func roleCredentials() (*credentials.Credentials, string, error) {
+	// The bucket's private CA need not have signed the certificate of STS.
+	roots, err := x509.SystemCertPool()
+	if err != nil {
+		roots = x509.NewCertPool()
+	}
+	transport, err := newTransport(roots)
+	if err != nil {
+		return nil, "", err
+	}
+	iam := &credentials.IAM{Client: &http.Client{Timeout: roleTimeout, Transport: transport}}
+	if getenv("AWS_WEB_IDENTITY_TOKEN_FILE") != "" {
+		iam.Endpoint = getenv("AWS_ENDPOINT_URL_STS")
+	}
+	return credentials.New(&role{source: iam}), "the cloud role", nil
+}
+
+// role provides the temporary credentials of a cloud role. The library renews them before they
+// expire. If that fails, role continues to provide the valid ones.
+type role struct {
+	source credentials.Provider
+	last   credentials.Value
+	retry  time.Time // no renewal is attempted before this time
+}
+
+func (r *role) IsExpired() bool { return time.Now().After(r.retry) && r.source.IsExpired() }
+
+func (r *role) Retrieve() (credentials.Value, error) { return r.RetrieveWithCredContext(nil) }
+
+func (r *role) RetrieveWithCredContext(cc *credentials.CredContext) (credentials.Value, error) {
+	v, err := r.source.RetrieveWithCredContext(cc)
+	if err == nil {
+		r.last = v
+		return v, nil
+	}
+	if left := time.Until(r.last.Expiration); left > 0 {
+		r.retry = time.Now().Add(min(left, roleRetryInterval))
+		return r.last, nil
+	}
+	return v, credentialsError{fmt.Errorf("cannot obtain the credentials of the cloud role (%s); check that this pod or instance has a role, and can reach its issuer", excerpt(err.Error()))}
+}

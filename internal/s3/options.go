@@ -1,0 +1,150 @@
+package s3
+
+import (
+	"cmp"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"regexp"
+	"strings"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/encrypt"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
+)
+
+// Options select a bucket, and the server that has it. Empty fields fall back to the standard
+// environment variables of AWS.
+type Options struct {
+	// URL is s3://BUCKET or s3://BUCKET/PREFIX.
+	URL string
+	// Endpoint is the URL of the server. Default: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, or AWS.
+	Endpoint string
+	// Region defaults to AWS_REGION, AWS_DEFAULT_REGION, or the region that the server names.
+	Region string
+	// Credentials is CloudRole, or the path of an AWS credentials file or of a directory with a
+	// file for each variable. Default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY,
+	// AWS_SHARED_CREDENTIALS_FILE, the files in ~/.aws, or the role of a pod or a task.
+	Credentials string
+	// RoleByDefault adds the role of the instance as the last default of Credentials.
+	RoleByDefault bool
+	// Addressing is "virtual" to put the bucket's name into the host name, or "path". Default:
+	// virtual for AWS, Google, and Alibaba.
+	Addressing string
+	// Encryption is the server-side encryption that uploads ask for: AES256, aws:kms, or the ARN of
+	// a KMS key. Default: that of the bucket.
+	Encryption string
+}
+
+var lookups = map[string]minio.BucketLookupType{"path": minio.BucketLookupPath, "virtual": minio.BucketLookupDNS}
+
+// New returns a Client. It reads the credentials, but contacts no server.
+func New(opt Options) (Client, error) {
+	transport, err := newTransport(x509.NewCertPool())
+	if err != nil {
+		return nil, err
+	}
+	return newClient(opt, transport)
+}
+
+func newClient(opt Options, transport http.RoundTripper) (Client, error) {
+	location, err := ParseURL(opt.URL)
+	if err != nil {
+		return nil, err
+	}
+	endpoint, err := ParseEndpoint(cmp.Or(opt.Endpoint, getenv("AWS_ENDPOINT_URL_S3"), getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com"))
+	if err != nil {
+		return nil, fmt.Errorf("the bucket's endpoint: %w", err)
+	}
+	encryption, err := parseEncryption(opt.Encryption)
+	if err != nil {
+		return nil, err
+	}
+	creds, source, err := findCredentials(opt)
+	if err != nil {
+		return nil, err
+	}
+	region := cmp.Or(opt.Region, getenv("AWS_REGION"), getenv("AWS_DEFAULT_REGION"))
+	versions := &versionDetector{RoundTripper: transport}
+	core, err := minio.NewCore(endpoint.Host, &minio.Options{
+		Creds: creds, Secure: endpoint.Scheme == "https", Transport: versions, MaxRetries: attempts,
+		Region: region, BucketLookup: lookups[opt.Addressing],
+	})
+	if err != nil {
+		return nil, fmt.Errorf("the bucket's endpoint: %w", err)
+	}
+	chooseAWSHost(core.Client, endpoint, location.Bucket, region)
+	return &client{
+		core: core, location: location, endpoint: endpoint.String(), credentials: source,
+		encryption: encryption, versions: versions, downloadTimeout: downloadTimeout,
+	}, nil
+}
+
+func parseEncryption(setting string) (encrypt.ServerSide, error) {
+	switch {
+	case setting == "":
+		return nil, nil
+	case strings.EqualFold(setting, "AES256"):
+		return encrypt.NewSSE(), nil
+	case strings.EqualFold(setting, "aws:kms"):
+		return encrypt.NewSSEKMS("", nil)
+	case strings.HasPrefix(setting, "arn:"):
+		return encrypt.NewSSEKMS(setting, nil)
+	}
+	return nil, errors.New("bucket.encryption: bad value; expected AES256, aws:kms, or the ARN of a KMS key")
+}
+
+var (
+	// awsHost matches the global endpoint and the ordinary regional ones.
+	awsHost = regexp.MustCompile(`^s3(\.dualstack)?(\.[a-z0-9-]+)?\.amazonaws\.com$`)
+	// awsRegion matches ordinary regions, including those in China and those of the European
+	// Sovereign Cloud.
+	awsRegion = regexp.MustCompile(`^([a-z]{2}|eusc-[a-z]{2})-[a-z]+-[0-9]+$`)
+)
+
+// chooseAWSHost makes the library use the host that the SDKs of AWS would use. By default, it
+// prefers dual-stack hosts, which bypass a VPC's interface endpoints, and sends the requests for a
+// region that it does not know to us-east-1.
+func chooseAWSHost(c *minio.Client, endpoint *url.URL, bucket, region string) {
+	dualStack := strings.Contains(endpoint.Host, ".dualstack.") || strings.EqualFold(getenv("AWS_USE_DUALSTACK_ENDPOINT"), "true")
+	c.SetS3EnableDualstack(dualStack)
+
+	region = cmp.Or(region, s3utils.GetRegionFromURL(*endpoint))
+	isOrdinary := awsHost.MatchString(endpoint.Host) && awsRegion.MatchString(region) && !strings.HasPrefix(region, "cn-")
+	if !isOrdinary || strings.Contains(bucket, ".") { // The setting below refuses names with dots.
+		return
+	}
+	service, domain := "s3", "amazonaws.com"
+	if dualStack {
+		service = "s3.dualstack"
+	}
+	if strings.HasPrefix(region, "eusc-") {
+		domain = "amazonaws.eu"
+	}
+	// Despite its name, this only replaces the library's table of regions with one host.
+	c.SetS3TransferAccelerate(service + "." + region + "." + domain)
+}
+
+// newTransport returns a transport that trusts the system's CAs. If AWS_CA_BUNDLE is set, it trusts
+// that file and the given roots instead.
+func newTransport(roots *x509.CertPool) (*http.Transport, error) {
+	t, err := minio.DefaultTransport(true)
+	if err != nil {
+		return nil, err
+	}
+	t.MaxIdleConnsPerHost = 64 // Uploads of small blobs use this many connections.
+	if file := getenv("AWS_CA_BUNDLE"); file != "" {
+		pem, err := os.ReadFile(file)
+		if err != nil {
+			return nil, fmt.Errorf("AWS_CA_BUNDLE: %w", err)
+		}
+		if !roots.AppendCertsFromPEM(pem) {
+			return nil, fmt.Errorf("AWS_CA_BUNDLE: %s contains no certificate in PEM format", file)
+		}
+		t.TLSClientConfig.RootCAs = roots
+	}
+	return t, nil
+}

@@ -1,0 +1,28 @@
+package s3
+
+import (
+	"net/http"
+	"sync/atomic"
+)
+
+// KeepsVersions reports whether a deletion by the client has left a delete marker. The bucket then
+// has versioning, and still stores the deleted content.
+func KeepsVersions(c Client) bool {
+	own, ok := c.(*client)
+	return ok && own.versions.found.Load()
+}
+
+// versionDetector watches the responses to deletions, whose headers the library discards. Unlike a
+// request for the bucket's versioning, this needs no further permission.
+type versionDetector struct {
+	http.RoundTripper
+	found atomic.Bool
+}
+
+func (d *versionDetector) RoundTrip(r *http.Request) (*http.Response, error) {
+	response, err := d.RoundTripper.RoundTrip(r)
+	if err == nil && r.Method == http.MethodDelete && response.Header.Get("X-Amz-Delete-Marker") == "true" {
+		d.found.Store(true)
+	}
+	return response, err
+}
