@@ -17,6 +17,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
@@ -218,6 +219,7 @@ func TestDrillAndImportFromBucket(t *testing.T) {
 	site.run(0, "import s3://images/production shop/web --at "+before)
 	site.requireImage("shop/web:1.0", web, "the web")
 	require.Contains(t, site.run(cli.StatusUsage, "import s3://images/production --at 2020-01-01"), "no snapshot before")
+	require.Contains(t, site.run(0, "import s3://images/production --at 2206-01-01 --dry-run"), "is in the future")
 	site.stop()
 	require.Contains(t, site.run(cli.StatusProblems, "bucket status"), "no process is backing up")
 	site.run(0, "bucket sync") // The command does the work itself.
@@ -259,6 +261,17 @@ func TestBucketOutage(t *testing.T) {
 	}
 	require.Contains(t, check().out, "allows every operation, and has 0 snapshots")
 
+	fake.Intercept(func(w http.ResponseWriter, r *http.Request) bool { // like nginx with its default limit
+		if r.ContentLength <= 1<<20 {
+			return false
+		}
+		_, _ = io.Copy(io.Discard, r.Body)
+		w.WriteHeader(http.StatusRequestEntityTooLarge)
+		return true
+	})
+	require.Contains(t, check().message(t), "raise the limit of the proxy")
+	fake.Intercept(nil)
+
 	require.NoError(t, fake.Client(t).Put(t.Context(), "notes.txt", nil))
 	require.Contains(t, check().message(t), `has other content, such as "notes.txt"; choose an empty prefix`)
 	p := site.serve()
@@ -299,8 +312,19 @@ func TestPurgeBackups(t *testing.T) {
 	require.Contains(t, site.run(0, purge+" --yes"), "--backups deletes them now")
 	require.Equal(t, 1, objects())
 
+	fake.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
+		if r.Method != http.MethodDelete {
+			return false
+		}
+		fake.Intercept(nil)
+		assert.NoError(t, fake.Client(t).Delete(r.Context(), strings.TrimPrefix(r.URL.Path, "/images/production/")))
+		w.Header().Set("X-Amz-Delete-Marker", "true")
+		w.WriteHeader(http.StatusNoContent)
+		return true
+	})
 	var report purgeReport
 	site.json(0, purge+" --yes --backups", &report)
+	require.True(t, report.Bucket.Versioned)
 	require.Zero(t, objects())
 	require.Equal(t, []digest.Digest{digest.FromString("{}")}, report.Bucket.Kept)
 	require.Contains(t, fmt.Sprint(report.Bucket.Snapshots), status.Snapshot)
@@ -326,9 +350,19 @@ func TestImportDistributionFromBucket(t *testing.T) {
 	}
 	config, layer := store(distpath.LayerLink, v1.MediaTypeImageConfig, "{}"), store(distpath.LayerLink, v1.MediaTypeImageLayer, "the app")
 	app := store(distpath.ManifestLink, v1.MediaTypeImageManifest, string(imagestest.Image(t, config, nil, layer)))
+	require.Contains(t, site.run(0, "import s3://images/old --dry-run"), "s3://images/old has no tags")
 	put(distpath.TagLink("shop/app", "1.0"), string(app.Digest))
+	require.NotContains(t, site.run(0, "import s3://images/old --dry-run"), "no tags")
 	require.Contains(t, site.run(0, "import s3://images/old"), "shop/app: imported 1 manifest and 1 tag")
 	site.requireImage("shop/app:1.0", app, "the app")
+
+	const lock = "/docker/registry/lockfiles/database-in-use"
+	put(lock, `{"version":1}`)
+	require.Contains(t, site.run(cli.StatusUsage, "import s3://images/old"), "GitLab")
+	dir := t.TempDir()
+	require.NoError(t, os.MkdirAll(filepath.Dir(dir+lock), 0o700))
+	require.NoError(t, os.WriteFile(dir+lock, nil, 0o600))
+	require.Contains(t, site.run(cli.StatusUsage, "import "+dir), "GitLab")
 }
 
 // Without the cursors, du on a store with one image takes several seconds of CPU time.

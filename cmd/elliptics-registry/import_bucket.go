@@ -2,6 +2,7 @@ package main
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/spf13/cobra"
 
@@ -18,6 +19,7 @@ func (f *importFlags) importBucket(cmd *cobra.Command, url string) (err error) {
 	if err != nil {
 		return err
 	}
+	warnAboutFuture(cmd, f.choice.At)
 	var source importer.Source
 	var skipped []images.Problem
 	snapshot, err := restore.Open(cmd.Context(), b, restore.SourceOptions{Choice: f.choice, Repositories: f.options.Repositories})
@@ -28,13 +30,18 @@ func (f *importFlags) importBucket(cmd *cobra.Command, url string) (err error) {
 		return asChoiceError(err)
 	default:
 		storage, err := distfs.OpenBucket(cmd.Context(), b)
-		if err != nil {
+		if errors.Is(err, distfs.ErrDatabase) {
+			return cli.UsageError{Err: err}
+		} else if err != nil {
 			return err
 		}
 		source = storage
 		if storage == nil {
 			return cli.Usagef("%s holds neither a backup of this program nor docker/registry/v2 of CNCF Distribution; "+
 				"the prefix must be that of bucket.url, or Distribution's rootdirectory", b)
+		}
+		if hasTags, err := storage.HasTags(cmd.Context()); err == nil && !hasTags {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s has no tags; if its registry keeps them in a database, as Harbor does, import from the registry's URL\n", b)
 		}
 	}
 	defer func() { err = errors.Join(err, source.Close()) }()

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -74,32 +73,7 @@ func restoreCommand() *cobra.Command {
 // choiceVars defines the flags that select a snapshot.
 func choiceVars(flags *pflag.FlagSet, c *restore.Choice) {
 	flags.StringVar(&c.Snapshot, "snapshot", "", "`name` of the snapshot or the branch to read from a bucket (default: the newest snapshot)")
-	flags.Var((*localTime)(&c.At), "at", "read the newest snapshot of a bucket up to this `time`, as in 2026-12-20T09:00")
-}
-
-// localTime is a flag for a time, whose zone defaults to the local one.
-type localTime time.Time
-
-func (*localTime) Type() string { return "time" }
-
-func (t *localTime) String() string {
-	if time.Time(*t).IsZero() {
-		return ""
-	}
-	return time.Time(*t).Format(time.RFC3339)
-}
-
-func (t *localTime) Set(s string) error {
-	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04:05", "2006-01-02T15:04Z07:00", "2006-01-02T15:04", time.DateOnly} {
-		if parsed, err := time.ParseInLocation(layout, strings.Replace(s, " ", "T", 1), time.Local); err == nil {
-			if parsed.Nanosecond() == 0 && strings.Count(s, ":") > 1 {
-				parsed = parsed.Add(time.Second - 1) // A time that "bucket snapshots" prints selects that snapshot.
-			}
-			*t = localTime(parsed)
-			return nil
-		}
-	}
-	return errors.New("expected a time such as 2026-12-20T09:00, or 2026-12-20T08:00:00Z")
+	flags.Var((*localTime)(&c.At), "at", "read the newest snapshot of a bucket up to this `time`, as in 2026-12-20T09:00 or '2 hours ago'")
 }
 
 func (f *restoreFlags) run(cmd *cobra.Command, args []string) error {
@@ -112,6 +86,7 @@ func (f *restoreFlags) run(cmd *cobra.Command, args []string) error {
 	if err := errors.Join(checkJobs(f.options.Jobs), f.report.Check()); err != nil {
 		return err
 	}
+	warnAboutFuture(cmd, f.options.Choice.At)
 	f.settings.findInstalled()
 	settings, err := f.settings.load()
 	if err != nil {

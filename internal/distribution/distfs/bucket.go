@@ -24,14 +24,38 @@ type Bucket struct{ client s3.Client }
 const linksAtOnce = 16
 
 // OpenBucket finds the storage below a prefix, which is the driver's rootdirectory. It returns nil
-// if there is no storage.
+// if there is no storage. It can fail with ErrDatabase.
 func OpenBucket(ctx context.Context, client s3.Client) (*Bucket, error) {
-	b, found := &Bucket{client}, errors.New("found")
-	err := b.list(ctx, distpath.Repositories, func(distpath.Path, s3.Object) error { return found })
-	if errors.Is(err, found) {
-		return b, nil
+	b := &Bucket{client}
+	// An error means nothing here, because the permissions may cover only docker/registry/v2.
+	if _, err := b.readLink(ctx, databaseLock); err == nil {
+		return nil, ErrDatabase
 	}
-	return nil, err
+	found, err := b.has(ctx, func(distpath.Path) bool { return true })
+	if !found {
+		return nil, err
+	}
+	return b, nil
+}
+
+// HasTags reports whether any repository has a tag.
+func (b *Bucket) HasTags(ctx context.Context) (bool, error) {
+	return b.has(ctx, func(p distpath.Path) bool { return p.Kind == distpath.Tag && p.File })
+}
+
+// has reports whether any file of the repositories matches.
+func (b *Bucket) has(ctx context.Context, match func(distpath.Path) bool) (bool, error) {
+	found := errors.New("found")
+	err := b.list(ctx, distpath.Repositories, func(p distpath.Path, _ s3.Object) error {
+		if match(p) {
+			return found
+		}
+		return nil
+	})
+	if errors.Is(err, found) {
+		return true, nil
+	}
+	return false, err
 }
 
 // list calls f for each file below a directory.

@@ -19,11 +19,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
 )
 
+// databaseLock is the file by which GitLab marks a storage whose tags are in its database.
+const databaseLock = "/docker/registry/lockfiles/database-in-use"
+
+// ErrDatabase refuses a storage whose files no longer say which images the registry has.
+var ErrDatabase = errors.New("this is the storage of GitLab with a metadata database, so its tags are obsolete or missing; import from the registry's URL instead")
+
 // Reader reads the images in the root directory of a registry.
 type Reader struct{ root string } // storage.filesystem.rootdirectory
 
 // Open finds the storage in dir. That may be the registry's rootdirectory, or its subdirectory
-// docker, docker/registry, or docker/registry/v2. Open returns nil if there is no storage.
+// docker, docker/registry, or docker/registry/v2. Open returns nil if there is no storage. It can
+// fail with ErrDatabase.
 func Open(dir string) (*Reader, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -34,6 +41,9 @@ func Open(dir string) (*Reader, error) {
 		root, ok := strings.CutSuffix(dir, strings.TrimSuffix(inside, string(filepath.Separator)))
 		if ok {
 			s := &Reader{root}
+			if _, err := os.Stat(s.path(databaseLock)); err == nil {
+				return nil, ErrDatabase
+			}
 			if info, err := os.Stat(s.path(distpath.Repositories)); err == nil && info.IsDir() {
 				return s, nil
 			} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
