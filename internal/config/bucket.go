@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"path"
+	"strings"
 	"time"
 
 	"go.yaml.in/yaml/v3"
@@ -24,7 +25,7 @@ type Bucket struct {
 	// Encryption is AES256, aws:kms, or the ARN of a KMS key.
 	Encryption string
 	// History is how far back a restore can go. Default: DefaultHistory.
-	History time.Duration
+	History time.Duration `is:"days"`
 	// Local is how much of the layers each disk keeps. If it is 0, the disks keep everything.
 	Local Size
 	// Restore makes an empty registry recover from the backup in the bucket when it starts.
@@ -67,6 +68,13 @@ func s3Advice(section *yaml.Node) string {
 	}
 	name, settings := cmp.Or(value("bucket"), "BUCKET"), ""
 	if endpoint := value("regionendpoint"); endpoint != "" {
+		switch {
+		case strings.Contains(endpoint, "://"):
+		case strings.EqualFold(value("secure"), "false"):
+			endpoint = "http://" + endpoint
+		default:
+			endpoint = "https://" + endpoint
+		}
 		settings += ", endpoint: " + WithoutLogin(endpoint)
 	}
 	if region := value("region"); region != "" {

@@ -420,7 +420,8 @@ const minBareSize = 1_000_000
 // Distribution. A smaller number almost certainly lacks its unit.
 const nanosecondsFrom = 100_000_000
 
-// duration decodes a duration with a unit.
+// duration decodes a duration with a unit. For the kinds "age" and "days", messages suggest days.
+// An age can never be a number of nanoseconds.
 func (d *decoder) duration(n *yaml.Node, is, key string) time.Duration {
 	s, ok := yamldoc.Text(n)
 	if bare, isNumber := parseNumber(s); ok && isNumber {
@@ -438,7 +439,7 @@ func (d *decoder) duration(n *yaml.Node, is, key string) time.Duration {
 	value, isDuration := ParseDuration(s)
 	if !ok || !isDuration || value < 0 {
 		want := "a duration, such as 30s"
-		if is == "age" {
+		if is == "age" || is == "days" {
 			want = "a duration, such as 30d or 720h"
 		}
 		d.bad(key, n, want)
@@ -451,7 +452,7 @@ func withLikelyUnit(n int64, is, key string) string {
 	name := key[strings.LastIndexByte(key, '.')+1:]
 	unit := "s"
 	switch {
-	case is == "age" || name == "ttl" && n <= 366:
+	case is == "age" || is == "days" || name == "ttl" && n <= 366:
 		unit = "d"
 	case name == "age" && n <= 1000:
 		unit = "h"

@@ -29,6 +29,7 @@ var foreignVariable = regexp.MustCompile(`^REGISTRY_(AUTH_FILE=|(.*_)?(SERVICE_H
 // error. If the variable was meant to enable authentication, ignoring it would leave the registry
 // open. Other unknown REGISTRY_ variables cause a warning.
 func (d *decoder) override(root *yaml.Node, environ []string) {
+	s3 := s3Variables(environ)
 	// Sort the variables, so that the variable for a section is applied before the variables for
 	// the keys in that section.
 	for _, variable := range slices.Sorted(slices.Values(environ)) {
@@ -40,6 +41,13 @@ func (d *decoder) override(root *yaml.Node, environ []string) {
 		if !ours || foreignVariable.MatchString(variable) {
 			continue
 		}
+		if strings.HasPrefix(name, s3Prefix) {
+			if s3 != nil { // One message covers all of these variables.
+				d.wrong = append(d.wrong, mistake{variable: s3Prefix + "*", text: s3Advice(s3)})
+			}
+			s3 = nil
+			continue
+		}
 		o := overrider{name: name, payload: strings.TrimSpace(value), variables: d.variables}
 		path := strings.Split(rest, "_")
 		_, err := o.set(field{typ: reflect.TypeFor[Config]()}, root, path, "")
@@ -49,6 +57,21 @@ func (d *decoder) override(root *yaml.Node, environ []string) {
 			d.wrong = append(d.wrong, mistake{variable: name, text: err.Error()})
 		}
 	}
+}
+
+// s3Prefix starts the variables of Distribution's s3 driver.
+const s3Prefix = variablePrefix + "STORAGE_S3_"
+
+// s3Variables returns the section storage.s3 that the environment describes.
+func s3Variables(environ []string) *yaml.Node {
+	section := &yaml.Node{Kind: yaml.MappingNode}
+	for _, variable := range environ {
+		name, value, _ := strings.Cut(variable, "=")
+		if key, ok := strings.CutPrefix(name, s3Prefix); ok {
+			yamldoc.Put(section, strings.ToLower(key), yamldoc.ToNode(yamldoc.Unquote(strings.TrimSpace(value))))
+		}
+	}
+	return section
 }
 
 // misspelledPrefix returns the corrected name of a variable that names a key but misspells the
@@ -161,7 +184,7 @@ func (o *overrider) unknown(section reflect.Type, path []string, where string) e
 	case "":
 		return errUnrelated
 	case "storage":
-		if rest == "S3" || strings.HasPrefix(rest, "S3_") {
+		if rest == "S3" {
 			return errors.New(s3Advice(nil))
 		}
 		return errors.New("this registry stores images in Elliptics; its variables begin with REGISTRY_STORAGE_ELLIPTICS_; " + importAdvice)

@@ -104,7 +104,14 @@ func namesMirror(c *Config, patterns []string) bool {
 var (
 	fullDigest      = regexp.MustCompile(`^(sha256:[0-9a-f]{64}|sha384:[0-9a-f]{96}|sha512:[0-9a-f]{128})$`)
 	vulnerabilityID = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9]*-[A-Za-z0-9:._-]+$`)
+	cveID           = regexp.MustCompile(`^CVE-[0-9]{4}-[0-9]{4,}$`)
 )
+
+// isMistypedID reports whether a name that matches vulnerabilityID is still not a real one.
+func isMistypedID(id string) bool {
+	id = strings.ToUpper(id)
+	return strings.TrimRight(id, ":._-") != id || strings.HasPrefix(id, "CVE-") && !cveID.MatchString(id)
+}
 
 // exception validates and converts the exception whose keys begin with prefix.
 func (k *rulesChecker) exception(prefix string, rule *policy.PullRule, e PullException) policy.Exception {
@@ -116,9 +123,16 @@ func (k *rulesChecker) exception(prefix string, rule *policy.PullRule, e PullExc
 		k.bad(prefix+"id", e.ID, "the full digest of an image, or a vulnerability such as CVE-2026-1234")
 	case !rule.LimitsSeverity():
 		k.bad(prefix+"id", e.ID, "the digest of an image, because the rule has no severity")
+	case isMistypedID(e.ID):
+		k.warn(prefix+"id", fmt.Sprintf("no vulnerability has the name %q; expected a name such as CVE-2026-1234, without punctuation after it", e.ID))
 	}
 	if k.has(prefix+"repositories") && len(e.Repositories) == 0 {
 		k.missing(prefix+"repositories", "; give patterns, or remove the key to cover all repositories of the rule")
+	}
+	for _, pattern := range e.Repositories {
+		if !rule.Repositories.MayOverlap(pattern) {
+			k.warn(prefix+"repositories", pattern+" matches none of the rule's repositories; give the whole name, as in the rule")
+		}
 	}
 	if strings.TrimSpace(e.Reason) == "" {
 		k.missing(prefix+"reason", "; say why the exception is acceptable")

@@ -76,3 +76,21 @@ func TestBadPullRules(t *testing.T) {
 	_, err = config.Load(file(t, embedded+"signatures: ["+entry+", "+entry+"]"))
 	require.ErrorContains(t, err, "signatures[1].name: bad value")
 }
+
+func TestExceptionsThatCannotMatch(t *testing.T) {
+	for keys, want := range map[string]string{
+		"id: CVE-2021-44228, repositories: [allowed]":                  "allowed matches none of the rule's repositories",
+		"id: CVE-2021-44228, repositories: ['test/**']":                "test/** matches none",
+		"id: CVE-2021-44228.":                                          "no vulnerability has the name",
+		"id: CVE-21-44228":                                             "no vulnerability has the name",
+		"id: GHSA-jfh8-c2jp-5v3q.":                                     "no vulnerability has the name",
+		"id: cve-2021-44228, repositories: [prod/a, '**/a', 'prod/*']": "",
+		"id: 'RHSA-2021:5128', repositories: ['{prod,test}/a']":        "",
+	} {
+		s, err := loadPullRule(t, "severity: high, grace: 1d, mode: report, exceptions: [{until: 2999-01-01, reason: a, "+keys+"}]", "")
+		require.NoError(t, err, keys)
+		warnings := strings.Join(s.Warnings, "\n")
+		assert.Equal(t, want != "", strings.Contains(warnings, "exceptions[0]"), keys)
+		assert.Contains(t, warnings, want, keys)
+	}
+}

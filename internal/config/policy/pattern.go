@@ -309,3 +309,29 @@ func anyMatches(class, characters string) bool {
 		return ok || err != nil // checkPattern reports errors
 	})
 }
+
+// MayOverlap reports whether some name could match both the patterns and another pattern. If both
+// sides have wildcards, it compares only the text before them, so only false is certain.
+func (p Patterns) MayOverlap(other string) bool {
+	otherStart, otherIsName := literalStart(other)
+	if otherIsName {
+		return p.Match(other)
+	}
+	return slices.ContainsFunc(p, func(pattern string) bool {
+		start, isName := literalStart(pattern)
+		if isName {
+			return Patterns{other}.Match(pattern)
+		}
+		return strings.HasPrefix(start, otherStart) || strings.HasPrefix(otherStart, start)
+	})
+}
+
+// literalStart returns the text with which every name that matches a pattern begins, and whether
+// that is the whole pattern.
+func literalStart(pattern string) (start string, isName bool) {
+	i := strings.IndexAny(pattern, `*?[{\`)
+	if i < 0 {
+		return pattern, true
+	}
+	return strings.TrimSuffix(pattern[:i], "/"), false // a/** also matches a.
+}
