@@ -68,6 +68,17 @@ func TestEmptyRegistryWaitsForItsBucket(t *testing.T) {
 	old.stop()
 	refusing, recovering, unused := newBucketSite(t, fake), newRecoveringSite(t, fake), newRecoveringSite(t, fake)
 	unused.configure("/production", "/staging")
+	// One bucket does not answer at all, and the others deny the access.
+	silence := make(chan struct{})
+	endSilence := sync.OnceFunc(func() { close(silence) })
+	defer endSilence()
+	fake.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
+		if strings.Contains(r.URL.RawQuery, "staging") {
+			<-silence
+		}
+		w.WriteHeader(http.StatusForbidden)
+		return true
+	})
 	var clients []*bucketSite
 	var results []<-chan error
 	for _, site := range []*bucketSite{refusing, recovering, unused} {
@@ -78,12 +89,13 @@ func TestEmptyRegistryWaitsForItsBucket(t *testing.T) {
 		for _, path := range []string{"/readyz", "/v2/shop/app/manifests/1.0"} {
 			status, body := client.request("GET", path)
 			require.Equal(t, http.StatusServiceUnavailable, status)
-			require.Contains(t, body, "bucket")
+			require.Contains(t, body, "waits for its bucket")
 			require.NotContains(t, body, "s3://", "the client has not logged in")
 		}
 	}
 
 	fake.Intercept(nil)
+	endSilence()
 	require.ErrorContains(t, <-results[0], "already holds a backup")
 	require.NoError(t, <-results[1])
 	recovering.requireImage("shop/app:1.0", app, "the app")

@@ -29,9 +29,13 @@ import (
 const (
 	// maxStartPause limits the pause between two attempts to start.
 	maxStartPause = 8 * time.Second
+	// slowAnswer is the time after which a bucket that has not answered is reported.
+	slowAnswer = 5 * time.Second
 	// recoveryReportInterval is how often the progress of a recovery is reported.
 	recoveryReportInterval = 2 * time.Second
 )
+
+const waitsForBucket = "the registry is empty, and waits for its bucket"
 
 // errNoQuorum means that the local records of a member are empty, but may be out of date.
 var errNoQuorum = errors.New("this machine is empty, and cannot reach a quorum")
@@ -73,7 +77,13 @@ func (s *Server) prepare(ctx context.Context, storage *backend.Storage, b *layou
 		if upgrade.Check(ctx, store.DB().Records()) != nil {
 			return nil // The store is not empty, and newHost reports the error.
 		}
+		// Only an empty registry contacts the bucket, which can take a minute to fail.
+		slow := time.AfterFunc(slowAnswer, func() {
+			s.starting.say(waitsForBucket)
+			s.log.Warn(waitsForBucket)
+		})
 		err := bucket.CheckUnused(ctx, store, b)
+		slow.Stop()
 		if s.config.Bucket.Restore && (errors.Is(err, bucket.ErrUsed) || errors.Is(err, bucket.ErrUnfinished)) {
 			return s.recoverFrom(ctx, b, storage, store)
 		}
@@ -120,7 +130,7 @@ func (s *Server) awaitStore(ctx context.Context, storage *backend.Storage, attem
 func waitReason(err error) string {
 	switch {
 	case errors.Is(err, s3.ErrUnavailable):
-		return "the registry is empty, and waits for its bucket, which is unavailable"
+		return waitsForBucket + ", which is unavailable"
 	case errors.Is(err, bucket.ErrOvertaken):
 		return "the recovery waits until the previous registry has stopped writing to the bucket"
 	case errors.Is(err, errNoQuorum):
