@@ -118,7 +118,13 @@ func TestRecoveryReportsWhatIsMissing(t *testing.T) {
 		}
 		return isBlobRequest(r, http.MethodPut)
 	})
-	p.image("shop/app", "1.0", "anna", "the second app", nil)
+	pushLast := func() {
+		p.image("shop/app", "1.0", "anna", "the second app", nil)
+		for n := range 22 { // more than the status lists
+			p.image("shop/web", fmt.Sprint(n), "anna", fmt.Sprint("build ", n), nil)
+		}
+	}
+	pushLast()
 	old.run(cli.StatusIncomplete, "bucket sync")
 	old.stop()
 
@@ -139,10 +145,12 @@ func TestRecoveryReportsWhatIsMissing(t *testing.T) {
 	site.requireImage("shop/app:1.0", first, "the first app")
 	fake.Intercept(nil)
 
-	require.Regexp(t, `shop/app:1.0@\S+ the bucket lacks some of its blobs, so the tag goes back to `+first.Digest, site.run(0, "bucket sync"))
+	out := site.run(0, "bucket sync")
+	require.Contains(t, out, "the log of that start lists 3 more")
+	require.Regexp(t, `shop/app:1.0@\S+ the bucket lacks some of its blobs, so the tag goes back to `+first.Digest, out)
 	status.Rehearse(t, "recovery-incomplete", func(found problem.Problem) {
 		require.Contains(t, found.Cause, "shop/app:1.0")
-		p.image("shop/app", "1.0", "anna", "the second app", nil)
+		pushLast()
 	})
 }
 
