@@ -55,6 +55,7 @@ func requireLive(t *testing.T, authority *pebble, docker []string, initOutput st
 	must(t, append(docker, "PASSWORD="+password), "sh", "-c", `echo "$PASSWORD" | docker login -u alice --password-stdin `+publicName)
 	helloImage(t, docker, publicName+"/hello:1", 1<<20)
 	must(t, docker, "docker", "push", publicName+"/hello:1")
+	require.Contains(t, must(t, docker, "elliptics-registry", "status", "https://"+publicName), "No problems")
 
 	response, err := authority.client.Get("http://" + publicName + "/readyz")
 	require.NoError(t, err)
@@ -101,6 +102,48 @@ func TestGoLiveWithPackage(t *testing.T) {
 	service = startService(usePebbleEnv)
 	must(t, docker, "docker", "pull", publicName+"/hello:1")
 	require.NotContains(t, service.output(), "obtained a certificate", "the certificate is cached")
+}
+
+// An ordinary user follows the README, and keeps the images from the first try.
+func TestGoLiveWithREADME(t *testing.T) {
+	if !isolated(t) {
+		return
+	}
+	authority := startPebble(t, usualLife)
+	addDNSRecord(t, publicName, "192.0.2.1")
+	docker := startDocker(t)
+	h := newHost(t)
+	h.run("mkdir", "-p", "/home/ann/go/bin")
+	copyInto(t, h, program(t, "elliptics-registry"), "/home/ann/go/bin/elliptics-registry")
+	copyInto(t, h, authority.trust, "/trust.pem")
+	h.run("sh", "-ec", "chmod +x /home/ann/go/bin/*; chown -R 1234:1234 /home/ann")
+	asAnn := func(line string) *exec.Cmd {
+		words := append(h.as("1234"), "sh", "-ec", "cd; exec "+line)
+		cmd := exec.Command(words[0], words[1:]...)
+		cmd.Env = []string{"HOME=/home/ann", "PATH=/home/ann/go/bin:" + os.Getenv("PATH"), "SSL_CERT_FILE=/trust.pem", usePebbleEnv}
+		return cmd
+	}
+	first, err := launch(t, registryLine, asAnn("elliptics-registry serve"))
+	require.NoError(t, err)
+	helloImage(t, docker, "localhost:5000/first", 1)
+	must(t, docker, "docker", "push", "localhost:5000/first")
+	first.stop()
+
+	readme, err := os.ReadFile("../README.md")
+	require.NoError(t, err)
+	section := regexp.MustCompile("(?s)## Go live.*?`sudo (.*?)`.*?```console\n(.*?)\n```").FindStringSubmatch(string(readme))
+	commands, _ := splitTranscript(section[2])
+	lines := strings.Split(commands, "\n")
+	require.Len(t, lines, 3)
+	h.run("env", "HOME=/home/ann", "sh", "-ec", section[1])
+	steps, err := asAnn(lines[0]).CombinedOutput()
+	require.NoError(t, err, "%s", steps)
+	require.Contains(t, string(steps), "sudo setcap")
+	_, err = launch(t, registryLine, asAnn(lines[1]))
+	require.NoError(t, err)
+	requireLive(t, authority, docker, string(steps))
+	must(t, append(docker, "PATH="+bin+":"+os.Getenv("PATH")), "sh", "-ec", lines[2])
+	must(t, docker, "docker", "pull", publicName+"/first")
 }
 
 // The test runs the commands of docs/install.md. The containers use the test's network instead of
@@ -200,6 +243,9 @@ func TestCertificateFailuresAreExplained(t *testing.T) {
 		require.Len(t, lines, 1)
 		require.Contains(t, lines[0], wantCause)
 		t.Log(lines[0])
+
+		out, _ := command(t, nil, "elliptics-registry", "status", "--config", config)
+		require.Contains(t, out, wantCause)
 
 		insecure := &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 		status := problemtest.Registry{URL: "https://" + r.address, User: "alice", Password: "s3cr3t", Client: insecure}

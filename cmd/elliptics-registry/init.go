@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"runtime"
 	"strconv"
 	"strings"
 	"text/template"
@@ -50,8 +51,8 @@ type setup struct {
 	Config, Users, Data string
 	Package, Container  bool   // how the registry is started
 	Program             string // the name by which the user has called this program
-	Executable          string // the path of this program, which sudo may not find by its name
-	NeedsRoot           bool   // whether listening on the port needs sudo
+	Executable          string // the path of this program
+	NeedsCapability     bool   // whether listening on the port needs a Linux capability
 }
 
 func initCommand() *cobra.Command {
@@ -125,7 +126,7 @@ func (s *setup) complete(address string) error {
 	path, _ := os.Executable()
 	s.Executable = cmp.Or(path, s.Program)
 	port, _ := strconv.Atoi(s.Port) // setAddress has checked it.
-	s.NeedsRoot = s.TLS != tlsProxy && port < 1024 && os.Geteuid() > 0
+	s.NeedsCapability = runtime.GOOS == "linux" && s.TLS != tlsProxy && port < 1024 && os.Geteuid() != 0
 	return s.setCertificate()
 }
 
