@@ -137,7 +137,7 @@ var libraries = map[string][]string{
 	"internal/bucket/catalog":   {"github.com/opencontainers/go-digest"},
 	"internal/bucket/evict":     {"github.com/opencontainers/go-digest"},
 	"internal/bucket/layout":    {"github.com/klauspost/compress", "github.com/opencontainers/go-digest", "golang.org/x/sync"},
-	"internal/bucket/restore":   {"github.com/dustin/go-humanize", "github.com/opencontainers/go-digest"},
+	"internal/bucket/restore":   {"github.com/dustin/go-humanize", "github.com/opencontainers/go-digest", "golang.org/x/sync"},
 	"internal/s3":               {"github.com/minio/minio-go/v7", "gopkg.in/ini.v1"},
 	"internal/base/plantedtest": {"github.com/stretchr/testify"},                                      // for tests
 	"internal/s3/s3test":        {"github.com/johannesboyne/gofakes3", "github.com/stretchr/testify"}, // for tests

@@ -25,6 +25,9 @@ func (f *importFlags) importBucket(cmd *cobra.Command, url string) (err error) {
 	snapshot, err := restore.Open(cmd.Context(), b, restore.SourceOptions{Choice: f.choice, Repositories: f.options.Repositories})
 	switch {
 	case err == nil:
+		if err := snapshot.PrepareImport(cmd.Context()); err != nil {
+			return errors.Join(err, snapshot.Close())
+		}
 		source, skipped = snapshot, snapshot.Skipped
 	case !errors.Is(err, restore.ErrNoBackup) || f.choice != restore.Choice{}:
 		return asChoiceError(err)

@@ -99,7 +99,7 @@ func TestMalformedPartIsReported(t *testing.T) {
 		require.NoError(t, err)
 		lines = append(lines, line...)
 	}
-	part, err := c.checker.WritePart(ctx, "", lines)
+	part, err := c.checker.WritePart(ctx, "", "", lines)
 	require.NoError(t, err)
 	snapshot.Parts = append(snapshot.Parts, part)
 	last.Sequence++

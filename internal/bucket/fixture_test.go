@@ -3,6 +3,7 @@ package bucket_test
 import (
 	"flag"
 	"io/fs"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"testing"
@@ -94,6 +95,7 @@ func (s *sim) tagOf(store *images.Store, name string) digest.Digest {
 
 func checkFixture(t *testing.T, dir string) {
 	c := newScenario(t)
+	c.rand = rand.New(rand.NewPCG(0, 0)) // The IDs of new objects must differ from those in the fixture.
 	ctx, store, objects := c.begin("sweep", c.p), c.r.clients, os.DirFS(filepath.Join(dir, "bucket"))
 	require.NoError(t, fs.WalkDir(objects, ".", func(key string, e fs.DirEntry, err error) error {
 		if err != nil || e.IsDir() {

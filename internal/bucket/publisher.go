@@ -27,8 +27,9 @@ type publisher struct {
 	listed    time.Time  // when the inventory was listed
 	catalog   *catalog.Catalog
 	// hourlyDue makes the next scan also read the facts that otherwise wait for the next hour.
-	hourlyDue bool
-	parts     map[string]layout.Part // the reusable parts, by fingerprint
+	hourlyDue  bool
+	hourlyRead time.Time              // when a scan last read those facts
+	parts      map[string]layout.Part // the reusable parts, by fingerprint
 	// head is the last published snapshot, if the sweeps were checked after it was written.
 	head      layout.Name
 	headParts []layout.Part
@@ -308,7 +309,11 @@ func (p *publisher) capture(ctx context.Context) error {
 		p.catalog = catalog.New(p.store, catalog.Options{Salt: p.state.Value.ID, Need: p.uploads.need, Tokens: p.opt.Tokens, PartSize: p.catalogPart})
 	}
 	began, scan := p.opt.Now(), p.uploads.beginScan()
-	// RefreshHourly if p.hourlyDue || p.state.Value.IsHourOver(began)
+	// An hour can also end unnoticed, between a scan and its snapshot.
+	if p.hourlyDue || p.state.Value.IsHourOver(began) || began.Sub(p.hourlyRead) > time.Hour {
+		p.catalog.RefreshHourly()
+		p.hourlyRead = began
+	}
 	if err := p.catalog.Scan(ctx); err != nil {
 		return err
 	}
@@ -335,7 +340,7 @@ func (p *publisher) capture(ctx context.Context) error {
 // publish writes a snapshot of the last scan, and then checks that no sweep has overlooked it.
 func (p *publisher) publish(ctx context.Context, parts []catalog.Part) (err error) {
 	s := &p.state.Value
-	snapshot := &layout.Snapshot{Time: p.opt.Now().UTC(), Complete: s.Complete, Problems: len(p.catalog.Problems())}
+	snapshot := &layout.Snapshot{Time: p.opt.Now().UTC(), Complete: s.Complete, Kinds: p.catalog.Kinds(), Problems: len(p.catalog.Problems())}
 	snapshot.Manifests, snapshot.Tags = p.catalog.Count()
 	if snapshot.Parts, err = p.writeParts(ctx, parts); errors.Is(err, catalog.ErrChanged) {
 		p.catalog = nil
@@ -384,7 +389,7 @@ func (p *publisher) writeParts(ctx context.Context, parts []catalog.Part) ([]lay
 		if err != nil {
 			return err
 		}
-		part, err := p.bucket.WritePart(ctx, parts[i].Fingerprint, lines)
+		part, err := p.bucket.WritePart(ctx, parts[i].Kind, parts[i].Fingerprint, lines)
 		if err == nil {
 			written[i] = part
 		}

@@ -631,7 +631,7 @@ func (s *sim) heal() {
 		s.advance(time.Hour)
 		s.work(r, r.processes[0])
 	}
-	if left := slices.Concat(s.bucket.below("blobs/"), s.bucket.below("indexes/")); len(left) > 0 || len(s.bucket.uploads) > 0 {
+	if left := slices.Concat(s.bucket.below("blobs/"), s.partsWithoutFacts()); len(left) > 0 || len(s.bucket.uploads) > 0 {
 		s.failf("an empty registry keeps the objects %v and %d uploads", left, len(s.bucket.uploads))
 	}
 	if n, sweeps := len(s.bucket.below("snapshots/")), len(s.bucket.below("sweeps/")); n < 24 || n > 30 || sweeps != 1 {

@@ -14,7 +14,10 @@ import (
 
 func TestDamagedFileDoesNotReplaceEvictedBlob(t *testing.T) {
 	s, d := imagestest.NewStore(t, kvtest.NewMem(1), db.Options{}), digest.FromString("layer")
-	require.NoError(t, s.AddEvicted(t.Context(), "a", d, format.Evicted{Size: 5, Object: "abc"}, ""))
+	imagestest.PutBlob(t, s, "a", []byte("layer"))
+	rec, err := s.DB().Records().Read(t.Context(), db.BlobKey(d))
+	require.NoError(t, err)
+	require.NoError(t, s.DB().Records().Evict(t.Context(), rec, "abc"))
 	require.NoError(t, s.AdoptBlob(t.Context(), "b", d, &format.Record{State: format.StateQuarantined, Name: "/data", Inline: []byte("wrong")}))
 	for _, repository := range []string{"a", "b"} {
 		b, err := s.Blob(t.Context(), repository, d)

@@ -29,7 +29,7 @@ type Block struct {
 	Parts  []digest.Digest
 	Reason string // at most MaxReason bytes
 	By     string
-	Since  time.Time
+	Since  time.Time // when the image was blocked; Store.Block keeps this time for a new entry
 }
 
 const (
@@ -95,6 +95,9 @@ func (s *Store) Block(ctx context.Context, b Block) error {
 		return fmt.Errorf("%d images are blocked, which is the maximum; block entire repositories instead", maxBlocks)
 	}
 	e := format.Add(b.Image, s.records.Now())
+	if _, replaces := list.Get(b.Image); !replaces && !b.Since.IsZero() {
+		e.Timestamp = min(e.Timestamp, timestampOf(b.Since))
+	}
 	if e.Value, err = json.Marshal(blockEntry{b.Digest, b.Reason, b.By[:min(len(b.By), 40)]}); err != nil {
 		return err
 	}

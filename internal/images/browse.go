@@ -123,8 +123,16 @@ func (s *Store) Sharing(ctx context.Context, repository string, d digest.Digest,
 		return sharing, err
 	}
 	page, _ := links.Page("", limit, func(e format.ListEntry) bool { return e.Name != repository && maySee(e.Name) })
-	for _, e := range page {
-		sharing.Repositories = append(sharing.Repositories, e.Name)
+	names := make([]string, len(page))
+	for i, e := range page {
+		names[i] = e.Name
 	}
-	return sharing, nil
+	// A back-reference outlives its link.
+	err = s.eachRecord(ctx, names, func(name string) string { return db.LinkKey(name, d) }, func(name string, link *format.Record) error {
+		if db.Visible(link) || db.Revivable(link) {
+			sharing.Repositories = append(sharing.Repositories, name)
+		}
+		return nil
+	})
+	return sharing, err
 }

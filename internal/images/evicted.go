@@ -139,25 +139,6 @@ func (r *movingReader) WriteTo(w io.Writer) (total int64, err error) {
 	}
 }
 
-// AddEvicted adds a blob whose content is only in the bucket to a repository.
-func (s *Store) AddEvicted(ctx context.Context, repository string, d digest.Digest, e format.Evicted, actor string) error {
-	if err := errors.Join(CheckRepository(repository), CheckDigest(d)); err != nil {
-		return err
-	}
-	ts := s.records.Now()
-	if err := s.db.Announce(ctx, ts, repository, d, format.ContentID{}, ""); err != nil {
-		return err
-	}
-	link, old, err := s.db.ReadBlob(ctx, repository, d)
-	if err == nil && !db.Visible(old) {
-		err = s.records.Replace(ctx, &format.Record{State: format.StateLive, Mtime: ts, Name: db.BlobKey(d), Evicted: &e}, old)
-	}
-	if err == nil {
-		_, err = s.db.Link(ctx, repository, d, link, actor)
-	}
-	return err
-}
-
 // Reload copies the content of a blob back to the disk if it is evicted, and returns its size.
 func (s *Store) Reload(ctx context.Context, d digest.Digest) (size int64, err error) {
 	rec, err := s.records.Read(ctx, db.BlobKey(d))

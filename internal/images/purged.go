@@ -4,6 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 
@@ -27,9 +30,98 @@ func (s *Store) CheckNotPurged(ctx context.Context, repository string, d digest.
 		return err
 	}
 	for _, rec := range records {
-		if rec != nil && rec.State == format.StateTombstone && string(rec.Attrs[db.AttrPurged]) == ByPurge {
+		if _, purged := purgeMarkerOf(rec); purged {
 			return fmt.Errorf("%s %w from %s", d, ErrPurged, repository)
 		}
 	}
 	return nil
+}
+
+// PurgeMarker says that an operator has purged a manifest or blob from a repository. Backups store
+// it in JSON.
+type PurgeMarker struct {
+	Repository string        `json:"repository"`
+	Digest     digest.Digest `json:"digest"`
+	Blob       bool          `json:"blob,omitempty"`
+	Erased     time.Time     `json:"erased"`
+}
+
+// purgeMarkerOf returns the marker that a record represents, if any. The record may be nil.
+func purgeMarkerOf(rec *format.Record) (m PurgeMarker, ok bool) {
+	if rec == nil || rec.State != format.StateTombstone || string(rec.Attrs[db.AttrPurged]) != ByPurge {
+		return m, false
+	}
+	_, name, _ := strings.Cut(rec.Name, ":")
+	repository, d, _ := strings.Cut(name, "@")
+	m = PurgeMarker{Repository: repository, Digest: digest.Digest(d), Erased: rec.Mtime.Time()}
+	m.Blob = rec.Name != m.key()
+	return m, rec.Name == m.key()
+}
+
+// key returns the key of the marker's tombstone.
+func (m *PurgeMarker) key() string {
+	if m.Blob {
+		return db.LinkKey(m.Repository, m.Digest)
+	}
+	return db.ManifestKey(m.Repository, m.Digest)
+}
+
+// ListPurge adds a tombstone to db.PurgedList if it is a purge marker. It must precede the write of
+// the tombstone.
+func (s *Store) ListPurge(ctx context.Context, tombstone *format.Record) error {
+	if _, ok := purgeMarkerOf(tombstone); !ok {
+		return nil
+	}
+	return s.records.Append(ctx, db.PurgedList, format.Add(tombstone.Name, s.records.Now()))
+}
+
+// ListEarlierPurges adds the purges of earlier versions to db.PurgedList. The first successful call
+// for a store reads all records.
+func (s *Store) ListEarlierPurges(ctx context.Context) error {
+	list, err := s.records.List(ctx, db.PurgedList)
+	if err != nil || list.Fence() != 0 || s.opt.ReadOnly {
+		return err
+	}
+	if err := s.records.Each(ctx, func(rec *format.Record) error { return s.ListPurge(ctx, rec) }); err != nil {
+		return err
+	}
+	return s.records.Append(ctx, db.PurgedList, format.ListEntry{Type: format.ListFence, Timestamp: s.records.Now()})
+}
+
+// EachPurge calls f for each marker in db.PurgedList that no later push has lifted.
+func (s *Store) EachPurge(ctx context.Context, f func(PurgeMarker) error) error {
+	list, err := s.records.List(ctx, db.PurgedList)
+	if err != nil {
+		return err
+	}
+	keys, _ := list.Names("", list.Len())
+	for batch := range slices.Chunk(keys, announceBatch) {
+		records, err := s.records.ReadAll(ctx, batch...)
+		for _, rec := range records {
+			if m, ok := purgeMarkerOf(rec); ok && err == nil {
+				err = f(m)
+			}
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// AddPurge adds a purge marker, unless the store has the content. All images must have been
+// flushed.
+func (l *Loader) AddPurge(ctx context.Context, m PurgeMarker) error {
+	if err := errors.Join(CheckRepository(m.Repository), CheckDigest(m.Digest)); err != nil {
+		return err
+	}
+	old, err := l.store.records.Read(ctx, m.key())
+	if err != nil || old.Exists() {
+		return err
+	}
+	ts := l.Timestamp(timestampOf(m.Erased))
+	return l.add(ctx, func(b *batch) {
+		b.append(db.PurgedList, format.Add(m.key(), ts))
+		b.write(&format.Record{State: format.StateTombstone, Timestamp: ts, Mtime: ts, Name: m.key(), Attrs: map[string][]byte{db.AttrPurged: []byte(ByPurge)}})
+	})
 }

@@ -216,9 +216,10 @@ func (p *put) conditional() bool {
 
 // byDigest reports whether a client pushes the manifest without a tag. The manifest's record notes
 // every such push, because an index that needs the manifest may follow; see Repushed.
-func (p *put) byDigest() bool {
-	return len(p.Tags) == 0 && p.restore == nil && p.Origin == "" && !p.Imported
-}
+func (p *put) byDigest() bool { return len(p.Tags) == 0 && p.fromClient() }
+
+// fromClient reports whether the request is a push, as opposed to an undelete or a copy.
+func (p *put) fromClient() bool { return p.restore == nil && p.Origin == "" && !p.Imported }
 
 // checkTags parses the records of the request's tags and returns the tags that still have to be
 // set. It fails if a tag must not be set.
@@ -381,12 +382,26 @@ func (p *put) entry(c tagChange) format.ListEntry {
 	return e
 }
 
+// referrerEntry returns the manifest's entry for the list of its subject's referrers.
+func (p *put) referrerEntry(version format.Timestamp) format.ListEntry {
+	e := format.Add(db.PackDigest(p.Digest), version)
+	e.Value = []byte(p.doc.ArtifactType)
+	return e
+}
+
+// manifestEntry returns the manifest's entry for the list of manifests.
+func (p *put) manifestEntry(version format.Timestamp) format.ListEntry {
+	e := p.referrerEntry(version)
+	e.Size = uint64(len(p.Content))
+	return e
+}
+
 // write writes the manifest's record, unless the record already exists, and the manifest's list
 // entries. It then writes the unconditional changes of tags, which are either all changes or none.
 // It also makes sure that the repository is in the catalog.
 func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag, changes, unconditional []tagChange) error {
 	s := p.store
-	name, artifact := db.PackDigest(p.Digest), []byte(p.doc.ArtifactType)
+	name := db.PackDigest(p.Digest)
 	catalogued := rec == old && s.catalogued.get(p.key) == old.Timestamp
 	var lists []store.Entries
 	add := func(list string, entries ...format.ListEntry) {
@@ -396,15 +411,11 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 	// that version removes the entry. Add the entries even for an existing version, because its
 	// writer may have crashed before adding them.
 	if !catalogued && !p.isListed(db.ManifestsList(p.repository), name, rec.Timestamp) {
-		e := format.Add(name, rec.Timestamp)
-		e.Size, e.Value = uint64(len(p.Content)), artifact
-		add(db.ManifestsList(p.repository), e)
+		add(db.ManifestsList(p.repository), p.manifestEntry(rec.Timestamp))
 	}
 	named := len(lists) > 0
 	if subject := p.doc.Subject; subject != "" && !p.isListed(db.ReferrersList(p.repository, subject), name, rec.Timestamp) {
-		e := format.Add(name, rec.Timestamp)
-		e.Value = artifact
-		add(db.ReferrersList(p.repository, subject), e)
+		add(db.ReferrersList(p.repository, subject), p.referrerEntry(rec.Timestamp))
 	}
 	var names []format.ListEntry
 	var left []db.Review // reviews of the manifests that the tags pointed to before
@@ -417,7 +428,15 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 		}
 	}
 	for _, t := range tags {
-		if t.Digest == p.Digest && !p.isListed(db.TagsList(p.repository), t.Name, t.Record.Timestamp) && !slices.ContainsFunc(changes, func(c tagChange) bool { return c.tag == t }) {
+		switch {
+		case t.Digest != p.Digest || slices.ContainsFunc(changes, func(c tagChange) bool { return c.tag == t }):
+		case p.fromClient():
+			// The tag stays the same, but now counts as just pushed; see db.DB.LastPush. A renewed
+			// entry changes the repository's fingerprint, so that the backup notices this.
+			e := p.entry(tagChange{t, t.Record})
+			e.Size = uint64(s.records.Now()) // see db.Announced
+			names = append(names, e)
+		case !p.isListed(db.TagsList(p.repository), t.Name, t.Record.Timestamp):
 			names = append(names, format.Add(t.Name, t.Record.Timestamp))
 		}
 	}

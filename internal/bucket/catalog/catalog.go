@@ -1,5 +1,5 @@
-// Package catalog keeps track of the manifests, tags, tokens, and other entries of a registry, and
-// divides them into the parts of a snapshot. After the first scan, it reads only what has changed.
+// Package catalog keeps track of the manifests, tags, and facts of a registry, and divides them
+// into the parts of a snapshot. After the first scan, it reads only the images that have changed.
 package catalog
 
 import (
@@ -13,10 +13,10 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/kinds"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -42,11 +42,12 @@ type Catalog struct {
 	opt   Options
 
 	repositories []*repository // ordered by name
-	global       []*item       // tokens, blocks, and followed repositories
+	facts        map[*kinds.Kind][]Part
+	hourlyDue    bool // see RefreshHourly
 	problems     []images.Problem
 }
 
-// item is a manifest, a tag, or a global entry.
+// item is a manifest, a tag, or a fact.
 type item struct {
 	name string // the name in the repository's list of manifests or tags
 	// stamp is a hash of the list entry. While the entry is unchanged, so is the record. A stamp of
@@ -63,6 +64,8 @@ type item struct {
 	mirrored bool
 	sum      [16]byte        // a hash of the line
 	needs    []digest.Digest // the manifests that a tag or an index points to
+	// times is set for a manifest, because its record may have other times when its part is written.
+	times *images.ManifestTimes
 }
 
 // New returns an empty Catalog.
@@ -70,7 +73,7 @@ func New(store *images.Store, opt Options) *Catalog {
 	if opt.PartSize == 0 {
 		opt.PartSize = 200
 	}
-	return &Catalog{store: store, opt: opt}
+	return &Catalog{store: store, opt: opt, facts: make(map[*kinds.Kind][]Part), hourlyDue: true}
 }
 
 // Scan brings the catalog up to date. Afterwards, the catalog contains every change that was
@@ -107,48 +110,11 @@ func (c *Catalog) Scan(ctx context.Context) error {
 		}
 	}
 	c.repositories = repositories
-	return c.scanGlobal(ctx)
+	return c.scanFacts(ctx, names)
 }
 
 // Problems returns the items that the last scan could not read.
 func (c *Catalog) Problems() []images.Problem { return c.problems }
-
-// scanGlobal reads the entries that belong to no repository's lists. They have no fingerprint.
-func (c *Catalog) scanGlobal(ctx context.Context) error {
-	c.global = nil
-	add := func(name string, l layout.Line) error {
-		it := &item{name: name}
-		c.global = append(c.global, it)
-		return c.setLine(it, "", l)
-	}
-	blocks, err := c.store.Blocks(ctx)
-	for _, b := range blocks {
-		block := &statefile.Block{Image: b.Image, Digest: b.Digest, Parts: b.Parts, Reason: b.Reason, By: b.By}
-		err = errors.Join(err, add(b.Image, layout.Line{Blocked: block}))
-	}
-	if err != nil {
-		return err
-	}
-	followed, err := c.store.DB().Records().List(ctx, db.FollowedList)
-	if err != nil {
-		return err
-	}
-	for e := range followed.All() {
-		o, err := c.store.Owner(ctx, e.Name)
-		if err == nil && o.Source != "" {
-			err = add(e.Name, layout.Line{Followed: &statefile.Followed{
-				Repository: e.Name, Source: o.Source, URL: o.URL, SourceRepository: o.Repository, Via: o.Via, Promoted: o.Promoted,
-			}})
-		}
-		if err != nil {
-			return err
-		}
-	}
-	if c.opt.Tokens == nil {
-		return nil
-	}
-	return c.opt.Tokens(ctx, func(stored []byte) error { return add(string(stored), layout.Line{Token: stored}) })
-}
 
 // setLine makes an item represent a line.
 func (c *Catalog) setLine(it *item, repository string, l layout.Line) (err error) {

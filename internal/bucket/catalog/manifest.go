@@ -37,7 +37,7 @@ func (c *Catalog) describe(ctx context.Context, repository string, d digest.Dige
 	if err != nil || d.Algorithm().FromBytes(content) != d {
 		return nil, nil, ErrLost
 	}
-	line := &layout.Manifest{Repository: repository, Digest: d, MediaType: m.MediaType}
+	line := &layout.Manifest{Repository: repository, Digest: d, MediaType: m.MediaType, ManifestTimes: images.ManifestTimesOf(m, rec)}
 	line.SetContent(content)
 	var sizes []int64
 	for _, ref := range references {

@@ -8,13 +8,16 @@ import (
 	"iter"
 	"math/bits"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/kinds"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 )
 
 // Part is a share of the catalog's entries. It is valid until the next scan.
 type Part struct {
+	Kind string // see layout.Part
 	// Fingerprint is the same for two parts only if they have the same lines.
 	Fingerprint string
 	entries     []entry
@@ -23,21 +26,34 @@ type Part struct {
 type entry struct {
 	*item
 	repository string
+	read       func(context.Context) (statefile.Line, error) // see fact.read
 }
 
 // bytesPerEntry makes a long line count as several entries, so that parts stay small.
 const bytesPerEntry = 4 << 10
 
-// Parts divides the entries by linear hashing. A change of an entry therefore changes only its own
-// part, and the growth of the catalog splits one part at a time.
+// Parts returns the parts with manifests and tags, followed by those with facts.
 func (c *Catalog) Parts() []Part {
 	weight := 0
 	for e := range c.entries() {
 		weight += 1 + int(e.size)/bytesPerEntry
 	}
+	parts := c.divide("", weight, c.entries())
+	for _, k := range kinds.Facts() {
+		parts = append(parts, c.facts[k]...)
+	}
+	return parts
+}
+
+// Kinds returns the value for layout.Snapshot.Kinds.
+func (c *Catalog) Kinds() []string { return kinds.Names() }
+
+// divide divides entries of a total weight by linear hashing. A change of an entry therefore
+// changes only its own part, and the growth of the catalog splits one part at a time.
+func (c *Catalog) divide(kind string, weight int, entries iter.Seq[entry]) []Part {
 	parts := make([]Part, (weight+c.opt.PartSize-1)/c.opt.PartSize)
 	mask := uint32(1)<<bits.Len(uint(len(parts))) - 1
-	for e := range c.entries() {
+	for e := range entries {
 		i := e.place & mask
 		if int(i) >= len(parts) {
 			i &= mask >> 1
@@ -46,19 +62,22 @@ func (c *Catalog) Parts() []Part {
 	}
 	for i := range parts {
 		hash := sha256.New()
+		hash.Write([]byte(kind))
 		for _, e := range parts[i].entries {
 			hash.Write(e.sum[:])
 		}
+		parts[i].Kind = kind
 		parts[i].Fingerprint = hex.EncodeToString(hash.Sum(nil)[:16])
 	}
 	return parts
 }
 
+// entries yields the manifests and tags.
 func (c *Catalog) entries() iter.Seq[entry] {
 	return func(yield func(entry) bool) {
 		all := func(repository string, items []*item) bool {
 			for _, it := range items {
-				if it.size > 0 && !it.mirrored && !yield(entry{it, repository}) {
+				if it.size > 0 && !it.mirrored && !yield(entry{item: it, repository: repository}) {
 					return false
 				}
 			}
@@ -69,7 +88,6 @@ func (c *Catalog) entries() iter.Seq[entry] {
 				return
 			}
 		}
-		all("", c.global)
 	}
 }
 
@@ -93,16 +111,27 @@ var ErrChanged = errors.New("a manifest changed while the catalog was being writ
 func (c *Catalog) Lines(ctx context.Context, p Part) (lines []byte, err error) {
 	for _, e := range p.entries {
 		line := e.line
-		if line == nil {
-			if line, err = c.manifestLine(ctx, e); images.IsLost(err) || errors.Is(err, ErrLost) {
-				return nil, ErrChanged
-			} else if err != nil {
-				return nil, err
-			}
+		if e.read != nil {
+			line, err = factLine(ctx, e)
+		} else if line == nil {
+			line, err = c.manifestLine(ctx, e)
+		}
+		if images.IsLost(err) || errors.Is(err, ErrLost) {
+			return nil, ErrChanged
+		} else if err != nil {
+			return nil, err
 		}
 		lines = append(lines, line...)
 	}
 	return lines, nil
+}
+
+func factLine(ctx context.Context, e entry) ([]byte, error) {
+	line, err := e.read(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return line.Encode()
 }
 
 func (c *Catalog) manifestLine(ctx context.Context, e entry) ([]byte, error) {
@@ -117,6 +146,9 @@ func (c *Catalog) manifestLine(ctx context.Context, e entry) ([]byte, error) {
 	m, _, err := c.describe(ctx, e.repository, d, rec)
 	if err != nil {
 		return nil, err
+	}
+	if m != nil {
+		m.ManifestTimes = *e.times
 	}
 	again := item{name: e.name}
 	if err := c.setLine(&again, e.repository, layout.Line{Manifest: m}); err != nil || again.sum == e.sum {

@@ -131,13 +131,39 @@ func (s *repositoryScan) readTag(ctx context.Context, e *format.ListEntry) (*ite
 	}
 	it := &item{name: e.Name, stamp: stamp(e, tag.Record)}
 	line := &statefile.Tag{Repository: s.next.name, Name: e.Name, Immutable: digest.Digest(pinned)}
-	if !e.Dropped() && tag.Digest != "" {
-		line.States, it.needs = append([]images.TagChange{tag.TagChange}, tag.History...), []digest.Digest{tag.Digest}
+	states := append([]images.TagChange{tag.TagChange}, tag.History...)
+	switch {
+	case tag.Digest == "":
+		line.Deleted, err = s.historyOfDeleted(ctx, states)
+	case !e.Dropped():
+		line.States = states
+		it.needs = []digest.Digest{tag.Digest}
 	}
-	if line.States == nil && line.Immutable == "" {
-		return it, nil
+	if err == nil && (line.States != nil || line.Deleted != nil) {
+		line.TagTimes, err = s.store.TagTimes(ctx, s.next.name, tag, *e)
+	}
+	if err != nil || line.States == nil && line.Deleted == nil && line.Immutable == "" {
+		return it, err
 	}
 	return it, s.setLine(it, s.next.name, layout.Line{Tag: line})
+}
+
+// historyOfDeleted returns the states of a deleted tag if one of them points to a pushed image that
+// still exists. Retention and undelete need them. All other deleted tags would only fill the backup.
+func (s *repositoryScan) historyOfDeleted(ctx context.Context, states []images.TagChange) ([]images.TagChange, error) {
+	for _, state := range states {
+		if state.Digest == "" {
+			continue
+		}
+		rec, err := s.store.DB().Records().Read(ctx, db.ManifestKey(s.next.name, state.Digest))
+		if err != nil && !images.IsLost(err) {
+			return nil, err
+		}
+		if db.Visible(rec) && !isMirrored(state.Digest, rec) {
+			return states, nil
+		}
+	}
+	return nil, nil
 }
 
 func (s *repositoryScan) addManifest(ctx context.Context, e *format.ListEntry) error {
@@ -184,6 +210,8 @@ func (s *repositoryScan) readManifest(ctx context.Context, d digest.Digest, e *f
 		}
 	}
 	err = s.setLine(it, s.next.name, layout.Line{Manifest: line})
+	times := line.ManifestTimes
+	it.times = &times
 	it.line, it.needs = nil, line.Children
 	return it, err
 }

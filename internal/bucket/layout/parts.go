@@ -12,6 +12,9 @@ import (
 type Part struct {
 	Key  string `json:"key"`
 	Size int64  `json:"size"` // in bytes
+	// Kind names the kind of facts in the part; see package kinds. It is "" for a part with
+	// manifests and tags.
+	Kind string `json:"kind,omitempty"`
 	// Fingerprint lets the writer recognize an unchanged part. It means nothing to readers.
 	Fingerprint string `json:"fingerprint"`
 }
@@ -25,8 +28,8 @@ type (
 )
 
 // WritePart stores encoded lines under a new key.
-func (b *Bucket) WritePart(ctx context.Context, fingerprint string, lines []byte) (p Part, err error) {
-	p = Part{Key: partsPrefix + b.NewID() + linesSuffix, Fingerprint: fingerprint}
+func (b *Bucket) WritePart(ctx context.Context, kind, fingerprint string, lines []byte) (p Part, err error) {
+	p = Part{Key: partsPrefix + b.NewID() + linesSuffix, Kind: kind, Fingerprint: fingerprint}
 	p.Size, err = b.writeLines(ctx, p.Key, lines)
 	return p, err
 }

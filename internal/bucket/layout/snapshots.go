@@ -98,8 +98,11 @@ type Snapshot struct {
 	Manifests int  `json:"manifests"`
 	Tags      int  `json:"tags"`
 	// Problems counts the items that the registry could not read, and that may be missing here.
-	Problems int    `json:"problems,omitempty"`
-	Parts    []Part `json:"parts"`
+	Problems int `json:"problems,omitempty"`
+	// Kinds lists the kinds of facts that the snapshot holds, even if they are empty; see package
+	// kinds. It is nil in the snapshots of earlier versions.
+	Kinds []string `json:"kinds,omitempty"`
+	Parts []Part   `json:"parts"`
 }
 
 // WriteSnapshot stores a snapshot, and sets its version.

@@ -24,9 +24,6 @@ type catalog struct {
 	seen    map[string]bool // the keys of the parts that were read
 
 	repositories map[string]*repository
-	global       []section // the lines of blocks and tokens
-	followed     []statefile.Followed
-	tokens       int
 }
 
 type repository struct {
@@ -38,6 +35,7 @@ type manifest struct {
 	digest    digest.Digest
 	mediaType unique.Handle[string]
 	content   section
+	times     images.ManifestTimes
 	children  []digest.Digest
 	missing   digest.Digest // a blob that the bucket lacks, or ""
 }
@@ -46,6 +44,7 @@ type tag struct {
 	name   string
 	digest digest.Digest // "" for a deleted tag
 	set    time.Time
+	pushed time.Time // see statefile.Tag.LastPush
 	line   section
 }
 
@@ -98,6 +97,7 @@ func (s *Source) salvage(ctx context.Context, name layout.Name) error {
 	if err != nil {
 		return err
 	}
+	snapshot.Parts = imageParts(snapshot)
 	// Damage may show only at the end of a part, so check each part before using any of its lines.
 	err = s.bucket.Each(ctx, len(snapshot.Parts), func(ctx context.Context, i int) error {
 		if err := s.readPart(ctx, snapshot.Parts[i].Key, func(*layout.Line) error { return nil }); !isUnreadable(err) {
@@ -114,21 +114,35 @@ func (s *Source) salvage(ctx context.Context, name layout.Name) error {
 	for _, p := range snapshot.Parts {
 		if err := s.damaged[p.Key]; err != nil {
 			s.seen[p.Key] = true
-			s.Skipped = append(s.Skipped, images.Problem{Reason: fmt.Sprintf("%v, so the manifests, tags, and tokens in it are left out", err)})
+			s.Skipped = append(s.Skipped, images.Problem{Reason: fmt.Sprintf("%v, so the manifests and tags in it are left out", err)})
 		}
 	}
 	return s.read(ctx, name)
 }
 
-// readPart calls f for each line of a part, one call at a time, and remembers if the part is
-// damaged.
+// imageParts returns the parts of a snapshot that hold manifests and tags.
+func imageParts(snapshot *layout.Snapshot) []layout.Part {
+	return slices.DeleteFunc(slices.Clone(snapshot.Parts), func(p layout.Part) bool { return p.Kind != "" })
+}
+
+// readPart calls f for each manifest and tag of a part, one call at a time, and remembers if the
+// part is damaged.
 func (s *Source) readPart(ctx context.Context, key string, f func(*layout.Line) error) error {
+	var facts []*layout.Line
 	err := s.bucket.ReadPart(ctx, key, func(l *layout.Line) error {
+		if isFact(l) {
+			facts = append(facts, l)
+			return nil
+		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		return f(l)
 	})
-	if isUnreadable(err) {
+	if err == nil {
+		s.rememberMixed(key, facts)
+	}
+	// The damage of another part cancels this read, which then fails with that part's error.
+	if isUnreadable(err) && ctx.Err() == nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()
 		s.damaged[key] = err
@@ -142,7 +156,7 @@ func (s *Source) load(ctx context.Context, c *catalog, name layout.Name) (*layou
 	if err != nil {
 		return nil, err
 	}
-	parts := slices.DeleteFunc(snapshot.Parts, func(p layout.Part) bool { return c.seen[p.Key] })
+	parts := slices.DeleteFunc(imageParts(snapshot), func(p layout.Part) bool { return c.seen[p.Key] })
 	if i := slices.IndexFunc(parts, func(p layout.Part) bool { return s.damaged[p.Key] != nil }); i >= 0 {
 		return nil, s.damaged[parts[i].Key]
 	}
@@ -158,27 +172,21 @@ func (s *Source) load(ctx context.Context, c *catalog, name layout.Name) (*layou
 	return snapshot, err
 }
 
-func (s *Source) add(c *catalog, l *layout.Line) error {
-	switch {
-	case l.Manifest != nil:
+func (s *Source) add(c *catalog, l *layout.Line) (err error) {
+	if l.Manifest != nil {
 		return s.addManifest(c, l.Manifest)
-	case l.Followed != nil:
-		c.followed = append(c.followed, *l.Followed)
-		return nil
-	case l.Token != nil:
-		c.tokens++
-	case l.Tag != nil && c.repository(l.Tag.Repository) == nil:
+	}
+	r := c.repository(l.Tag.Repository)
+	if r == nil {
 		return nil
 	}
-	line, err := c.spool.appendLine(*l)
-	if l.Tag == nil {
-		c.global = append(c.global, line)
-		return err
-	}
-	r, t := c.repository(l.Tag.Repository), tag{name: l.Tag.Name, line: line}
+	t := tag{name: l.Tag.Name}
 	if len(l.Tag.States) > 0 {
-		t.digest, t.set = l.Tag.States[0].Digest, l.Tag.States[0].Set
+		t.digest = l.Tag.States[0].Digest
+		t.set = l.Tag.States[0].Set
+		t.pushed = l.Tag.LastPush()
 	}
+	t.line, err = c.spool.appendLine(*l)
 	r.tags = append(r.tags, t)
 	return err
 }
@@ -188,7 +196,7 @@ func (s *Source) addManifest(c *catalog, l *layout.Manifest) (err error) {
 	if r == nil {
 		return nil
 	}
-	m := &manifest{digest: l.Digest, mediaType: unique.Make(l.MediaType), children: l.Children}
+	m := &manifest{digest: l.Digest, mediaType: unique.Make(l.MediaType), children: l.Children, times: l.ManifestTimes}
 	for _, d := range l.Blobs {
 		var objects []object
 		if db.ValidateDigest(d) == nil {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"maps"
 	"slices"
 	"time"
@@ -63,7 +62,7 @@ func (s *Source) resolve(ctx context.Context, h *layout.History) error {
 			return err
 		}
 	}
-	return s.writeState()
+	return nil
 }
 
 // loadEarlier reads the given repositories from the earlier snapshots of the chain, newest first.
@@ -115,7 +114,7 @@ func (s *Source) resolveRepository(name string, earlier *repository) error {
 		delete(s.repositories, name)
 	}
 	r.sortManifests()
-	slices.SortFunc(r.tags, func(a, b tag) int { return cmp.Or(a.set.Compare(b.set), cmp.Compare(a.name, b.name)) })
+	slices.SortFunc(r.tags, func(a, b tag) int { return cmp.Or(a.pushed.Compare(b.pushed), cmp.Compare(a.name, b.name)) })
 	return nil
 }
 
@@ -132,7 +131,8 @@ func (s *Source) fallBack(t *tag, r, earlier *repository) (needed []*manifest, e
 			if err != nil {
 				return nil, err
 			}
-			line.States = append(line.States, oldLine.States...)
+			oldest := line.States[len(line.States)-1].Set
+			line.States = append(line.States, slices.DeleteFunc(oldLine.States, func(c images.TagChange) bool { return !c.Set.Before(oldest) })...)
 		}
 	}
 	lookup := func(d digest.Digest) *manifest { return cmp.Or(r.manifest(d), earlier.manifest(d)) }
@@ -146,31 +146,11 @@ func (s *Source) fallBack(t *tag, r, earlier *repository) (needed []*manifest, e
 	if needed == nil {
 		line.States = nil
 	} else {
-		line.States = line.States[:1]
+		// The tag keeps its place among the newest tags, so that retention does not delete it.
+		line.Pushed = t.pushed
+		line.Listed = time.Time{}
 		t.digest, t.set = line.States[0].Digest, line.States[0].Set
 	}
 	t.line, err = s.spool.appendLine(statefile.Line{Tag: line})
 	return needed, err
-}
-
-// writeState appends the file _registry.jsonl to the spool.
-func (s *Source) writeState() error {
-	lines := slices.Clone(s.global)
-	for _, r := range s.repositories {
-		for _, t := range r.tags {
-			lines = append(lines, t.line)
-		}
-	}
-	start := s.spool.size
-	if _, err := s.spool.appendLine(statefile.Header(s.Time)); err != nil {
-		return err
-	}
-	for _, line := range lines {
-		if _, err := io.Copy(s.spool, s.spool.open(line)); err != nil {
-			return err
-		}
-	}
-	_, err := s.spool.appendLine(statefile.Line{End: &statefile.Counts{Repositories: len(s.repositories)}})
-	s.state = section{start, s.spool.size - start}
-	return err
 }

@@ -19,7 +19,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/importer"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -71,12 +70,12 @@ type Report struct {
 
 // Restore fills an empty store from a bucket.
 type Restore struct {
-	store    *images.Store
-	bucket   *layout.Bucket
-	backup   *bucket.Backup
-	opt      Options
-	importer atomic.Pointer[importer.Importer]
-	bytes    atomic.Int64
+	store  *images.Store
+	bucket *layout.Bucket
+	backup *bucket.Backup
+	opt    Options
+	loader atomic.Pointer[loader]
+	bytes  atomic.Int64
 }
 
 // New returns a Restore. The store must have no policies, which could refuse restored images.
@@ -88,8 +87,8 @@ func New(store *images.Store, b *layout.Bucket, opt Options) *Restore {
 // Both are zero while the catalog is being read, and the size is zero with Options.CopyUpTo. It is
 // safe to call during Run.
 func (r *Restore) Progress() (_ transfer.Progress, bytes int64) {
-	if im := r.importer.Load(); im != nil {
-		return im.Progress(), r.bytes.Load()
+	if l := r.loader.Load(); l != nil {
+		return l.Progress(), r.bytes.Load()
 	}
 	return transfer.Progress{}, 0
 }
@@ -150,20 +149,14 @@ func (r *Restore) load(ctx context.Context, source *Source, mark state.Restore, 
 	if err := r.backup.BeginRestore(ctx, mark, leave != nil); err != nil {
 		return nil, err
 	}
-	// An interrupted run may have marked repositories as followed, which would refuse the import.
-	if err := r.setOwners(ctx, source.followed, true); err != nil {
-		return nil, err
-	}
 	if leave == nil {
 		r.bytes.Store(source.Bytes)
 	}
-	opt := importer.Options{Jobs: r.opt.Jobs, Rate: r.opt.Rate, Tokens: r.opt.Tokens, Evicted: leave}
-	im := importer.NewForBucket(source, source.Skipped, r.store, opt)
-	r.importer.Store(im)
-	report := &Report{Snapshot: source.Snapshot, Time: source.Time, BackupTokens: source.tokens}
-	if report.Report, err = im.Run(ctx); err == nil {
-		err = r.setOwners(ctx, source.followed, false)
-	}
+	l := newLoader(source, r.store, loadOptions{Jobs: r.opt.Jobs, Rate: r.opt.Rate, Tokens: r.opt.Tokens, Evicted: leave})
+	r.loader.Store(l)
+	report := &Report{Snapshot: source.Snapshot, Time: source.Time}
+	report.Report, err = l.run(ctx)
+	report.BackupTokens = l.tokens
 	return report, err
 }
 
@@ -205,29 +198,4 @@ func (r *Restore) open(ctx context.Context, mark *state.Restore) (*Source, error
 		return nil, errors.Join(fmt.Errorf("a restore of the snapshot %s was interrupted; omit --at and --snapshot to continue it, or %s", begun, remedy), source.Close())
 	}
 	return source, err
-}
-
-// setOwners records which repositories follow other registries. With promoted, they accept pushes.
-func (r *Restore) setOwners(ctx context.Context, followed []statefile.Followed, promoted bool) error {
-	for _, f := range followed {
-		if err := images.CheckRepository(f.Repository); err != nil {
-			return err
-		}
-		o, err := r.store.Owner(ctx, f.Repository)
-		if err != nil {
-			return err
-		}
-		o.Source = f.Source
-		o.URL = f.URL
-		o.Repository = f.SourceRepository
-		o.Via = f.Via
-		o.Promoted, o.Since = promoted || f.Promoted, r.store.DB().Options().Now()
-		if _, err := r.store.Recheck(ctx, f.Repository); err != nil {
-			return err
-		}
-		if err := r.store.SetOwner(ctx, f.Repository, o); err != nil {
-			return err
-		}
-	}
-	return nil
 }

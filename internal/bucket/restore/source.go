@@ -44,8 +44,9 @@ type Source struct {
 	// absent has, for each manifest that lacks blobs, one of these blobs.
 	absent map[digest.Digest]bool
 
-	mu      sync.Mutex       // guards Bytes, damaged, and the catalogs while parts are read
-	damaged map[string]error // the parts that were found to be unreadable, by key
+	mu      sync.Mutex                // guards Bytes, damaged, and the catalogs while parts are read
+	damaged map[string]error          // the parts that were found to be unreadable, by key
+	mixed   map[string][]*layout.Line // the facts in the parts with images that were read, by key
 	*catalog
 	state section // the file _registry.jsonl
 }
@@ -90,7 +91,7 @@ func Open(ctx context.Context, b *layout.Bucket, opt SourceOptions) (_ *Source, 
 	if err != nil {
 		return nil, err
 	}
-	s := &Source{bucket: b, history: h, damaged: make(map[string]error)}
+	s := &Source{bucket: b, history: h, damaged: make(map[string]error), mixed: make(map[string][]*layout.Line)}
 	if err := s.listObjects(ctx); err != nil {
 		return nil, err
 	}
@@ -193,7 +194,8 @@ func (s *Source) evicted(d digest.Digest, statedSize, limit int64) *format.Evict
 	return nil
 }
 
-// File returns the tag histories, blocks, and tokens as the file _registry.jsonl of an export.
+// File returns the tag histories, blocks, and tokens as the file _registry.jsonl of an export. It
+// needs PrepareImport.
 func (s *Source) File(name string) (io.ReadCloser, int64, error) {
 	if name != statefile.Name {
 		return nil, 0, fs.ErrNotExist

@@ -58,7 +58,7 @@ func (db *DB) pendingUntil(announced format.Timestamp) time.Time {
 
 func hasEntryAfter(list *store.List, ts format.Timestamp) bool {
 	for e := range list.All() {
-		if e.Timestamp > ts {
+		if Announced(&e) > ts {
 			return true
 		}
 	}

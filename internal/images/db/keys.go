@@ -168,6 +168,14 @@ const FollowedList = "followed:"
 // Size is the time of the newest such export, in nanoseconds since 1970.
 const ImportedList = "imported:"
 
+// PurgedList is the key of the list of the manifests and links that an operator has purged. Entries
+// are named by the keys of their tombstones, and stay even if the content is pushed again. A fence
+// means that the list also has the purges of earlier versions, which did not write it.
+const PurgedList = "purged:"
+
+// RetentionPauseKey is the key of the record whose Mtime is when retention was last paused.
+const RetentionPauseKey = "retention-pause:"
+
 // FollowStatusKey returns the key under which the follower of a source registry stores its lease
 // and its status.
 func FollowStatusKey(source string) string { return "follower:" + source }

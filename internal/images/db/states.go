@@ -80,12 +80,17 @@ func (db *DB) Link(ctx context.Context, repository string, d digest.Digest, oldL
 
 // nextLink returns the link record that replaces oldLink, which must not be visible (see Visible).
 func (db *DB) nextLink(repository string, d digest.Digest, oldLink *format.Record, actor string) *format.Record {
-	ts := db.records.Now()
-	linked := &format.Record{State: format.StateLive, Timestamp: ts, Mtime: ts, Name: LinkKey(repository, d)}
-	switch {
-	case Revivable(oldLink):
+	linked := NewLink(repository, d, db.records.Now(), actor)
+	if Revivable(oldLink) {
 		linked.Attrs = oldLink.Attrs
-	case actor != "":
+	}
+	return linked
+}
+
+// NewLink returns the record that links a blob to a repository. The actor is "" if it is unknown.
+func NewLink(repository string, d digest.Digest, ts format.Timestamp, actor string) *format.Record {
+	linked := &format.Record{State: format.StateLive, Timestamp: ts, Mtime: ts, Name: LinkKey(repository, d)}
+	if actor != "" {
 		linked.Attrs = map[string][]byte{attrBy: []byte(actor)}
 	}
 	return linked

@@ -100,9 +100,9 @@ func TagEntryValue(set time.Time) []byte {
 	return set.UTC().AppendFormat(nil, time.RFC3339Nano)
 }
 
-// Announced returns the time at which an entry was added to the tag list. That is usually the
-// entry's timestamp. A conditional write, however, takes its timestamp from the previous version,
-// which can be years old, so its entry stores the real time in the Size field.
+// Announced returns the time at which an entry was added to a tag list or a back-reference list.
+// That is usually the entry's timestamp. After a conditional write, a repeated push, or a restore,
+// the timestamp is that of a record, which can be years old, and Size holds the real time.
 func Announced(e *format.ListEntry) format.Timestamp {
 	return max(e.Timestamp, format.Timestamp(e.Size))
 }

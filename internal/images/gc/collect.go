@@ -60,7 +60,11 @@ func (c *Collector) Collect(ctx context.Context, opt CollectOptions) (done Colle
 }
 
 func (c *Collector) collect(ctx context.Context, opt CollectOptions) (done Collected, err error) {
-	if err := c.retainEverywhere(ctx, opt.Expired); err != nil {
+	retain := c.retainUnlessPaused
+	if opt.DryRun {
+		retain = c.retainEverywhere
+	}
+	if err := retain(ctx, opt.Expired); err != nil {
 		return done, err
 	}
 

@@ -357,9 +357,11 @@ func (p *purge) markPurged(ctx context.Context, key string) error {
 	attrs := make(map[string][]byte)
 	maps.Copy(attrs, rec.Attrs)
 	attrs[db.AttrPurged] = []byte(p.request.By)
-	return p.records.Write(ctx, &format.Record{
-		State: format.StateTombstone, Timestamp: rec.Timestamp.Step(db.StepPurged), Mtime: rec.Mtime, Name: rec.Name, Attrs: attrs,
-	})
+	marked := &format.Record{State: format.StateTombstone, Timestamp: rec.Timestamp.Step(db.StepPurged), Mtime: rec.Mtime, Name: rec.Name, Attrs: attrs}
+	if err := p.images.ListPurge(ctx, marked); err != nil {
+		return err
+	}
+	return p.records.Write(ctx, marked)
 }
 
 // removeBlob is like purge.blob, but does not schedule a review.
@@ -530,6 +532,9 @@ func (p *purge) erase(ctx context.Context, key string, is func(rec *format.Recor
 		gone.Attrs = make(map[string][]byte)
 	}
 	gone.Attrs[db.AttrPurged] = []byte(p.request.By)
+	if err := p.images.ListPurge(ctx, gone); err != nil {
+		return err
+	}
 	if p.gentle && !rec.Content.Empty() { // discard first, or a crash would leak the content
 		if err := p.records.Discard(ctx, rec.Content, rec.Name); err != nil {
 			return err

@@ -49,7 +49,7 @@ func (c *Collector) ApplyRetention(ctx context.Context, dry bool, report func(Ex
 		if err := c.awaitPulls(ctx); err != nil {
 			return err
 		}
-		return c.retainEverywhere(ctx, report)
+		return c.retainUnlessPaused(ctx, report)
 	}
 	_ = c.images.StorePulls(ctx) // a preview is still useful without the pulls of the last second
 	return c.dryRun(func(scratch *Collector) error { return scratch.retain(ctx, scratch.records.List, report) })

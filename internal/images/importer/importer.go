@@ -22,7 +22,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // Options configure an import.
@@ -48,15 +47,13 @@ type Options struct {
 	Jobs int
 	// Rate limits reads from the source, in bytes per second; 0 means no limit.
 	Rate int64
-	// Evicted is as in transfer.Options.
-	Evicted func(d digest.Digest, size int64) *format.Evicted
 	// Tokens restores one token from a backup, and reports whether it was new. If it is nil, tokens
 	// are skipped.
 	Tokens func(ctx context.Context, stored []byte) (restored bool, err error)
 }
 
-// by is the pseudo user name that an import records in the history of a tag.
-const by = "(import)"
+// Actor is the pseudo user name that an import records in the history of a tag.
+const Actor = "(import)"
 
 // manifestsAtOnce limits how many manifests of one repository are read concurrently, and
 // repositoriesAtOnce limits the repositories. For the copy of an import, see Importer.atOnce.
@@ -136,7 +133,7 @@ func newImporter(source catalog, content transfer.Source, target *images.Store, 
 	}
 	im.coverage = im.selection.Coverage()
 	im.copier = transfer.NewCopier(content, target, transfer.Options{
-		By: by, Jobs: opt.Jobs, Rate: opt.Rate, DryRun: opt.DryRun, Verify: opt.Verify, Purged: purged, Evicted: opt.Evicted,
+		By: Actor, Jobs: opt.Jobs, Rate: opt.Rate, DryRun: opt.DryRun, Verify: opt.Verify, Purged: purged,
 		Origin: func(repository string, d digest.Digest) string { return im.origins[repository+"@"+string(d)] },
 	})
 	return im
@@ -189,7 +186,7 @@ func (im *Importer) Run(ctx context.Context) (*Report, error) {
 	}
 	im.noteRollbacks(ctx)
 	im.report.Complete = err == nil
-	im.report.sort()
+	im.report.Sort()
 	return &im.report, err
 }
 
@@ -226,7 +223,7 @@ func (im *Importer) repository(ctx context.Context, from string) error {
 	}
 	r.done.Repository = r.name
 	defer im.progress.RepositoriesDone.Add(1)
-	if err := im.checkWritable(ctx, r.name); isProblem(ctx, err) {
+	if err := im.checkWritable(ctx, r.name); IsProblem(ctx, err) {
 		im.problem(Problem{Repository: r.name, Reason: err.Error()})
 		return nil
 	} else if err != nil {
@@ -254,7 +251,7 @@ func (im *Importer) repository(ctx context.Context, from string) error {
 	r.done.Sparse = n.Sparse
 	im.mu.Lock()
 	defer im.mu.Unlock()
-	im.report.add(r.done)
+	im.report.AddRepository(r.done)
 	if err != nil && ctx.Err() == nil {
 		return fmt.Errorf("%s: %w", r.name, err)
 	}
@@ -267,7 +264,7 @@ func (im *Importer) checkWritable(ctx context.Context, name string) error {
 	if err := images.CheckRepository(name); err != nil {
 		return err
 	}
-	return transfer.RetryStorage(ctx, func() error { return im.target.CheckWriter(ctx, name, by) })
+	return transfer.RetryStorage(ctx, func() error { return im.target.CheckWriter(ctx, name, Actor) })
 }
 
 // copyImages imports the manifests of the source's repository, and collects their tags.
@@ -371,7 +368,7 @@ func (r *repositoryImport) manifest(ctx context.Context, d digest.Digest, mediaT
 	}
 	defer r.manifests.Release(1)
 	err := r.copy.Copy(ctx, d, mediaType)
-	if isProblem(ctx, err) {
+	if IsProblem(ctx, err) {
 		r.refuse(d, err)
 		if errors.Is(err, transfer.ErrOmitted) && r.wasImported(ctx, d, mediaType) {
 			r.mu.Lock()
@@ -445,7 +442,7 @@ func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 			r.count(func(done *RepositoryReport) { done.Unchanged++ })
 			return nil
 		}
-		kept = now.Digest != "" && now.By != by && !r.opt.Overwrite
+		kept = now.Digest != "" && now.By != Actor && !r.opt.Overwrite
 		if kept || r.opt.DryRun {
 			break
 		}
@@ -457,7 +454,7 @@ func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 		r.keep(Problem{Repository: r.name, Tag: t.name, Digest: now.Digest, Reason: "it was pushed to this registry"})
 		return nil
 	}
-	if isProblem(ctx, err) {
+	if IsProblem(ctx, err) {
 		r.problem(Problem{Repository: r.name, Tag: t.name, Digest: t.digest, Reason: err.Error()})
 		return nil
 	}
@@ -505,8 +502,8 @@ func (r *repositoryImport) count(f func(done *RepositoryReport)) {
 	f(&r.done)
 }
 
-// isProblem reports whether an error affects only one item, so that the import can continue.
-func isProblem(ctx context.Context, err error) bool {
+// IsProblem reports whether an error affects only one item, so that the import can continue.
+func IsProblem(ctx context.Context, err error) bool {
 	return transfer.IsRefusal(err) && !isFatal(ctx, err)
 }
 

@@ -45,7 +45,8 @@ type Problem = images.Problem
 // maxListed is the maximum number of entries in each list of a report.
 const maxListed = 10_000
 
-func (r *Report) add(done RepositoryReport) {
+// AddRepository adds the counts of a repository.
+func (r *Report) AddRepository(done RepositoryReport) {
 	t := &r.Total
 	t.Manifests += done.Manifests
 	t.Tags += done.Tags
@@ -58,7 +59,27 @@ func (r *Report) add(done RepositoryReport) {
 	}
 }
 
-func (r *Report) sort() {
+// AddProblem counts a problem, and lists it unless the list is full.
+func (r *Report) AddProblem(p Problem) {
+	r.ProblemCount++
+	if len(r.Problems) < maxListed {
+		p.Repository = shorten(p.Repository)
+		p.Tag = shorten(p.Tag)
+		p.Reason = shorten(p.Reason)
+		r.Problems = append(r.Problems, p)
+	}
+}
+
+// AddNote adds a note, unless it is a duplicate or the list is full.
+func (r *Report) AddNote(text string) {
+	text = shorten(text)
+	if len(r.Notes) < maxListed && !slices.Contains(r.Notes, text) {
+		r.Notes = append(r.Notes, text)
+	}
+}
+
+// Sort sorts all lists.
+func (r *Report) Sort() {
 	slices.SortFunc(r.Repositories, func(a, b RepositoryReport) int { return cmp.Compare(a.Repository, b.Repository) })
 	slices.SortFunc(r.Problems, Problem.Compare)
 	slices.SortFunc(r.Kept, Problem.Compare)
@@ -69,16 +90,12 @@ func (im *Importer) problem(p Problem) {
 	im.mu.Lock()
 	defer im.mu.Unlock()
 	im.progress.Problems.Add(1)
-	im.report.ProblemCount++
+	im.report.AddProblem(p)
 	if p.Repository != "" {
 		im.coverage.AddRepository(p.Repository) // The problem explains why nothing was imported.
 	}
 	if images.AttachedTo(p.Tag) != "" {
 		im.failedAttachments[p.Repository+":"+p.Tag] = true
-	}
-	if len(im.report.Problems) < maxListed {
-		p.Repository, p.Tag, p.Reason = shorten(p.Repository), shorten(p.Tag), shorten(p.Reason)
-		im.report.Problems = append(im.report.Problems, p)
 	}
 }
 
@@ -126,9 +143,7 @@ func shorten(text string) string {
 func (im *Importer) note(text string) {
 	im.mu.Lock()
 	defer im.mu.Unlock()
-	if text = shorten(text); len(im.report.Notes) < maxListed && !slices.Contains(im.report.Notes, text) {
-		im.report.Notes = append(im.report.Notes, text)
-	}
+	im.report.AddNote(text)
 }
 
 func (im *Importer) keep(p Problem) {

@@ -50,6 +50,9 @@ type fileContent struct {
 	omitted map[digest.Digest]statefile.Export
 }
 
+// Content returns the manifests and blobs of a Source, for a transfer.Copier.
+func Content(source Source) transfer.Source { return fileContent{Source: source} }
+
 // open opens a blob. If an incremental export left the blob out, the error names the earlier export
 // that contains it.
 func (f fileContent) open(ctx context.Context, repository string, d digest.Digest) (io.ReadCloser, int64, error) {

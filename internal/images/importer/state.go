@@ -158,7 +158,7 @@ func (im *Importer) tagState(ctx context.Context, t *statefile.Tag) error {
 	if len(t.States) > 0 {
 		err := transfer.RetryStorage(ctx, func() error {
 			now, err := im.target.Tag(ctx, t.Repository, t.Name)
-			if errors.Is(err, images.ErrTagUnknown) || err == nil && (now.By != by || now.Digest != t.States[0].Digest) {
+			if errors.Is(err, images.ErrTagUnknown) || err == nil && (now.By != Actor || now.Digest != t.States[0].Digest) {
 				return nil // the tag was not set by this import
 			}
 			if err != nil {
@@ -173,7 +173,7 @@ func (im *Importer) tagState(ctx context.Context, t *statefile.Tag) error {
 	if t.Immutable.Validate() != nil {
 		return nil
 	}
-	if isProblem(ctx, im.checkWritable(ctx, t.Repository)) {
+	if IsProblem(ctx, im.checkWritable(ctx, t.Repository)) {
 		return nil // The problem with this repository has already been reported.
 	}
 	return transfer.RetryStorage(ctx, func() error { return im.target.DecideTag(ctx, t.Repository, t.Name, t.Immutable) })

@@ -3,8 +3,8 @@
 //
 // A result is a record of its own and not a referrer, because pushers could forge a referrer, and
 // because mirrored and followed repositories accept no pushes. It stays as long as its manifest can
-// be restored, and is then removed with it (db.DB.RemoveScan). Exports and followers do not copy
-// results, since another scan reproduces them.
+// be restored, and is then removed with it (db.DB.RemoveScan). The backup in a bucket keeps the
+// findings (see Saved). Imports and followers copy no results, because they do not trust them.
 //
 // The record (db.ScanKey) holds the last successful scan. Its attribute "scan" is a Summary with a
 // format version, and its content is the report. Both are JSON, and the content is compressed with

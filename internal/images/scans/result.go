@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"sync"
 	"time"
 
 	"github.com/go-json-experiment/json"
@@ -141,15 +142,25 @@ func (s *Store) LastReport(ctx context.Context, repository string, d digest.Dige
 	return report, result.Summary.Scanned, err
 }
 
-// encode returns the attribute and the content of the report's record.
-func (r *Report) encode(scanned time.Time) (attr, content []byte, err error) {
+// summarize returns the summary of a report that was stored at the given time.
+func (r *Report) summarize(scanned time.Time) Summary {
 	summary := Summary{Scanned: scanned.UTC(), Scanner: r.Scanner, Database: r.Database, Packages: len(r.Packages)}
 	summary.Findings, summary.Fixable = scan.Count(r.Findings)
+	return summary
+}
+
+// compressors holds gzip writers, whose allocation costs more than compressing a typical report.
+var compressors = sync.Pool{New: func() any { return gzip.NewWriter(nil) }}
+
+// encode returns the attribute and the content of the report's record.
+func (r *Report) encode(summary Summary) (attr, content []byte, err error) {
 	if attr, err = json.Marshal(summaryAttr{formatVersion, summary}); err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", scan.ErrInvalid, err)
 	}
 	var b bytes.Buffer
-	compressed := gzip.NewWriter(&b)
+	compressed := compressors.Get().(*gzip.Writer)
+	defer compressors.Put(compressed)
+	compressed.Reset(&b)
 	if err := json.MarshalWrite(compressed, r); err != nil {
 		return nil, nil, err
 	}

@@ -179,9 +179,21 @@ func (s *Store) recordFixes(ctx context.Context, findings []scan.Finding) (map[s
 // write replaces the record old, which may be nil, with a record for the report.
 func (s *Store) write(ctx context.Context, key string, report *Report, old *format.Record) error {
 	ts := s.records.Now()
-	attr, content, err := report.encode(ts.Time())
+	rec, err := s.newRecord(ctx, key, ts, report.summarize(ts.Time()), report)
 	if err != nil {
 		return err
+	}
+	if err := s.db.DiscardContent(ctx, old); err != nil {
+		return err
+	}
+	return s.records.Write(ctx, rec)
+}
+
+// newRecord returns the record of a report. If the report is large, it also writes its chunks.
+func (s *Store) newRecord(ctx context.Context, key string, ts format.Timestamp, summary Summary, report *Report) (*format.Record, error) {
+	attr, content, err := report.encode(summary)
+	if err != nil {
+		return nil, err
 	}
 	rec := &format.Record{State: format.StateLive, Timestamp: ts, Mtime: ts, Name: key, Inline: content, Attrs: map[string][]byte{attrSummary: attr}}
 	if len(content) > format.InlineLimit {
@@ -191,11 +203,8 @@ func (s *Store) write(ctx context.Context, key string, report *Report, old *form
 		}
 		if err != nil {
 			w.Abandon()
-			return err
+			return nil, err
 		}
 	}
-	if err := s.db.DiscardContent(ctx, old); err != nil {
-		return err
-	}
-	return s.records.Write(ctx, rec)
+	return rec, nil
 }

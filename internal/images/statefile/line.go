@@ -9,6 +9,8 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // Line is a line of a state file, or of a part of the catalog in a bucket. Only the first line of a
@@ -28,8 +30,12 @@ type Line struct {
 	End   *Counts         `json:"end,omitempty"` // last line only; proves that the file is complete
 
 	// Only a bucket has the following lines.
-	Manifest *Manifest `json:"manifest,omitempty"`
-	Followed *Followed `json:"followed,omitempty"`
+	Manifest *Manifest           `json:"manifest,omitempty"`
+	Followed *Followed           `json:"followed,omitempty"`
+	Purged   *images.PurgeMarker `json:"purged,omitempty"`
+	Scan     *scans.Saved        `json:"scan,omitempty"`
+	Entry    *Entry              `json:"entry,omitempty"`
+	Record   *Record             `json:"record,omitempty"`
 }
 
 // Encode returns the line in JSON, with a final newline.
@@ -54,6 +60,7 @@ type Block struct {
 	Parts  []digest.Digest `json:"parts,omitempty"`
 	Reason string          `json:"reason,omitempty"`
 	By     string          `json:"by,omitempty"`
+	Since  time.Time       `json:"since,omitzero"`
 }
 
 // Repository returns the repository of the blocked image.
@@ -70,6 +77,10 @@ type Tag struct {
 	// States holds the tag's current and earlier values, newest first. It is empty if the tag was
 	// deleted.
 	States []images.TagChange `json:"states,omitempty"`
+	// Deleted holds the states of a deleted tag, newest first, if an image that the tag pointed to
+	// still exists. Only a bucket has it.
+	Deleted []images.TagChange `json:"deleted,omitempty"`
+	images.TagTimes
 	// Immutable is the digest that an immutability rule has pinned the tag to.
 	Immutable digest.Digest `json:"immutable,omitempty"`
 }
@@ -79,6 +90,7 @@ type Manifest struct {
 	Repository string        `json:"repository"`
 	Digest     digest.Digest `json:"digest"`
 	MediaType  string        `json:"mediaType"`
+	images.ManifestTimes
 	// Blobs and Children list the references that a restore needs. They omit the references that
 	// the registry legitimately lacked, such as foreign layers.
 	Blobs    []digest.Digest `json:"blobs,omitempty"`
@@ -107,12 +119,37 @@ func (m *Manifest) Content() []byte {
 
 // Followed is a repository that follows, or once followed, another registry; see images.Owner.
 type Followed struct {
-	Repository       string   `json:"repository"`
-	Source           string   `json:"source"`
-	URL              string   `json:"url"`
-	SourceRepository string   `json:"sourceRepository"`
-	Via              []string `json:"via,omitempty"`
-	Promoted         bool     `json:"promoted,omitempty"`
+	Repository       string    `json:"repository"`
+	Source           string    `json:"source"`
+	URL              string    `json:"url"`
+	SourceRepository string    `json:"sourceRepository"`
+	Via              []string  `json:"via,omitempty"`
+	Promoted         bool      `json:"promoted,omitempty"`
+	Since            time.Time `json:"since,omitzero"`
+}
+
+// Entry is an entry of a list of the store; see format.ListEntry.
+type Entry struct {
+	List      string           `json:"list"`
+	Name      []byte           `json:"name"`
+	Timestamp format.Timestamp `json:"timestamp"`
+	Size      uint64           `json:"size,omitempty"`
+	Value     []byte           `json:"value,omitempty"`
+}
+
+// Record is a small record of the store; see format.Record.
+type Record struct {
+	Name    string           `json:"name"`
+	Mtime   format.Timestamp `json:"mtime"`
+	Content []byte           `json:"content,omitempty"`
+}
+
+// LastPush returns when a tag that exists was last pushed, as far as the line says.
+func (t *Tag) LastPush() time.Time {
+	if !t.Pushed.IsZero() {
+		return t.Pushed
+	}
+	return t.States[0].Set
 }
 
 // Omitted names a blob that an incremental export leaves out, and the earlier export that

@@ -41,11 +41,6 @@ func (r *Repository) blob(ctx context.Context, ref images.Reference) error {
 		return err
 	}
 	err = RetryStorage(ctx, func() error {
-		if evicted := r.copier.opt.Evicted; evicted != nil {
-			if e := evicted(ref.Digest, ref.Size); e != nil {
-				return r.copier.target.AddEvicted(ctx, r.to, ref.Digest, *e, r.copier.opt.By)
-			}
-		}
 		there, err := r.mount(ctx, ref.Digest)
 		if err != nil || there && !r.copier.opt.Verify {
 			return err

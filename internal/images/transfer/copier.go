@@ -19,7 +19,6 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/throttle"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // Source provides the content that a Copier reads. Its methods are called concurrently and with
@@ -65,9 +64,6 @@ type Options struct {
 	// case, a source that merely knows the digest of any stored blob can make that blob readable in
 	// the repositories that it is copied to.
 	Reuse func(repository string) bool
-	// Evicted, if not nil, returns the object of a blob that should stay in the target's bucket, or
-	// nil for a blob that should be copied.
-	Evicted func(d digest.Digest, size int64) *format.Evicted
 	// Origin, if not nil, returns the upstream registry of a mirrored manifest, or "" for a
 	// manifest that was pushed. A mirrored manifest may lack blobs.
 	Origin func(repository string, d digest.Digest) string

@@ -204,6 +204,12 @@ func (im *image) copyChildren(ctx context.Context, d digest.Digest, references [
 	return absent, nil
 }
 
+// CopyBlobs copies blobs without their manifest. It skips the optional blobs that are missing or
+// damaged.
+func (r *Repository) CopyBlobs(ctx context.Context, blobs []images.Reference) error {
+	return r.copyBlobs(ctx, "", blobs)
+}
+
 // copyBlobs copies the blobs of the manifest d. After a failure, it starts no more transfers but
 // lets the running transfers finish, because other manifests may need their blobs too.
 func (r *Repository) copyBlobs(ctx context.Context, d digest.Digest, references []images.Reference) error {

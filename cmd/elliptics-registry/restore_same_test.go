@@ -1,0 +1,338 @@
+package main
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"github.com/opencontainers/image-spec/specs-go"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
+	"github.com/stretchr/testify/assert"
+	"github.com/stretchr/testify/require"
+	"golang.org/x/crypto/bcrypt"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/kinds"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
+	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+var sameSeeds = flag.Int("same.seeds", 2, "the number of seeds of TestRestoredRegistryIsTheSame")
+
+// sameRules has each kind of rule that decides by what a registry remembers.
+const sameRules = `
+auth: {htpasswd: {realm: test, path: DIR/htpasswd}}
+policy:
+  access: [{name: all, repositories: ["**"], push: [anna], delete: [anna], scan: [anna], pull: [anonymous]}, {name: admin, admin: [anna]}]
+  immutable: [{name: releases, repositories: ["prod/**"], tags: ["v*"]}]
+  quotas: [{name: all, repositories: ["**"], bytes: 1GiB, tags: 1000}]
+  pull: [{name: production, repositories: ["**"], severity: critical, grace: 20d, mode: enforce}]
+  retention:
+    - {name: newest, repositories: ["ci/**"], tags: ["*"], newest: 2, untagged: 15d}
+    - {name: used, repositories: ["prod/**"], tags: ["*"], pushed: 12d, pulled: 20d, untagged: 25d}
+`
+
+var (
+	sameRepositories = []string{"prod/app", "ci/app", "hq/web"}
+	sameTags         = []string{"latest", "stable", "a", "b", "c", "v1"}
+)
+
+// A registry with a random history of two months must show and decide the same after a restore.
+func TestRestoredRegistryIsTheSame(t *testing.T) {
+	t.Parallel()
+	for seed := range *sameSeeds {
+		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
+			t.Parallel()
+			fake := s3test.NewServer(t)
+			original, restored := newSiteWithRules(t, fake, ""), newSiteWithRules(t, fake, []string{"", "local: 1GiB, "}[seed%2])
+			questions := writeRandomHistory(t, original, seed)
+			require.NoError(t, original.start())
+			var status bucket.Status
+			original.json(0, "bucket sync", &status)
+			parts := partsOf(t, fake, status.Snapshot)
+			for _, kind := range kinds.Names() {
+				require.Contains(t, parts, kind, "the random history must use every kind of facts")
+			}
+			want := original.answers(questions)
+			requireKnownKinds(t, original)
+			original.stop()
+
+			restored.run(0, "restore "+fake.Options.URL+" --claim --tokens")
+			restored.run(0, "fsck")
+			require.NoError(t, restored.start())
+			got := restored.answers(questions)
+			for _, question := range questions {
+				assert.Equal(t, want[question], got[question], question)
+			}
+			restored.json(0, "bucket sync", &status)
+			require.Equal(t, parts, partsOf(t, fake, status.Snapshot), "the restored registry has the same catalog")
+		})
+	}
+}
+
+func newSiteWithRules(t *testing.T, fake *s3test.Server, bucketKeys string) *bucketSite {
+	site := newBucketSite(t, fake)
+	file := filepath.Join(site.dir, "registry.yml")
+	text, err := os.ReadFile(file)
+	require.NoError(t, err)
+	edit := strings.NewReplacer("embedded: ", "reviewwindow: "+distantWindow()+", embedded: ", "bucket: {", "bucket: {"+bucketKeys, "DIR", site.dir)
+	require.NoError(t, os.WriteFile(file, []byte(edit.Replace(string(text)+sameRules)), 0o600))
+	hash, err := bcrypt.GenerateFromPassword([]byte("s3cr3t"), bcrypt.MinCost)
+	require.NoError(t, err)
+	require.NoError(t, os.WriteFile(filepath.Join(site.dir, "htpasswd"), append([]byte("anna:"), hash...), 0o600))
+	return site
+}
+
+// partsOf returns the fingerprints of a snapshot's parts, by kind.
+func partsOf(t *testing.T, fake *s3test.Server, snapshot string) map[string]string {
+	var name layout.Name
+	require.NoError(t, name.UnmarshalText([]byte(snapshot)))
+	s, err := layout.New(fake.Client(t)).ReadSnapshot(t.Context(), name)
+	require.NoError(t, err)
+	fingerprints := make(map[string]string)
+	for _, p := range s.Parts {
+		fingerprints[p.Kind] += p.Fingerprint
+	}
+	return fingerprints
+}
+
+// randomHistory uses every feature that stores something.
+type randomHistory struct {
+	*pusher
+	rand   *rand.Rand
+	tokens *tokens.Store
+	pushed map[string][]v1.Descriptor // by repository; some of them were deleted
+	issued []string                   // the IDs of tokens
+	serial int
+}
+
+func pickFrom[T any](r *rand.Rand, from []T) T { return from[r.IntN(len(from))] }
+
+// writeRandomHistory fills a data directory, and returns the commands and paths that show its
+// contents.
+func writeRandomHistory(t *testing.T, site *bucketSite, seed int) (questions []string) {
+	const steps, stepLength, quietDays = 200, 6 * time.Hour, 14
+	var past atomic.Int64
+	past.Store(int64(steps*stepLength + quietDays*24*time.Hour))
+	now := func() time.Time { return time.Now().Add(-time.Duration(past.Load())) }
+	settings, err := config.Load(filepath.Join(site.dir, "registry.yml"))
+	require.NoError(t, err)
+	onLarge(t, settings.Storage.Embedded, now, nil, func(s *images.Store) {
+		records := s.DB().Records()
+		imagestest.CollectedUntil(t, records, now())
+		s.SetRules(&policy.Rules{Immutable: settings.Policy.Immutable})
+		h := &randomHistory{
+			pusher: &pusher{t, s, records}, rand: rand.New(rand.NewPCG(uint64(seed), 66)),
+			tokens: tokens.New(records, tokens.Options{Now: now}), pushed: make(map[string][]v1.Descriptor),
+		}
+		h.changeTokens()
+		_, err := h.tokens.Revoke(t.Context(), h.issued[0])
+		require.NoError(t, err)
+		for step := range steps {
+			past.Add(-int64(stepLength))
+			h.step(pickFrom(h.rand, sameRepositories), step > steps/3)
+		}
+		h.issued = nil
+		h.changeTokens() // At least one token remains.
+		leak := h.image("prod/app", "leak", "anna", "a password", nil)
+		h.pushed["prod/app"] = append(h.pushed["prod/app"], leak)
+		_, err = gc.New(s, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "prod/app", Digest: leak.Digest, By: images.ByPurge})
+		require.NoError(t, err)
+		_, err = s.Recheck(t.Context(), "hq/web")
+		require.NoError(t, err)
+		require.NoError(t, s.SetOwner(t.Context(), "hq/web", images.Owner{Source: "hq", URL: "http://127.0.0.1:1", Repository: "web", Since: now().UTC()}))
+		for _, list := range []string{db.FollowChangesList("hq"), db.FollowDifferencesList("hq"), db.ImportedList} {
+			require.NoError(t, records.Append(t.Context(), list, format.Add("hq/web", records.Now())))
+		}
+		_, err = gc.PauseRetention(t.Context(), s)
+		require.NoError(t, err)
+		// The backup omits deleted images, so let garbage collection remove them.
+		for range quietDays {
+			past.Add(-int64(24 * time.Hour))
+			_, err := gc.New(s, gc.Options{}).Run(t.Context(), gc.RunOptions{})
+			require.NoError(t, err)
+		}
+		questions = h.questions()
+	})
+	return questions
+}
+
+// step makes a random change. It ignores errors, because many of these changes are refused.
+func (h *randomHistory) step(repository string, scanning bool) {
+	ctx, tag, by := h.t.Context(), pickFrom(h.rand, sameTags), pickFrom(h.rand, []string{"anna", "robot:ci"})
+	h.serial++
+	if len(h.pushed[repository]) == 0 || h.rand.IntN(4) == 0 {
+		h.pushed[repository] = append(h.pushed[repository], h.newImage(repository, by))
+	}
+	all := h.pushed[repository]
+	image := pickFrom(h.rand, all[max(0, len(all)-6):])
+	m, err := h.store.Manifest(ctx, repository, image.Digest)
+	if err != nil {
+		_, _ = h.store.Undelete(ctx, images.Undelete{Repository: repository, Digest: image.Digest, By: by})
+		return
+	}
+	put := images.PutManifest{Content: m.Content, By: by, Tags: []string{tag}}
+	switch n := h.rand.IntN(26); {
+	case n < 6:
+		_, _ = h.store.PutManifest(ctx, repository, put)
+	case n < 8: // Push a tag again.
+		if current, err := h.store.Tag(ctx, repository, tag); err == nil {
+			m, err := h.store.Manifest(ctx, repository, current.Digest)
+			require.NoError(h.t, err)
+			put.Content = m.Content
+			_, _ = h.store.PutManifest(ctx, repository, put)
+		}
+	case n < 9: // Copy a tag, as a follower does.
+		put.Pushed = m.Pushed
+		put.Imported = true
+		put.IfNoneMatch = append(put.IfNoneMatch, image.Digest)
+		_, _ = h.store.PutManifest(ctx, repository, put)
+	case n < 10:
+		h.put(repository, "", by, json.RawMessage(m.Content))
+	case n < 11:
+		index := v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: []v1.Descriptor{image}}
+		h.pushed[repository] = append(all, h.put(repository, "multi", by, index))
+	case n < 12:
+		h.pushed[repository] = append(all, h.image(repository, "", by, fmt.Sprint("signature ", h.serial), &image))
+	case n < 14:
+		_ = h.store.DeleteTag(ctx, repository, tag, by)
+	case n < 15:
+		_, _ = h.store.Undelete(ctx, images.Undelete{Repository: repository, Tag: tag, By: by})
+	case n < 16:
+		_ = h.store.DeleteManifest(ctx, repository, image.Digest, by)
+	case n < 17:
+		_, _ = gc.New(h.store, gc.Options{}).Purge(ctx, gc.Purge{Repository: repository, Digest: image.Digest, By: images.ByPurge})
+	case n < 20:
+		require.NoError(h.t, h.store.MarkPulled(ctx, repository, image.Digest))
+	case n < 21:
+		h.changeTokens()
+	case n < 22:
+		require.NoError(h.t, h.store.Block(ctx, images.Block{Image: "docker.io/library/alpine:" + tag, Reason: fmt.Sprint("reason ", h.serial), By: by}))
+	case !scanning:
+	case n < 23:
+		_ = scans.New(h.store).Fail(ctx, repository, image.Digest, "out of memory")
+	default:
+		finding := scan.Finding{ID: fmt.Sprint("CVE-2026-", 1000+h.serial/30), Severity: scan.Critical, Package: "lodash", Version: "1", Fix: "2"}
+		report := &scan.Report{Scanner: "test 1", Packages: []scan.Package{{Name: "lodash", Version: "1"}}, Findings: []scan.Finding{finding}[:h.rand.IntN(2)]}
+		_, _ = scans.New(h.store).Put(ctx, repository, image.Digest, report)
+	}
+}
+
+// newImage pushes an image without a tag. Some images share their layers.
+func (h *randomHistory) newImage(repository, by string) v1.Descriptor {
+	config := h.blob(repository, fmt.Sprintf(`{"os":"linux","architecture":"amd64","author":"%d"}`, h.serial))
+	config.MediaType = v1.MediaTypeImageConfig
+	layer := h.blob(repository, fmt.Sprint("layer ", h.serial%50))
+	return h.put(repository, "", by, json.RawMessage(imagestest.Image(h.t, config, nil, layer)))
+}
+
+func (h *randomHistory) changeTokens() {
+	if len(h.issued) > 0 && h.rand.IntN(3) == 0 {
+		_, _ = h.tokens.Revoke(h.t.Context(), pickFrom(h.rand, h.issued))
+		return
+	}
+	token, secret, err := h.tokens.Create(h.t.Context(), tokens.Token{For: policy.User{Name: "robot:ci"}, By: "anna"})
+	require.NoError(h.t, err)
+	h.issued = append(h.issued, token.ID)
+	_, err = h.tokens.Login(h.t.Context(), "", secret)
+	require.NoError(h.t, err)
+}
+
+// questions returns paths of the JSON API, and commands.
+func (h *randomHistory) questions() []string {
+	questions := map[string]bool{
+		"/ui/": true, "/ui/space": true, "/ui/refusals": true, "/ui/scans": true, "/ui/search?q=CVE-2026-1005": true,
+		"garbage-collect --dry-run": true, "du --json": true, "token list --json": true, "mirror blocked --json": true,
+	}
+	for _, repository := range sameRepositories {
+		questions["/ui/repository/"+repository] = true
+		questions["ls --json "+repository] = true
+		questions["history --json "+repository+":latest"] = true
+		for _, tag := range imagestest.TagsOf(h.t, h.store, repository) {
+			questions["/ui/image/"+repository+":"+tag] = true
+			questions["check-access --json anonymous "+repository+":"+tag] = true
+		}
+		for _, image := range h.pushed[repository] {
+			name := repository + "@" + string(image.Digest)
+			questions["/ui/image/"+name] = true
+			questions["/ui/findings/"+name] = true
+			questions["purged "+name] = true
+		}
+	}
+	return slices.Sorted(maps.Keys(questions))
+}
+
+// mayDiffer matches the parts of answers that a restore may change.
+var mayDiffer = regexp.MustCompile(strings.Join([]string{
+	`"read": "[^"]*"|127\.0\.0\.1:\d+`,                           // the time and the address of the question
+	`"free_by": "[^"]*"|(?m:^(kept until|recently pushed) .*\n)`, // the schedule of garbage collection
+	`"bytes": \d+,\s+"images": \d+`,                              // the users of a layer, including deleted images
+	`"with_packages": \d+`,                                       // lists of packages
+}, "|"))
+
+// answers asks a running registry.
+func (s *bucketSite) answers(questions []string) map[string]string {
+	opened, err := images.New(s.storage.Store(), images.Options{})
+	require.NoError(s.t, err)
+	answers := make(map[string]string)
+	for _, question := range questions {
+		var answer string
+		if name, ok := strings.CutPrefix(question, "purged "); ok {
+			repository, d, _ := strings.Cut(name, "@")
+			answer = fmt.Sprint(opened.CheckNotPurged(s.t.Context(), repository, digest.Digest(d)))
+		} else if strings.HasPrefix(question, "/") {
+			resp, body := askStoreAs(s.t, "s3cr3t", http.MethodGet, s.base+question, "", "Accept", "application/json")
+			require.Contains(s.t, []int{http.StatusOK, http.StatusNotFound}, resp.StatusCode, "%s: %s", question, body)
+			answer = string(body)
+		} else {
+			r := runIn(s.t, s.dir, strings.Fields(question)...)
+			require.True(s.t, r.out != "" || strings.HasPrefix(question, "history"), "%s: %s", question, r.errOut)
+			answer = fmt.Sprintln(r.status, r.out)
+		}
+		answers[question] = mayDiffer.ReplaceAllString(answer, "")
+	}
+	return answers
+}
+
+// requireKnownKinds fails if a running registry has stored a record or list that package kinds does
+// not classify.
+func requireKnownKinds(t *testing.T, site *bucketSite) {
+	groups := site.storage.Store().Groups()
+	var all []kv.RecordInfo
+	require.NoError(t, groups.Store.Scan(t.Context(), groups.IDs[0], kv.Range{Last: store.MaxID}, kv.RequireAllNodes, func(info kv.RecordInfo) error {
+		if k := info.Kind(); k == format.RecordUnlisted || k == format.RecordList || k == format.RecordBallot {
+			all = append(all, info)
+		}
+		return nil
+	}))
+	require.Greater(t, len(all), 100)
+	for _, info := range all {
+		name, err := store.Identify(t.Context(), groups.Store, groups.IDs[0], info)
+		require.NoError(t, err)
+		require.NotNil(t, kinds.Of(name.Key), "add %q to internal/bucket/kinds/table.go", name.Key)
+	}
+}

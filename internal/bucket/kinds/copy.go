@@ -1,0 +1,124 @@
+package kinds
+
+import (
+	"context"
+	"slices"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// This file has the codecs for records and lists that can be copied as they are.
+
+// suffixes returns the texts that follow each prefix of a kind in the names of its records or
+// lists.
+type suffixes func(ctx context.Context, from Source) ([]string, error)
+
+// once is for a kind whose prefixes are complete names.
+func once(context.Context, Source) ([]string, error) { return []string{""}, nil }
+
+// perRepository is for names that end with a repository.
+func perRepository(_ context.Context, from Source) ([]string, error) { return from.Repositories, nil }
+
+// perSource is for names that end with the source of followed repositories.
+func perSource(ctx context.Context, from Source) (sources []string, err error) {
+	err = eachFollowed(ctx, from, func(f *statefile.Followed) error {
+		sources = append(sources, f.Source)
+		return nil
+	})
+	slices.Sort(sources)
+	return slices.Compact(sources), err
+}
+
+// readBatch is the number of records or lists that are read with one request.
+const readBatch = 256
+
+// eachName calls f with the names of a kind's records or lists, in batches.
+func eachName(ctx context.Context, k *Kind, from Source, of suffixes, f func(names []string) error) error {
+	all, err := of(ctx, from)
+	if err != nil {
+		return err
+	}
+	var names []string
+	for _, prefix := range k.Keys {
+		for _, suffix := range all {
+			names = append(names, prefix+suffix)
+		}
+	}
+	for batch := range slices.Chunk(names, readBatch) {
+		if err := f(batch); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// eachEntry calls f for each entry of a kind's lists.
+func eachEntry(ctx context.Context, k *Kind, from Source, of suffixes, f func(list string, e format.ListEntry) error) error {
+	return eachName(ctx, k, from, of, func(names []string) error {
+		lists, err := from.DB().Records().ListAll(ctx, names...)
+		if err != nil {
+			return err
+		}
+		for i, list := range lists {
+			for e := range list.All() {
+				if err := f(names[i], e); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	})
+}
+
+// copyLists returns a codec that keeps the entries of lists, with their timestamps.
+func copyLists(of suffixes) Codec {
+	return Codec{
+		Save: func(ctx context.Context, k *Kind, from Source, add func(Fact) error) error {
+			return eachEntry(ctx, k, from, of, func(list string, e format.ListEntry) error { return add(entryFact(list, e)) })
+		},
+		Load: func(ctx context.Context, k *Kind, to Target, l *statefile.Line) error {
+			if l.Entry == nil || !k.has(l.Entry.List) {
+				return ErrInvalid
+			}
+			e := format.Add(string(l.Entry.Name), to.Timestamp(l.Entry.Timestamp))
+			e.Size = l.Entry.Size
+			e.Value = l.Entry.Value
+			return to.AddEntry(ctx, l.Entry.List, e)
+		},
+	}
+}
+
+func entryFact(list string, e format.ListEntry) Fact {
+	entry := &statefile.Entry{List: list, Name: []byte(e.Name), Timestamp: e.Timestamp, Size: e.Size, Value: e.Value}
+	return Fact{Key: list + " " + e.Name, Line: statefile.Line{Entry: entry}}
+}
+
+// copyRecords returns a codec that keeps the inline content and the Mtime of records.
+func copyRecords(of suffixes) Codec {
+	return Codec{
+		Save: func(ctx context.Context, k *Kind, from Source, add func(Fact) error) error {
+			return eachName(ctx, k, from, of, func(names []string) error {
+				records, err := from.DB().Records().ReadAll(ctx, names...)
+				if err != nil {
+					return err
+				}
+				for _, rec := range slices.DeleteFunc(records, func(rec *format.Record) bool { return !db.Visible(rec) }) {
+					record := &statefile.Record{Name: rec.Name, Mtime: rec.Mtime, Content: rec.Inline}
+					if err := add(Fact{Key: rec.Name, Line: statefile.Line{Record: record}}); err != nil {
+						return err
+					}
+				}
+				return nil
+			})
+		},
+		Load: func(ctx context.Context, k *Kind, to Target, l *statefile.Line) error {
+			if l.Record == nil || !k.has(l.Record.Name) || len(l.Record.Content) > format.InlineLimit {
+				return ErrInvalid
+			}
+			ts := to.Timestamp(l.Record.Mtime)
+			return to.AddRecord(ctx, &format.Record{State: format.StateLive, Timestamp: ts, Mtime: ts, Name: l.Record.Name, Inline: l.Record.Content})
+		},
+	}
+}

@@ -1,0 +1,59 @@
+package kinds
+
+import (
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
+)
+
+// A restore or an import treats these kinds specially.
+var (
+	Purges = &Kind{Keys: []string{db.PurgedList}, Treatment: AsFacts, Name: "purges", Codec: purgeCodec, FromNewest: true}
+	Pulls  = &Kind{Keys: []string{"pulled:"}, Treatment: AsFacts, Name: "pulls", Codec: copyLists(perRepository), Hourly: true}
+	Blocks = &Kind{
+		Keys: []string{db.BlocksList}, Treatment: AsFacts, Name: "blocks", Codec: blockCodec, FromNewest: true,
+		InMixedParts: func(l *statefile.Line) bool { return l.Blocked != nil },
+	}
+	Tokens = &Kind{
+		Keys: []string{"token:", "tokens:"}, Treatment: AsFacts, Name: "tokens", Codec: tokenCodec, FromNewest: true,
+		InMixedParts: func(l *statefile.Line) bool { return l.Token != nil },
+	}
+)
+
+// table classifies everything that a registry stores under a name.
+var table = []*Kind{
+	{Keys: []string{"blob:", "member:", "manifest:", "tag:", "ballot:", "vote:"}, Treatment: WithImages},
+
+	Purges,
+	Blocks,
+	{Keys: []string{"token-revocations:"}, Treatment: AsFacts, Name: "token-revocations", Codec: copyLists(once), FromNewest: true},
+	Tokens,
+	{Keys: []string{"token-uses:"}, Treatment: AsFacts, Name: "token-uses", Codec: copyLists(once), Hourly: true},
+	{
+		Keys: []string{"source:", db.FollowedList}, Treatment: AsFacts, Name: "followed", Codec: followedCodec,
+		InMixedParts: func(l *statefile.Line) bool { return l.Followed != nil },
+	},
+	{Keys: []string{"changes:", "differences:"}, Treatment: AsFacts, Name: "follow-decisions", Codec: copyLists(perSource), Hourly: true},
+	{Keys: []string{db.ImportedList}, Treatment: AsFacts, Name: "imports", Codec: copyLists(once)},
+	{Keys: []string{db.RetentionPauseKey}, Treatment: AsFacts, Name: "retention-pause", Codec: copyRecords(once)},
+	Pulls,
+	// Without this date, a severity rule would accept every image that has no findings.
+	{Keys: []string{db.ScanningKey}, Treatment: AsFacts, Name: "first-scan", Codec: copyRecords(once)},
+	{Keys: []string{db.FixesList}, Treatment: AsFacts, Name: "fix-dates", Codec: copyLists(once), Hourly: true},
+	{Keys: []string{"scan:", "scans:"}, Treatment: AsFacts, Name: "findings", Codec: findingCodec, Hourly: true},
+
+	// Indexes, and the schedule of garbage collection.
+	{Keys: []string{db.CatalogList, "manifests:", "tags:", "referrers:", "users:", "ledger:", "review:", "reaping:"}, Treatment: Derived},
+	// The progress and the leases of background tasks, and cached documents of OpenID providers.
+	{Keys: []string{"bucket:", "resident:", "follower:", db.FollowProbeKey, "issuer:"}, Treatment: Derived},
+	// The state of the storage itself.
+	{Keys: []string{"cluster:", "clock:", "disk:", "routes:", "lastrun:", "elliptics-registry:"}, Treatment: Derived},
+
+	// Mirrored content.
+	{Keys: []string{db.MirroredList, db.OriginKey}, Treatment: Omitted},
+	// Unfinished uploads and conversions.
+	{Keys: []string{"upload:", "memory:"}, Treatment: Omitted},
+	// Sessions.
+	{Keys: []string{db.SharedSecretKey, "signin:", "signout:"}, Treatment: Omitted},
+	// Deleted repositories.
+	{Keys: []string{"removal:", "removed:"}, Treatment: Omitted},
+}

@@ -1,0 +1,167 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/kinds"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
+)
+
+// factReader finds and reads the facts that belong to a restored snapshot; see package kinds.
+type factReader struct {
+	*Source
+	// newest is the snapshot that provides the facts with kinds.Kind.FromNewest.
+	newest layout.Name
+	// report is called for each damaged part. Calls may be concurrent.
+	report    func(images.Problem)
+	snapshots map[layout.Name]*layout.Snapshot // the snapshots that were read; nil if unreadable
+}
+
+// holder is a snapshot that holds a kind of facts.
+type holder struct {
+	layout.Name
+	*layout.Snapshot
+}
+
+// newestOf returns the newest snapshot of a branch.
+func (s *Source) newestOf(branch string) layout.Name {
+	own := s.history.Of(branch)
+	return own[len(own)-1].Name
+}
+
+// find returns the snapshot that provides a kind, or nil. If a snapshot lacks the kind, because an
+// earlier version wrote it, the newest earlier snapshot that has the kind provides it.
+func (r *factReader) find(ctx context.Context, k *kinds.Kind) (*holder, error) {
+	candidates := r.history.Chain(r.Snapshot)
+	if k.FromNewest {
+		candidates = append(candidates, r.history.Chain(r.newest)...)
+	}
+	for _, e := range slices.Backward(candidates) {
+		snapshot, err := r.readSnapshot(ctx, e.Name)
+		if err != nil {
+			return nil, err
+		}
+		if snapshot != nil && (slices.Contains(snapshot.Kinds, k.Name) || snapshot.Kinds == nil && k.InMixedParts != nil) {
+			return &holder{e.Name, snapshot}, nil
+		}
+	}
+	return nil, nil
+}
+
+// readSnapshot returns nil if a snapshot is unreadable.
+func (r *factReader) readSnapshot(ctx context.Context, name layout.Name) (*layout.Snapshot, error) {
+	if snapshot, known := r.snapshots[name]; known {
+		return snapshot, nil
+	}
+	snapshot, err := r.bucket.ReadSnapshot(ctx, name)
+	if isUnreadable(err) {
+		snapshot = nil
+	} else if err != nil {
+		return nil, err
+	}
+	if r.snapshots == nil {
+		r.snapshots = make(map[layout.Name]*layout.Snapshot)
+	}
+	r.snapshots[name] = snapshot
+	return snapshot, nil
+}
+
+// each calls f for each fact of a kind in the intact parts of a snapshot, and reports whether all
+// parts were intact. Calls of f are concurrent.
+func (r *factReader) each(ctx context.Context, h *holder, k *kinds.Kind, f func(context.Context, *layout.Line) error) (intact bool, err error) {
+	isMixed := h.Kinds == nil
+	parts := slices.DeleteFunc(slices.Clone(h.Parts), func(p layout.Part) bool { return !isMixed && p.Kind != k.Name })
+	failures := make([]error, len(parts))
+	err = r.bucket.Each(ctx, len(parts), func(ctx context.Context, i int) error {
+		lines, err := r.factsIn(ctx, parts[i])
+		if isUnreadable(err) && ctx.Err() == nil {
+			failures[i] = err
+			r.report(images.Problem{Reason: fmt.Sprintf("%v, so the %s in it are left out", err, k.Name)})
+			return nil
+		}
+		for _, l := range lines {
+			if err == nil && (!isMixed || k.InMixedParts(l)) {
+				err = f(ctx, l)
+			}
+		}
+		return err
+	})
+	return errors.Join(failures...) == nil, err
+}
+
+// factsIn returns the facts in a part. It returns them only after the whole part was verified.
+func (s *Source) factsIn(ctx context.Context, p layout.Part) (facts []*layout.Line, err error) {
+	s.mu.Lock()
+	facts, known := s.mixed[p.Key]
+	s.mu.Unlock()
+	if known {
+		return facts, nil
+	}
+	err = s.bucket.ReadPart(ctx, p.Key, func(l *layout.Line) error {
+		if isFact(l) {
+			facts = append(facts, l)
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	if p.Kind == "" {
+		s.rememberMixed(p.Key, facts)
+	}
+	return facts, nil
+}
+
+func isFact(l *layout.Line) bool { return l.Manifest == nil && l.Tag == nil }
+
+// rememberMixed keeps the few facts in a part with images, so that the part is read only once.
+func (s *Source) rememberMixed(key string, facts []*layout.Line) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mixed[key] = facts
+}
+
+// PrepareImport builds the state file that File returns. Of the facts, an import takes only blocks
+// and tokens, from the newest snapshot of the chosen branch. A registry that has continued on
+// another branch may have been restored without its tokens.
+func (s *Source) PrepareImport(ctx context.Context) error {
+	start := s.spool.size
+	if _, err := s.spool.appendLine(statefile.Header(s.Time)); err != nil {
+		return err
+	}
+	facts := factReader{Source: s, newest: s.newestOf(s.Snapshot.Branch), report: func(p images.Problem) {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		s.Skipped = append(s.Skipped, p)
+	}}
+	for _, k := range []*kinds.Kind{kinds.Blocks, kinds.Tokens} {
+		h, err := facts.find(ctx, k)
+		if err == nil && h != nil {
+			_, err = facts.each(ctx, h, k, func(_ context.Context, l *layout.Line) error {
+				s.mu.Lock()
+				defer s.mu.Unlock()
+				_, err := s.spool.appendLine(*l)
+				return err
+			})
+		}
+		if err != nil {
+			return err
+		}
+	}
+	for _, r := range s.repositories {
+		for _, t := range r.tags {
+			if _, err := io.Copy(s.spool, s.spool.open(t.line)); err != nil {
+				return err
+			}
+		}
+	}
+	_, err := s.spool.appendLine(statefile.Line{End: &statefile.Counts{Repositories: len(s.repositories)}})
+	s.state = section{start, s.spool.size - start}
+	return err
+}

@@ -1,0 +1,134 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/kinds"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// maxPullsAge is the age beyond which the pulls of a snapshot no longer show what is in use.
+const maxPullsAge = 24 * time.Hour
+
+// newest returns the newest snapshot of the bucket. If several branches are open, it returns that
+// of the chosen branch.
+func (s *Source) newest() layout.Name {
+	return cmp.Or(s.history.Newest(), s.newestOf(s.Snapshot.Branch))
+}
+
+// readPurges finds the content that must not return. It ignores the markers of an earlier snapshot
+// than the restored one, because that content may have been pushed again on purpose.
+func (l *loader) readPurges(ctx context.Context) error {
+	h, err := l.facts.find(ctx, kinds.Purges)
+	if err != nil || h == nil || h.Sequence < l.source.Snapshot.Sequence {
+		return err
+	}
+	facts := l.facts
+	facts.report = func(images.Problem) {} // loadFacts reads the same parts, and reports their damage.
+	var mu sync.Mutex
+	_, err = facts.each(ctx, h, kinds.Purges, func(_ context.Context, line *layout.Line) error {
+		mu.Lock()
+		defer mu.Unlock()
+		if m := line.Purged; m != nil {
+			l.purged[m.Repository+"@"+string(m.Digest)] = true
+		}
+		return nil
+	})
+	return err
+}
+
+// loadFacts loads all kinds of facts, and takes precautions where they are missing or outdated.
+func (l *loader) loadFacts(ctx context.Context) error {
+	if err := l.records.SkipEarlierPurges(ctx); err != nil {
+		return err
+	}
+	var lacking []string
+	knowsPulls := false
+	for _, k := range kinds.Facts() {
+		// A kind may depend on the images, and on the kinds before it.
+		if err := l.records.Flush(ctx); err != nil {
+			return err
+		}
+		h, err := l.facts.find(ctx, k)
+		if err != nil {
+			return err
+		}
+		if h == nil {
+			lacking = append(lacking, k.Name)
+			continue
+		}
+		intact, err := l.facts.each(ctx, h, k, func(ctx context.Context, line *layout.Line) error { return l.loadFact(ctx, k, line) })
+		if err != nil {
+			return err
+		}
+		if k == kinds.Pulls {
+			knowsPulls = intact && l.records.Store().DB().Options().Now().Sub(h.Time) <= maxPullsAge
+		}
+	}
+	if len(lacking) > 0 {
+		l.note("an earlier version wrote this backup, which lacks these kinds of records: %s", strings.Join(lacking, ", "))
+	}
+	if !knowsPulls {
+		l.note("the backup has no recent record of pulls, so every image counts as just pulled")
+		if err := l.markAllPulled(ctx); err != nil {
+			return err
+		}
+	}
+	if err := l.records.Flush(ctx); err != nil {
+		return err
+	}
+	if l.source.Snapshot == l.facts.newest {
+		return nil
+	}
+	until, err := gc.PauseRetention(ctx, l.records.Store())
+	l.note("this is not the newest snapshot, so retention rules delete nothing until %s", until.UTC().Format(time.RFC3339))
+	return err
+}
+
+// loadFact loads one fact. It reports an invalid fact as a problem.
+func (l *loader) loadFact(ctx context.Context, k *kinds.Kind, line *layout.Line) error {
+	err := k.Load(ctx, k, kinds.Target{Loader: l.records, Token: l.loadToken}, line)
+	if err == nil || images.IsUnavailable(err) || ctx.Err() != nil {
+		return err
+	}
+	l.problem(images.Problem{Reason: fmt.Sprintf("one of the %s cannot be restored: %v", k.Name, err)})
+	return nil
+}
+
+func (l *loader) loadToken(ctx context.Context, stored []byte) (err error) {
+	restored := false
+	if l.opt.Tokens != nil {
+		restored, err = l.opt.Tokens(ctx, stored)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.tokens++
+	if restored {
+		l.report.Tokens++
+	}
+	return err
+}
+
+func (l *loader) markAllPulled(ctx context.Context) error {
+	now := l.records.Timestamp(0)
+	for name, r := range l.source.repositories {
+		for _, m := range r.manifests {
+			if images.CheckRepository(name) != nil || images.CheckDigest(m.digest) != nil {
+				continue // The manifest was refused.
+			}
+			if err := l.records.AddEntry(ctx, db.PulledList(name), format.Add(db.PackDigest(m.digest), now)); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,33 @@
+package gc
+
+import (
+	"context"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+)
+
+// retentionPause is how long PauseRetention suspends the retention rules.
+const retentionPause = 24 * time.Hour
+
+// PauseRetention keeps the retention rules from deleting anything for a day, and returns the end of
+// that pause. Dry runs ignore the pause, so that an operator can see what the rules will delete.
+func PauseRetention(ctx context.Context, s *images.Store) (until time.Time, err error) {
+	return s.DB().Options().Now().Add(retentionPause), s.DB().Records().Save(ctx, db.RetentionPauseKey, nil)
+}
+
+// retainUnlessPaused is like retainEverywhere, but obeys PauseRetention.
+func (c *Collector) retainUnlessPaused(ctx context.Context, report func(Expired)) error {
+	if rules := c.db.Rules(); rules != nil && len(rules.Retention) > 0 {
+		pause, err := c.records.Read(ctx, db.RetentionPauseKey)
+		if err != nil {
+			return err
+		}
+		if db.Visible(pause) && c.opt.Now().Sub(pause.Mtime.Time()) < retentionPause {
+			c.opt.Logger.Warn("retention is paused, because an earlier snapshot was restored", "until", pause.Mtime.Time().Add(retentionPause).Truncate(time.Second))
+			return nil
+		}
+	}
+	return c.retainEverywhere(ctx, report)
+}

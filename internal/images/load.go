@@ -1,0 +1,275 @@
+package images
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// Loader fills a store from a backup. It writes the records and list entries that the original
+// pushes left behind, with their original timestamps, because retention, garbage collection, and
+// the scanner decide by those.
+//
+// A Loader reads nothing, and writes in large unordered batches. Nothing else may therefore use the
+// store until Flush has returned. Loading the same backup again completes an interrupted load. A
+// Loader is safe for concurrent use.
+type Loader struct {
+	store *Store
+
+	mu      sync.Mutex
+	pending batch
+	blobs   map[string]bool // the blobs whose records were added, by db.PackDigest
+}
+
+// batch holds the writes that a Loader has not sent yet.
+type batch struct {
+	records []*format.Record
+	lists   map[string][]format.ListEntry
+	writes  int // the number of records and list entries
+	bytes   int // the total size of the records' inline content
+}
+
+// A Loader sends its batch when the batch reaches one of these limits.
+const (
+	maxBatchWrites = 2000
+	maxBatchBytes  = 2 << 20
+)
+
+// NewLoader returns a Loader. It does no I/O.
+func (s *Store) NewLoader() *Loader { return &Loader{store: s, blobs: make(map[string]bool)} }
+
+// SkipEarlierPurges spares the loaded store the work of Store.ListEarlierPurges.
+func (l *Loader) SkipEarlierPurges(ctx context.Context) error {
+	return l.AddEntry(ctx, db.PurgedList, format.ListEntry{Type: format.ListFence, Timestamp: l.Timestamp(0)})
+}
+
+// Store returns the store that is being filled.
+func (l *Loader) Store() *Store { return l.store }
+
+// Timestamp returns the timestamp to use for one from a backup. It replaces 0 by the current time.
+// It also replaces a timestamp from the future, which no later write could supersede.
+func (l *Loader) Timestamp(original format.Timestamp) format.Timestamp {
+	if original == 0 || l.store.records.FromTheFuture(original) || l.store.records.Observe(original, "the backup") != nil {
+		return l.store.records.Now()
+	}
+	return original
+}
+
+// AddRecord adds a record, whose timestamp must come from Timestamp.
+func (l *Loader) AddRecord(ctx context.Context, rec *format.Record) error {
+	return l.add(ctx, func(b *batch) { b.write(rec) })
+}
+
+// AddEntry adds an entry to a list. Its timestamp must come from Timestamp.
+func (l *Loader) AddEntry(ctx context.Context, list string, e format.ListEntry) error {
+	return l.add(ctx, func(b *batch) { b.append(list, e) })
+}
+
+// Flush writes everything that was added by the calls that have returned.
+func (l *Loader) Flush(ctx context.Context) error {
+	l.mu.Lock()
+	b := l.pending
+	l.pending = batch{}
+	l.mu.Unlock()
+	appends := make([]store.Entries, 0, len(b.lists))
+	for _, list := range slices.Sorted(maps.Keys(b.lists)) {
+		entries := b.lists[list]
+		slices.SortStableFunc(entries, func(a, b format.ListEntry) int { return cmp.Compare(b.Timestamp, a.Timestamp) }) // see store.Entries
+		appends = append(appends, store.Entries{List: list, Entries: entries})
+	}
+	ctx, cancel := l.store.db.Detach(ctx)
+	defer cancel()
+	return l.store.records.WriteAll(ctx, b.records, appends...)
+}
+
+// add calls f with the lock held, and sends the batch if it is full afterwards.
+func (l *Loader) add(ctx context.Context, f func(*batch)) error {
+	l.mu.Lock()
+	f(&l.pending)
+	full := l.pending.writes >= maxBatchWrites || l.pending.bytes >= maxBatchBytes
+	l.mu.Unlock()
+	if full {
+		return l.Flush(ctx)
+	}
+	return nil
+}
+
+func (b *batch) write(rec *format.Record) {
+	b.records = append(b.records, rec)
+	b.writes++
+	b.bytes += len(rec.Inline)
+}
+
+func (b *batch) append(list string, entries ...format.ListEntry) {
+	if b.lists == nil {
+		b.lists = make(map[string][]format.ListEntry)
+	}
+	b.lists[list] = append(b.lists[list], entries...)
+	b.writes += len(entries)
+}
+
+// RepositoryLoader loads the manifests and tags of one repository. It is safe for concurrent use.
+type RepositoryLoader struct {
+	*Loader
+	name string
+
+	// Loader.mu guards the following fields.
+	links      map[string]bool // the blobs whose links were added, by db.PackDigest
+	catalogued bool
+}
+
+// Repository prepares to load a repository. It fails with ErrNameInvalid.
+func (l *Loader) Repository(name string) (*RepositoryLoader, error) {
+	return &RepositoryLoader{Loader: l, name: name, links: make(map[string]bool)}, CheckRepository(name)
+}
+
+// LoadedManifest is a manifest from a backup. The caller stores its children, and those of its
+// blobs that are not in Evicted.
+type LoadedManifest struct {
+	Digest   digest.Digest
+	Content  []byte
+	Document *db.Document
+	ManifestTimes
+	// Evicted holds the objects of the blobs that stay in the bucket.
+	Evicted map[digest.Digest]*format.Evicted
+	// Absent lists the children that an index lacks.
+	Absent []digest.Digest
+}
+
+// ParseLoaded verifies and parses the content of a manifest from a backup. It fails with
+// ErrDigestInvalid, ErrDigestMismatch, or ErrManifestInvalid.
+func (l *Loader) ParseLoaded(d digest.Digest, content []byte, mediaType string) (*LoadedManifest, error) {
+	if err := CheckDigest(d); err != nil {
+		return nil, err
+	}
+	if got := d.Algorithm().FromBytes(content); got != d {
+		return nil, fmt.Errorf("%w: its content is %s", ErrDigestMismatch, got)
+	}
+	doc, err := l.store.db.ParseManifest(content, mediaType)
+	return &LoadedManifest{Digest: d, Content: content, Document: doc, Evicted: make(map[digest.Digest]*format.Evicted)}, err
+}
+
+// AddManifest adds a manifest with its evicted blobs. If its times are unknown, the manifest counts
+// as just pushed.
+func (r *RepositoryLoader) AddManifest(ctx context.Context, m *LoadedManifest) error {
+	p := &put{
+		PutManifest: PutManifest{Content: m.Content, Digest: m.Digest, By: m.By},
+		store:       r.store, repository: r.name, doc: m.Document, key: db.ManifestKey(r.name, m.Digest), absent: m.Absent[:min(len(m.Absent), maxAbsent)],
+	}
+	ts := r.Timestamp(m.Version)
+	rec := &format.Record{State: format.StateLive, Timestamp: ts, Mtime: ts, Name: p.key}
+	if !m.Pushed.IsZero() {
+		rec.Mtime = r.Timestamp(timestampOf(orDefault(m.Renewed, m.Pushed)))
+		p.adoptedAt = unlessEqual(m.Pushed, rec.Mtime.Time())
+	}
+	attr, err := p.attribute()
+	rec.Attrs = map[string][]byte{db.AttrManifest: attr}
+	if err := errors.Join(err, p.storeContent(ctx, rec, nil)); err != nil {
+		return err
+	}
+	now := r.store.records.Now()
+	backref := format.Add(db.ManifestBackref(m.Digest), ts)
+	backref.Size = uint64(now) // Blobs that were just copied no longer await a manifest; see db.Announced.
+	return r.add(ctx, func(b *batch) {
+		b.write(rec)
+		b.append(db.ManifestsList(r.name), p.manifestEntry(ts))
+		if subject := m.Document.Subject; subject != "" {
+			b.append(db.ReferrersList(r.name, subject), p.referrerEntry(ts))
+			// Only a referrer can be garbage, because its subject may have been purged.
+			review := r.store.db.ReviewEntries(now, db.Review{Kind: db.ReviewManifest, Repository: r.name, Digest: m.Digest})
+			b.append(review.List, review.Entries...)
+		}
+		for _, ref := range m.Document.References {
+			b.append(db.BackrefList(r.name, ref.Digest), backref)
+			if e := m.Evicted[ref.Digest]; e != nil {
+				r.addEvicted(b, ref.Digest, e, ts, m.By)
+			}
+		}
+		if !r.catalogued {
+			r.catalogued = true
+			b.append(db.CatalogList, format.Add(r.name, now))
+		}
+	})
+}
+
+// addEvicted adds a blob whose content is only in the bucket, unless it was added before.
+func (r *RepositoryLoader) addEvicted(b *batch, d digest.Digest, e *format.Evicted, ts format.Timestamp, actor string) {
+	name := db.PackDigest(d)
+	if !r.blobs[name] {
+		r.blobs[name] = true
+		b.write(&format.Record{State: format.StateLive, Timestamp: ts, Mtime: ts, Name: db.BlobKey(d), Evicted: e})
+	}
+	if !r.links[name] {
+		r.links[name] = true
+		b.write(db.NewLink(r.name, d, ts, actor))
+		b.append(db.BlobBackrefList(d), format.Add(r.name, ts))
+	}
+}
+
+// AddTag adds a tag with its states, newest first. The tag is deleted if the first state has no
+// digest. If its times are unknown, the tag counts as just pushed, in the order of the calls. The
+// function exists reports whether a manifest was loaded. AddTag fails with ErrTagInvalid.
+func (r *RepositoryLoader) AddTag(ctx context.Context, name string, states []TagChange, times TagTimes, exists func(digest.Digest) bool) error {
+	if err := CheckTag(name); err != nil {
+		return err
+	}
+	current := states[0]
+	ts := r.Timestamp(times.Version)
+	if times.Version == 0 {
+		times.Listed = ts.Time()
+		times.Pushed = ts.Time()
+	}
+	rec, err := (&db.Tag{Name: name}).RecordWithHistory(r.name, states, ts)
+	if err != nil {
+		return err
+	}
+	rec.Mtime = r.Timestamp(timestampOf(current.Set))
+	entry := entryWithTime(name, ts, orDefault(times.Listed, current.Set))
+	if current.Digest == "" {
+		rec.State = format.StateTombstone
+		entry = format.Drop(name, ts)
+	}
+	// The back-references of earlier states tell retention since when a manifest has been untagged.
+	backrefs := make(map[digest.Digest]format.ListEntry)
+	for _, state := range slices.Backward(states) {
+		if state.Digest != "" && exists(state.Digest) {
+			backrefs[state.Digest] = format.Add(db.TagBackref(name), r.Timestamp(timestampOf(state.Set)))
+		}
+	}
+	if e, ok := backrefs[current.Digest]; ok && !times.Pushed.IsZero() {
+		backrefs[current.Digest] = entryWithTime(e.Name, max(e.Timestamp, r.Timestamp(timestampOf(times.Pushed))), times.Pushed)
+	}
+	return r.add(ctx, func(b *batch) {
+		b.write(rec)
+		b.append(db.TagsList(r.name), entry)
+		for d, e := range backrefs {
+			b.append(db.BackrefList(r.name, d), e)
+		}
+	})
+}
+
+// entryWithTime returns a list entry with the timestamp ts, for which db.TagSet returns set.
+func entryWithTime(name string, ts format.Timestamp, set time.Time) format.ListEntry {
+	e := format.Add(name, ts)
+	e.Value = db.TagEntryValue(unlessEqual(set, ts.Time()))
+	return e
+}
+
+// timestampOf is the inverse of format.Timestamp.Time. It returns 0 for a time before 1970.
+func timestampOf(t time.Time) format.Timestamp {
+	if t.Unix() < 0 {
+		return 0
+	}
+	return format.Timestamp(t.UnixNano())
+}
