@@ -12,17 +12,23 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
 )
 
-// NewLocal returns a Client that connects to an address on this machine. It does not verify the
-// certificate, which is for the registry's public name.
+// NewLocal returns a Client that connects to an address on this machine; see LocalTransport.
 func NewLocal(base *url.URL, credentials remote.Credentials, network, address string) *Client {
 	c := New(base, credentials, nil)
-	c.http.Transport = &http.Transport{
+	c.http.Transport = LocalTransport(network, address)
+	return c
+}
+
+// LocalTransport sends all requests to an address on this machine. It does not verify the
+// certificate, which is for the registry's public name.
+func LocalTransport(network, address string) *http.Transport {
+	return &http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			return new(net.Dialer).DialContext(ctx, network, address)
 		},
-		TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
+		TLSClientConfig:   &tls.Config{InsecureSkipVerify: true},
+		DisableKeepAlives: true,
 	}
-	return c
 }
 
 // statusAttempts is how often Problems tries to reach a machine that has the route.
