@@ -34,8 +34,8 @@ func (s *Storage) Spare() (bytes int64) {
 	return bytes
 }
 
-// LowSpace returns the free space on the disk of the embedded node, and whether it is less than half
-// of what eviction would keep free: a tenth of the disk, or 10 GiB on a large disk.
+// LowSpace returns the free space on the disk of the embedded node, and whether it is less than
+// half of what eviction would keep free: a tenth of the disk, or 10 GiB on a large disk.
 func (s *Storage) LowSpace() (free int64, low bool) {
 	if s.Node == nil {
 		return 0, false

@@ -43,8 +43,8 @@ func commonSettings(running *config.Settings) map[string]string {
 	return digestsOf(parts)
 }
 
-// loadedSettings is like commonSettings, but covers what is in effect: the policy and the content of
-// the trusted keys as of the last successful reload, and the other sections as of the start.
+// loadedSettings is like commonSettings, but covers what is in effect: the policy and the content
+// of the trusted keys as of the last successful reload, and the other sections as of the start.
 func loadedSettings(started, reloaded *config.Settings, trust *signature.TrustStore) map[string]string {
 	c := started.Config
 	auth := c.Auth

@@ -72,7 +72,7 @@ func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _
 			`Restart the nodes, or check the network. If they were down for days, run "scrub" afterwards.`))
 	}
 	if free, low := s.storage.LowSpace(); low && !slices.ContainsFunc(c.Groups, func(g GroupState) bool { return g.State == groupFull }) {
-		list = append(list, storageNearlyFull.New(fmt.Sprintf("Only %s of the disk is free.", humanize.Bytes(uint64(free))), freeSpace))
+		list = append(list, storageNearlyFull.New(fmt.Sprintf("Only %s of the disk is free.", humanize.IBytes(uint64(free))), freeSpace))
 	}
 	return list, nil
 }
