@@ -73,6 +73,7 @@ var plantedBugs = []struct{ name, file, old, new string }{
 	{"evicted blobs are trusted before the survey", "evict/objects.go", "surveyed.Value.Branch != branch", "!BUG && OLD"},
 	{"evicted blobs are not compared with the listing", "evict/survey.go", "!has(d, rec.Size())", "!BUG && OLD"},
 	{"evicted blobs are served without a check of the digest", "blobcache/reader.go", "!r.verifier.Verified()", "!BUG && OLD"},
+	{"evicted blobs stay quarantined after a sync", "evict/quarantine.go", "last.Value.Lost == 0", "BUG || OLD"},
 	{"evicted blobs do not return", "evict/survey.go", "e.opt.Local == 0 || rec.Size()", "!BUG && OLD"},
 
 	{"small blobs do not return with local", "evict/survey.go", "rec.Size() <= e.opt.MaxResident", "!BUG && OLD"},

@@ -223,6 +223,10 @@ func (p *publisher) connect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	// Otherwise, a sync could report blobs as backed up that clients cannot pull.
+	if err := p.newEvictor().LiftQuarantines(ctx, inv.has); err != nil {
+		return err
+	}
 	p.parts = make(map[string]layout.Part)
 	last, err := p.lastParts(ctx)
 	if err != nil {

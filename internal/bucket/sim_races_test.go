@@ -8,6 +8,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
 // races are the interleavings that random steps rarely reach. The checks of the simulation judge
@@ -20,6 +21,7 @@ var races = []struct {
 	{"sweep during a sweep", scenario.sweepDuringSweep},
 	{"eviction before a snapshot", scenario.evictBeforeSnapshot},
 	{"eviction after a deletion", scenario.evictAfterDeletion},
+	{"sync after an object has reappeared", scenario.syncAfterReappearance},
 	{"eviction during a sweep", scenario.evictDuringSweep},
 	{"eviction before a purge condemns", func(c scenario) { c.evictDuringPurge("PUT sweeps/") }},
 	{"eviction before a purge deletes", func(c scenario) { c.evictDuringPurge("DELETE blobs/") }},
@@ -89,6 +91,19 @@ func (c scenario) evictAfterDeletion() {
 	require.NoError(c.t, c.evict(c.r, c.p))
 	if !c.isEvicted(c.r, layer) {
 		c.failf("the backup does not replace a deleted object")
+	}
+}
+
+func (c scenario) syncAfterReappearance() {
+	layer, key := c.evictLayer()
+	object := c.bucket.objects[key]
+	c.bucket.remove(key)
+	c.destroyed[layer] = true
+	require.ErrorIs(c.t, c.download(layer), images.ErrBlobUnknown)
+	c.bucket.put(key, object)
+	c.requireSync()
+	if err := c.download(layer); err != nil {
+		c.failf("the backup is in sync, but a pull fails: %v", err)
 	}
 }
 

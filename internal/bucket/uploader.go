@@ -159,6 +159,9 @@ func (u *uploader) need(ctx context.Context, d digest.Digest, statedSize int64) 
 // readRecord returns the record of a blob, or fails with catalog.ErrLost if it has no content.
 func (u *uploader) readRecord(ctx context.Context, d digest.Digest) (*format.Record, error) {
 	rec, err := u.store.BlobRecord(ctx, d)
+	if db.Unreadable(rec) && rec.Evicted != nil {
+		return nil, catalog.ErrObjectLost
+	}
 	if images.IsLost(err) || err == nil && !db.Visible(rec) && !db.Revivable(rec) {
 		return nil, catalog.ErrLost
 	}

@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -35,6 +36,9 @@ type Options struct {
 
 // ErrLost means that the registry no longer has the content of a blob.
 var ErrLost = errors.New("missing or damaged")
+
+// ErrObjectLost is the kind of ErrLost for a blob that was only in the bucket.
+var ErrObjectLost = fmt.Errorf("%w in the bucket", ErrLost)
 
 // Catalog is the result of the last scan. It is not safe for concurrent use, except for Lines.
 type Catalog struct {

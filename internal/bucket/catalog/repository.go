@@ -202,7 +202,10 @@ func (s *repositoryScan) readManifest(ctx context.Context, d digest.Digest, e *f
 	}
 	for i, blob := range line.Blobs {
 		if err := s.opt.Need(ctx, blob, sizes[i]); errors.Is(err, ErrLost) {
-			const remedy = "run fsck --digests --repair, and then push the image again, or delete it"
+			remedy := "run fsck --digests --repair, and then push the image again, or delete it"
+			if errors.Is(err, ErrObjectLost) {
+				remedy = `copy the object back, and run "bucket sync"; if there is no copy, push the image again, or delete it`
+			}
 			s.report(images.Problem{Digest: d, Reason: fmt.Sprintf("its blob %s is %v; %s", blob, err, remedy)})
 			it.stamp = 0
 		} else if err != nil {

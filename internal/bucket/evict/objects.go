@@ -155,7 +155,7 @@ func (o object) replaceOrQuarantine(ctx context.Context, damaged bool) (quaranti
 	if !quarantined {
 		return false, err
 	}
-	o.log.Error("an evicted blob is quarantined, because its object is missing or damaged; push its image again", "object", o.key())
+	o.log.Error("an evicted blob is quarantined, because its object is missing or damaged; copy the object back and run \"bucket sync\", or push its image again", "object", o.key())
 	_, syncErr := state.RequestSync(ctx, o.store) // The backup still counts on the object.
 	// While blobs are lost, frequent surveys look for objects that have reappeared.
 	_, err = surveyRecord.Update(ctx, o.store, func(s *survey) error { s.Lost++; return nil })
