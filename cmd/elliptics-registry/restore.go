@@ -23,7 +23,8 @@ import (
 )
 
 const restoreHelp = `Fill an empty data directory from the backup in a bucket. The result is a single server,
-which can then grow into a cluster. To add images to an existing registry, use "import".
+which can then grow into a cluster. With a --config that names Elliptics groups, the command
+fills those empty groups instead. To add images to an existing registry, use "import".
 
 With --claim, the result replaces the registry that wrote the backup, and that registry
 becomes read-only if it still runs. With --drill, the result is read-only, and nothing
@@ -92,8 +93,8 @@ func (f *restoreFlags) run(cmd *cobra.Command, args []string) error {
 	if err != nil {
 		return err
 	}
-	if settings.Storage.Embedded == "" {
-		return cli.Usagef(`only a data directory can be restored; to copy a backup to Elliptics groups, use "import"`)
+	if settings.Storage.Embedded == "" && settings.Config.Bucket.Local > 0 {
+		return cli.Usagef("Elliptics groups cannot evict layers; remove bucket.local")
 	}
 	b, err := options.BucketAt(settings.Config, args[0])
 	if err != nil {
@@ -115,15 +116,17 @@ func (f *restoreFlags) run(cmd *cobra.Command, args []string) error {
 }
 
 func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
-	if !t.isAlone() {
+	if t.settings.Storage.Embedded != "" && !t.isAlone() {
 		return cli.Usagef("a registry is running on %s; restore into an empty directory that no registry uses", t.settings.Storage.Embedded)
 	}
 	limitMemory(memoryLimit)
 	f.options.Erase = t.storage.Erase
 	t.store.SetBucket(nil) // The restore has listed the objects itself, and has no branch to check yet.
-	for _, st := range t.storage.Node.Stores() {
-		if st.DiskBytes > 0 { // The stored bytes count as room, because they are from an interrupted run.
-			f.options.Room = func() int64 { return st.FreeBytes + st.Bytes }
+	if t.storage.Node != nil {
+		for _, st := range t.storage.Node.Stores() {
+			if st.DiskBytes > 0 { // The stored bytes count as room, because they are from an interrupted run.
+				f.options.Room = func() int64 { return st.FreeBytes + st.Bytes }
+			}
 		}
 	}
 	if f.tokens {

@@ -37,10 +37,7 @@ func (p *Process) Round(ctx context.Context, scan bool) (Status, error) {
 	p.scheduler.run(ctx, p.scheduler.readRequests(ctx), kind)
 	r := p.scheduler.report()
 	p.uploads.describe(&r)
-	last, err := reportRecord.Load(ctx, p.store)
-	if err == nil {
-		err = p.saveReport(ctx, last, r)
-	}
+	_, err := reportRecord.Update(ctx, p.store, func(stored *report) error { *stored = p.withTerm(r); return nil })
 	if err != nil {
 		return Status{}, err
 	}

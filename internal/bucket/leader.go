@@ -36,7 +36,8 @@ func (b *Backup) acquireLease(ctx context.Context) (bool, error) {
 	if err != nil || !b.lease.Available(lease.Term{Holder: last.Value.Holder, Renewed: last.Value.Renewed}) {
 		return false, err
 	}
-	err = b.saveReport(ctx, last, report{})
+	last.Value = b.withTerm(report{})
+	err = last.Save(ctx)
 	if errors.Is(err, kv.ErrStale) {
 		return false, nil
 	}
@@ -45,22 +46,30 @@ func (b *Backup) acquireLease(ctx context.Context) (bool, error) {
 
 // renewLease stores a report, unless another process has taken the lease.
 func (b *Backup) renewLease(ctx context.Context, next report) (lost bool, err error) {
-	last, err := reportRecord.Load(ctx, b.store)
-	if err != nil {
-		return false, err
+	// On Elliptics groups, a renewal that had failed can take effect instead of the next one.
+	for range 2 {
+		var last *state.Record[report]
+		last, err = reportRecord.Load(ctx, b.store)
+		if err != nil {
+			return false, err
+		}
+		if last.Value.Holder != b.lease.Holder() {
+			return true, nil
+		}
+		last.Value = b.withTerm(next)
+		if err = last.Save(ctx); !errors.Is(err, kv.ErrStale) {
+			break
+		}
 	}
-	if last.Value.Holder != b.lease.Holder() {
-		return true, nil
-	}
-	return false, b.saveReport(ctx, last, next)
+	return false, err
 }
 
-func (b *Backup) saveReport(ctx context.Context, last *state.Record[report], next report) error {
-	next.URL = b.bucket.String()
-	next.Holder = b.lease.Holder()
-	next.Renewed = b.opt.Now()
-	last.Value = next
-	return last.Save(ctx)
+// withTerm returns a report that begins a new term of this process.
+func (b *Backup) withTerm(r report) report {
+	r.URL = b.bucket.String()
+	r.Holder = b.lease.Holder()
+	r.Renewed = b.opt.Now()
+	return r
 }
 
 // releaseLease spares the next leader the wait for the end of the term.

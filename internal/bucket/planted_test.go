@@ -52,6 +52,8 @@ var plantedBugs = []struct{ name, file, old, new string }{
 	{"a leader ignores the loss of its lease", "leader.go", "if last.Value.Holder != b.lease.Holder() {", "if !BUG && last.Value.Holder != b.lease.Holder() {"},
 	{"a lease is taken before it ends", "../images/lease/lease.go", "age >= l.opt.Duration", "BUG || OLD"},
 	{"a lease from a fast clock lasts too long", "../images/lease/lease.go", "now.Sub(l.since).Abs() >= l.opt.Duration", "!BUG && OLD"},
+	{"a snapshot is written after its reservation has lost the quorum", "publisher.go",
+		"p.history)\n\tif err := p.save(ctx); err != nil", "OLD && (!BUG || err == errStateChanged)"},
 	{"a copy continues the same branch", "publisher.go", "case s.IsShared(h):", "case !BUG && s.IsShared(h):"},
 	{"a superseded registry continues", "publisher.go", "by := s.Successor(h)", `OLD; if BUG { by = "" }`},
 	{"an unrelated registry may write", "identity.go", `case id != "" && len(h.Entries) > 0:`, `case !BUG && id != "" && len(h.Entries) > 0:`},

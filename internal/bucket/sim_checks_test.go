@@ -210,6 +210,9 @@ func (s *sim) compareContents(r *simRegistry, name string, got contents, states 
 			}
 		}
 		for _, key := range keys {
+			if len(r.log)-len(states) < r.doubtUntil[key] {
+				continue
+			}
 			if !slices.ContainsFunc(states, func(c contents) bool { return c[key] == got[key] || s.isExcused(r, c[key], problems) }) {
 				s.failf("%s of %s has %s = %q, but the registry had %q when the claim was made", name, r, key, got[key], states[0][key])
 			}

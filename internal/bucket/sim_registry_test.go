@@ -71,6 +71,21 @@ type simDisk struct {
 	lost map[digest.Digest]bool // the blobs that the disk has ever lost
 	// mayWrite is false for a drill, and for a stranger, until the operator claims the bucket.
 	mayWrite bool
+
+	// groups replaces MemStore as the storage of a registry on Elliptics groups.
+	groups kv.Store
+	// doubtUntil holds, for each name that a refused request may have changed, the index in log from
+	// which its value is certain again.
+	doubtUntil map[string]int
+}
+
+// storage returns the disk with hooks, which cannot work for the concurrent requests to groups.
+func (d simDisk) storage(hooks hookedStore) kv.Store {
+	if d.groups != nil {
+		return d.groups
+	}
+	hooks.Store = d.MemStore
+	return hooks
 }
 
 func (d simDisk) clone() simDisk {
@@ -78,7 +93,7 @@ func (d simDisk) clone() simDisk {
 	d.Mu.Lock()
 	defer d.Mu.Unlock()
 	disk.Records[1] = maps.Clone(d.Records[1])
-	return simDisk{disk, slices.Clone(d.log), maps.Clone(d.lost), d.mayWrite}
+	return simDisk{MemStore: disk, log: slices.Clone(d.log), lost: maps.Clone(d.lost), mayWrite: d.mayWrite}
 }
 
 // simRegistry is a registry with two backup processes, as if both believed that they held the
@@ -157,7 +172,7 @@ func (s *sim) start(disk simDisk) *simRegistry {
 	if s.evicts {
 		r.local = simLocal
 	}
-	r.clients = s.openStore(hookedStore{Store: disk.MemStore, write: func() {
+	r.clients = s.openStore(disk.storage(hookedStore{write: func() {
 		// A push has written the tag's list entry, but not yet the tag.
 		if s.interleave && s.hook.TryLock() {
 			defer s.hook.Unlock()
@@ -165,7 +180,7 @@ func (s *sim) start(disk simDisk) *simRegistry {
 				s.round(r, r.processes[0], true)
 			}
 		}
-	}})
+	}}))
 	s.attach(r.clients, s.layout(r))
 	s.noteMissingObjects(r)
 	for i := range r.processes {
@@ -180,7 +195,7 @@ func (s *sim) restart(r *simRegistry, i int) {
 	if r.processes[i] != nil {
 		r.processes[i].kill()
 	}
-	opened := s.openStore(hookedStore{Store: r.MemStore, read: func(name string) {
+	opened := s.openStore(r.storage(hookedStore{read: func(name string) {
 		// A client changes the registry in the middle of a scan.
 		if s.interleave && s.hook.TryLock() {
 			defer s.hook.Unlock()
@@ -190,7 +205,7 @@ func (s *sim) restart(r *simRegistry, i int) {
 				s.change(r)
 			}
 		}
-	}})
+	}}))
 	s.attach(opened, s.layout(r))
 	p := &simProcess{registry: r, backup: bucket.New(opened, s.layout(r), bucket.Options{History: simHistory, Local: r.local, Now: func() time.Time {
 		s.advance(time.Microsecond)

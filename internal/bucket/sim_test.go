@@ -100,6 +100,12 @@ func TestSimulation(t *testing.T) {
 			s.faulty, s.interleave = false, false
 			s.heal()
 		})
+		if seed%3 == 0 {
+			t.Run(fmt.Sprint("groups", seed), func(t *testing.T) {
+				defer reportViolation(t)
+				simulateGroups(newSim(t, seed))
+			})
+		}
 	}
 }
 

@@ -25,7 +25,7 @@ const firstStatusTimeout = 3 * time.Second
 
 // attachBucket lets the host read evicted blobs from a bucket, which may be nil.
 func (h *host) attachBucket(s *config.Settings, b *layout.Bucket, storage *backend.Storage) error {
-	if b == nil {
+	if b == nil || s.Storage.Embedded == "" { // Elliptics groups never evict.
 		return nil
 	}
 	_, limit := options.BucketLocal(s.Config)
@@ -77,7 +77,7 @@ func (s *Server) newBackup(ctx context.Context, b *layout.Bucket) error {
 	resident, _ := options.BucketLocal(s.config)
 	h.backup = bucket.New(h.store, b, bucket.Options{
 		Local: resident, Shortage: s.storage.Shortage, Free: s.storage.Free, MayEvict: s.storage.CheckEvictedRecords,
-		History: options.BucketHistory(s.config), Tokens: h.tokens.Save, Exclusive: standalone, Member: s.storage.Cluster != nil,
+		History: options.BucketHistory(s.config), Tokens: h.tokens.Save, Exclusive: standalone, Member: s.storage.Cluster != nil, KeepInPlace: s.storage.Node == nil,
 		Tasks: h.records.Tasks(), Logger: s.log,
 	})
 	if c := s.storage.Cluster; c != nil {

@@ -52,7 +52,7 @@ func (s *Server) checkOpened(ctx context.Context, b *layout.Bucket) error {
 	// if it formed without this bucket, or with an earlier version.
 	remedy := `empty the data directories of all machines, and start them with --restore (bucket.restore)`
 	if s.storage.Cluster == nil {
-		remedy = fmt.Sprintf(`run "import %s --tokens", and then "bucket claim --take-over"`, b)
+		remedy = fmt.Sprintf(`run "restore %s --claim --tokens" with this configuration`, b)
 	}
 	return s.awaitStore(ctx, s.storage, func(store *images.Store) error {
 		var stale kv.StaleReads
@@ -62,7 +62,7 @@ func (s *Server) checkOpened(ctx context.Context, b *layout.Bucket) error {
 			return errNoQuorum
 		case errors.Is(err, bucket.ErrUsed):
 			return usedBucketError(b, remedy)
-		case errors.Is(err, s3.ErrUnavailable), ctx.Err() != nil:
+		case errors.Is(err, s3.ErrUnavailable), errors.Is(err, bucket.ErrUnfinished), ctx.Err() != nil:
 			return err
 		}
 		return nil // Unreachable storage must not prevent a start.

@@ -21,9 +21,9 @@ func Bucket(s *config.Settings) (*layout.Bucket, error) {
 	case section.URL == "":
 		return nil, errors.New("bucket.url: missing; give the location of the backup, as in s3://images/production")
 	case section.Restore && s.Storage.Embedded == "":
-		return nil, errors.New(`bucket.restore: only a single server or a cluster can recover by itself; fill new Elliptics groups with "import"`)
-	case s.Storage.Embedded == "":
-		return nil, errors.New(`bucket: only a single server or a cluster can have a bucket; back up Elliptics groups with "export"`)
+		return nil, errors.New(`bucket.restore: only a single server or a cluster can recover by itself; fill new Elliptics groups with "restore"`)
+	case section.Local > 0 && s.Storage.Embedded == "":
+		return nil, errors.New("bucket.local: Elliptics groups cannot evict layers; remove this key to use the bucket as a backup")
 	}
 	if _, err := s3.ParseURL(section.URL); err != nil {
 		return nil, fmt.Errorf("bucket.url: %w", err)

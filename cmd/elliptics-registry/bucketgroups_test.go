@@ -1,0 +1,90 @@
+package main
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
+)
+
+// newGroupsSite is like newBucketSite for a registry on three Elliptics groups.
+func newGroupsSite(t *testing.T, s *s3test.Server, groups *ellipticstest.Cluster, bucketKeys string) *bucketSite {
+	site := newBucketSite(t, s)
+	file := filepath.Join(site.dir, "registry.yml")
+	text, err := os.ReadFile(file)
+	require.NoError(t, err)
+	nodes := fmt.Sprintf("nodes: [%s], groups: [1, 2, 3]", strings.Join(groups.Remotes(), ", "))
+	changed := strings.NewReplacer("embedded: "+site.dir+"/data, sync: none", nodes, "bucket: {", "bucket: {"+bucketKeys).Replace(string(text))
+	require.NoError(t, os.WriteFile(file, []byte(changed), 0o600))
+	return site
+}
+
+func TestGroupsRecoverIntoNewGroups(t *testing.T) {
+	t.Parallel()
+	fake, groups := s3test.NewServer(t), ellipticstest.Start(t, 1, 2, 3)
+	require.ErrorContains(t, newGroupsSite(t, fake, groups, "local: 16MiB, ").start(), "bucket.local")
+	leader, other := newGroupsSite(t, fake, groups, ""), newGroupsSite(t, fake, groups, "")
+	first := leader.serve().image("shop/app", "1.0", "anna", "the first app", nil)
+	leader.run(0, "bucket sync")
+	leader.run(0, "token create --for robot:ci")
+
+	// The second registry takes over the lease, and backs up its last push without one group.
+	p := other.serve()
+	leader.stop()
+	groups.Stop(2)
+	second := p.image("shop/app", "2.0", "anna", "the second app", nil)
+	other.stop()
+	groups.Stop(0)
+	groups.Stop(1)
+
+	site := newGroupsSite(t, fake, ellipticstest.Start(t, 1, 2, 3), "")
+	require.ErrorContains(t, site.start(), `run "restore s3://images/production --claim --tokens"`)
+	site.run(0, "restore s3://images/production --claim --tokens")
+	require.Contains(t, site.run(cli.StatusUsage, "restore s3://images/production --claim"), "already holds a registry")
+	site.serve()
+	site.requireImage("shop/app:1.0", first, "the first app")
+	site.requireImage("shop/app:2.0", second, "the second app")
+	require.Contains(t, site.run(0, "token list"), "robot:ci")
+	site.awaitPushStatus(http.StatusAccepted)
+	var status bucket.Status
+	site.json(0, "bucket sync", &status)
+	require.Empty(t, status.SupersededBranches)
+	site.run(0, "fsck")
+}
+
+func TestGroupsDoNotServeAnUnfinishedRestore(t *testing.T) {
+	t.Parallel()
+	fake := s3test.NewServer(t)
+	original := newBucketSite(t, fake)
+	app := original.serve().image("shop/app", "1.0", "anna", "the app", nil)
+	original.stop()
+
+	site := newGroupsSite(t, fake, ellipticstest.Start(t, 1, 2, 3), "")
+	var blobWasRead atomic.Bool
+	fake.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
+		if strings.Contains(r.URL.Path, "/blobs/") {
+			blobWasRead.Store(true)
+		}
+		if blobWasRead.Load() && strings.HasSuffix(r.URL.Path, "registry.json") {
+			w.WriteHeader(http.StatusForbidden)
+			return true
+		}
+		return false
+	})
+	site.run(cli.StatusIncomplete, "restore s3://images/production --claim")
+	fake.Intercept(nil)
+	require.ErrorIs(t, site.start(), bucket.ErrUnfinished)
+	site.run(0, "restore s3://images/production --claim")
+	site.serve()
+	site.requireImage("shop/app:1.0", app, "the app")
+}
