@@ -74,12 +74,12 @@ func (w *world) checkRefusals(s *worldSite) {
 	problems := decodeAs[problem.Status](w.t, s.get("root", "/ui/status")).Problems
 	reportsUnscanned := slices.ContainsFunc(problems, func(p problem.Problem) bool { return p.Code == "pull-rule-unscanned" })
 	for _, m := range w.live() {
-		for _, reference := range []string{m.tag, string(m.Digest)} {
+		for _, reference := range slices.Compact([]string{m.tag, string(m.Digest), string(m.platform)}) {
 			status, body := s.do("node", "GET", prodApp+"manifests/"+reference, "", nil)
 			switch {
 			case status != http.StatusOK:
 				require.False(w.t, s == w.hq && w.accepts(m), "%s refuses the good image %s: %s", s.name, m.tag, body)
-			case w.isUnchecked(m) || digest.FromBytes(body) != m.Digest: // A promoted follower can have an older image.
+			case w.isUnchecked(m) || reference == m.tag && digest.FromBytes(body) != m.Digest: // A promoted follower can have an older image.
 			case !w.isSigned(m):
 				require.True(w.t, s == w.follower && w.promoted, "%s serves the unsigned image %s, although it is in sync", s.name, m.tag)
 			case m.vulnerable || s == w.hq && !m.scanned:
@@ -95,6 +95,7 @@ func (w *world) checkContent(s *worldSite) {
 	for _, m := range w.live() {
 		want = append(want, m.tag)
 		require.Equal(w.t, m.Digest, digest.FromBytes(s.get("ci", prodApp+"manifests/"+m.tag)), "%s: %s", s.name, m.tag)
+		s.get("ci", prodApp+"manifests/"+string(m.platform))
 		layer := digest.FromBytes(m.layer)
 		require.Equal(w.t, layer, digest.FromBytes(s.get("ci", prodApp+"blobs/"+string(layer))), "%s: %s", s.name, m.tag)
 		if m.signature != "" {
@@ -145,11 +146,13 @@ func (w *world) checkCache() {
 		status, body := w.cache.do("node", "GET", cached+"manifests/"+m.tag, "", nil)
 		if want == http.StatusForbidden {
 			byDigest, _ := w.cache.do("node", "GET", cached+"manifests/"+string(m.Digest), "", nil)
-			require.NotContains(w.t, []int{status, byDigest}, http.StatusOK, "the cache serves a refused image: %s", m.tag)
+			platform, _ := w.cache.do("node", "GET", cached+"manifests/"+string(m.platform), "", nil)
+			require.NotContains(w.t, []int{status, byDigest, platform}, http.StatusOK, "the cache serves a refused image: %s", m.tag)
 		}
 		require.Equal(w.t, want, status, "the cache: %s: %s", m.tag, body)
 		if want == http.StatusOK {
 			require.Equal(w.t, m.Digest, digest.FromBytes(body), "the cache: %s", m.tag)
+			w.cache.get("node", cached+"manifests/"+string(m.platform))
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/opencontainers/go-digest"
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
@@ -81,6 +82,7 @@ func TestFeaturesTogetherFindsPlantedBugs(t *testing.T) {
 // modelImage is an image in prod/app, which has one tag.
 type modelImage struct {
 	v1.Descriptor
+	platform   digest.Digest // the manifest that is scanned: its own, or the only entry of its index
 	tag        string
 	layer      []byte
 	signature  string // the digest or tag of its signature; "" if it is unsigned
@@ -139,7 +141,7 @@ func (w *world) live() []*modelImage {
 	return slices.DeleteFunc(slices.Clone(w.images), func(m *modelImage) bool { return m.deleted })
 }
 
-// push pushes a new image. Only a large layer can be evicted.
+// push pushes a new image, sometimes with an index. Only a large layer can be evicted.
 func (w *world) push(tag string, large bool) *modelImage {
 	w.serial++
 	m := &modelImage{tag: tag, layer: imagestest.Random(100, w.serial)}
@@ -147,7 +149,12 @@ func (w *world) push(tag string, large bool) *modelImage {
 		m.layer = imagestest.Random(evict.MaxResident+1, w.serial)
 	}
 	config := w.hq.putBlob(v1.MediaTypeImageConfig, fmt.Appendf(nil, `{"os":"linux","architecture":"amd64","author":%q}`, tag))
-	m.Descriptor = w.hq.putManifest(tag, imagestest.Image(w.t, config, nil, w.hq.putBlob(v1.MediaTypeImageLayer, m.layer)))
+	content := imagestest.Image(w.t, config, nil, w.hq.putBlob(v1.MediaTypeImageLayer, m.layer))
+	m.platform = digest.FromBytes(content)
+	if w.chance(3) {
+		content = imagestest.Index(w.t, w.hq.putManifest("", content))
+	}
+	m.Descriptor = w.hq.putManifest(tag, content)
 	w.images = append(slices.DeleteFunc(w.images, func(old *modelImage) bool { return old.tag == tag }), m)
 	w.touched = m
 	return m
@@ -191,7 +198,7 @@ func (w *world) scan(s *worldSite, m *modelImage) {
 		findings = `{"id": "CVE-2019-10744", "severity": "critical", "package": "lodash", "version": "4.17.4", "fix": "4.17.12"}`
 	}
 	report := `{"report": {"scanner": "test", "packages": [{"name": "lodash", "version": "4.17.4"}], "findings": [` + findings + `]}}`
-	status, body := s.do("scanner", "POST", "/ui/scans/prod/app@"+string(m.Digest), "application/json", []byte(report))
+	status, body := s.do("scanner", "POST", "/ui/scans/prod/app@"+string(m.platform), "application/json", []byte(report))
 	require.True(w.t, status < 300 || status == http.StatusNotFound && s != w.hq, "%d: %s", status, body)
 	m.scanned = m.scanned || s == w.hq
 }

@@ -179,9 +179,9 @@ func (s *worldSite) putBlob(mediaType string, content []byte) v1.Descriptor {
 	return d
 }
 
-// putManifest pushes an image manifest, by digest if the tag is "".
+// putManifest pushes a manifest or an index, by digest if the tag is "".
 func (s *worldSite) putManifest(tag string, content []byte) v1.Descriptor {
-	d := v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: digest.FromBytes(content), Size: int64(len(content))}
+	d := v1.Descriptor{MediaType: decodeAs[v1.Manifest](s.t, content).MediaType, Digest: digest.FromBytes(content), Size: int64(len(content))}
 	s.must(http.StatusCreated, "ci", "PUT", prodApp+"manifests/"+cmp.Or(tag, string(d.Digest)), d.MediaType, content)
 	return d
 }
