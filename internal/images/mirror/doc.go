@@ -5,7 +5,8 @@
 // A cached tag is periodically compared with upstream, and keeps its value if upstream is
 // unavailable or has deleted the tag (tags.go), but not if upstream refuses it (refusals.go). When a
 // tag moves upstream, the stored tag follows only after the new image is cached (update.go).
-// Content that is requested by digest is served from the cache without contacting upstream.
+// Content that is requested by digest is served from the cache without contacting upstream, unless
+// upstream has refused other images of the repository.
 //
 // A missing blob is downloaded once for all clients, into an upload of this registry (download.go).
 // Clients read the upload while it grows (reader.go), so a slow client does not delay other

@@ -94,6 +94,7 @@ type Mirror struct {
 	blockedTags                                 expiring.Map[digest.Digest] // tags that point to blocked digests upstream
 	loggedDeletions                             expiring.Map[struct{}]      // tags whose deletion upstream was logged
 	public                                      expiring.Map[struct{}]      // repositories that upstream serves anonymously
+	guarded                                     expiring.Map[struct{}]      // repositories in which upstream has refused a manifest
 	attachments                                 attachments
 	blocks                                      *blocks
 	knownTagTimeout, resumeTimeout, mismatchTTL time.Duration // tests override these constants
@@ -187,6 +188,9 @@ func (m *Mirror) Manifest(ctx context.Context, repository string, d digest.Diges
 		if err := m.blockedManifest(ctx, repository, "", have); err != nil {
 			return nil, err
 		}
+		if err := m.checkDigest(ctx, repository, have); err != nil {
+			return nil, err
+		}
 		m.counters.hits.Add(1)
 		return have, nil
 	}
@@ -219,6 +223,7 @@ func (m *Mirror) fetch(ctx context.Context, repository, reference string, tags .
 	defer m.readSlots.Release(1)
 	got, err := m.up.Manifest(ctx, repository, reference, m.opt.MaxManifest)
 	if err != nil {
+		m.noteRefusal(repository, err)
 		return nil, err
 	}
 	m.counters.misses.Add(1)

@@ -3,6 +3,7 @@ package mirror
 import (
 	"context"
 	"errors"
+	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
@@ -37,8 +38,61 @@ func (m *Mirror) dropRefused(ctx context.Context, repository, tag string, cached
 			m.opt.Logger.Warn("cannot remove a refused image from the cache", "repository", repository, "tag", tag, "error", err)
 		}
 	}
+	return passOn(refusal)
+}
+
+func passOn(refusal *remote.Error) *images.PolicyError {
 	_, message, _ := refusal.Failure()
 	return &images.PolicyError{Rule: "upstream", Message: message}
+}
+
+// guardedTTL is how long pulls by digest are checked after upstream has refused a request for a
+// manifest of their repository.
+const guardedTTL = 7 * 24 * time.Hour
+
+// noteRefusal remembers that upstream refuses some images of a repository. The refusal of a tag
+// reveals no digest, so any cached image of the repository may be the refused one.
+func (m *Mirror) noteRefusal(repository string, err error) {
+	var failed *remote.Error
+	if errors.As(err, &failed) && failed.Refusal != "" {
+		m.guarded.Put(repository, struct{}{}, guardedTTL)
+	}
+}
+
+// checkDigest asks upstream whether a cached image may still be served, if noteRefusal has noted
+// its repository. It fails only if upstream refuses the image.
+func (m *Mirror) checkDigest(ctx context.Context, repository string, cached *images.Manifest) error {
+	if _, isGuarded := m.guarded.Get(repository); !isGuarded || m.cache.isPushed(cached) {
+		return nil
+	}
+	key := repository + "@" + string(cached.Digest)
+	if isRecent, _ := m.up.isBackingOff(key); isRecent {
+		return nil
+	}
+	_, err := m.coalesce(ctx, m.knownTagTimeout, "check "+key, func(ctx context.Context) (any, error) {
+		d, err := m.up.Resolve(ctx, repository, string(cached.Digest))
+		if err == nil && d == "" {
+			_, err = m.up.Manifest(ctx, repository, string(cached.Digest), m.opt.MaxManifest)
+		}
+		refusal := m.refusalIn(ctx, repository, err)
+		if refusal == nil {
+			return nil, err
+		}
+		m.noteRefusal(repository, refusal)
+		if !m.opt.ReadOnly && m.cache.check(ctx) == nil {
+			if err := m.dropImage(ctx, repository, cached, maxNesting); err != nil {
+				m.opt.Logger.Warn("cannot remove a refused image from the cache", "repository", repository, "digest", cached.Digest, "error", err)
+			}
+		}
+		return nil, passOn(refusal)
+	})
+	if errors.As(err, new(*images.PolicyError)) || ctx.Err() != nil {
+		return err
+	}
+	var failed *remote.Error
+	errors.As(err, &failed) // It stays nil if upstream serves or has deleted the image.
+	m.up.backOff(key, m.opt.CheckInterval, failed)
+	return nil
 }
 
 // dropImage deletes a cached manifest with its tags, and the children that no other index lists.

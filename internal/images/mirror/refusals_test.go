@@ -47,6 +47,18 @@ func TestRefusalIsPassedOn(t *testing.T) {
 	}
 }
 
+func TestRefusalOfAnUncachedTagCoversItsCachedImage(t *testing.T) {
+	t.Parallel()
+	o := newOrigin(t)
+	image := imagestest.PutImage(t, o.Store, "app", 1, "1")
+	m := newMirror(t, o.url)
+	byDigest := "app/manifests/" + string(image.Digest)
+	m.gets(byDigest, image.Content)
+	o.setFault(refuses("/manifests/", http.StatusForbidden, "DENIED"))
+	m.refused("app/manifests/1", http.StatusForbidden, "DENIED")
+	m.refused(byDigest, http.StatusForbidden, "DENIED")
+}
+
 func TestRefusalOfAMovedTagKeepsTheOldImage(t *testing.T) {
 	t.Parallel()
 	o := newOrigin(t)
