@@ -114,10 +114,10 @@ func (s *releaseStore) request(t *testing.T, p *process, user, line string) (*ht
 	return response, content
 }
 
-// awaitIndexes waits for the results that a registry computes after its start. Until then, some
-// pages have other fields.
-func (s *releaseStore) awaitIndexes(t *testing.T, p *process, user string) {
-	for path, done := range map[string]string{"/ui/search?q=app": `"pending_repositories": 0`, "/ui/space": `"read"`} {
+// awaitBackgroundWork waits for the results that a registry computes after its start. Until then,
+// some pages have other fields.
+func (s *releaseStore) awaitBackgroundWork(t *testing.T, p *process, user string) {
+	for path, done := range map[string]string{"/ui/search?q=app": `"pending_repositories": 0`, "/ui/space": `"read"`, "/ui/cluster": `"last_success"`} {
 		require.Eventually(t, func() bool {
 			response, body := s.request(t, p, user, "GET "+path)
 			return response.StatusCode != http.StatusOK || !json.Valid(body) || strings.Contains(string(body), done)
@@ -141,7 +141,7 @@ func compareStores(t *testing.T, earlier release) observer {
 			b.addPermissions(t, c.name, r, s.copyWith(t, c.config), c.users...)
 			for _, user := range c.users {
 				p := r.serve(t, s.copyWith(t, c.config))
-				s.awaitIndexes(t, p, user)
+				s.awaitBackgroundWork(t, p, user)
 				for _, line := range inputLines(t, "requests.txt") {
 					name := fmt.Sprintf("%s: %s: %s", c.name, user, line)
 					response, body := s.request(t, p, user, line)
