@@ -469,8 +469,8 @@ func (o *oldFile) oldAddress() string {
 	return host + ":" + port
 }
 
-// IsAddressVariable reports whether an environment variable is one of those that set the old registry's
-// address.
+// IsAddressVariable reports whether an environment variable is one of those that set the old
+// registry's address.
 func IsAddressVariable(variable string) bool {
 	return strings.HasPrefix(variable, "REGISTRY_HOST=") || strings.HasPrefix(variable, "REGISTRY_PORT=")
 }

@@ -1,5 +1,5 @@
-// Package yamldoc reads the YAML of a configuration as a tree of nodes. It keeps values as they were
-// written, and explains syntax errors by their likely cause. It knows no keys.
+// Package yamldoc reads the YAML of a configuration as a tree of nodes. It keeps values as they
+// were written, and explains syntax errors by their likely cause. It knows no keys.
 package yamldoc
 
 import (
