@@ -35,6 +35,7 @@ var table = []*Kind{
 	{Keys: []string{"changes:", "differences:"}, Treatment: AsFacts, Name: "follow-decisions", Codec: copyLists(perSource), Hourly: true},
 	{Keys: []string{db.ImportedList}, Treatment: AsFacts, Name: "imports", Codec: copyLists(once)},
 	{Keys: []string{db.RetentionPauseKey}, Treatment: AsFacts, Name: "retention-pause", Codec: copyRecords(once)},
+	{Keys: []string{db.RunningList}, Treatment: AsFacts, Name: "running", Codec: copyLists(once)},
 	Pulls,
 	// Without this date, a severity rule would accept every image that has no findings.
 	{Keys: []string{db.ScanningKey}, Treatment: AsFacts, Name: "first-scan", Codec: copyRecords(once)},

@@ -176,6 +176,10 @@ const PurgedList = "purged:"
 // RetentionPauseKey is the key of the record whose Mtime is when retention was last paused.
 const RetentionPauseKey = "retention-pause:"
 
+// RunningList is the key of the list of environments and of the images that run in them. See
+// package running.
+const RunningList = "running:"
+
 // FollowStatusKey returns the key under which the follower of a source registry stores its lease
 // and its status.
 func FollowStatusKey(source string) string { return "follower:" + source }

@@ -1,0 +1,180 @@
+package running
+
+import (
+	"context"
+	"iter"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+const (
+	// RollbackPeriod is how long an image stays protected after it has left an environment.
+	RollbackPeriod = 7 * 24 * time.Hour
+	// StaleAfter is the age at which a report is stale. It allows for daily reports.
+	StaleAfter = 48 * time.Hour
+)
+
+// state is the state of an entry. Its values are stored.
+type state uint64
+
+const (
+	listed      state = 0
+	unconfirmed state = 1
+	departed    state = 2
+)
+
+// separator occurs in no name, and sorts before every character that does.
+const separator = " "
+
+// entry is a tag or digest in one environment.
+type entry struct {
+	repository, reference, environment string
+	state                              state
+	since                              format.Timestamp
+}
+
+func (e entry) name() string {
+	return e.repository + separator + e.reference + separator + e.environment
+}
+
+// in returns the list entry that puts e into a state.
+func (e entry) in(s state, ts format.Timestamp) format.ListEntry {
+	added := format.Add(e.name(), ts)
+	added.Size = uint64(s)
+	return added
+}
+
+// runs reports whether the image is presumed to run, rather than only kept for a rollback.
+func (e entry) runs() bool { return e.state != departed }
+
+// isDigest distinguishes a digest from a tag, which cannot contain a colon.
+func isDigest(reference string) bool { return strings.Contains(reference, ":") }
+
+// List is a snapshot of all environments. A nil List is empty.
+type List struct {
+	images *images.Store
+	list   *store.List
+}
+
+// Read returns the current List. It costs one read of a cached list.
+func Read(ctx context.Context, s *images.Store) (*List, error) {
+	list, err := s.DB().Records().List(ctx, db.RunningList)
+	if err != nil {
+		return nil, err
+	}
+	return &List{s, list}, nil
+}
+
+// Empty reports whether there is no environment.
+func (l *List) Empty() bool { return l == nil || l.list.Len() == 0 }
+
+// withPrefix yields the list entries whose names begin with a prefix, in order.
+func (l *List) withPrefix(prefix string) iter.Seq[format.ListEntry] {
+	return func(yield func(format.ListEntry) bool) {
+		// Most prefixes match nothing, so begin with a small page.
+		for after, size, more := prefix, 1, !l.Empty(); more; size = min(4*size, 1024) {
+			var page []format.ListEntry
+			page, more = l.list.Page(after, size, nil)
+			for _, e := range page {
+				if !strings.HasPrefix(e.Name, prefix) || !yield(e) {
+					return
+				}
+				after = e.Name
+			}
+		}
+	}
+}
+
+// entries yields the entries of images whose names begin with a prefix, in order.
+func (l *List) entries(prefix string) iter.Seq[entry] {
+	return func(yield func(entry) bool) {
+		for e := range l.withPrefix(prefix) {
+			repository, rest, _ := strings.Cut(e.Name, separator)
+			reference, environment, _ := strings.Cut(rest, separator)
+			if repository != "" && !yield(entry{repository, reference, environment, state(e.Size), e.Timestamp}) {
+				return
+			}
+		}
+	}
+}
+
+// Where returns the sorted environments that run exactly this tag or digest. It does no I/O.
+func (l *List) Where(repository, reference string) (environments []string) {
+	if l.Empty() {
+		return nil
+	}
+	for e := range l.entries(repository + separator + reference + separator) {
+		if e.runs() {
+			environments = append(environments, e.environment)
+		}
+	}
+	return environments
+}
+
+// Protects is like Where, but also counts an image that is kept for a rollback.
+func (l *List) Protects(repository, reference string) bool {
+	if l.Empty() {
+		return false
+	}
+	for range l.entries(repository + separator + reference + separator) {
+		return true
+	}
+	return false
+}
+
+// Repositories returns the sorted repositories that have running images. It does no I/O.
+func (l *List) Repositories() (names []string) {
+	for e := range l.entries("") {
+		if e.runs() {
+			names = append(names, e.repository)
+		}
+	}
+	return slices.Compact(names)
+}
+
+// Environment describes a named list of running images. It counts tags and digests separately.
+type Environment struct {
+	Name     string    `json:"name"`
+	Reporter string    `json:"reporter"` // "" without authentication
+	Reported time.Time `json:"reported"` // the time of the last report
+	Stale    bool      `json:"stale"`    // the last report is older than StaleAfter
+	// Images is the number of references in the last report.
+	Images int `json:"images"`
+	// Unconfirmed is the number of references that are protected until somebody calls Confirm.
+	Unconfirmed int `json:"unconfirmed"`
+	// Departed is the number of references that are protected for a rollback.
+	Departed int `json:"departed"`
+}
+
+// Environments returns all environments, sorted by name. It does no I/O.
+func (l *List) Environments() []Environment {
+	all := []Environment{}
+	positions := make(map[string]int)
+	for e := range l.withPrefix(separator) {
+		name, reported := strings.TrimPrefix(e.Name, separator), e.Timestamp.Time()
+		positions[name] = len(all)
+		all = append(all, Environment{
+			Name: name, Reporter: string(e.Value), Reported: reported.UTC().Truncate(time.Second),
+			Stale: l.images.DB().Options().Now().Sub(reported) > StaleAfter,
+		})
+	}
+	for e := range l.entries("") {
+		i, ok := positions[e.environment]
+		switch {
+		case !ok:
+		case e.state == unconfirmed:
+			all[i].Unconfirmed++
+		case e.state == departed:
+			all[i].Departed++
+		default:
+			all[i].Images++
+		}
+	}
+	return all
+}

@@ -1,0 +1,221 @@
+package running
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
+)
+
+// maxEntries limits the entries of all environments together, because readers cache them.
+const maxEntries = 200_000
+
+var (
+	// ErrInvalid means that a report is empty, or has an invalid name.
+	ErrInvalid = errors.New("the report is invalid")
+	// ErrOtherReporter means that an environment belongs to another reporter.
+	ErrOtherReporter = errors.New(`another user reports this environment; choose another name, or ask an administrator to run "running rm"`)
+	// ErrFull means that a report would exceed the limit for all environments.
+	ErrFull = fmt.Errorf(`all environments together are limited to %d tags and digests; remove unused environments with "running rm"`, maxEntries)
+	// ErrUnknown means that an environment does not exist.
+	ErrUnknown = errors.New("no such environment")
+)
+
+// namePattern admits the names of hosts and of kubectl's contexts, but nothing that a shell
+// interprets, because the status advises commands that contain the name.
+var namePattern = regexp.MustCompile(`^[\pL\pN][\pL\pN._:@/-]{0,99}$`)
+
+// CheckName returns an error unless name is a valid name of an environment.
+func CheckName(name string) error {
+	if !namePattern.MatchString(name) {
+		return fmt.Errorf("%.110q cannot name an environment: begin with a letter or digit, and use up to 100 letters, digits, and the characters . _ : @ / -", name)
+	}
+	return nil
+}
+
+// Image is a tag or a digest in a repository of this registry.
+type Image struct {
+	Repository string
+	Reference  string
+}
+
+func (i Image) String() string {
+	if isDigest(i.Reference) {
+		return i.Repository + "@" + i.Reference
+	}
+	return i.Repository + ":" + i.Reference
+}
+
+func (i Image) check() error {
+	if isDigest(i.Reference) {
+		return cmp.Or(images.CheckRepository(i.Repository), images.CheckDigest(digest.Digest(i.Reference)))
+	}
+	return cmp.Or(images.CheckRepository(i.Repository), images.CheckTag(i.Reference))
+}
+
+// Report is the complete list of the images that run in an environment.
+type Report struct {
+	Environment string
+	Reporter    string // the user; "" without authentication
+	Images      []Image
+	// Covers reports whether the reporter may report on a repository. If it is nil, the reporter
+	// may report on all of them. The caller must leave other repositories out of Images.
+	Covers func(repository string) bool
+}
+
+// Replace stores a report. If the list is unchanged, that takes one write. The next report
+// completes an interrupted one.
+//
+// Images that the report omits stay protected for RollbackPeriod. They stay protected until Confirm
+// if the list has shrunk suspiciously, or if the reporter has lost the permission for them.
+func Replace(ctx context.Context, s *images.Store, r Report) error {
+	if err := CheckName(r.Environment); err != nil {
+		return fmt.Errorf("%w: %w", ErrInvalid, err)
+	}
+	if len(r.Images) == 0 {
+		return fmt.Errorf("%w: it has no image of this registry", ErrInvalid)
+	}
+	reported := make(map[Image]bool, len(r.Images))
+	for _, image := range r.Images {
+		if err := image.check(); err != nil {
+			return fmt.Errorf("%w: %w", ErrInvalid, err)
+		}
+		reported[image] = true
+	}
+	l, err := Read(ctx, s)
+	if err != nil {
+		return err
+	}
+	now := s.DB().Records().Now()
+	header := format.Add(separator+r.Environment, now)
+	header.Value = []byte(r.Reporter[:min(len(r.Reporter), format.MaxEntryValue)])
+	var changes []format.ListEntry
+	if previous, _ := l.list.Get(header.Name); !l.list.Has(header.Name) {
+		changes = append(changes, header) // Claim the name before writing any image.
+	} else if string(previous.Value) != string(header.Value) {
+		return ErrOtherReporter
+	}
+
+	growth := 0
+	for image := range reported {
+		e := entry{repository: image.Repository, reference: image.Reference, environment: r.Environment}
+		previous, _ := l.list.Get(e.name())
+		isNew := !l.list.Has(e.name())
+		if isNew {
+			growth++
+		}
+		if isNew || state(previous.Size) != listed {
+			changes = append(changes, e.in(listed, now))
+		}
+	}
+	old := l.entriesOf(r.Environment)
+	suspicious := hasShrunk(old, reported)
+	for _, e := range old {
+		switch {
+		case reported[Image{e.repository, e.reference}]:
+		case e.state == listed && (suspicious || r.Covers != nil && !r.Covers(e.repository)):
+			changes = append(changes, e.in(unconfirmed, now))
+		case e.state == listed:
+			changes = append(changes, e.in(departed, now))
+		case e.state == departed && now.Time().Sub(e.since.Time()) >= RollbackPeriod:
+			changes = append(changes, format.Drop(e.name(), e.since))
+			growth--
+		}
+	}
+	if growth > 0 && l.list.Len()+growth > maxEntries {
+		return ErrFull
+	}
+	// Write the header last, so that a list whose reports keep failing halfway becomes stale.
+	return l.write(ctx, append(changes, header))
+}
+
+// hasShrunk reports whether a list has lost half of its repositories, or more than half of its
+// references. The end of a rollout, which replaces images, causes neither.
+func hasShrunk(old []entry, reported map[Image]bool) bool {
+	references, before, after := 0, make(map[string]bool), make(map[string]bool)
+	for _, e := range old {
+		if e.state == listed {
+			references++
+			before[e.repository] = true
+		}
+	}
+	for image := range reported {
+		after[image.Repository] = true
+	}
+	return 2*len(after) <= len(before) || 2*len(reported) < references
+}
+
+// Confirm accepts that the unconfirmed images of an environment no longer run, and returns their
+// number. They stay protected for RollbackPeriod. Confirm can fail with ErrUnknown.
+func Confirm(ctx context.Context, s *images.Store, environment string) (int, error) {
+	l, err := readExisting(ctx, s, environment)
+	if err != nil {
+		return 0, err
+	}
+	now := s.DB().Records().Now()
+	var changes []format.ListEntry
+	for _, e := range l.entriesOf(environment) {
+		if e.state == unconfirmed {
+			changes = append(changes, e.in(departed, now))
+		}
+	}
+	return len(changes), l.write(ctx, changes)
+}
+
+// Remove removes an environment, which ends the protection of its images immediately, and returns
+// their number. It can fail with ErrUnknown.
+func Remove(ctx context.Context, s *images.Store, environment string) (int, error) {
+	l, err := readExisting(ctx, s, environment)
+	if err != nil {
+		return 0, err
+	}
+	var changes []format.ListEntry
+	for _, e := range l.entriesOf(environment) {
+		changes = append(changes, format.Drop(e.name(), e.since))
+	}
+	// Drop the header last, so that an interrupted removal can be repeated.
+	header, _ := l.list.Get(separator + environment)
+	return len(changes), l.write(ctx, append(changes, format.Drop(header.Name, header.Timestamp)))
+}
+
+func readExisting(ctx context.Context, s *images.Store, environment string) (*List, error) {
+	l, err := Read(ctx, s)
+	if err == nil && !l.list.Has(separator+environment) {
+		err = fmt.Errorf("%.110q: %w", environment, ErrUnknown)
+	}
+	return l, err
+}
+
+func (l *List) entriesOf(environment string) (entries []entry) {
+	for e := range l.entries("") {
+		if e.environment == environment {
+			entries = append(entries, e)
+		}
+	}
+	return entries
+}
+
+// write appends changes to the stored list, one batch after the other.
+func (l *List) write(ctx context.Context, changes []format.ListEntry) error {
+	// Retention also runs on a full disk, so the lists that restrain it must stay writable.
+	ctx, cancel := l.images.DB().Detach(kv.UseReserve(ctx))
+	defer cancel()
+	for batch := range slices.Chunk(changes, db.MaxAppendEntries) {
+		slices.SortFunc(batch, func(a, b format.ListEntry) int { // see store.Entries
+			return cmp.Or(cmp.Compare(b.Timestamp, a.Timestamp), cmp.Compare(a.Name, b.Name))
+		})
+		if err := l.images.DB().Records().Append(ctx, db.RunningList, batch...); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,164 @@
+package running
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// Images returns the sorted environments of each manifest of a repository that runs. A manifest
+// runs if its digest or one of its tags was reported. The indexes that list such a manifest also
+// run, and so do its platforms. The result may include deleted manifests. Images costs a few reads
+// for each running image, and none for a repository without any.
+func (l *List) Images(ctx context.Context, repository string) (map[digest.Digest][]string, error) {
+	return l.resolve(ctx, repository, entry.runs)
+}
+
+// resolve implements Images for the selected entries.
+func (l *List) resolve(ctx context.Context, repository string, selected func(entry) bool) (map[digest.Digest][]string, error) {
+	byReference := make(map[string][]string)
+	for e := range l.entries(repository + separator) {
+		if selected(e) {
+			byReference[e.reference] = append(byReference[e.reference], e.environment)
+		}
+	}
+	result := make(map[digest.Digest][]string)
+	for reference, environments := range byReference {
+		d := digest.Digest(reference)
+		if !isDigest(reference) {
+			t, err := l.images.DB().ReadTag(ctx, repository, reference)
+			if err != nil {
+				return nil, err
+			}
+			d = lastDigest(t)
+		}
+		if d == "" {
+			continue
+		}
+		for _, next := range []relation{l.indexes, l.platforms} {
+			related, err := closure(ctx, repository, d, next)
+			if err != nil {
+				return nil, err
+			}
+			for _, r := range related {
+				result[r] = append(result[r], environments...)
+			}
+		}
+	}
+	for d, environments := range result {
+		slices.Sort(environments)
+		result[d] = slices.Compact(environments)
+	}
+	return result, nil
+}
+
+// lastDigest returns the manifest of a tag. For a deleted tag, it returns the manifest that
+// "undelete" would restore, or "".
+func lastDigest(t *db.Tag) digest.Digest {
+	for _, c := range append([]db.TagChange{t.TagChange}, t.History...) {
+		if c.Digest != "" {
+			return c.Digest
+		}
+	}
+	return ""
+}
+
+// relation returns the manifests that are directly related to a manifest.
+type relation func(ctx context.Context, repository string, d digest.Digest) ([]digest.Digest, error)
+
+// closure returns a manifest and all manifests that a relation reaches from it.
+func closure(ctx context.Context, repository string, start digest.Digest, next relation) ([]digest.Digest, error) {
+	seen := map[digest.Digest]bool{start: true}
+	for queue := []digest.Digest{start}; len(queue) > 0; queue = queue[1:] {
+		related, err := next(ctx, repository, queue[0])
+		if err != nil {
+			return nil, err
+		}
+		for _, d := range related {
+			if !seen[d] {
+				seen[d] = true
+				queue = append(queue, d)
+			}
+		}
+	}
+	return slices.Collect(maps.Keys(seen)), nil
+}
+
+// indexes returns the indexes that list a manifest. Some runtimes report the digest of a platform,
+// although the pod names the index.
+func (l *List) indexes(ctx context.Context, repository string, d digest.Digest) (indexes []digest.Digest, err error) {
+	backrefs, err := l.images.DB().Records().List(ctx, db.BackrefList(repository, d))
+	for e := range backrefs.All() {
+		if index, _, err := db.ParseBackref(e.Name); err == nil && index != "" {
+			indexes = append(indexes, index)
+		}
+	}
+	return indexes, err
+}
+
+// platforms returns the manifests that an index lists, as long as the index can be restored.
+func (l *List) platforms(ctx context.Context, repository string, d digest.Digest) (platforms []digest.Digest, err error) {
+	rec, err := l.images.DB().Records().Read(ctx, db.ManifestKey(repository, d))
+	if err != nil || !db.Visible(rec) && !db.Restorable(rec) {
+		return nil, err
+	}
+	if m, err := db.DescribeManifest(d, rec); err != nil || !db.IsIndex(m.MediaType) {
+		return nil, err
+	}
+	doc, err := l.images.DB().Document(ctx, d, rec)
+	if images.IsLost(err) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	for _, child := range doc.Manifests {
+		platforms = append(platforms, child.Digest)
+	}
+	return platforms, nil
+}
+
+// Guard tells one pass of automatic deletion which manifests it must keep. The zero value is ready
+// to use. A Guard is not safe for concurrent use.
+type Guard struct {
+	version   listVersion
+	protected map[string]map[digest.Digest][]string // by repository
+}
+
+// listVersion changes when the list does.
+type listVersion struct {
+	newest  format.Timestamp
+	entries int
+}
+
+// Protects reports whether a manifest runs (see List.Images), or is kept for a rollback. Call it
+// right before each deletion: it reads the list again, so that a long pass obeys new reports.
+func (g *Guard) Protects(ctx context.Context, s *images.Store, repository string, d digest.Digest) (bool, error) {
+	l, err := Read(ctx, s)
+	switch {
+	case err != nil:
+		return false, err
+	case l.list.Damaged(): // The list may lack any image.
+		return true, nil
+	case l.Empty():
+		return false, nil
+	}
+	if version := (listVersion{l.list.Newest(), l.list.Len()}); version != g.version {
+		*g = Guard{version, make(map[string]map[digest.Digest][]string)}
+	}
+	protected, known := g.protected[repository]
+	if !known {
+		protected, err = l.resolve(ctx, repository, func(entry) bool { return true })
+		if err != nil {
+			return false, err
+		}
+		g.protected[repository] = protected
+	}
+	return protected[d] != nil, nil
+}
