@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
+	records "github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // collectReport is what "garbage-collect" reports in JSON.
@@ -91,9 +92,10 @@ The retention rules of the configuration (policy.retention) are applied first. W
 
 Deleted images can be restored with "undelete" for a day, or as long as
 storage.elliptics.keepdeleted says. Their space is freed in several steps after that.
-Nothing is removed unless all groups can be read.
+Nothing is removed unless all groups can be read. If a single record is unreadable, the
+data that depends on it stays, and the exit status is 1.
 
---now frees the space of everything deleted before it returns. Deleted and overwritten
+--now frees the space of everything deleted before its start. Deleted and overwritten
 images can then no longer be restored, pulls of them fail, and clients start again with
 uploads that have received nothing for 15 minutes. A push that relies on a layer of a
 deleted image may have to be repeated. Images that a retention rule deleted remain
@@ -171,7 +173,8 @@ func collectGarbage(cmd *cobra.Command, s *backend.Storage, store *images.Store,
 		}
 	}
 	r, err := gc.New(store, gc.Options{AwaitPulls: true}).Collect(cmd.Context(), opt)
-	if err == nil && r.Blobs > 0 && !run.DryRun {
+	finished := err == nil || errors.Is(err, records.ErrSkipped)
+	if finished && r.Blobs > 0 && !run.DryRun {
 		recountEvicted(cmd.Context(), store)
 	}
 	show.End()
@@ -194,8 +197,11 @@ func collectGarbage(cmd *cobra.Command, s *backend.Storage, store *images.Store,
 	if !r.FreeBy.IsZero() {
 		report.FreeBy = &r.FreeBy
 	}
-	if err == nil && !flags.Quiet {
+	if finished && !flags.Quiet {
 		printCollection(flags.Text(cmd.OutOrStdout()), &report)
+	}
+	if finished && err != nil {
+		err = cli.ProblemsError{Err: err}
 	}
 	return errors.Join(err, flags.Write(cmd.OutOrStdout(), report))
 }

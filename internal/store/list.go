@@ -8,7 +8,6 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
 // List is a sorted set of names, each with a small value. A List returned by Records is an
@@ -267,11 +266,7 @@ func (s *Records) List(ctx context.Context, name string) (*List, error) {
 // unreachable or has a corrupted replica.
 func (s *Records) ListEverywhere(ctx context.Context, name string) (*List, error) {
 	j := s.lists.uncached(name)
-	err := j.fetch(ctx, len(s.groups.IDs))
-	if err == nil && !j.isEverywhere(0) {
-		err = quorum.ErrGroupUnavailable
-	}
-	if err != nil {
+	if err := j.fetch(ctx, len(s.groups.IDs)); err != nil {
 		return nil, pathError("list", name, err)
 	}
 	list := s.snapshot(j)

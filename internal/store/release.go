@@ -59,6 +59,7 @@ func (s *Records) EmptyTrashNow(ctx context.Context, keepPrefix string) (Reaped,
 	if err != nil {
 		return total, err
 	}
+	var skips Skips
 	marked := make(map[format.Extent]bool) // deduplicates extents, because each group's log has the same entries
 	for h, err := range s.TrashHours(ctx, len(s.groups.IDs), cursor, s.trashHour()) {
 		if err != nil {
@@ -76,8 +77,11 @@ func (s *Records) EmptyTrashNow(ctx context.Context, keepPrefix string) (Reaped,
 				}
 				e.Unneeded, e.Tombstone = true, ""
 				kept := total.Kept
-				err = s.reapContent(ctx, e, &total)
-				if err != nil || e.Removed || total.Kept > kept || !slices.ContainsFunc(e.Content.Extents, func(x format.Extent) bool { return !marked[x] }) {
+				if failed := s.reapContent(ctx, e, &total); failed != nil {
+					err = skips.Tolerate(failed)
+					return
+				}
+				if e.Removed || total.Kept > kept || !slices.ContainsFunc(e.Content.Extents, func(x format.Extent) bool { return !marked[x] }) {
 					return
 				}
 				for _, x := range e.Content.Extents {
@@ -91,5 +95,5 @@ func (s *Records) EmptyTrashNow(ctx context.Context, keepPrefix string) (Reaped,
 			return total, err
 		}
 	}
-	return total, nil
+	return total, skips.Err()
 }

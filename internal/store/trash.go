@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -74,13 +75,14 @@ type Reaped struct {
 // EmptyTrash removes discarded content whose grace period has ended. It is safe to run at any time,
 // on any number of machines. An hour that could not be emptied in every group is retried by the
 // next call. Nothing is removed unless every group is balanced, with each record on the node that
-// owns it.
+// owns it. If some content had to stay because a record is unreadable, the error wraps ErrSkipped.
 func (s *Records) EmptyTrash(ctx context.Context) (Reaped, error) {
 	ctx = kv.Reclaim(ctx)
 	var total Reaped
 	if err := s.VerifyBalanced(ctx); err != nil {
 		return total, fmt.Errorf("empty trash: %w", err)
 	}
+	var skips Skips
 	limit := s.firstWaitingHour()
 	cursor, lost, err := s.TrashCursor(ctx)
 	if err != nil {
@@ -89,7 +91,7 @@ func (s *Records) EmptyTrash(ctx context.Context) (Reaped, error) {
 	for h, err := range s.TrashHours(ctx, len(s.groups.IDs), cursor, limit-1) {
 		var r Reaped
 		if err == nil {
-			r, err = s.emptyHour(ctx, h)
+			r, err = s.emptyHour(ctx, h, &skips)
 		}
 		total.Chunks += r.Chunks
 		total.Tombstones += r.Tombstones
@@ -99,23 +101,26 @@ func (s *Records) EmptyTrash(ctx context.Context) (Reaped, error) {
 		}
 	}
 	if limit > cursor {
-		err = s.writeTrashCursor(ctx, limit, lost)
+		err = skips.Tolerate(s.writeTrashCursor(ctx, limit, lost))
 	}
 	if err == nil {
 		total.Waiting, _, err = s.waitingTrash(ctx, limit)
 	}
-	return total, err
+	return total, cmp.Or(err, skips.Err())
 }
 
 // ReadTrash reads the trash log of an hour from several groups, like quorum.Groups.ReadLog. If a
-// replica is damaged, ReadTrash returns its readable part. Content that was named only in the
-// unreadable part is not removed, and remains as garbage until the "fsck" command finds it.
+// replica is damaged or rejected, ReadTrash returns its readable part. Content that was named only
+// in the unreadable part is not removed, and remains as garbage until the "fsck" command finds it.
 func (s *Records) ReadTrash(ctx context.Context, h int64, want int) ([]quorum.Answer[[]byte], error) {
 	key := format.TrashKey(h)
 	return quorum.AskN(ctx, s.groups, want, func(ctx context.Context, g uint32) ([]byte, error) {
 		b, err := s.groups.ReadGroupLog(ctx, g, key)
 		if kv.IsDamage(err) {
-			return s.groups.SalvageLog(ctx, g, key)
+			b, err = s.groups.SalvageLog(ctx, g, key)
+		}
+		if kv.IsRejected(err) {
+			return nil, nil
 		}
 		return b, err
 	}, nil)
@@ -162,8 +167,9 @@ func (s *Records) waitingTrash(ctx context.Context, from int64) (n int, bytes in
 }
 
 // emptyHour removes the trash of one hour. Every group must be reachable, because a group that
-// missed the removal would later bring the content back.
-func (s *Records) emptyHour(ctx context.Context, h int64) (Reaped, error) {
+// missed the removal would later bring the content back. An entry that needs an unreadable record
+// moves to the current hour.
+func (s *Records) emptyHour(ctx context.Context, h int64, skips *Skips) (Reaped, error) {
 	logs, err := s.ReadTrash(ctx, h, len(s.groups.IDs))
 	if err != nil {
 		return Reaped{}, err
@@ -178,14 +184,16 @@ func (s *Records) emptyHour(ctx context.Context, h int64) (Reaped, error) {
 		format.EachTrash(l.Value, func(e format.TrashEntry) {
 			if key := sha256.Sum256(e.Encode()); err == nil && !seen[key] {
 				seen[key] = true
-				err = s.reap(ctx, e, &r)
+				if err = s.reap(ctx, e, &r); err != nil && skips.Tolerate(err) == nil {
+					err = s.AddTrash(ctx, e)
+				}
 			}
 		})
 	}
 	if err != nil || !found {
 		return r, err
 	}
-	return r, s.groups.RemoveEverywhere(ctx, format.TrashKey(h))
+	return r, skips.Tolerate(s.groups.RemoveEverywhere(ctx, format.TrashKey(h)))
 }
 
 // TrashCursor returns the trash cursor, which is the first hour whose trash has not been emptied.
@@ -202,7 +210,7 @@ func (s *Records) TrashCursor(ctx context.Context) (cursor int64, lost bool, err
 	limit := format.TrashHour(format.Timestamp(s.opt.Now().Add(format.MaxAhead).UnixNano()))
 	answers, err := quorum.Ask(ctx, s.groups, func(ctx context.Context, g uint32) (found, error) {
 		v, err := s.groups.Store.Read(ctx, g, format.CursorKey, 0, kv.MaxRecord)
-		if kv.IsNotFound(err) || kv.IsDamage(err) {
+		if kv.IsNotFound(err) || kv.IsUnreadable(err) {
 			return found{}, nil // without a cursor, all hours are scanned again
 		}
 		if err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/integrity"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // checkImages checks that the images are consistent.
@@ -58,6 +59,9 @@ func (r *run) eachRecord(ctx context.Context, f func(name string, rec *format.Re
 			if first {
 				findings, err := r.checker.CheckFuture(ctx, copies)
 				if err != nil {
+					findings, err = r.checker.ExplainRejection(ctx, copies, err)
+				}
+				if err != nil {
 					return err
 				}
 				r.report(findings...)
@@ -70,6 +74,8 @@ func (r *run) eachRecord(ctx context.Context, f func(name string, rec *format.Re
 						Remedy: "push the missing images again, then discard the rest with scrub --accept-loss",
 					})
 				}
+				err = f("", nil)
+			} else if kv.IsRejected(err) { // CheckFuture has reported it
 				err = f("", nil)
 			} else if err == nil && name != "" {
 				err = f(name, rec)

@@ -137,6 +137,8 @@ func (r *run) runSlices(ctx context.Context, s step) error {
 			findings, err := s.checkRecord(ctx, copies)
 			r.report(findings...)
 			r.advance(s.weight(copies))
+			findings, err = r.checker.ExplainRejection(ctx, copies, err)
+			r.report(findings...)
 			return err
 		})
 		if err != nil {

@@ -1,6 +1,7 @@
 package gc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -267,9 +268,11 @@ func (c *Collector) runOnce(ctx context.Context) {
 	begun := c.opt.Now()
 	r, err := c.Run(ctx, RunOptions{Rate: c.background.Rate})
 	var trash store.Reaped
-	if err == nil {
+	if err == nil || errors.Is(err, store.ErrSkipped) {
+		skipped := err
 		c.stats.setLastRun(c.opt.Now())
 		trash, err = c.records.EmptyTrash(ctx)
+		err = cmp.Or(err, skipped)
 	}
 	c.task().Report(ctx, err) // The end of the window cancels ctx, so it is not a failure.
 	chunks := trash.Chunks

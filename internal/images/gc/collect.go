@@ -1,8 +1,11 @@
 package gc
 
 import (
+	"cmp"
 	"context"
 	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // Stage names a step of Collect.
@@ -43,7 +46,8 @@ type Collected struct {
 }
 
 // Collect applies the retention rules, runs the due reviews, and empties the trash. After an error,
-// the result describes the steps that were completed.
+// the result describes the steps that were completed. If the error wraps store.ErrSkipped, all
+// steps have run.
 func (c *Collector) Collect(ctx context.Context, opt CollectOptions) (done Collected, err error) {
 	opt.Stage(StageRetention)
 	if err := c.awaitPulls(ctx); err != nil {
@@ -64,7 +68,8 @@ func (c *Collector) collect(ctx context.Context, opt CollectOptions) (done Colle
 	if opt.DryRun {
 		retain = c.retainEverywhere
 	}
-	if err := retain(ctx, opt.Expired); err != nil {
+	var skips store.Skips
+	if err := retain(ctx, opt.Expired); skips.Tolerate(err) != nil {
 		return done, err
 	}
 
@@ -77,10 +82,10 @@ func (c *Collector) collect(ctx context.Context, opt CollectOptions) (done Colle
 		}
 	}
 	opt.Stage(StageReviews)
-	if done.Result, err = c.run(ctx, run); err != nil {
+	if done.Result, err = c.run(ctx, run); skips.Tolerate(err) != nil {
 		return done, err
 	}
-	if done.Waiting, done.First, done.Last, err = c.Pending(ctx, run.Found); err != nil {
+	if done.Waiting, done.First, done.Last, err = c.Pending(ctx, run.Found); skips.Tolerate(err) != nil {
 		return done, err
 	}
 	if restorable && !done.Last.IsZero() {
@@ -88,13 +93,13 @@ func (c *Collector) collect(ctx context.Context, opt CollectOptions) (done Colle
 	}
 
 	opt.Stage(StageTrash)
-	if done.Chunks, err = c.EmptyTrash(ctx); err != nil {
+	if done.Chunks, err = c.EmptyTrash(ctx); skips.Tolerate(err) != nil {
 		return done, err
 	}
 	if opt.Now {
 		more, err := c.EmptyTrashNow(ctx)
 		done.Chunks += more
-		if err != nil {
+		if skips.Tolerate(err) != nil {
 			return done, err
 		}
 	}
@@ -105,5 +110,5 @@ func (c *Collector) collect(ctx context.Context, opt CollectOptions) (done Colle
 		}
 	}
 	done.Unfinished, err = c.UnfinishedUploads(ctx)
-	return done, err
+	return done, cmp.Or(skips.Tolerate(err), skips.Err())
 }

@@ -18,8 +18,16 @@ import (
 //
 // A client that has just found a layer in this registry, but has not pushed its manifest yet, may
 // have to push the layer again.
+//
+// Manifests that are deleted after the start remain restorable. The work is therefore finite,
+// however long clients keep deleting.
 func (r *collection) collectNow(ctx context.Context) error {
 	r.immediate = true
+	// Reading the reviews advances the clock past the deletions of registries whose clocks are ahead.
+	if err := r.eachPendingReview(ctx, nil, func(db.Review) error { return nil }); err != nil {
+		return err
+	}
+	r.start = r.records.Now()
 	p := &purge{collection: r, request: Purge{By: collectorActor}, gentle: r.only != nil}
 	// Repeat until nothing changes, because deleting an index orphans its children, and deleting a
 	// child orphans its attachments.
@@ -76,7 +84,7 @@ func (r *collection) eachReview(ctx context.Context, kind db.ReviewKind, f func(
 			if needed {
 				continue
 			}
-			if err := f(reviews[i]); err != nil {
+			if err := r.skips.Tolerate(f(reviews[i])); err != nil {
 				return err
 			}
 		}
@@ -142,8 +150,11 @@ func (r *collection) staysRestorable(ctx context.Context, repository string, d d
 
 // spared reports whether a manifest keeps its grace period although the run ignores grace periods.
 // This applies to manifests that a retention rule deleted: no user chose to delete them, so their
-// owner needs time to notice.
+// owner needs time to notice. It also applies to manifests that were deleted during the run.
 func (r *collection) spared(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (bool, error) {
+	if r.deletedMeanwhile(rec) {
+		return true, nil
+	}
 	if !r.sparesExpired || !db.Restorable(rec) || !r.db.RestorableUntil(rec).After(r.now) {
 		return false, nil
 	}
@@ -152,6 +163,15 @@ func (r *collection) spared(ctx context.Context, repository string, d digest.Dig
 	}
 	by, _, err := r.images.DeletedBy(ctx, repository, d, rec) // earlier releases named the rule only in the tags
 	return db.IsRuleActor(by), err
+}
+
+// deletedMeanwhile reports whether another request has deleted a manifest, or has begun to, since
+// collectNow started.
+func (r *collection) deletedMeanwhile(rec *format.Record) bool {
+	if r.start == 0 || rec == nil || rec.Mtime <= r.start || r.removedManifests[rec.Name] {
+		return false
+	}
+	return rec.State == format.StateDeleted || rec.State == format.StateDeleting
 }
 
 // sparedTag reports whether the manifest d must be kept so that the tag t, which a retention rule

@@ -37,7 +37,7 @@ func (r *collection) removeOrphanedNames(ctx context.Context, from, to time.Time
 					clear(seen)
 				}
 				seen[e.Name] = true
-				if err := r.removeOrphanedNamesOf(ctx, review, until); err != nil {
+				if err := r.skips.Tolerate(r.removeOrphanedNamesOf(ctx, review, until)); err != nil {
 					return err
 				}
 			}

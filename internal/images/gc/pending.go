@@ -68,7 +68,7 @@ func (r *collection) eachReviewDueIn(ctx context.Context, hour int64, kinds []db
 			}
 			return nil
 		})
-		if err != nil {
+		if err := r.skips.Tolerate(err); err != nil {
 			return err
 		}
 	}

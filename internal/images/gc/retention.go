@@ -76,7 +76,11 @@ func (c *Collector) retainEverywhere(ctx context.Context, report func(Expired)) 
 		if err := c.records.CheckHealthy(ctx); err != nil {
 			return nil, err
 		}
-		return c.records.ListEverywhere(ctx, name)
+		list, err := c.records.ListEverywhere(ctx, name)
+		if kv.IsUnreadable(err) { // every group has answered
+			return c.records.List(ctx, name)
+		}
+		return list, err
 	}, report)
 }
 
@@ -96,6 +100,7 @@ func (c *Collector) retain(ctx context.Context, readList func(context.Context, s
 	if err != nil {
 		return err
 	}
+	var skips store.Skips
 	for e := range repositories.All() {
 		of := rules.Retained(e.Name)
 		if len(of) == 0 {
@@ -103,10 +108,13 @@ func (c *Collector) retain(ctx context.Context, readList func(context.Context, s
 		}
 		r := &retainer{Collector: c, repository: e.Name, rules: of, report: report, now: c.opt.Now()}
 		if err := r.run(ctx); err != nil {
-			return fmt.Errorf("retention in %s: %w", e.Name, err)
+			err = fmt.Errorf("retention in %s: %w", e.Name, err)
+			if skips.Tolerate(err) != nil {
+				return err
+			}
 		}
 	}
-	return nil
+	return skips.Err()
 }
 
 // retainer applies retention rules to a repository. Its guarantees are described in

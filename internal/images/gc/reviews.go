@@ -180,6 +180,9 @@ func (r *collection) reviewManifest(ctx context.Context, review db.Review) error
 	if err != nil || rec == nil {
 		return err
 	}
+	if r.deletedMeanwhile(rec) {
+		return r.postpone(ctx, review)
+	}
 	switch rec.State {
 	case format.StateTombstone:
 		return nil

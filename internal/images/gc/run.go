@@ -1,6 +1,7 @@
 package gc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
@@ -90,6 +92,11 @@ type collection struct {
 	// is set.
 	removedManifests map[string]bool
 
+	// skips is nil unless the run continues after an unreadable record.
+	skips *store.Skips
+	// start is when collectNow began, or 0 before that.
+	start format.Timestamp
+
 	progress  func(done, all int) // may be nil
 	done, all int                 // processed and total entries of the review lists
 }
@@ -101,7 +108,8 @@ type collection struct {
 //
 // The reviews of an hour are executed when the hour is due, and again a grace period later to
 // include reviews that arrived late. Their lists are then removed. If a run is interrupted, the
-// next run continues its work.
+// next run continues its work. A review that needs an unreadable record is repeated a grace period
+// later. The run then finishes, and returns an error that wraps store.ErrSkipped.
 func (c *Collector) Run(ctx context.Context, opt RunOptions) (result Result, err error) {
 	if !opt.DryRun {
 		return c.run(ctx, opt)
@@ -115,7 +123,7 @@ func (c *Collector) Run(ctx context.Context, opt RunOptions) (result Result, err
 
 func (c *Collector) run(ctx context.Context, opt RunOptions) (Result, error) {
 	ctx = kv.Reclaim(ctx)
-	r := &collection{Collector: c, report: opt.Found, seen: make(map[string]bool), now: c.opt.Now()}
+	r := &collection{Collector: c, report: opt.Found, seen: make(map[string]bool), now: c.opt.Now(), skips: new(store.Skips)}
 	if opt.Now {
 		r.ignoresGrace, r.removedManifests = true, make(map[string]bool)
 	}
@@ -130,7 +138,7 @@ func (c *Collector) run(ctx context.Context, opt RunOptions) (Result, error) {
 		return r.Result, err
 	}
 	if strays := r.now.Add(-c.pushTimeout()); strays.After(cursor.orphansUntil) {
-		if err := r.removeOrphanedNames(ctx, cursor.orphansUntil, strays); err != nil {
+		if err := r.skips.Tolerate(r.removeOrphanedNames(ctx, cursor.orphansUntil, strays)); err != nil {
 			return r.Result, err
 		}
 		cursor.orphansUntil = strays
@@ -159,7 +167,7 @@ func (c *Collector) run(ctx context.Context, opt RunOptions) (Result, error) {
 		}
 	}
 	cursor.due, cursor.final = due, max(final, cursor.final)
-	if err := r.writeCursor(ctx, cursor); err != nil {
+	if err := r.skips.Tolerate(r.writeCursor(ctx, cursor)); err != nil {
 		return r.Result, err
 	}
 	if opt.Now {
@@ -167,7 +175,7 @@ func (c *Collector) run(ctx context.Context, opt RunOptions) (Result, error) {
 		r.sparesExpired = !opt.IncludeExpired
 		err = r.collectNow(ctx)
 	}
-	return r.Result, err
+	return r.Result, cmp.Or(err, r.skips.Err())
 }
 
 // reviewCursor records the progress of the collector, which processes each hour twice. The field
@@ -180,11 +188,11 @@ type reviewCursor struct {
 	orphansUntil time.Time
 }
 
-// readCursor returns the stored cursor. If the cursor is lost or ahead of the clock, it returns a
-// cursor that precedes all reviews.
+// readCursor returns the stored cursor. If the cursor is unreadable or ahead of the clock, it
+// returns a cursor that precedes all reviews.
 func (r *collection) readCursor(ctx context.Context) (c reviewCursor, err error) {
 	rec, err := r.records.Read(ctx, db.CollectorCursorKey)
-	if err != nil {
+	if err != nil && !kv.IsRejected(err) {
 		return c, err
 	}
 	hour := db.HourOf(r.now)
@@ -234,6 +242,12 @@ func (r *collection) runHour(ctx context.Context, hour int64, removeLists bool) 
 	for shard := range db.ReviewShards {
 		name := db.ReviewList(hour, shard)
 		list, err := r.records.ListEverywhere(ctx, name)
+		if err != nil && r.skips.Tolerate(err) == nil {
+			list, err = r.records.List(ctx, name) // an entry that only one group has belongs to a failed request
+		}
+		if kv.IsUnreadable(err) {
+			continue
+		}
 		if err != nil {
 			return err
 		}
@@ -253,7 +267,7 @@ func (r *collection) runHour(ctx context.Context, hour int64, removeLists bool) 
 			return err
 		}
 		if removeLists && !list.Empty() {
-			if err := r.records.RemoveList(ctx, name); err != nil {
+			if err := r.skips.Tolerate(r.records.RemoveList(ctx, name)); err != nil {
 				return err
 			}
 		}
@@ -303,6 +317,9 @@ func (r *collection) review(ctx context.Context, review db.Review) error {
 		err = r.reviewRemoval(ctx, review)
 	}
 	if errors.Is(err, kv.ErrStale) || errors.Is(err, db.ErrConflict) {
+		return r.postpone(ctx, review)
+	}
+	if err != nil && r.skips.Tolerate(err) == nil {
 		return r.postpone(ctx, review)
 	}
 	return err

@@ -1,12 +1,14 @@
 package check
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"time"
 
 	"golang.org/x/sync/errgroup"
@@ -76,7 +78,9 @@ func (c *Checker) Backfill(ctx context.Context) (backfilled []uint32, err error)
 	if err = c.awaitPendingWrites(ctx, all); err == nil {
 		backfilled, err = c.backfill(ctx, all, targets)
 	}
-	if kv.IsDamage(err) {
+	if kv.IsRejected(err) {
+		err = fmt.Errorf("%w; no other group can replace this record, so %s; if the record stays unreadable, add --accept-loss", err, kv.RemedyRejected)
+	} else if kv.IsDamage(err) {
 		err = fmt.Errorf("%w; to skip the damaged record, run \"elliptics-registry scrub --accept-loss\"", err)
 	}
 	if err != nil {
@@ -131,10 +135,13 @@ func (c *Checker) backfill(ctx context.Context, statesBefore quorum.SyncStates, 
 	}
 	n := largest(counts).Slices()
 	first := rand.IntN(n)
+	var unreadable error
 	for i := range n {
-		if err := copier.backfillSlice(ctx, (first+i)%n, n, targets); err != nil {
+		skipped, err := copier.backfillSlice(ctx, (first+i)%n, n, targets)
+		if err != nil {
 			return nil, err
 		}
+		unreadable = cmp.Or(unreadable, skipped)
 		now, err := c.groups.RefreshSyncStates(ctx)
 		if err != nil || now.GroupCount() > 0 && len(now.OutOfSync()) == 0 { // another process has finished the backfill
 			return nil, err
@@ -144,6 +151,9 @@ func (c *Checker) backfill(ctx context.Context, statesBefore quorum.SyncStates, 
 				return nil, fmt.Errorf("group %d lost records during the backfill: %w", g, kv.ErrStale)
 			}
 		}
+	}
+	if unreadable != nil && !c.opt.skipDamaged {
+		return nil, unreadable // it may be the only copy of an acknowledged write
 	}
 	c.warnAboutForeignRecords(counts, targets)
 	return targets, c.groups.MarkInSync(ctx, statesBefore, len(c.groups.IDs))
@@ -173,11 +183,14 @@ func agreeOnGroupCount(all quorum.SyncStates) bool {
 	return count > 0
 }
 
-func (c *Checker) backfillSlice(ctx context.Context, slice, of int, targets []uint32) error {
+// backfillSlice copies one part of the key space. It continues after a record that it cannot copy
+// because a replica is unreadable, and returns the first such failure as skipped.
+func (c *Checker) backfillSlice(ctx context.Context, slice, of int, targets []uint32) (skipped, err error) {
 	list, err := c.list(ctx, Slices(slice, of), kv.RequireAllNodes)
 	if err != nil {
-		return err
+		return nil, err
 	}
+	var firstSkip sync.Once
 	ctx, fail := context.WithCancelCause(ctx)
 	defer fail(nil)
 	var chunks, others errgroup.Group
@@ -192,30 +205,53 @@ func (c *Checker) backfillSlice(ctx context.Context, slice, of int, targets []ui
 			all = &chunks
 		}
 		all.Go(func() error {
-			if err := c.backfillRecord(ctx, s, targets); err != nil && (!c.opt.skipDamaged || !kv.IsDamage(err)) {
+			if err := c.backfillRecord(ctx, s, targets); kv.IsUnreadable(err) {
+				firstSkip.Do(func() { skipped = err })
+			} else if err != nil {
 				fail(err)
 			}
 			return nil
 		})
 	}
 	_, _ = others.Wait(), chunks.Wait()
-	return context.Cause(ctx)
+	return skipped, context.Cause(ctx)
 }
 
 func (c *Checker) backfillRecord(ctx context.Context, s *Copies, targets []uint32) error {
 	switch s.Kind() {
 	case format.RecordBallot:
-		return c.revote(ctx, s)
+		err := c.revote(ctx, s)
+		if kv.IsRejected(err) && c.othersAgree(s, targets) {
+			return nil // every majority includes a group that has the vote
+		}
+		return err
 	case format.RecordDir:
 		return c.backfillLog(ctx, s, targets)
 	}
 	findings, err := c.Sync(ctx, s)
 	for _, f := range findings {
-		if f.Error != "" {
+		switch {
+		case f.Error == "":
+		case f.Remedy != kv.RemedyRejected:
 			err = errors.Join(err, errors.New(f.String()))
+		case slices.ContainsFunc(f.Groups, func(g uint32) bool { return slices.Contains(targets, g) }):
+			err = errors.Join(err, fmt.Errorf("%w: %s", kv.ErrCorrupt, f))
+		default:
+			c.groups.Warn("rejected", "the backfill has used another replica", "problem", f.String())
 		}
 	}
 	return err
+}
+
+// othersAgree reports whether the targets are a minority, and all other groups have a replica with
+// the same timestamp.
+func (c *Checker) othersAgree(s *Copies, targets []uint32) bool {
+	for i, g := range c.groups.IDs {
+		if !slices.Contains(targets, g) && (s.copies[i].Flags == 0 || s.copies[i].Timestamp != s.newest()) {
+			return false
+		}
+	}
+	return 2*len(targets) < len(c.groups.IDs)
 }
 
 // allHaveChunk reports whether all the given groups have a chunk. Chunks are immutable, so
@@ -252,12 +288,8 @@ func (c *Checker) backfillLog(ctx context.Context, s *Copies, targets []uint32) 
 		return err
 	}
 	logs := make([][]byte, len(c.groups.IDs))
-	for i, g := range c.groups.IDs {
-		tail, err := c.groups.ReadTail(ctx, g, n.Key, quorum.Mark{})
-		if err != nil && !kv.IsDamage(err) {
-			return fmt.Errorf("group %d: %s: %w", g, n.Key, err)
-		}
-		logs[i] = tail.Data
+	if err := c.readLogs(ctx, n.Key, func(i int, raw []byte, _ bool) { logs[i] = raw }); err != nil {
+		return err
 	}
 	for i, g := range c.groups.IDs {
 		if !slices.Contains(targets, g) {

@@ -125,7 +125,7 @@ func (c *Checker) isNeeded(ctx context.Context, n store.Name) (bool, error) {
 		return true, nil
 	}
 	needed, _, err := c.store.Needed(ctx, n.Content, []string{n.Path})
-	if kv.IsDamage(err) {
+	if kv.IsUnreadable(err) {
 		return true, nil
 	}
 	return needed[n.Extent], err

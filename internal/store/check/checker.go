@@ -40,7 +40,7 @@ type Options struct {
 	// reachable.
 	AcceptLoss bool
 
-	skipDamaged bool // a backfill skips the records that it cannot copy because of damage
+	skipDamaged bool // a backfill skips the records that it cannot copy because they are unreadable
 }
 
 // Checker finds and repairs inconsistencies in a store, one record at a time. It may run while
@@ -130,10 +130,23 @@ func (c *Checker) Repair(f Finding, repair func() error) Finding {
 	}
 	if err := repair(); err != nil {
 		f.Error = err.Error()
+		if kv.IsRejected(err) {
+			f.Error += "; " + kv.RemedyRejected
+			f.Remedy = kv.RemedyRejected
+		}
 		return f
 	}
 	f.Repaired = true
 	return f
+}
+
+// ExplainRejection turns the error of a record's check into a finding, if a server has rejected that
+// record but still serves others. It returns any other error unchanged.
+func (c *Checker) ExplainRejection(ctx context.Context, s *Copies, err error) ([]Finding, error) {
+	if !kv.IsRejected(err) || c.store.Check(ctx) != nil {
+		return nil, err
+	}
+	return []Finding{{Problem: "rejected record", Key: s.ID.String(), Detail: err.Error(), Remedy: kv.RemedyRejected}}, nil
 }
 
 // Old reports whether a timestamp is further in the past than Options.Grace.
@@ -322,6 +335,7 @@ var errRemoved = fmt.Errorf("the record was removed, or %w", store.ErrForeign)
 func (c *Checker) name(ctx context.Context, s *Copies) (n store.Name, err error) {
 	err = format.ErrDamaged
 	removed := true
+	var rejected error
 	for i, g := range c.groups.IDs {
 		if s.copies[i].Flags == 0 {
 			continue
@@ -329,10 +343,15 @@ func (c *Checker) name(ctx context.Context, s *Copies) (n store.Name, err error)
 		if n, err = store.Identify(ctx, c.reader(s), g, s.copies[i]); err == nil || errors.Is(err, store.ErrForeign) {
 			return n, err
 		}
-		if !kv.IsLost(err) {
+		if kv.IsRejected(err) {
+			rejected = fmt.Errorf("group %d: %w", g, err)
+		} else if !kv.IsLost(err) {
 			return n, fmt.Errorf("group %d: %w", g, err)
 		}
 		removed = removed && kv.IsNotFound(err)
+	}
+	if rejected != nil {
+		return n, rejected
 	}
 	if removed {
 		return n, errRemoved

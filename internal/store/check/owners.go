@@ -17,6 +17,7 @@ func (c *Checker) syncOwners(ctx context.Context, id format.ContentID) ([]Findin
 	know := make(map[uint32]format.Owners)
 	all := format.Owners{ID: id}
 	var damaged, lacking []uint32
+	var rejected error
 	for _, g := range c.groups.IDs {
 		b, err := c.groups.ReadGroupLog(ctx, g, format.OwnerKey(id))
 		var o format.Owners
@@ -24,8 +25,11 @@ func (c *Checker) syncOwners(ctx context.Context, id format.ContentID) ([]Findin
 			logs[g] = b
 			o, err = format.DecodeOwners(b)
 		}
+		if kv.IsRejected(err) {
+			rejected = fmt.Errorf("group %d: %w", g, err)
+		}
 		switch {
-		case kv.IsDamage(err):
+		case kv.IsUnreadable(err):
 			damaged = append(damaged, g)
 			continue
 		case err != nil:
@@ -35,7 +39,7 @@ func (c *Checker) syncOwners(ctx context.Context, id format.ContentID) ([]Findin
 		all.Add(o)
 	}
 	if len(all.Paths) == 0 {
-		return nil, nil // no replica names any path; checkOwner reports such a log
+		return nil, rejected // no replica names any path; checkOwner reports such a log
 	}
 	for _, g := range c.groups.IDs {
 		lacks := func(p string) bool { return !slices.Contains(know[g].Paths, p) }

@@ -34,6 +34,7 @@ func (c *Checker) ReadNewest(ctx context.Context, s *Copies) (name string, rec *
 	}
 	slices.SortStableFunc(order, func(a, b int) int { return cmp.Compare(s.copies[b].Timestamp, s.copies[a].Timestamp) })
 	damaged := false
+	var rejected error
 	for _, i := range order {
 		if s.copies[i].Flags == 0 {
 			continue
@@ -52,10 +53,15 @@ func (c *Checker) ReadNewest(ctx context.Context, s *Copies) (name string, rec *
 		case err == nil && name != "" && c.groups.Store.ID(keyOf(name, rec)) == s.ID:
 			c.noteEvicted(rec)
 			return name, rec, nil
+		case kv.IsRejected(err):
+			rejected = fmt.Errorf("group %d: %w", c.groups.IDs[i], err)
 		case err != nil && !kv.IsLost(err):
 			return "", nil, fmt.Errorf("group %d: %w", c.groups.IDs[i], err)
 		}
 		damaged = damaged || kv.IsDamage(err)
+	}
+	if rejected != nil {
+		return "", nil, rejected
 	}
 	if damaged && kind == format.RecordUnlisted {
 		return "", nil, format.ErrDamaged

@@ -20,6 +20,9 @@ const remedyScrub = "scrub without --dry-run restores it"
 // case, Sync reports each file whose content includes the chunk, and quarantines those files, so
 // that they read as missing.
 //
+// A replica that its server rejects is treated as damaged only if another replica can replace it.
+// Otherwise Sync returns the rejection, because the replica may become readable again.
+//
 // Sync skips ballots, because a ballot is the Paxos acceptor state of one group and must not be
 // copied to another group.
 func (c *Checker) Sync(ctx context.Context, s *Copies) ([]Finding, error) {
@@ -39,7 +42,7 @@ func (c *Checker) Sync(ctx context.Context, s *Copies) ([]Finding, error) {
 	case format.RecordChunk:
 		return c.syncChunk(ctx, s, n)
 	case format.RecordFile, format.RecordUnlisted:
-		return c.syncNamed(ctx, n.Path)
+		return c.syncNamed(ctx, s, n.Path)
 	case format.RecordList:
 		return SyncLog(ctx, c, Log[*store.List]{Key: n.Path, Name: n.Path, What: "list", Flags: format.FlagsList, Empty: store.NewList})
 	case format.RecordDir:
@@ -90,15 +93,21 @@ func (c *Checker) Restore(problem, path, key string, groups []uint32, write func
 		return nil
 	}
 	f := Finding{Problem: problem, Path: path, Key: key, Groups: groups, Remedy: remedyScrub}
-	return []Finding{c.Repair(f, func() error {
+	var failed []uint32
+	f = c.Repair(f, func() error {
 		var errs []error
 		for _, g := range groups {
 			if err := write(g); err != nil && !kv.IsConflict(err) { // a conflict means that the group has a newer version
 				errs = append(errs, fmt.Errorf("group %d: %w", g, err))
+				failed = append(failed, g)
 			}
 		}
 		return errors.Join(errs...)
-	})}
+	})
+	if f.Remedy == kv.RemedyRejected {
+		f.Groups = failed // the remedy must name the right server
+	}
+	return []Finding{f}
 }
 
 func (c *Checker) syncChunk(ctx context.Context, s *Copies, n store.Name) ([]Finding, error) {
@@ -106,6 +115,7 @@ func (c *Checker) syncChunk(ctx context.Context, s *Copies, n store.Name) ([]Fin
 	defer func() { good.Release() }()
 	have := false
 	var missing, damaged []uint32
+	var rejected error
 	for i, g := range c.groups.IDs {
 		if s.copies[i].Flags == 0 {
 			missing = append(missing, g)
@@ -124,6 +134,9 @@ func (c *Checker) syncChunk(ctx context.Context, s *Copies, n store.Name) ([]Fin
 			missing = append(missing, g) // the replica was removed since the scan, perhaps from every group
 		case kv.IsDamage(err) || kv.IsPastEnd(err):
 			damaged = append(damaged, g)
+		case kv.IsRejected(err):
+			damaged = append(damaged, g)
+			rejected = fmt.Errorf("group %d: %s: %w", g, n.Key, err)
 		default:
 			return nil, fmt.Errorf("group %d: %s: %w", g, n.Key, err)
 		}
@@ -137,8 +150,8 @@ func (c *Checker) syncChunk(ctx context.Context, s *Copies, n store.Name) ([]Fin
 		return nil, err
 	}
 	if !have {
-		if len(damaged) == 0 {
-			return nil, nil // the chunk was removed since the scan
+		if len(damaged) == 0 || rejected != nil {
+			return nil, rejected // without a rejection, the chunk was removed since the scan
 		}
 		return c.lostChunk(ctx, n)
 	}
@@ -187,14 +200,20 @@ func (c *Checker) lostContent(ctx context.Context, rec *format.Record, key strin
 	return f, err
 }
 
-func (c *Checker) syncNamed(ctx context.Context, p string) (findings []Finding, err error) {
+func (c *Checker) syncNamed(ctx context.Context, s *Copies, p string) (findings []Finding, err error) {
 	groups := c.groups.IDs
 	newest := quorum.Copy{}
 	copies := make([]quorum.Copy, len(groups))
 	damaged := make([]bool, len(groups))
+	var rejected error
+	var newestRejected format.Timestamp
 	for i, g := range groups {
 		cp, err := c.groups.ReadCopy(ctx, g, p)
-		if kv.IsDamage(err) {
+		if kv.IsRejected(err) {
+			rejected = fmt.Errorf("group %d: %s: %w", g, p, err)
+			newestRejected = max(newestRejected, s.copies[i].Timestamp)
+		}
+		if kv.IsUnreadable(err) {
 			damaged[i] = true
 			continue
 		}
@@ -212,8 +231,8 @@ func (c *Checker) syncNamed(ctx context.Context, p string) (findings []Finding, 
 			newest = cp
 		}
 	}
-	if newest.Record == nil {
-		return nil, nil
+	if newest.Record == nil || newest.Record.Timestamp < newestRejected {
+		return nil, rejected
 	}
 	c.noteEvicted(newest.Record)
 	var missing, outdatedIn, bad []uint32
@@ -230,6 +249,9 @@ func (c *Checker) syncNamed(ctx context.Context, p string) (findings []Finding, 
 	if !c.opt.AcceptLoss && len(bad) > 0 && len(groups)-len(bad) < len(groups)-len(groups)/2 {
 		// Too few replicas are valid to be sure that one of them has the acknowledged version. A
 		// damaged replica may have been newer, so the newest valid replica cannot simply be copied.
+		if rejected != nil {
+			return nil, rejected
+		}
 		overlay := c.overlay(p)
 		if overlay == nil {
 			return []Finding{{Problem: "damaged record", Path: p, Groups: bad, Detail: "too few groups have a good copy",
@@ -304,6 +326,7 @@ func (c *Checker) syncContent(ctx context.Context, rec *format.Record) ([]Findin
 // hasChunk reports whether any group has a chunk. It verifies the header and, if verifyData is set,
 // the data.
 func (c *Checker) hasChunk(ctx context.Context, id format.ContentID, n, size int, verifyData bool) (bool, error) {
+	var rejected error
 	for _, g := range c.groups.IDs {
 		length := 0
 		if !verifyData {
@@ -322,11 +345,14 @@ func (c *Checker) hasChunk(ctx context.Context, id format.ContentID, n, size int
 		if err == nil {
 			return true, nil
 		}
-		if !kv.IsLost(err) {
-			return false, fmt.Errorf("group %d: %s: %w", g, format.ChunkKey(id, n), err)
+		err = fmt.Errorf("group %d: %s: %w", g, format.ChunkKey(id, n), err)
+		if kv.IsRejected(err) {
+			rejected = err
+		} else if !kv.IsLost(err) {
+			return false, err
 		}
 	}
-	return false, nil
+	return false, rejected
 }
 
 // syncTrash appends to each group's replica of a trash log the entries that the replica is missing.
@@ -348,7 +374,7 @@ func (c *Checker) syncTrash(ctx context.Context, key string) ([]Finding, error) 
 	for i, g := range c.groups.IDs {
 		if unreadable[i] {
 			left, err := c.groups.SalvageLog(ctx, g, key)
-			if err != nil {
+			if err != nil && !kv.IsRejected(err) {
 				return nil, fmt.Errorf("group %d: %w", g, err)
 			}
 			take(i, left, true)
@@ -390,9 +416,14 @@ func (c *Checker) syncTrash(ctx context.Context, key string) ([]Finding, error) 
 func (c *Checker) syncSmallRecord(ctx context.Context, key string, s *Copies) ([]Finding, error) {
 	var newest []byte
 	var ts format.Timestamp
+	var rejected error
 	raws := make([][]byte, len(c.groups.IDs))
 	for i, g := range c.groups.IDs {
 		v, err := c.groups.Store.Read(ctx, g, key, 0, kv.MaxRecord)
+		if kv.IsRejected(err) {
+			rejected = fmt.Errorf("group %d: %s: %w", g, key, err)
+			continue
+		}
 		if kv.IsLost(err) {
 			continue
 		}
@@ -408,7 +439,7 @@ func (c *Checker) syncSmallRecord(ctx context.Context, key string, s *Copies) ([
 		v.Release()
 	}
 	if newest == nil {
-		return nil, nil
+		return nil, rejected
 	}
 	var lacking []uint32
 	for i, g := range c.groups.IDs {

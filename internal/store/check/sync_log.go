@@ -35,20 +35,29 @@ type logCopy[S any] struct {
 	state      S
 }
 
-// readLogs reads a log from every group. It tolerates damaged replicas, but fails on any other read
-// error.
+// readLogs reads a log from every group. It tolerates damaged replicas, and also rejected ones if
+// another group has returned the log. It fails on any other read error.
 func (c *Checker) readLogs(ctx context.Context, key string, take func(group int, raw []byte, unreadable bool)) error {
+	var rejected error
+	found := false
 	for i, g := range c.groups.IDs {
 		raw, err := c.groups.ReadGroupLog(ctx, g, key)
-		if err != nil && !kv.IsDamage(err) {
+		if err != nil && !kv.IsUnreadable(err) {
 			return fmt.Errorf("group %d: %w", g, err)
 		}
+		if kv.IsRejected(err) {
+			rejected = fmt.Errorf("group %d: %s: %w", g, key, err)
+		}
+		found = found || err == nil && len(raw) > 0
 		if err := c.Throttle(ctx, len(raw)); err != nil {
 			return err
 		}
 		take(i, raw, err != nil)
 	}
-	return nil
+	if found {
+		return nil
+	}
+	return rejected
 }
 
 // read returns each group's copy of the log, and the state that results from merging the copies.

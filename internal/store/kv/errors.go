@@ -55,6 +55,18 @@ func IsDamage(err error) bool {
 	return errors.Is(err, format.ErrDamaged) || errors.Is(err, ErrCorrupt) || errors.Is(err, ErrChecksum)
 }
 
+// IsRejected reports whether err means that a server has answered, but cannot access a record. A bad
+// sector has this effect, and dnet_ioserv rejects the record before a write that a crash has torn.
+// Unlike damage, the condition may pass, so it never proves that data is lost.
+func IsRejected(err error) bool { return errors.Is(err, wire.ErrInvalid) || errors.Is(err, wire.ErrIO) }
+
+// RemedyRejected is the advice for an error that satisfies IsRejected.
+const RemedyRejected = "check the disk of that group's server, restart the server, and run scrub"
+
+// IsUnreadable reports whether err means that a group's copy of one record is damaged or rejected.
+// Other records may be readable.
+func IsUnreadable(err error) bool { return IsDamage(err) || IsRejected(err) }
+
 // IsLost reports whether err means that a group's copy is damaged, truncated or missing, so that a
 // retry cannot succeed.
 func IsLost(err error) bool { return IsDamage(err) || IsNotFound(err) || IsPastEnd(err) }

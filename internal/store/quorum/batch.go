@@ -220,7 +220,7 @@ func (gs *Groups) Exist(ctx context.Context, minGroups int, keys ...string) ([]b
 		for i := range parts {
 			parts[i].Value.Release()
 			there[i] = !kv.IsNotFound(parts[i].Err)
-			if err := parts[i].Err; err != nil && there[i] && !kv.IsDamage(err) && !kv.IsPastEnd(err) {
+			if err := parts[i].Err; err != nil && there[i] && !kv.IsUnreadable(err) && !kv.IsPastEnd(err) {
 				return nil, err
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -47,6 +48,25 @@ var ErrConcurrent = errors.New("the record was changed concurrently")
 // ErrGroupUnavailable is returned when fewer groups have answered than an operation needs. Some
 // operations need more than a majority.
 var ErrGroupUnavailable = errors.New("not every group can be read")
+
+// unreadableCopy keeps the first error that says that a group cannot read its copy of a record. An
+// operation that needs all groups reports it, so that callers can tell one bad record from an
+// unreachable group. It is safe for concurrent use.
+type unreadableCopy struct{ first atomic.Pointer[error] }
+
+func (r *unreadableCopy) note(group uint32, err error) {
+	if kv.IsUnreadable(err) {
+		r.first.CompareAndSwap(nil, new(fmt.Errorf("group %d: %w", group, err)))
+	}
+}
+
+// unavailable returns ErrGroupUnavailable, together with the noted error if there is one.
+func (r *unreadableCopy) unavailable() error {
+	if cause := r.first.Load(); cause != nil {
+		return fmt.Errorf("%w: %w", ErrGroupUnavailable, *cause)
+	}
+	return ErrGroupUnavailable
+}
 
 // LostEverywhere reports whether err says that every group has answered and that no group had a
 // valid copy. This proves that the data is lost only if Groups.CheckHealthy also returns nil.

@@ -77,13 +77,22 @@ type Tail struct {
 // ReadTails reads the new entries of a log from several groups, as AskN does. The positions in
 // readUpTo are in the order of Groups.IDs.
 //
+// It fails with ErrGroupUnavailable if fewer than wantAnswers groups have answered.
+//
 // If too few replicas are intact and all groups are reachable, ReadTails reads the damaged replicas
 // with kv.Store.Salvage. This is safe because each entry has its own checksum.
 func (gs *Groups) ReadTails(ctx context.Context, key string, readUpTo []Mark, wantAnswers int) ([]Answer[Tail], error) {
 	ask := func(read readFunc) ([]Answer[Tail], error) {
-		return AskN(ctx, gs, wantAnswers, func(ctx context.Context, g uint32) (Tail, error) {
-			return readTail(ctx, read, g, key, readUpTo[slices.Index(gs.IDs, g)])
+		var unreadable unreadableCopy
+		tails, err := AskN(ctx, gs, wantAnswers, func(ctx context.Context, g uint32) (Tail, error) {
+			tail, err := readTail(ctx, read, g, key, readUpTo[slices.Index(gs.IDs, g)])
+			unreadable.note(g, err)
+			return tail, err
 		}, sameTails)
+		if err == nil && len(tails) < wantAnswers {
+			return nil, unreadable.unavailable()
+		}
+		return tails, err
 	}
 	tails, err := ask(gs.Store.Read)
 	if onlyDamage(err) {

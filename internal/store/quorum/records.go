@@ -125,6 +125,7 @@ func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough
 		return c.Record, nil
 	}
 	damaged := &groupSet{}
+	var unreadable unreadableCopy
 	first := gs.all
 	if enough != nil {
 		first = gs.majorityFor(p)
@@ -133,6 +134,8 @@ func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough
 		c, err := gs.ReadCopy(ctx, g, p)
 		if errors.Is(err, kv.ErrCorrupt) || want == len(gs.IDs) && kv.IsDamage(err) {
 			damaged.add(g)
+		} else {
+			unreadable.note(g, err)
 		}
 		return c, err
 	}, enough)
@@ -141,7 +144,7 @@ func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough
 	}
 	bad := damaged.list()
 	if len(copies)+len(bad) < want {
-		return nil, ErrGroupUnavailable
+		return nil, unreadable.unavailable()
 	}
 	newest := Copy{}
 	for _, c := range copies {
