@@ -89,6 +89,13 @@ func TestGroupsOfADataDirectory(t *testing.T) {
 		require.NoError(t, err)
 		require.Len(t, after, len(before), "nothing is left behind")
 	})
+	t.Run("the directory of a dnet_ioserv", func(t *testing.T) {
+		dir := t.TempDir()
+		for _, name := range []string{"ids", "data-0.0", "data-0.0.index"} {
+			require.NoError(t, os.WriteFile(filepath.Join(dir, name), make([]byte, 64), 0o600))
+		}
+		require.ErrorContains(t, start(dir, false, 1), "has the files of a dnet_ioserv")
+	})
 	t.Run("a group that is empty", func(t *testing.T) {
 		dir := used(1)
 		require.NoError(t, os.RemoveAll(filepath.Join(dir, "group-1")))

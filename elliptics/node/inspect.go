@@ -7,11 +7,12 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 )
 
 // Groups returns, in ascending order, the groups that a data directory has or once had. It returns
 // no groups if the directory does not exist or was never used. It returns an error if dir is the
-// directory of a single group instead of a data directory. Groups changes no files.
+// directory of a single group or of a dnet_ioserv. Groups changes no files.
 func Groups(dir string) ([]uint32, error) {
 	held, err := readGroups(dir)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -22,10 +23,22 @@ func Groups(dir string) ([]uint32, error) {
 	}
 	groups := slices.Concat(held.existing, held.listed)
 	if _, err := os.Stat(filepath.Join(dir, idsFile)); err == nil && len(groups) == 0 {
+		if !isGroupFolder(dir) {
+			return nil, fmt.Errorf("node: %s has the files of a dnet_ioserv, which this program cannot read; "+
+				"start a node of the same group on an empty directory, and wait until it is backfilled from the other groups", dir)
+		}
 		return nil, fmt.Errorf("node: %s is the folder of a group; the data directory is %s", dir, filepath.Join(dir, ".."))
 	}
 	slices.Sort(groups)
 	return slices.Compact(groups), nil
+}
+
+// isGroupFolder reports whether a directory with an IDs file was written by this package. A
+// dnet_ioserv keeps a file of the same name, either beside eblob's files or alone.
+func isGroupFolder(dir string) bool {
+	abs, _ := filepath.Abs(dir) // On failure, the files decide.
+	files, _ := os.ReadDir(dir)
+	return strings.HasPrefix(filepath.Base(abs), "group-") || slices.ContainsFunc(files, func(f fs.DirEntry) bool { return filepath.Ext(f.Name()) == ".seg" })
 }
 
 // InUse returns the *InUseError that OpenDir would return, or nil if no node is running on dir. It
