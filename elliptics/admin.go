@@ -75,7 +75,7 @@ func (c *Client) BackendStatus(ctx context.Context, remote string) ([]BackendSta
 // changes its ids, makes it read-only or writable, or delays its requests. It returns the new
 // state. It fails with wire.ErrAlready if the backend is already in that state, with
 // wire.ErrInProgress or ErrAgain while the state is changing, and with ErrInvalid if there is no
-// such backend.
+// such backend (ErrNotFound on dnet_ioserv 2.27.10).
 func (c *Client) ControlBackend(ctx context.Context, remote string, control BackendControl) (BackendStatus, error) {
 	h := wire.Header{ID: control.ControlID(), Command: wire.CmdBackendControl, Flags: wire.FlagDirect}
 	op := fmt.Sprintf("control of backend %d", control.Backend)

@@ -3,6 +3,7 @@ package elliptics_test
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -238,7 +239,9 @@ func interopServers(t *testing.T, p *peer) {
 		var raw json.RawMessage
 		require.NoError(t, p.node.Monitor(ctx, r.Address, wire.MonitorIO, &raw))
 		_, err = p.node.ControlBackend(ctx, r.Address, elliptics.BackendControl{Backend: 1 << 20, Command: wire.BackendWritable})
-		require.ErrorIs(t, err, elliptics.ErrInvalid)
+		if p.embedded || !errors.Is(err, elliptics.ErrNotFound) { // the status of dnet_ioserv 2.27.10
+			require.ErrorIs(t, err, elliptics.ErrInvalid)
+		}
 	}
 	if !p.embedded {
 		return

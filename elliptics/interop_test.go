@@ -251,7 +251,9 @@ func interopEmpty(t *testing.T, p *peer) {
 	require.Empty(t, r.Data)
 	require.Zero(t, r.TotalSize)
 	_, err = p.LookupAll(t.Context(), key)
-	require.True(t, elliptics.Missing(err), "an empty record cannot be looked up: %v", err)
+	if p.embedded || err != nil { // dnet_ioserv 2.27.10 finds the record
+		require.True(t, elliptics.Missing(err), "an empty record cannot be looked up: %v", err)
+	}
 	_, err = p.WriteChunked(t.Context(), key, strings.NewReader(""), 0, 0)
 	require.NoError(t, err)
 	p.put(t, key, elliptics.Write{}, "something")

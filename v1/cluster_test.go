@@ -2,6 +2,7 @@ package v1_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"testing"
@@ -47,7 +48,7 @@ func connect(t *testing.T, remotes []string) *elliptics.Client {
 }
 
 // servers returns a store on the servers of ioservtest.Given or, by default, on embedded nodes. The
-// default group is 1. Real servers must support secondary indexes (2.26).
+// default group is 1. The test is skipped if real servers have no secondary indexes.
 func servers(t *testing.T, groups ...uint32) (store *v1.Store, session *elliptics.Session) {
 	t.Helper()
 	remotes, given := ioservtest.Given(t)
@@ -62,6 +63,9 @@ func servers(t *testing.T, groups ...uint32) (store *v1.Store, session *elliptic
 	// Real servers may still have records of earlier tests.
 	namespace := fmt.Sprintf("%s %d", t.Name(), time.Now().UnixNano())
 	session = connect(t, remotes).NewSession(groups...).WithNamespace(namespace)
+	if _, err := session.FindAllIndexes(deadline(t), []elliptics.Key{session.Key("probe")}); errors.Is(err, elliptics.ErrNoIndexes) {
+		t.Skip("the servers have no secondary indexes, which Elliptics 2.27 has removed")
+	}
 	return v1.New(session), session
 }
 
