@@ -2,6 +2,7 @@ package webhook
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -218,10 +219,11 @@ func (e *endpoint) send(body []byte) error {
 	if err != nil {
 		return errors.New("the endpoint's url is invalid")
 	}
+	r.Header.Set("Content-Type", e.format.mediaType)
 	for key, values := range e.Headers {
 		r.Header[http.CanonicalHeaderKey(key)] = values
 	}
-	r.Header.Set("Content-Type", e.format.mediaType)
+	r.Host = cmp.Or(r.Header.Get("Host"), r.Host) // net/http ignores this header
 	resp, err := e.client.Do(r)
 	if failed, ok := errors.AsType[*url.Error](err); ok { // Do returns no other type of error.
 		if failed.Timeout() {

@@ -68,6 +68,20 @@ func TestEndpointThatRedirects(t *testing.T) {
 	}
 }
 
+func TestConfiguredHeadersReplaceDefaults(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		assert.Equal(t, "hooks.example.test", r.Host)
+		assert.Equal(t, []string{"application/json"}, r.Header["Content-Type"])
+		assert.Equal(t, "mine", r.UserAgent())
+	}))
+	defer server.Close()
+	headers := http.Header{"host": {"hooks.example.test"}, "content-type": {"application/json"}, "User-Agent": {"mine"}}
+	e := newEndpoint(config.Endpoint{Name: "e", URL: server.URL, Timeout: time.Minute, Headers: headers}, task.NewRunner(nil), slog.New(slog.DiscardHandler), func() {})
+	require.NoError(t, e.send([]byte("event")))
+	e.stop()
+	e.end()
+}
+
 // receiverFunc is a receiver that needs no network, so that tests can use a fake clock.
 type receiverFunc func(*http.Request) (status int, err error)
 
