@@ -96,9 +96,20 @@ func parse(m *images.Manifest) *manifest {
 	return parsed
 }
 
-// isPlatform reports whether an index entry is an image, and not a BuildKit attestation.
-func isPlatform(d *v1.Descriptor) bool {
-	return d.Annotations["vnd.docker.reference.type"] == "" && (d.Platform == nil || d.Platform.OS != "unknown")
+// platformTest returns a function that reports whether an entry of an index is one of its platforms.
+// A BuildKit attestation is not. Neither is an artifact beside images, such as a SOCI index, but an
+// index of artifacts can have one for each platform.
+func platformTest(entries []v1.Descriptor) func(*v1.Descriptor) bool {
+	isAttestation := func(d *v1.Descriptor) bool {
+		return d.Annotations["vnd.docker.reference.type"] != "" || d.Platform != nil && d.Platform.OS == "unknown"
+	}
+	isImage := func(d v1.Descriptor) bool {
+		return !isAttestation(&d) && slices.Contains([]string{"", v1.MediaTypeImageConfig, "application/vnd.docker.container.image.v1+json"}, d.ArtifactType)
+	}
+	if slices.ContainsFunc(entries, isImage) {
+		return func(d *v1.Descriptor) bool { return isImage(*d) }
+	}
+	return func(d *v1.Descriptor) bool { return !isAttestation(d) }
 }
 
 // platformName returns a name such as "linux/arm64", or "".
@@ -217,6 +228,7 @@ func (h *Handler) summarize(ctx context.Context, repository string, d digest.Dig
 	}
 	a.partial = len(parsed.Manifests) > maxChildren
 	a.scannable.partial = a.partial
+	isPlatform := platformTest(parsed.Manifests)
 	for i := range parsed.Manifests[:min(len(parsed.Manifests), maxChildren)] {
 		child := &parsed.Manifests[i]
 		_, image, err := h.readManifest(ctx, repository, child.Digest)

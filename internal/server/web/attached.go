@@ -82,6 +82,7 @@ func (h *Handler) findAttachments(ctx context.Context, t *target) (list []Attach
 		}
 	}
 	cut := false
+	isPlatform := platformTest(t.parsed.Manifests)
 	for i := range t.parsed.Manifests {
 		e := &t.parsed.Manifests[i]
 		if isPlatform(e) || t.shown == "" || e.Annotations["vnd.docker.reference.digest"] != string(t.shown) {

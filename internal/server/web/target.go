@@ -86,6 +86,7 @@ const maxPlatforms = 100
 func (h *Handler) selectImage(ctx context.Context, t *target, wanted string) error {
 	t.image, t.shown = new(manifest), ""
 	var list []Platform
+	isPlatform := platformTest(t.parsed.Manifests)
 	for i := range t.parsed.Manifests {
 		if e := &t.parsed.Manifests[i]; isPlatform(e) {
 			list = append(list, Platform{Name: cmp.Or(platformName(e.Platform), short(e.Digest)), Digest: e.Digest})
