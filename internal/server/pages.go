@@ -142,6 +142,9 @@ func (s *sessions) Viewer(r *http.Request) *web.Viewer {
 	if s.authorizer == nil {
 		if v.Why == "" && !isLocal(r) {
 			v.Why = "Without authentication, changes can be made only on the registry's own machine"
+			if r.Close {
+				v.Why += `, and not with "Connection: close", which a proxy or Python's urllib sends; use a client that keeps its connection, such as curl`
+			}
 		}
 		_, v.Admin = s.authorizer.May(access.Identity{}, "", policy.Admin)
 		mayScan := isLocal(r) && !options.ReadOnly(s.config)

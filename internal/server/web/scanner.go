@@ -56,6 +56,9 @@ func (h *Handler) storeScan(r *request) (*page, error) {
 		if r.viewer.Name != "" { // Anonymous clients must not be able to fill the audit log.
 			h.opt.Done(r.Request, Change{Action: Scan, User: r.viewer.Name, Repository: repository, Digest: d, Denied: "no rule permits it"})
 		}
+		if !r.viewer.Users && r.viewer.Why != "" {
+			return nil, &Problem{http.StatusForbidden, r.viewer.Why + "."}
+		}
 		return nil, &Problem{http.StatusForbidden, "Storing a scan result requires the scan permission, and a registry that is not read-only."}
 	case !r.sentJSON():
 		return nil, &Problem{http.StatusUnsupportedMediaType, "Send the result as a JSON object, with Content-Type: application/json."}
