@@ -2,6 +2,7 @@ package sbom
 
 import (
 	"strings"
+	"unicode"
 
 	"github.com/go-json-experiment/json/jsontext"
 )
@@ -72,12 +73,18 @@ func (d *decoder) fields(into map[string]*string) error {
 	})
 }
 
-// clip returns a copy of text that is valid UTF-8 and has at most maxText bytes. The copy shares no
-// memory with the original.
+// clip returns a copy of text that is valid UTF-8 and has at most maxText bytes. Like
+// scan.CleanText, it replaces control characters with spaces, so that pages, scan results, and
+// search show the same names. The copy shares no memory with the original.
 func clip(text string) string {
 	const ellipsis = "…"
 	if len(text) > maxText {
 		text = text[:maxText-len(ellipsis)] + ellipsis
 	}
-	return strings.Clone(strings.ToValidUTF8(text, ""))
+	return strings.Clone(strings.TrimSpace(strings.Map(func(c rune) rune {
+		if unicode.IsControl(c) || unicode.Is(unicode.Bidi_Control, c) {
+			return ' '
+		}
+		return c
+	}, strings.ToValidUTF8(text, ""))))
 }

@@ -218,3 +218,14 @@ func FuzzRead(f *testing.F) {
 		}
 	})
 }
+
+func TestControlCharactersAreReplaced(t *testing.T) {
+	for _, text := range []string{
+		`{"spdxVersion": "SPDX-2.3", "packages": [{"name": "a\u001bb\u202ec", "versionInfo": "1\u0007"}]}`,
+		"SPDXVersion: SPDX-2.3\nPackageName: a\x1bb\u202ec\nPackageVersion: 1\a\n",
+	} {
+		doc, err := Read(strings.NewReader(text))
+		require.NoError(t, err)
+		require.Equal(t, []Package{{Name: "a b c", Version: "1"}}, doc.Packages)
+	}
+}
