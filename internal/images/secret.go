@@ -9,8 +9,8 @@ import (
 )
 
 // SharedSecret returns 32 bytes that all registries on the same storage share. The secret is
-// created on first use. Package api uses it to sign upload URLs, unless the configuration provides
-// a secret.
+// created on first use, which is normally the start of the first server. It signs access tokens and
+// upload URLs.
 func (s *Store) SharedSecret(ctx context.Context) (secret []byte, err error) {
 	ctx, cancel := s.db.Detach(ctx)
 	defer cancel()

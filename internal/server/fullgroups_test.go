@@ -65,3 +65,17 @@ func TestRefusedChangesLeaveImagesReadable(t *testing.T) {
 		}
 	}
 }
+
+// The storage has no shared secret yet, as after an import.
+func TestFirstLoginOnFullGroups(t *testing.T) {
+	t.Parallel()
+	c := ellipticstest.Start(t, 1, 2, 3)
+	for i := range 3 {
+		c.FailIf(i, -1, node.Fault{Status: wire.ErrNoSpace}, func(h wire.Header) bool { return h.Command == wire.CmdWrite })
+	}
+	rules := fmt.Sprintf("auth: {htpasswd: {realm: test, path: %s}}\npolicy: {access: [{name: all, repositories: ['**'], pull: [alice]}]}", passwords(t, "alice"))
+	r := run(t, configFile{elliptics: onCluster(c, 1, 2, 3), more: rules}.load(t))
+	token := tokenFor(t, r.url, "alice", "repository:app:pull")
+	resp, b := request(t, "GET", r.url+"/v2/app/manifests/1", nil, "Authorization", "Bearer "+token)
+	require.Equal(t, http.StatusNotFound, resp.StatusCode, "%s", b)
+}

@@ -58,7 +58,7 @@ func (c *Collector) InitCursors(ctx context.Context) {
 func (c *Collector) initCursors(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, lastRunTimeout)
 	defer cancel()
-	// The storage is new if it has no cursor, no shared secret (created by the first upload), and
+	// The storage is new if it has no cursor, no shared secret (created by the first server), and
 	// no repository (created by the first manifest).
 	found, err := c.records.ReadAll(ctx, db.CollectorCursorKey, db.SharedSecretKey)
 	if err != nil || slices.ContainsFunc(found, func(rec *format.Record) bool { return rec != nil }) {
@@ -99,6 +99,7 @@ func (c *Collector) Start() (stop func()) {
 		var retained, handled, reviewed time.Time
 		if !c.opt.ReadOnly {
 			c.InitCursors(ctx)
+			_, _ = c.images.SharedSecret(ctx) // create it before the disks can be full; its first use tries again
 		}
 		c.readLastRun(ctx)
 		pause := firstPause(c.opt.Now().Sub(c.Stats().Completed))

@@ -17,6 +17,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // tokenLifetime is how long a bearer token is valid, unless its identity expires earlier. The
@@ -80,11 +81,19 @@ type tokens struct {
 	opened *secretCache[claims] // verified tokens: clients send the same one many times
 }
 
+// temporaryKey signs tokens while the shared secret does not exist, and full or read-only storage
+// refuses to create it. Pulls then keep working. Only this process accepts such tokens, and only
+// until the secret exists; clients then request new tokens.
+var temporaryKey = []byte(rand.Text() + rand.Text())
+
 func (t *tokens) signingKey(ctx context.Context) ([]byte, error) {
 	if key := t.key.Load(); key != nil {
 		return *key, nil
 	}
 	secret, err := t.secret(ctx)
+	if kv.RefusesWrites(err) {
+		return temporaryKey, nil
+	}
 	if err != nil {
 		return nil, err
 	}
