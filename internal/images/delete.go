@@ -49,6 +49,11 @@ func (s *Store) deleteManifestWith(ctx context.Context, repository string, d dig
 		if err != nil {
 			return err
 		}
+		if db.Restorable(rec) {
+			if err := s.unlistIfListed(ctx, repository, d, rec, actor); err != nil {
+				return err
+			}
+		}
 		if !db.Visible(rec) && !db.Unreadable(rec) {
 			return fmt.Errorf("%s: %w in %s", d, ErrManifestUnknown, repository)
 		}
@@ -94,7 +99,7 @@ func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Di
 	backrefs := func() (tags []string, err error) {
 		u, tags, err := s.db.Backrefs(ctx, repository, d)
 		if user := cmp.Or(u.Current, u.Pending); err == nil && user != "" {
-			err = &InUseError{Digest: d, User: user}
+			err = &InUseError{Digest: d, User: user, Pending: u.Current == ""}
 		}
 		return tags, err
 	}
@@ -105,7 +110,11 @@ func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Di
 	mark := []store.Step{{Appends: []store.Entries{review}}}
 	resumed := rec.State == format.StateDeleting
 	if !resumed {
-		rec = s.db.WithState(rec, format.StateDeleting, db.StepDeleting)
+		version, err := s.announcedVersion(ctx, repository, d, rec)
+		if err != nil {
+			return err
+		}
+		rec = s.db.WithState(version, format.StateDeleting, db.StepDeleting)
 		mark = append(mark, store.Step{Records: []*format.Record{rec}})
 	}
 	if err := s.records.WriteSteps(ctx, mark...); err != nil {
@@ -178,6 +187,36 @@ func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Di
 	return s.cleanUpAfterDeletion(ctx, repository, d, rec, actor)
 }
 
+// announcedVersion returns the version of a manifest that a deletion must supersede.
+//
+// That is rec itself, unless an undelete has written it. An undelete keeps the old timestamp of the
+// record, but its back-references have the current time. A deletion of that version would not
+// supersede them, so they would protect the manifest's children and layers like those of a push in
+// progress. The deletion therefore treats the undelete as a push at the time of its back-references.
+func (s *Store) announcedVersion(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (*format.Record, error) {
+	restored := rec.State == format.StateLive && rec.Mtime > rec.Timestamp // Mtime is the time of the undone deletion
+	if !restored {
+		return rec, nil
+	}
+	m, err := db.DescribeManifest(d, rec)
+	if err != nil {
+		return rec, nil //nolint:nilerr // an unreadable manifest is deleted all the same
+	}
+	references, err := s.referenceReviews(ctx, repository, rec, m.MediaType)
+	if err != nil || len(references) == 0 {
+		return rec, err
+	}
+	backrefs, err := s.records.List(ctx, db.BackrefList(repository, references[0].Digest))
+	if err != nil {
+		return nil, err
+	}
+	version := *rec
+	if e, ok := backrefs.Get(db.ManifestBackref(d)); ok && !e.Dropped() && !s.records.FromTheFuture(e.Timestamp) {
+		version.Timestamp = max(rec.Timestamp, e.Timestamp)
+	}
+	return &version, nil
+}
+
 // ReadTags reads tags of a repository, including deleted and unknown ones, whose Digest is "".
 func (s *Store) ReadTags(ctx context.Context, repository string, names []string) (tags []*db.Tag, err error) {
 	key := func(name string) string { return db.TagKey(repository, name) }
@@ -236,6 +275,15 @@ func (s *Store) FinishDeletion(ctx context.Context, repository string, d digest.
 		return s.unlist(ctx, repository, d, rec, actor)
 	}
 	return s.UntagAttached(ctx, repository, d, rec, tags, actor)
+}
+
+// unlistIfListed finishes a deletion that was interrupted while the manifest was still listed.
+func (s *Store) unlistIfListed(ctx context.Context, repository string, d digest.Digest, rec *format.Record, actor string) error {
+	manifests, err := s.records.List(ctx, db.ManifestsList(repository))
+	if err != nil || !manifests.Has(db.PackDigest(d)) {
+		return err
+	}
+	return s.FinishDeletion(ctx, repository, d, rec, actor)
 }
 
 // unlist removes a deleted manifest from the lists and schedules reviews of its references.

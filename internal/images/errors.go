@@ -58,8 +58,14 @@ func (e *MissingError) Error() string {
 type InUseError struct {
 	Digest digest.Digest // the blob or manifest to be deleted
 	User   string        // the digest of a manifest or index that refers to it, or a tag
+	// Pending is true if User does not exist, but a push that may be unfinished has announced it.
+	Pending bool
 }
 
 func (e *InUseError) Error() string {
+	if e.Pending {
+		return fmt.Sprintf("%s is used by manifest %s, whose push may be in progress: try again later; an abandoned push expires after %.0f minutes",
+			e.Digest, e.User, db.PendingUseTimeout.Minutes())
+	}
 	return fmt.Sprintf("%s is used by manifest %s: delete that first", e.Digest, e.User)
 }

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
 // RemoveImage is a request to remove a tag with its image, or a manifest with all of its tags.
@@ -51,6 +53,12 @@ func (s *Store) RemoveImage(ctx context.Context, request RemoveImage) (done Remo
 	done.Digest = request.Digest
 	if request.Tag != "" {
 		t, err := s.Tag(ctx, request.Repository, request.Tag)
+		if errors.Is(err, ErrTagUnknown) {
+			// Finish an interrupted deletion. The condition protects a tag that was just pushed.
+			if failed := s.DeleteUnchangedTag(ctx, request.Repository, &db.Tag{Name: request.Tag}, request.By); !errors.Is(failed, ErrPrecondition) {
+				err = failed
+			}
+		}
 		if err != nil {
 			return done, err
 		}

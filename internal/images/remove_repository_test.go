@@ -11,6 +11,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
@@ -159,4 +160,33 @@ func TestRemovalOfARepositoryIsFinished(t *testing.T) {
 		require.Len(t, imagestest.TagsOf(t, a.Store, "r"), len(list))
 	}
 	require.True(t, half)
+}
+
+// An undelete must not look like a push in progress after its image was deleted again.
+func TestDeletionAfterUndelete(t *testing.T) {
+	for _, removeIndexFirst := range []bool{false, true} {
+		a := imagestest.NewRegistry(t, imagestest.NewMemStore(1, 2, 3))
+		child := imagestest.PutImage(t, a.Store, "r", 1)
+		index := imagestest.PutIndex(t, a.Store, "r", "1", child)
+		for range 2 {
+			require.NoError(t, a.DeleteManifest(t.Context(), "r", index.Digest, ""))
+			_, err := a.Undelete(t.Context(), images.Undelete{Repository: "r", Tag: "1"})
+			require.NoError(t, err)
+			if removeIndexFirst {
+				require.NoError(t, a.DeleteManifest(t.Context(), "r", index.Digest, ""))
+			}
+			_, err = a.RemoveRepository(t.Context(), images.RemoveRepository{Repository: "r"})
+			require.NoError(t, err)
+			_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: index.Digest})
+			require.NoError(t, err)
+			require.Equal(t, []string{"1"}, imagestest.TagsOf(t, a.Store, "r"))
+			imagestest.RequireComplete(t, a.Store, "r", child)
+		}
+		require.NoError(t, a.DeleteManifest(t.Context(), "r", index.Digest, ""))
+		freed, err := gc.New(a.Store, gc.Options{}).Run(t.Context(), gc.RunOptions{Now: true})
+		require.NoError(t, err)
+		require.Equal(t, 2, freed.RemovedManifests)
+		require.Zero(t, a.Keys("chunk:"))
+		require.Positive(t, freed.Blobs)
+	}
 }

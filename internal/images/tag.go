@@ -68,7 +68,7 @@ func (s *Store) deleteTag(ctx context.Context, repository, tag, actor string, co
 			return err
 		}
 		if t.Digest == "" {
-			return fmt.Errorf("%s:%s: %w", repository, tag, ErrTagUnknown)
+			return cmp.Or(s.finishUntag(ctx, repository, t), fmt.Errorf("%s:%s: %w", repository, tag, ErrTagUnknown))
 		}
 		if condition != nil && !condition(t) {
 			return fmt.Errorf("%s:%s: %w: the tag points to %s", repository, tag, ErrPrecondition, t.Digest)
@@ -152,6 +152,22 @@ func (s *Store) replaceTag(ctx context.Context, repository string, c tagChange) 
 		return err
 	}
 	return cmp.Or(s.records.Append(ctx, db.TagsList(repository), format.Drop(c.tag.Name, c.rec.Timestamp)), kv.ErrStale)
+}
+
+// finishUntag removes a deleted tag from the tag list, if an interrupted deletion has left it there.
+// The entry of a later push is newer than the tombstone, and stays.
+func (s *Store) finishUntag(ctx context.Context, repository string, t *db.Tag) error {
+	if t.Record == nil || t.Record.State != format.StateTombstone {
+		return nil
+	}
+	list, err := s.records.List(ctx, db.TagsList(repository))
+	if err != nil {
+		return err
+	}
+	if e, ok := list.Get(t.Name); !ok || e.Dropped() || e.Timestamp >= t.Record.Timestamp {
+		return nil
+	}
+	return s.unlistTag(ctx, repository, t.Name, t.Record.Timestamp)
 }
 
 // unlistTag removes a tag that was deleted with the timestamp ts from the tag list and the quota

@@ -16,7 +16,8 @@ import (
 
 // A full dnet_ioserv has no reserve, so it can refuse any write, even that of a deletion. Two of
 // three servers become full at each step of a change in turn. The change is then refused, although
-// it has reached the third server. Reads must keep working.
+// it has reached the third server. Reads must keep working, and a repeated deletion must
+// finish the first.
 func TestRefusedChangesLeaveImagesReadable(t *testing.T) {
 	t.Parallel()
 	c := ellipticstest.Start(t, 1, 2, 3)
@@ -51,6 +52,14 @@ func TestRefusedChangesLeaveImagesReadable(t *testing.T) {
 		for _, path := range []string{"manifests/v1", "manifests/v2", "manifests/" + digest, "blobs/" + digestOf([]byte(repository)), "tags/list", "referrers/" + digest} {
 			resp, b := request(t, "GET", url+path, nil, "Accept", manifestType)
 			require.Less(t, resp.StatusCode, http.StatusInternalServerError, "%s/%s: %s", repository, path, b)
+		}
+		if method == "DELETE" { // The manual advises repeating the deletion.
+			allowWrites(unlimited)
+			request(t, "GET", url+"manifests/v1", nil, "Accept", manifestType)
+			resp, b := request(t, method, url+"manifests/"+cmp.Or(reference, digest), nil)
+			require.Contains(t, []int{http.StatusAccepted, http.StatusNotFound}, resp.StatusCode, "%s: %s", repository, b)
+			_, b = request(t, "GET", url+"tags/list", nil)
+			require.NotContains(t, string(b), `"v1"`, repository)
 		}
 		return false
 	}
