@@ -16,10 +16,13 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/internal/unixsock"
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 )
 
 // Node is a running server. It is safe for concurrent use.
 type Node struct {
+	link // for the storage backends
+
 	cfg      Config
 	log      *slog.Logger
 	failures rate.Sometimes     // rate-limits the logging of failed requests
@@ -119,6 +122,7 @@ func open(cfg Config) (*Node, error) {
 		closed:   make(chan struct{}),
 		conns:    make(map[*conn]struct{}),
 	}
+	n.link = nodelink.NewLink(linkedNode{n})
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.opening, n.cancelOpening = context.WithCancel(context.Background())
 	n.own = &conn{node: n, name: "inside", budgets: n.internal, reading: n.ctx, ctx: n.ctx}

@@ -11,18 +11,19 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine/nodelink"
 )
 
-func init() {
-	nodelink.Replicate = func(n any, group uint32, r nodelink.Replicator) (nodelink.Records, error) {
-		return n.(*Node).replicate(group, r)
+// link is an alias, so that the field that embeds it in Node is not exported.
+type link = nodelink.Link
+
+// linkedNode implements nodelink.Node.
+type linkedNode struct{ *Node }
+
+func (n linkedNode) Revision(group uint32, id wire.ID) uint64 {
+	r, err := n.begin(wire.Header{Group: group, ID: id})
+	if err != nil {
+		return 0
 	}
-	nodelink.Revision = func(n any, group uint32, id wire.ID) uint64 {
-		r, err := n.(*Node).begin(wire.Header{Group: group, ID: id})
-		if err != nil {
-			return 0
-		}
-		defer r.recycle()
-		return r.store.Revision(engine.Key(id))
-	}
+	defer r.recycle()
+	return r.store.Revision(engine.Key(id))
 }
 
 // records implements nodelink.Records for a replicated group.
@@ -31,13 +32,13 @@ type records struct {
 	backend *backend
 }
 
-func (n *Node) replicate(group uint32, r nodelink.Replicator) (nodelink.Records, error) {
+func (n linkedNode) Replicate(group uint32, r nodelink.Replicator) (nodelink.Records, error) {
 	if !n.hasOneLog(group) {
 		return nil, fmt.Errorf("node: group %d cannot be replicated, because it does not have exactly one backend", group)
 	}
 	for _, b := range n.backends {
 		if b.group == group && b.replicator.CompareAndSwap(nil, &r) {
-			return &records{node: n, backend: b}, nil
+			return &records{node: n.Node, backend: b}, nil
 		}
 	}
 	return nil, fmt.Errorf("node: group %d is replicated already", group)

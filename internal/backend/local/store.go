@@ -108,7 +108,7 @@ func (s *KV) read(ctx context.Context, key string, id wire.ID, offset, size uint
 func (s *KV) Revisions(_ context.Context, _ uint32, keys []string) ([]uint64, error) {
 	revisions := make([]uint64, len(keys))
 	for i, key := range keys {
-		revisions[i] = nodelink.Revision(s.node, s.group, s.ID(key))
+		revisions[i] = nodelink.Of(s.node).Revision(s.group, s.ID(key))
 	}
 	return revisions, nil
 }

@@ -10,14 +10,25 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// Replicate makes r handle all changes to one group of a node, until the node stops. The first
-// argument must be a *node.Node. The result gives access to the node's records of that group. The
-// group must have exactly one backend. This variable is set by package node.
-var Replicate func(node any, group uint32, r Replicator) (Records, error)
+// Node has the operations of an embedded node that only the storage backends may use.
+type Node interface {
+	// Replicate makes r handle all changes to one group, until the node stops. The result gives
+	// access to the node's records of that group. The group must have exactly one backend.
+	Replicate(group uint32, r Replicator) (Records, error)
+	// Revision returns engine.DB.Revision for a record, or 0 if the node has no open backend for it.
+	Revision(group uint32, id wire.ID) uint64
+}
 
-// Revision returns engine.DB.Revision for a record of a node, or 0 if the node has no open backend
-// for the record. The first argument must be a *node.Node. This variable is set by package node.
-var Revision func(node any, group uint32, id wire.ID) uint64
+// Link is embedded in node.Node. It exports no field or method, so only Of can reach its Node.
+type Link struct{ node Node }
+
+// NewLink returns a Link to n.
+func NewLink(n Node) Link { return Link{n} }
+
+func (l *Link) linkedNode() Node { return l.node }
+
+// Of returns the internal operations of a *node.Node.
+func Of(n interface{ linkedNode() Node }) Node { return n.linkedNode() }
 
 // A Replicator replicates a group over several nodes. The node forwards its clients' changes to the
 // Replicator, and calls ReadBarrier before each read. An error that is not a wire.Status is sent to

@@ -53,8 +53,8 @@ func TestFailedChunkWriteIsBackfilled(t *testing.T) {
 	for name, failing := range map[string]uint64{"own": 1, "other": 3} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				disks := fullDisks(t)
-				ms := newMachines(t, 3)
+				disks, wrap := fullDisks()
+				ms := newMachines(t, 3, wrap)
 				quiet := func() bool {
 					return !slices.ContainsFunc(ms.ids(), func(id uint64) bool { return len(ms.store(id).Missed()) > 0 || !ms.store(id).InSync() })
 				}

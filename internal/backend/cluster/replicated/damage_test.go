@@ -268,8 +268,8 @@ func TestRepairPastAHungMachine(t *testing.T) {
 // tell tools that the chunk is lost.
 func TestReadWithoutSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disks := fullDisks(t)
-		ms := newMachines(t, 3)
+		disks, wrap := fullDisks()
+		ms := newMachines(t, 3, wrap)
 		disks[ms.all[3].node].noContent.Store(1 << 30)
 		v := ms.storeEverywhere(1, true)
 		require.True(t, kv.IsNoSpace(v.read(t.Context(), ms.all[3].outside)))

@@ -20,3 +20,6 @@ func (s *KV) HasData(ctx context.Context, match func([]byte) bool) (found bool) 
 	})
 	return found
 }
+
+// WrapRecords lets a test inject faults into the member's disk. Call it before Start.
+func (s *KV) WrapRecords(wrap func(nodelink.Records) nodelink.Records) { s.records = wrap(s.records) }

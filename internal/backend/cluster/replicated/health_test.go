@@ -15,8 +15,8 @@ import (
 // again.
 func TestHungDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disks := fullDisks(t)
-		ms := newMachines(t, 3)
+		disks, wrap := fullDisks()
+		ms := newMachines(t, 3, wrap)
 		ctx := t.Context()
 		ms.config.FailFastAfter = 3 * time.Second
 		m := ms.start(3, ms.stop(3))
@@ -47,8 +47,8 @@ func TestHungDisk(t *testing.T) {
 func TestLeaderWithHungDiskHandsOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const capacity = 64
-		disks := fullDisks(t)
-		ms := newMachinesWith(t, 3, replicated.Config{LogCapacity: capacity}).awaitLeader()
+		disks, wrap := fullDisks()
+		ms := newMachinesWith(t, 3, replicated.Config{LogCapacity: capacity}, wrap).awaitLeader()
 		leader := ms.store(1).Member().Status().Leader
 		hang := make(chan struct{})
 		defer close(hang)

@@ -40,7 +40,7 @@ type Offline struct {
 // OpenOffline opens the replica in one group of a node for offline access. From then on, the node
 // serves no requests for that group.
 func OpenOffline(ctx context.Context, n *node.Node, group uint32) (*Offline, error) {
-	all, err := nodelink.Replicate(n, group, requests{&KV{ready: make(chan struct{}), ctx: ctx}})
+	all, err := nodelink.Of(n).Replicate(group, requests{&KV{ready: make(chan struct{}), ctx: ctx}})
 	if err != nil {
 		return nil, err
 	}

@@ -117,7 +117,7 @@ func New(n *node.Node, group uint32, opts local.Options) (*KV, error) {
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.chunks.init()
 	var err error
-	if s.records, err = nodelink.Replicate(n, group, requests{s}); err != nil {
+	if s.records, err = nodelink.Of(n).Replicate(group, requests{s}); err != nil {
 		return nil, err
 	}
 	return s, nil

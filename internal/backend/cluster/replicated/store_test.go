@@ -51,6 +51,7 @@ type machines struct {
 	t      *testing.T
 	voters []uint64
 	config replicated.Config // shared by all members
+	wraps  []diskWrapper
 	mu     sync.Mutex
 	all    map[uint64]*machine
 
@@ -60,6 +61,9 @@ type machines struct {
 	outdated        atomic.Uint64 // the member that advertises peers.FormatInitial
 }
 
+// diskWrapper injects faults into the disk of a member that is starting.
+type diskWrapper func(*node.Node, nodelink.Records) nodelink.Records
+
 type machine struct {
 	dir     string
 	node    *node.Node
@@ -68,11 +72,13 @@ type machine struct {
 	client  *elliptics.Client
 }
 
-func newMachines(t *testing.T, n int) *machines { return newMachinesWith(t, n, replicated.Config{}) }
+func newMachines(t *testing.T, n int, wraps ...diskWrapper) *machines {
+	return newMachinesWith(t, n, replicated.Config{}, wraps...)
+}
 
 // newMachinesWith starts members with the limits and intervals of config.
-func newMachinesWith(t *testing.T, n int, config replicated.Config) *machines {
-	ms := &machines{t: t, config: config, all: map[uint64]*machine{}}
+func newMachinesWith(t *testing.T, n int, config replicated.Config, wraps ...diskWrapper) *machines {
+	ms := &machines{t: t, config: config, wraps: wraps, all: map[uint64]*machine{}}
 	for i := range n {
 		ms.voters = append(ms.voters, uint64(i+1))
 	}
@@ -122,6 +128,9 @@ func (ms *machines) start(id uint64, dir string) *machine {
 	require.NoError(ms.t, err)
 	m.store, err = replicated.New(m.node, 1, local.Options{Namespace: "TEST", Timeout: 20 * time.Second})
 	require.NoError(ms.t, err)
+	for _, wrap := range ms.wraps {
+		m.store.WrapRecords(func(records nodelink.Records) nodelink.Records { return wrap(m.node, records) })
+	}
 	cfg := ms.config
 	cfg.ID, cfg.Voters, cfg.Peers, cfg.Logger = id, ms.voters, ms, slog.New(slog.DiscardHandler)
 	require.NoError(ms.t, m.store.Start(cfg))
@@ -404,26 +413,20 @@ func (d *fullDisk) Put(ctx context.Context, id wire.ID, c engine.Change, more bo
 	}, err
 }
 
-// fullDisks makes every member that is started afterwards use a fullDisk, so that the test can
-// simulate a full disk.
-func fullDisks(t *testing.T) map[*node.Node]*fullDisk {
+// fullDisks returns a wrapper that gives each member a fullDisk, and the map that receives them.
+func fullDisks() (map[*node.Node]*fullDisk, diskWrapper) {
 	disks := map[*node.Node]*fullDisk{}
-	replicate := nodelink.Replicate
-	t.Cleanup(func() { nodelink.Replicate = replicate })
-	nodelink.Replicate = func(n any, group uint32, r nodelink.Replicator) (nodelink.Records, error) {
-		records, err := replicate(n, group, r)
-		disk := &fullDisk{Records: records}
-		disks[n.(*node.Node)] = disk
-		return disk, err
+	return disks, func(n *node.Node, records nodelink.Records) nodelink.Records {
+		disks[n] = &fullDisk{Records: records}
+		return disks[n]
 	}
-	return disks
 }
 
 // A member that cannot store a committed entry stops, and catches up when it has space again.
 func TestMachineWithoutSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		disks := fullDisks(t)
-		ms := newMachines(t, 3)
+		disks, wrap := fullDisks()
+		ms := newMachines(t, 3, wrap)
 		write := func(id uint64, i int) error {
 			return ms.store(id).Write(t.Context(), 1, fmt.Sprint("file:", i), kv.Write{Data: [][]byte{[]byte(fmt.Sprint(i))}, Flags: format.FlagsFile})
 		}
@@ -473,14 +476,10 @@ func (d *damaged) Put(ctx context.Context, id wire.ID, c engine.Change, more boo
 func TestConditionOnADamagedRecord(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disks := map[*node.Node]*damaged{}
-		replicate := nodelink.Replicate
-		t.Cleanup(func() { nodelink.Replicate = replicate })
-		nodelink.Replicate = func(n any, group uint32, r nodelink.Replicator) (nodelink.Records, error) {
-			records, err := replicate(n, group, r)
-			disks[n.(*node.Node)] = &damaged{Records: records, ids: map[wire.ID]bool{}}
-			return disks[n.(*node.Node)], err
-		}
-		ms := newMachines(t, 3)
+		ms := newMachines(t, 3, func(n *node.Node, records nodelink.Records) nodelink.Records {
+			disks[n] = &damaged{Records: records, ids: map[wire.ID]bool{}}
+			return disks[n]
+		})
 		ctx := t.Context()
 		old := []byte("old")
 		require.NoError(t, ms.store(1).Write(ctx, 1, "file:x", kv.Write{Data: [][]byte{old}}))
