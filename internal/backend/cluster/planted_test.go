@@ -1,27 +1,21 @@
 package cluster
 
 import (
-	"encoding/json"
 	"flag"
-	"fmt"
-	"os"
-	"os/exec"
-	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/plantedtest"
 )
 
 var simPlanted = flag.Bool("sim.planted", false, "build each planted bug, and require that TestSimulation finds it")
 
-// edit replaces a text that occurs exactly once in a source file. In the replacement, the
-// placeholder OLD stands for the replaced text. The placeholder BUG stands for a condition that is
-// true while the bug is enabled.
+// edit has the fields of plantedtest.Edit.
 type edit struct{ file, old, new string }
 
-// plantedBugs are deliberate bugs that TestSimulation must find. They are compiled in with the
-// -overlay flag of the go command, so the product code needs no switches for them.
+// plantedBugs are deliberate bugs that TestSimulation must find.
 var plantedBugs = []struct {
 	name, incident string
 	edits          []edit
@@ -85,60 +79,24 @@ var plantedBugs = []struct {
 	}},
 }
 
-// plantedSources returns the source files with all planted bugs, by their paths. The environment
-// variable PLANTED_BUG enables one of the bugs.
-func plantedSources(t *testing.T) map[string]string {
-	const enabled = "\nimport \"os\"\nvar plantedBug = os.Getenv(\"PLANTED_BUG\")\n"
-	sources := map[string]string{"planted.go": "package cluster" + enabled, "replicated/planted.go": "package replicated" + enabled}
-	for _, bug := range plantedBugs {
-		for _, e := range bug.edits {
-			if sources[e.file] == "" {
-				source, err := os.ReadFile(e.file)
-				require.NoError(t, err)
-				sources[e.file] = string(source)
-			}
-			require.Equal(t, 1, strings.Count(sources[e.file], e.old), "occurrences of %q in %s", e.old, e.file)
-			replacement := strings.NewReplacer("OLD", e.old, "BUG", fmt.Sprintf("(plantedBug == %q)", bug.name)).Replace(e.new)
-			sources[e.file] = strings.Replace(sources[e.file], e.old, replacement, 1)
-		}
-	}
-	return sources
-}
-
-// buildTests compiles the tests of this package with some source files replaced, and returns the
-// path of the program.
-func buildTests(t *testing.T, sources map[string]string) string {
-	dir, replace := t.TempDir(), map[string]string{}
-	for file, source := range sources {
-		original, err := filepath.Abs(file)
-		require.NoError(t, err)
-		replace[original] = filepath.Join(dir, fmt.Sprint(len(replace), ".go"))
-		require.NoError(t, os.WriteFile(replace[original], []byte(source), 0o600))
-	}
-	content, err := json.Marshal(map[string]any{"Replace": replace})
-	require.NoError(t, err)
-	overlay, program := filepath.Join(dir, "overlay.json"), filepath.Join(dir, "planted.exe")
-	require.NoError(t, os.WriteFile(overlay, content, 0o600))
-	out, err := exec.CommandContext(t.Context(), "go", "test", "-vet=off", "-overlay", overlay, "-c", "-o", program, ".").CombinedOutput()
-	require.NoError(t, err, "%s", out)
-	return program
-}
-
 // Without -sim.planted, this test only checks that the planted bugs can still be applied to the
 // source code.
 func TestSimulationFindsPlantedBugs(t *testing.T) {
-	sources := plantedSources(t)
+	sources := plantedtest.Sources{}
+	for _, bug := range plantedBugs {
+		for _, e := range bug.edits {
+			sources.Plant(t, bug.name, plantedtest.Edit{File: e.file, Old: e.old, New: e.new})
+		}
+	}
 	if !*simPlanted {
 		return
 	}
-	program := buildTests(t, sources)
+	program := sources.Build(t)
 	for _, bug := range plantedBugs {
 		t.Run(bug.name, func(t *testing.T) {
-			run := exec.CommandContext(t.Context(), program, "-test.failfast", "-test.run=TestSimulation$", "-sim.seeds=30", "-sim.incident", bug.incident)
-			run.Env = append(os.Environ(), "PLANTED_BUG="+bug.name)
-			out, _ := run.CombinedOutput()
-			require.Contains(t, string(out), "--- FAIL: TestSimulation/seed", "the simulation does not find the bug")
-			_, failure, _ := strings.Cut(string(out), "Error:  ")
+			out := program.Run(t, bug.name, "-test.run=TestSimulation$", "-sim.seeds=30", "-sim.incident", bug.incident)
+			require.Contains(t, out, "--- FAIL: TestSimulation/seed", "the simulation does not find the bug")
+			_, failure, _ := strings.Cut(out, "Error:  ")
 			t.Log(strings.Join(strings.Fields(failure[:min(len(failure), 400)]), " "))
 		})
 	}
