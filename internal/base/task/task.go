@@ -1,8 +1,7 @@
-// Package task runs the background work of a process, and keeps the outcome of each task for the
-// log, the metrics, and the status page. A task that reports to a Runner cannot fail unseen.
+// Package task keeps the outcome of each background task of a process for the log, the metrics, and
+// the status page. A task that reports to a Runner cannot fail unseen.
 //
-// A task with a fixed schedule calls Task.Every. A task with its own loop calls Task.Report after
-// each attempt.
+// Each task has its own loop, and calls Task.Report after each attempt.
 package task
 
 import (
@@ -13,8 +12,6 @@ import (
 	"strings"
 	"sync"
 	"time"
-
-	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
 const (
@@ -101,14 +98,6 @@ type Task struct {
 	status      Status
 	warned      time.Time // the time of the last warning
 	warnedError string    // the error in that warning; "" after a recovery
-}
-
-// Every calls attempt after each pause of the given interval, and reports its result, until ctx
-// ends.
-func (t *Task) Every(ctx context.Context, interval time.Duration, attempt func(context.Context) error) {
-	for sleep.For(ctx, interval) == nil {
-		t.Report(ctx, attempt(ctx))
-	}
 }
 
 // Report records the result of one attempt, where a nil error is a success. Operators see the text

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 )
 
@@ -24,12 +25,13 @@ func TestFailuresAreCountedAndLoggedSparingly(t *testing.T) {
 		start, done := time.Now(), make(chan struct{})
 		go func() {
 			defer close(done)
-			runner.TaskFor("webhook", "deploy").Every(ctx, time.Second, func(context.Context) error {
+			for sleep.For(ctx, time.Second) == nil {
+				var err error
 				if age := time.Since(start); age > time.Second && age <= 15*time.Minute {
-					return errors.New("connection\nrefused")
+					err = errors.New("connection\nrefused")
 				}
-				return nil
-			})
+				runner.TaskFor("webhook", "deploy").Report(ctx, err)
+			}
 		}()
 
 		time.Sleep(15 * time.Minute)
