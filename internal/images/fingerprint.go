@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"encoding/hex"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -64,8 +63,8 @@ func (s *Store) describe(ctx context.Context, repositories []RepositorySummary) 
 	var stale []int
 	var staleKeys []string
 	for i, r := range repositories {
-		if f, ok := s.fingerprints.get(r.Name, listRevisions(revisions[2*i:])); ok {
-			repositories[i].setFingerprint(f, s.opt.Now())
+		if cached, ok := s.fingerprints.Get(r.Name); ok && cached.revisions == listRevisions(revisions[2*i:]) {
+			repositories[i].setFingerprint(cached.fingerprint, s.opt.Now())
 		} else {
 			stale, staleKeys = append(stale, i), append(staleKeys, keys[2*i:2*i+2]...)
 		}
@@ -76,7 +75,13 @@ func (s *Store) describe(ctx context.Context, repositories []RepositorySummary) 
 	}
 	for j, i := range stale {
 		f := fingerprintOf(lists[2*j], lists[2*j+1])
-		s.fingerprints.set(repositories[i].Name, listRevisions(revisions[2*i:]), f)
+		if current := listRevisions(revisions[2*i:]); !slices.Contains(current[:], 0) { // 0 would not reveal a change
+			weight := 1
+			if _, replaces := s.fingerprints.Get(repositories[i].Name); replaces {
+				weight = 0
+			}
+			s.fingerprints.Put(repositories[i].Name, cachedFingerprint{f, current}, weight)
+		}
 		repositories[i].setFingerprint(f, s.opt.Now())
 	}
 	return nil
@@ -85,36 +90,11 @@ func (s *Store) describe(ctx context.Context, repositories []RepositorySummary) 
 // listRevisions holds the revisions of a repository's lists of manifests and tags; see kv.Watcher.
 type listRevisions [2]uint64
 
-// maxFingerprints limits the memory of a fingerprintCache to about 30 MiB.
+// maxFingerprints limits the memory of Store.fingerprints to about 30 MiB.
 const maxFingerprints = 200_000
 
-// fingerprintCache holds fingerprints by repository. It is emptied when it is full. The zero value
-// is ready to use.
-type fingerprintCache struct {
-	mu  sync.Mutex
-	all map[string]cachedFingerprint
-}
-
+// cachedFingerprint is valid while the lists have the given revisions.
 type cachedFingerprint struct {
 	fingerprint
 	revisions listRevisions
-}
-
-func (c *fingerprintCache) get(repository string, revisions listRevisions) (fingerprint, bool) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	cached, ok := c.all[repository]
-	return cached.fingerprint, ok && cached.revisions == revisions
-}
-
-func (c *fingerprintCache) set(repository string, revisions listRevisions, f fingerprint) {
-	if slices.Contains(revisions[:], 0) {
-		return // the backend would not reveal a change
-	}
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.all == nil || len(c.all) > maxFingerprints {
-		c.all = make(map[string]cachedFingerprint)
-	}
-	c.all[repository] = cachedFingerprint{f, revisions}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/memo"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -47,7 +48,7 @@ type Store struct {
 	links       directCache[bool]             // links that were seen to exist, by link key
 	catalogued  directCache[format.Timestamp] // manifest versions that keep their repository in the catalog, by manifest key
 
-	fingerprints fingerprintCache
+	fingerprints memo.Cache[string, cachedFingerprint]
 }
 
 // New returns a Store on top of records, which must stay open while the Store is in use. It does no
@@ -57,10 +58,13 @@ func New(records *store.Records, opt Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Store{db: d, opt: d.Options(), records: records}, nil
+	s := &Store{db: d, opt: d.Options(), records: records}
+	s.fingerprints.Capacity = maxFingerprints
+	return s, nil
 }
 
-// DB returns the underlying database, for packages gc and integrity.
+// DB returns the underlying database. Other packages may read it, and keep records of their own in
+// it. Outside this package and its subpackages, change images only through the methods of Store.
 func (s *Store) DB() *db.DB { return s.db }
 
 // SetRules replaces the policies for subsequent operations. Registries on the same storage should

@@ -12,6 +12,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/throttle"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/ocilayout"
@@ -62,7 +63,7 @@ type Exporter struct {
 
 	mu        sync.Mutex
 	report    ExportReport
-	transfers transfer.Locks
+	transfers ctxlock.Keyed[digest.Digest]
 
 	afterMoment, afterBlob func() // for tests
 }

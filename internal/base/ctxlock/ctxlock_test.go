@@ -23,3 +23,18 @@ func TestCanceledWaiterDoesNotTakeTheLock(t *testing.T) {
 	m.Unlock()
 	require.True(t, m.TryLock())
 }
+
+func TestKeysAreIndependentAndForgotten(t *testing.T) {
+	var k Keyed[string]
+	unlockA, err := k.Lock(t.Context(), "a")
+	require.NoError(t, err)
+	unlockB, err := k.Lock(t.Context(), "b")
+	require.NoError(t, err)
+	canceled, cancel := context.WithCancel(t.Context())
+	cancel()
+	_, err = k.Lock(canceled, "a")
+	require.ErrorIs(t, err, context.Canceled)
+	unlockA()
+	unlockB()
+	require.Empty(t, k.locks)
+}

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -80,7 +81,7 @@ type DB struct {
 	records *store.Records
 	// locks serializes the requests of this process that change the same record. Otherwise, their
 	// compare-and-swap operations would force each other to retry.
-	locks keyLocks
+	locks ctxlock.Keyed[string]
 	rules atomic.Pointer[policy.Rules]
 	// quotasSince is the timestamp of the last change of the quotas in this process. The quota
 	// ledgers may lack items that were pushed before that time.

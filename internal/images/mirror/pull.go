@@ -278,7 +278,7 @@ func selectPlatforms(all []v1.Descriptor, platforms []v1.Platform) (list []v1.De
 			if d.Platform == nil || d.Platform.OS == "unknown" {
 				continue
 			}
-			if is := platformName(d.Platform); !slices.Contains(known, is) {
+			if is := images.PlatformName(d.Platform); !slices.Contains(known, is) {
 				known = append(known, is)
 			}
 			if isFor(d.Platform, &want) {
@@ -286,7 +286,7 @@ func selectPlatforms(all []v1.Descriptor, platforms []v1.Platform) (list []v1.De
 			}
 		}
 		if !found {
-			return nil, fmt.Errorf("there is no image for %s; the available platforms are %s", platformName(&want), strings.Join(known, ", "))
+			return nil, fmt.Errorf("there is no image for %s; the available platforms are %s", images.PlatformName(&want), strings.Join(known, ", "))
 		}
 	}
 	for _, d := range all {
@@ -295,14 +295,6 @@ func selectPlatforms(all []v1.Descriptor, platforms []v1.Platform) (list []v1.De
 		}
 	}
 	return list, nil
-}
-
-func platformName(p *v1.Platform) string {
-	name := p.OS + "/" + p.Architecture
-	if p.Variant != "" {
-		name += "/" + p.Variant
-	}
-	return name
 }
 
 // isFor reports whether an image's platform matches a wanted platform. A wanted platform without a

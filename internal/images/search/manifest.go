@@ -108,11 +108,7 @@ func (u *update) readContent(ctx context.Context, repository string, d digest.Di
 			listed.subject = subject
 		}
 		if p := e.Platform; p != nil {
-			listed.platform = p.OS + "/" + p.Architecture
-			if p.Variant != "" {
-				listed.platform += "/" + p.Variant
-			}
-			listed.platform = scan.CleanText(listed.platform)
+			listed.platform = scan.CleanText(images.PlatformName(p))
 		}
 		c.children = append(c.children, listed)
 	}

@@ -17,6 +17,7 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/throttle"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
@@ -78,7 +79,7 @@ type Copier struct {
 	slots     *semaphore.Weighted // limits concurrent blob transfers
 	slowSlots *semaphore.Weighted // limits the transfers that have exceeded Options.SlowAfter
 	limit     *throttle.Limiter
-	transfers Locks
+	transfers ctxlock.Keyed[digest.Digest]
 	planned   results // blobs that a dry run has counted
 
 	bytes, manifests atomic.Int64
@@ -118,11 +119,11 @@ type Repository struct {
 
 	copier   *Copier
 	from, to string
-	storing  Locks   // locks the manifests that are being stored
-	blobs    results // blobs that need no further attempt
-	planned  results // manifests that a dry run has counted
-	hollow   results // indexes whose images are all missing; see CheckTag
-	sparse   results // see IsSparse
+	storing  ctxlock.Keyed[digest.Digest] // locks the manifests that are being stored
+	blobs    results                      // blobs that need no further attempt
+	planned  results                      // manifests that a dry run has counted
+	hollow   results                      // indexes whose images are all missing; see CheckTag
+	sparse   results                      // see IsSparse
 
 	mu     sync.Mutex
 	counts Counts

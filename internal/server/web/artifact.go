@@ -117,10 +117,7 @@ func platformName(p *v1.Platform) string {
 	if p == nil || p.OS == "" {
 		return ""
 	}
-	name := p.OS + "/" + p.Architecture
-	if p.Variant != "" {
-		name += "/" + p.Variant
-	}
+	name := images.PlatformName(p)
 	if len(name) > maxPlatform {
 		return ""
 	}
