@@ -61,8 +61,6 @@ func (c *apiClient) status(method, target string, body any) int {
 
 // Every body that the file forbids is refused. The examples have all fields that the file lists.
 func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
-	c := newAPIClient(t, func(o *Options) { o.Tokens = new(clerk) })
-	image := c.image("team/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("one")}, "1").Digest
 	examples := map[string][]string{
 		"/ui/scans/{reference}": {`{"failure": "no memory"}`, `{"report": {"scanner": "s", "database": "2026-01-01T00:00:00Z",
 			"packages": [{"name": "zlib", "version": "1", "type": "deb"}],
@@ -75,11 +73,13 @@ func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 		"/ui/login":         {`{"name": "alice", "password": "secret"}`},
 		"/ui/logout":        {`{}`},
 	}
-	for path, operations := range c.file.Paths {
+	for path, operations := range newAPIClient(t).file.Paths {
 		operation, hasBody := operations["post"]
 		if !hasBody {
 			continue
 		}
+		c := newAPIClient(t, func(o *Options) { o.Tokens = new(clerk) }) // Some operations change the viewer.
+		image := c.image("team/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("one")}, "1").Digest
 		schema, err := c.compiler.Compile("file:///openapi.yaml" + operation.RequestBody.Content[jsonType].Schema.Ref)
 		require.NoError(t, err)
 		target := strings.Replace(path, "{reference}", "team/app@"+string(image), 1)
