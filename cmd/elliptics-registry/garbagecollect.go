@@ -260,8 +260,8 @@ func printCollection(w io.Writer, r *collectReport) {
 	printUnfinished(w, r.Unfinished)
 	if r.FreeBy != nil {
 		flags := "--now"
-		if r.Now { // After --now, only images that retention rules deleted are left.
-			flags = "--now --include-expired"
+		if r.Now { // The images that are left were deleted by retention rules, or during the run.
+			flags = "--now --include-expired, or only --now for images that were deleted during this run"
 		}
 		fmt.Fprintf(w, "the space of deleted images and unfinished pushes will be free by %s; to free it immediately, use %s\n", r.FreeBy.Format(time.RFC3339), flags)
 	}
