@@ -220,17 +220,19 @@ func TestPurgeWithConcurrentPush(t *testing.T) {
 	}
 }
 
-// An undelete protects the blobs of its image like a running push. The purge must say which blobs
+// An unfinished push protects the blobs that it has announced. The purge must say which blobs
 // remain, because the erased manifest cannot be purged a second time.
 func TestPurgeNamesTheBlobsThatMustWait(t *testing.T) {
 	a := imagestest.NewRegistry(t, imagestest.NewMemStore(1))
 	config, secret := imagestest.PutBlob(t, a.Store, "r", []byte("{}")), imagestest.PutBlob(t, a.Store, "r", []byte("a password"))
 	leak, err := a.PutManifest(t.Context(), "r", images.PutManifest{Content: imagestest.Image(t, config, nil, secret), Tags: []string{"leak"}})
 	require.NoError(t, err)
-	require.NoError(t, a.DeleteManifest(t.Context(), "r", leak.Digest, ""))
 	a.Advance(gc.PendingUseTimeout)
-	_, err = a.Undelete(t.Context(), images.Undelete{Repository: "r", Digest: leak.Digest})
-	require.NoError(t, err)
+	records := a.DB().Records()
+	for _, d := range []digest.Digest{config.Digest, secret.Digest} {
+		announcement := format.Add(db.ManifestBackref(digest.FromString("never written")), records.Now())
+		require.NoError(t, records.Append(t.Context(), db.BackrefList("r", d), announcement))
+	}
 
 	collector := gc.New(a.Store, gc.Options{})
 	_, predicted := collector.Purge(t.Context(), gc.Purge{Repository: "r", Digest: leak.Digest, DryRun: true})
