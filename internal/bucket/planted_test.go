@@ -48,6 +48,7 @@ var plantedBugs = []struct{ name, file, old, new string }{
 	{"finished uploads wait for the interval", "schedule.go", "case s.uploaded:", "case s.uploaded && !BUG:"},
 	{"a change is scanned only once", "scheduler.go", "s.scansOwed = scansPerChange", "OLD; if BUG { s.scansOwed = 1 }"},
 	{"a stop starts no round", "scheduler.go", "requested != s.attempted", "requested.sync != s.attempted.sync || !BUG && OLD"},
+	{"a stop leaves out the pulls", "publisher.go", "p.hourlyDue ||", "!BUG && OLD"},
 	{"a stop accepts an earlier scan", "publisher.go", "p.hourlyDue = true", "OLD; for i := range p.waiting { if BUG { p.waiting[i].Stop = requested.stop } }"},
 	{"a leader ignores the loss of its lease", "leader.go", "if last.Value.Holder != b.lease.Holder() {", "if !BUG && last.Value.Holder != b.lease.Holder() {"},
 	{"a lease is taken before it ends", "../images/lease/lease.go", "age >= l.opt.Duration", "BUG || OLD"},

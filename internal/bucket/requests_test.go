@@ -1,6 +1,8 @@
 package bucket_test
 
 import (
+	"flag"
+	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -9,7 +11,10 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
+
+var busyTime = flag.Duration("busy.time", 5*time.Minute, "the simulated time of TestRequestsOfABusyDay")
 
 // meter runs one process by its schedule with a fake clock, and counts its requests.
 type meter struct {
@@ -64,4 +69,41 @@ func TestRequestsOfAnIdleDay(t *testing.T) {
 		m.second(1)
 	}
 	require.Less(t, m.total(), 3200, "docs/bucket.md states this cost")
+}
+
+// Each second, a new image with a new tag arrives. By default, the test extrapolates from a few
+// minutes. This command measures a whole day:
+//
+//	go test ./internal/bucket -v -run BusyDay -busy.time 24h -timeout 0
+func TestRequestsOfABusyDay(t *testing.T) {
+	m := newMeter(t)
+	var pushes uint64
+	push := func() {
+		pushes++
+		imagestest.PutImage(t, m.r.clients, fmt.Sprint("app", pushes%100), pushes, fmt.Sprint("v", pushes))
+	}
+	for range 1000 {
+		push()
+		m.advance(time.Second)
+	}
+	for range 60 { // This uses up the allowance for a burst.
+		push()
+		m.second(2)
+	}
+	clear(m.requests)
+	for range *busyTime / time.Second {
+		push()
+		m.second(2)
+	}
+	rounds := 0
+	for kind, count := range m.requests {
+		if kind != "PUT blobs" {
+			rounds += count
+		}
+	}
+	// The sweep runs once a day. That of a later day also deletes each replaced part.
+	sweep := m.total() - rounds
+	perDay := (rounds+m.requests["PUT indexes"])*int(24*time.Hour / *busyTime) + sweep
+	t.Logf("%d requests a day", perDay)
+	require.Less(t, perDay, 60_000)
 }

@@ -83,7 +83,7 @@ func (c scenario) restoresLeaveAbandoned() {
 	c = c.replaced(restore.Choice{At: times[2]})
 	fork := c.choices(times[2:3])[0]
 	status := c.work(c.r, c.p)
-	require.Equal(c.t, []string{abandoned.Branch}, status.SupersededBranches)
+	c.check(slices.Equal([]string{abandoned.Branch}, status.SupersededBranches), "the status omits the abandoned snapshots")
 
 	request := bucket.Drop{Branch: abandoned.Branch, AfterFork: true, DryRun: true}
 	dropped, err := c.p.backup.Drop(c.begin("drop", c.p), request)

@@ -32,6 +32,7 @@ var races = []struct {
 	{"isolated pushes", scenario.isolatedPushes},
 	{"a push that is slow to write its tag", scenario.slowPush},
 	{"constant load", scenario.constantLoad},
+	{"pulls wait for the stop", scenario.pullsWaitForTheStop},
 	{"a stop during uploads", scenario.stopDuringUploads},
 	{"a leader that pauses", func(c scenario) { c.leaderPauses(0) }},
 	{"a leader with a fast clock that pauses", func(c scenario) { c.leaderPauses(5 * time.Minute) }},

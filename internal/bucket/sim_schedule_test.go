@@ -200,3 +200,15 @@ func (c scenario) leaderPauses(ahead time.Duration) {
 		c.failf("a leader continues after it has lost its lease")
 	}
 }
+
+func (c scenario) pullsWaitForTheStop() {
+	im := c.images[0]
+	c.push(c.r, "app", im, simTags[0])
+	c.runFor(c.r, 5*time.Second)
+	before := len(c.snapshots)
+	require.NoError(c.t, c.r.clients.MarkPulled(c.t.Context(), "app", im.Digest))
+	c.runFor(c.r, time.Minute)
+	c.check(len(c.snapshots) == before, "a pull starts a snapshot")
+	c.check(c.lastRound(c.r), "the last round fails")
+	c.check(!c.lastPull(c.drill(""), im).IsZero(), "a stop leaves out the last pulls")
+}

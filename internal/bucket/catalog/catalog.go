@@ -61,8 +61,11 @@ type item struct {
 	// again when its part is written.
 	line []byte
 	size int32 // the length of the line, or 0 if the item is left out of the catalog
-	// place selects the part, and stays the same when the line changes.
+	// place is a hash of the name. It selects the part of a fact, and the ends of the other parts.
 	place uint32
+	// changed is when a manifest was pushed or a tag was last changed, in Unix seconds. It comes from
+	// the line, so that a restored registry has the same parts.
+	changed int64
 	// mirrored leaves a manifest from an upstream registry, and each of its tags, out of the
 	// catalog.
 	mirrored bool

@@ -1,12 +1,14 @@
 package catalog
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
 	"iter"
 	"math/bits"
+	"slices"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/kinds"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
@@ -34,11 +36,7 @@ const bytesPerEntry = 4 << 10
 
 // Parts returns the parts with manifests and tags, followed by those with facts.
 func (c *Catalog) Parts() []Part {
-	weight := 0
-	for e := range c.entries() {
-		weight += 1 + int(e.size)/bytesPerEntry
-	}
-	parts := c.divide("", weight, c.entries())
+	parts := c.divideByAge()
 	for _, k := range kinds.Facts() {
 		parts = append(parts, c.facts[k]...)
 	}
@@ -47,6 +45,39 @@ func (c *Catalog) Parts() []Part {
 
 // Kinds returns the value for layout.Snapshot.Kinds.
 func (c *Catalog) Kinds() []string { return kinds.Names() }
+
+// divideByAge orders the manifests and tags by their times, so that new ones share a part. Hashing
+// would instead rewrite two parts for each push. The cuts depend on the entries themselves, as in
+// content-defined chunking, so that a deletion rarely changes more than its own part. The newest
+// part comes first.
+func (c *Catalog) divideByAge() (parts []Part) {
+	entries := slices.Collect(c.entries())
+	slices.SortFunc(entries, func(a, b entry) int { return cmp.Or(cmp.Compare(a.changed, b.changed), cmp.Compare(a.place, b.place)) })
+	// A part has half of the average weight, and then on average as much again.
+	half := (c.opt.PartSize + 1) / 2
+	start, total := 0, 0
+	for i, e := range entries {
+		weight := 1 + int(e.size)/bytesPerEntry
+		total += weight
+		isCut := total > half && e.place%uint32(half) < uint32(weight)
+		if isCut || total >= 4*c.opt.PartSize || i == len(entries)-1 {
+			parts = append(parts, newPart("", entries[start:i+1]))
+			start = i + 1
+			total = 0
+		}
+	}
+	slices.Reverse(parts)
+	return parts
+}
+
+func newPart(kind string, entries []entry) Part {
+	hash := sha256.New()
+	hash.Write([]byte(kind))
+	for _, e := range entries {
+		hash.Write(e.sum[:])
+	}
+	return Part{Kind: kind, Fingerprint: hex.EncodeToString(hash.Sum(nil)[:16]), entries: entries}
+}
 
 // divide divides entries of a total weight by linear hashing. A change of an entry therefore
 // changes only its own part, and the growth of the catalog splits one part at a time.
@@ -61,13 +92,7 @@ func (c *Catalog) divide(kind string, weight int, entries iter.Seq[entry]) []Par
 		parts[i].entries = append(parts[i].entries, e)
 	}
 	for i := range parts {
-		hash := sha256.New()
-		hash.Write([]byte(kind))
-		for _, e := range parts[i].entries {
-			hash.Write(e.sum[:])
-		}
-		parts[i].Kind = kind
-		parts[i].Fingerprint = hex.EncodeToString(hash.Sum(nil)[:16])
+		parts[i] = newPart(kind, parts[i].entries)
 	}
 	return parts
 }

@@ -145,6 +145,9 @@ func (s *repositoryScan) readTag(ctx context.Context, e *format.ListEntry) (*ite
 	if err != nil || line.States == nil && line.Deleted == nil && line.Immutable == "" {
 		return it, err
 	}
+	if line.States != nil || line.Deleted != nil {
+		it.changed = tag.Set.Unix()
+	}
 	return it, s.setLine(it, s.next.name, layout.Line{Tag: line})
 }
 
@@ -215,6 +218,7 @@ func (s *repositoryScan) readManifest(ctx context.Context, d digest.Digest, e *f
 	err = s.setLine(it, s.next.name, layout.Line{Manifest: line})
 	times := line.ManifestTimes
 	it.times = &times
+	it.changed = times.Pushed.Unix()
 	it.line, it.needs = nil, line.Children
 	return it, err
 }
