@@ -5,7 +5,8 @@ import "time"
 const (
 	// interval is the longest time between two scans. An idle round costs one request.
 	interval = 30 * time.Second
-	// minSpacing is the shortest time between a scan and a round that a change or the evictor starts.
+	// minSpacing is the shortest time between a scan and a round that a change or the evictor
+	// starts.
 	minSpacing = time.Second
 	// Up to earlyBurst early snapshots can follow each other closely. After that, they are
 	// earlySpacing apart, which limits the requests under constant load.

@@ -74,8 +74,8 @@ type simDisk struct {
 
 	// groups replaces MemStore as the storage of a registry on Elliptics groups.
 	groups kv.Store
-	// doubtUntil holds, for each name that a refused request may have changed, the index in log from
-	// which its value is certain again.
+	// doubtUntil holds, for each name that a refused request may have changed, the index in log
+	// from which its value is certain again.
 	doubtUntil map[string]int
 }
 

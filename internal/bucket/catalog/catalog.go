@@ -63,15 +63,16 @@ type item struct {
 	size int32 // the length of the line, or 0 if the item is left out of the catalog
 	// place is a hash of the name. It selects the part of a fact, and the ends of the other parts.
 	place uint32
-	// changed is when a manifest was pushed or a tag was last changed, in Unix seconds. It comes from
-	// the line, so that a restored registry has the same parts.
+	// changed is when a manifest was pushed or a tag was last changed, in Unix seconds. It comes
+	// from the line, so that a restored registry has the same parts.
 	changed int64
 	// mirrored leaves a manifest from an upstream registry, and each of its tags, out of the
 	// catalog.
 	mirrored bool
 	sum      [16]byte        // a hash of the line
 	needs    []digest.Digest // the manifests that a tag or an index points to
-	// times is set for a manifest, because its record may have other times when its part is written.
+	// times is set for a manifest, because its record may have other times when its part is
+	// written.
 	times *images.ManifestTimes
 }
 

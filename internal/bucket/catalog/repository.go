@@ -152,7 +152,8 @@ func (s *repositoryScan) readTag(ctx context.Context, e *format.ListEntry) (*ite
 }
 
 // historyOfDeleted returns the states of a deleted tag if one of them points to a pushed image that
-// still exists. Retention and undelete need them. All other deleted tags would only fill the backup.
+// still exists. Retention and undelete need them. All other deleted tags would only fill the
+// backup.
 func (s *repositoryScan) historyOfDeleted(ctx context.Context, states []images.TagChange) ([]images.TagChange, error) {
 	for _, state := range states {
 		if state.Digest == "" {

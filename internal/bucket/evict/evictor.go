@@ -19,7 +19,8 @@ import (
 const (
 	// evictBatch is how many blobs share one listing of the sweeps.
 	evictBatch = 64
-	// recentlyUsed is the time after its last use in which the backup is expected to take up a blob.
+	// recentlyUsed is the time after its last use in which the backup is expected to take up a
+	// blob.
 	recentlyUsed = time.Minute
 	// The pause between two requests for a round doubles from minRoundPause to maxRoundPause.
 	minRoundPause = 500 * time.Millisecond

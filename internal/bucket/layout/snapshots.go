@@ -74,8 +74,8 @@ func parseSequence(s string) (sequence uint64, id string, ok bool) {
 type Lineage struct {
 	// Supersedes lists the branches that this branch replaces.
 	Supersedes []string `json:"supersedes,omitempty"`
-	// Ancestors lists the forks that lead to this branch, oldest first. A fork is the snapshot of an
-	// earlier branch from which the next branch continued.
+	// Ancestors lists the forks that lead to this branch, oldest first. A fork is the snapshot of
+	// an earlier branch from which the next branch continued.
 	Ancestors []Name `json:"ancestors,omitempty"`
 	// Opened is when the first snapshot of the branch was written, according to the writer's clock.
 	// It is zero if a version without this field wrote the branch.

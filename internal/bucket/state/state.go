@@ -176,8 +176,8 @@ func (s *State) isForeign(e layout.Entry) bool {
 	return len(s.Reserved) == 0 || e.Sequence >= s.Reserved[0].Sequence && !slices.Contains(s.Reserved, e.Name)
 }
 
-// RequestSync records a request for a sync, and returns its number. No snapshot has served that number
-// yet, even if the counter was lost.
+// RequestSync records a request for a sync, and returns its number. No snapshot has served that
+// number yet, even if the counter was lost.
 func RequestSync(ctx context.Context, store *images.Store) (uint64, error) {
 	saved, err := Load(ctx, store)
 	if err != nil {
