@@ -12,7 +12,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
-// change is a difference between a local tag and the same tag at the source, or a revoked signature.
+// change is a difference between a local tag and the same tag at the source, or a revoked
+// signature.
 type change struct {
 	local *db.Tag         // the local tag, which was read before the source's tag
 	to    images.TagState // the source's tag; its Digest is "" if the source lacks the tag

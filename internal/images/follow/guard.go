@@ -15,8 +15,8 @@ import (
 // The guard holds back unusual moves and deletions of tags until an operator confirms them. It
 // stores its decisions in a list, with an entry for each moved or deleted tag, so that they survive
 // a restart. An entry's name is REPOSITORY:TAG, and its value is the new digest. A revoked
-// signature counts as a deleted tag, and is named REPOSITORY@DIGEST. The entry's Size field holds one
-// of the following states.
+// signature counts as a deleted tag, and is named REPOSITORY@DIGEST. The entry's Size field holds
+// one of the following states.
 const (
 	admitted         = iota // the change was allowed; it counts towards the limit for guardWindow
 	heldByLimit             // the change exceeded the limit, so all other changes are held back too

@@ -59,8 +59,9 @@ type repository struct {
 	// searchedImages holds the images that an unfinished search for referrers has checked. A slow
 	// source would otherwise restart that search in every poll.
 	searchedImages map[digest.Digest]bool
-	// revoked holds the tags and digests of the revoked signatures. It outlasts a comparison, because
-	// a source without the extension endpoints is asked about other referrers only during a search.
+	// revoked holds the tags and digests of the revoked signatures. It outlasts a comparison,
+	// because a source without the extension endpoints is asked about other referrers only during a
+	// search.
 	revoked map[string]bool
 	// deletedImages holds the signed images that the source has deleted, so that their signatures
 	// cost no further requests until the next search has ended.

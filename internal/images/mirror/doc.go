@@ -3,8 +3,8 @@
 // later pulls.
 //
 // A cached tag is periodically compared with upstream, and keeps its value if upstream is
-// unavailable or has deleted the tag (tags.go), but not if upstream refuses it (refusals.go). When a
-// tag moves upstream, the stored tag follows only after the new image is cached (update.go).
+// unavailable or has deleted the tag (tags.go), but not if upstream refuses it (refusals.go). When
+// a tag moves upstream, the stored tag follows only after the new image is cached (update.go).
 // Content that is requested by digest is served from the cache without contacting upstream, unless
 // upstream has refused other images of the repository.
 //

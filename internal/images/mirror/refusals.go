@@ -9,9 +9,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
 )
 
-// refusalIn returns the error as a *remote.Error if upstream has deliberately refused a manifest, as
-// a pull rule does, and otherwise nil. An expired password can cause the same response, but counts
-// as an outage, so upstream must still accept the login.
+// refusalIn returns the error as a *remote.Error if upstream has deliberately refused a manifest,
+// as a pull rule does, and otherwise nil. An expired password can cause the same response, but
+// counts as an outage, so upstream must still accept the login.
 func (m *Mirror) refusalIn(ctx context.Context, repository string, err error) *remote.Error {
 	var failed *remote.Error
 	if !errors.As(err, &failed) || failed.Refusal == "" || m.up.RejectsLogin(ctx, repository) {

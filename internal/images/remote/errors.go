@@ -46,8 +46,8 @@ type Error struct {
 	// Sent describes an unusable response with status 200. It completes the sentence "the upstream
 	// registry sent ...", and is empty for other failures.
 	Sent string
-	// Refusal is the reason that the registry itself gives for denying a request, with status 403 or
-	// with the status 412 of Harbor's policies. It is empty for other failures.
+	// Refusal is the reason that the registry itself gives for denying a request, with status 403
+	// or with the status 412 of Harbor's policies. It is empty for other failures.
 	Refusal      string
 	unreachable  bool // upstream does not respond to any request
 	unchallenged bool // the status is 401, but the response does not say how to log in
