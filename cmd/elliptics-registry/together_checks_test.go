@@ -101,6 +101,9 @@ func (w *world) checkContent(s *worldSite) {
 		if m.signature != "" {
 			s.get("ci", prodApp+"manifests/"+m.signature)
 		}
+		if m.revoked != "" { // Another violation may hide this signature from checkRefusals.
+			require.Equal(w.t, http.StatusNotFound, s.pull("ci", m.revoked), "%s has a revoked signature of %s, although it is in sync", s.name, m.tag)
+		}
 	}
 	tags := decodeAs[struct{ Tags []string }](w.t, s.get("ci", prodApp+"tags/list")).Tags
 	require.ElementsMatch(w.t, want, slices.DeleteFunc(tags, func(tag string) bool { return images.AttachedTo(tag) != "" }), s.name)

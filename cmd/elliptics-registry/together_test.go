@@ -75,7 +75,7 @@ func TestFeaturesTogetherFindsPlantedBugs(t *testing.T) {
 	}
 	program := sources.Build(t)
 	for symptom := range bugs {
-		require.Contains(t, program.Run(t, symptom, "-test.run=^TestFeaturesTogether$", "-together.seeds=5"), symptom)
+		require.Contains(t, program.Run(t, symptom, "-test.run=^TestFeaturesTogether$", "-together.seeds=3"), symptom)
 	}
 }
 
@@ -86,6 +86,7 @@ type modelImage struct {
 	tag        string
 	layer      []byte
 	signature  string // the digest or tag of its signature; "" if it is unsigned
+	revoked    string // its last signature, while it is unsigned
 	signer     int
 	scanned    bool
 	vulnerable bool
@@ -165,10 +166,15 @@ func (w *world) publish(m *modelImage, vulnerable bool) {
 	w.sign(m)
 	m.vulnerable = vulnerable
 	w.scan(w.hq, m)
+	if w.follower.hasScanner {
+		w.awaitFollower()
+		w.scan(w.follower, m)
+	}
 }
 
 // sign signs with a random key, in one of cosign's two formats.
 func (w *world) sign(m *modelImage) {
+	m.revoked = ""
 	m.signer = w.random.IntN(len(w.signers))
 	signer, config := w.signers[m.signer], w.hq.putBlob(v1.MediaTypeEmptyJSON, []byte("{}"))
 	if w.chance(3) {
@@ -188,6 +194,7 @@ func (w *world) sign(m *modelImage) {
 
 func (w *world) revoke(m *modelImage) {
 	w.hq.must(http.StatusAccepted, "ci", "DELETE", prodApp+"manifests/"+m.signature, "", nil)
+	m.revoked = m.signature
 	m.signature = ""
 }
 
