@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/backup"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/restore"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
@@ -24,6 +25,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 const importHelp = `Import images with their digests, tags, and referrers. SOURCE is one of:
@@ -185,8 +187,23 @@ func (f *importFlags) importInto(cmd *cobra.Command, newImporter func(*images.St
 		if f.tokens {
 			f.options.Tokens = tokens.New(s.Store(), tokens.Options{}).Restore
 		}
-		return f.runImport(cmd, newImporter(store))
+		if settings.Config.Bucket.Local > 0 {
+			f.options.Room = bucket.NewRoom(store, s.Headroom)
+		}
+		return f.explainFullDisk(cmd.Context(), f.runImport(cmd, newImporter(store)))
 	})
+}
+
+// explainFullDisk adds the remedy to the error of an import that has filled a disk despite
+// bucket.local.
+func (f *importFlags) explainFullDisk(ctx context.Context, err error) error {
+	if !kv.IsNoSpace(err) || f.options.Room == nil {
+		return err
+	}
+	if evicts, _ := f.options.Room.Backlog(ctx); evicts {
+		return fmt.Errorf(`%w; each image must fit on the disk, and "bucket status" shows whether eviction works`, err)
+	}
+	return fmt.Errorf("%w; only a running registry evicts layers, so start the registry, and import again", err)
 }
 
 // useTempStore replaces a data directory that does not exist yet with a temporary directory, so

@@ -7,6 +7,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
 // Eviction keeps a fifth of a disk free, but at most maxWantedFree bytes, because a large disk that
@@ -71,6 +72,17 @@ func (s *Storage) Free() (bytes int64) {
 		}
 	}
 	return bytes
+}
+
+// Headroom returns how many bytes a bulk copy may add to this machine's disk. It is positive when
+// eviction begins, and leaves the rest of the disk to pushes. It also works in a command that uses
+// the storage of a running registry.
+func (s *Storage) Headroom() (bytes int64) {
+	free, size, err := engine.DiskUsage(s.Parameters.Embedded)
+	if err != nil {
+		return math.MaxInt64
+	}
+	return free - wantedFree(size)/2
 }
 
 // Shortage returns how many bytes should be removed from the storage to leave room for pushes. In a

@@ -13,10 +13,12 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/follow"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
@@ -29,7 +31,12 @@ func (s *Server) newFollowers(sources []follow.Options) error {
 	if options.ReadOnly(s.config) {
 		return nil
 	}
+	var room *transfer.Room
+	if s.config.Bucket.Local > 0 {
+		room = bucket.NewRoom(h.store, s.storage.Headroom)
+	}
 	for i, opt := range sources {
+		opt.Room = room
 		if s.config.Follow[i].Tokens {
 			opt.Tokens = h.mergeTokens(opt.Name)
 		}

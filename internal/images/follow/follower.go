@@ -44,6 +44,8 @@ type Options struct {
 	// lease that a crash left behind, without waiting for the lease to expire.
 	Exclusive bool
 
+	// Room is as in transfer.Options.
+	Room *transfer.Room
 	// Mirrored reports whether a local name belongs to the pull-through cache.
 	Mirrored func(repository string) bool
 	// Public reports whether a repository needs a login at the source, but can be pulled from this
@@ -94,7 +96,7 @@ func New(store *images.Store, opt Options) (*Follower, error) {
 	}
 	f := &Follower{opt: opt, store: store, source: source, actor: images.FollowActor(opt.Name), repositories: make(map[string]*repository)}
 	f.copier = transfer.NewCopier(source.Client, store, transfer.Options{
-		By: f.actor, Rate: opt.Rate, SlowAfter: slowAfter, Reuse: f.owns, Purged: transfer.SkipPurgedManifests,
+		By: f.actor, Rate: opt.Rate, SlowAfter: slowAfter, Reuse: f.owns, Purged: transfer.SkipPurgedManifests, Room: opt.Room,
 	})
 	f.selection = transfer.Selection{Repositories: opt.Repositories, Tags: opt.Tags}
 	f.largeComparison = semaphore.NewWeighted(1)

@@ -47,6 +47,8 @@ type Options struct {
 	Jobs int
 	// Rate limits reads from the source, in bytes per second; 0 means no limit.
 	Rate int64
+	// Room is as in transfer.Options.
+	Room *transfer.Room
 	// Tokens restores one token from a backup, and reports whether it was new. If it is nil, tokens
 	// are skipped.
 	Tokens func(ctx context.Context, stored []byte) (restored bool, err error)
@@ -133,7 +135,7 @@ func newImporter(source catalog, content transfer.Source, target *images.Store, 
 	}
 	im.coverage = im.selection.Coverage()
 	im.copier = transfer.NewCopier(content, target, transfer.Options{
-		By: Actor, Jobs: opt.Jobs, Rate: opt.Rate, DryRun: opt.DryRun, Verify: opt.Verify, Purged: purged,
+		By: Actor, Jobs: opt.Jobs, Rate: opt.Rate, DryRun: opt.DryRun, Verify: opt.Verify, Purged: purged, Room: opt.Room,
 		Origin: func(repository string, d digest.Digest) string { return im.origins[repository+"@"+string(d)] },
 	})
 	return im

@@ -65,6 +65,8 @@ type Options struct {
 	// case, a source that merely knows the digest of any stored blob can make that blob readable in
 	// the repositories that it is copied to.
 	Reuse func(repository string) bool
+	// Room, if not nil, makes each image wait until the disk has room for it.
+	Room *Room
 	// Origin, if not nil, returns the upstream registry of a mirrored manifest, or "" for a
 	// manifest that was pushed. A mirrored manifest may lack blobs.
 	Origin func(repository string, d digest.Digest) string

@@ -213,6 +213,11 @@ func (r *Repository) CopyBlobs(ctx context.Context, blobs []images.Reference) er
 // copyBlobs copies the blobs of the manifest d. After a failure, it starts no more transfers but
 // lets the running transfers finish, because other manifests may need their blobs too.
 func (r *Repository) copyBlobs(ctx context.Context, d digest.Digest, references []images.Reference) error {
+	release, err := r.awaitRoom(ctx, references)
+	if err != nil {
+		return err
+	}
+	defer release()
 	g, failed := errgroup.WithContext(context.WithoutCancel(ctx))
 	g.SetLimit(r.copier.opt.Jobs)
 	mirrored := r.origin(d) != ""

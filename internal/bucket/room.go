@@ -1,0 +1,17 @@
+package bucket
+
+import (
+	"context"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
+)
+
+// NewRoom returns a Room that makes copies into a store wait for its eviction. The function free
+// is as in transfer.Room.
+func NewRoom(store *images.Store, free func() int64) *transfer.Room {
+	return &transfer.Room{Free: free, Backlog: func(ctx context.Context) (evicts, uploading bool) {
+		s, err := ReadStatus(ctx, store)
+		return err == nil && s.Running && s.ReadOnly == "", s.PendingBlobs > 0
+	}}
+}

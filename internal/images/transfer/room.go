@@ -1,0 +1,98 @@
+package transfer
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+)
+
+// Room makes copies wait until eviction has made room for them on the disk. It admits whole images,
+// because blobs are evicted only once their manifest is stored: a disk full of half-copied images
+// would stay full. It is safe for concurrent use, and several Copiers may share it.
+type Room struct {
+	// Free returns how many more bytes the disk can hold.
+	Free func() int64
+	// Backlog reports whether a running registry evicts blobs, and whether its backup still has to
+	// upload some of them.
+	Backlog func(ctx context.Context) (evicts, uploading bool)
+
+	mu       sync.Mutex
+	admitted int64     // the bytes that running copies may still write
+	idle     time.Time // since when copies have waited for room that nothing is making; or zero
+}
+
+const (
+	roomInterval = 250 * time.Millisecond
+	// maxIdleWait gives the backup time to notice new images, and eviction time to remove them.
+	maxIdleWait = 2 * time.Minute
+	// maxRoomWait ends the wait of one image even if the bucket makes no progress.
+	maxRoomWait = time.Hour
+)
+
+// admit waits until the disk has room for the given number of bytes, or until waiting is pointless.
+// The copy may then still fail with a full disk. The caller must call release afterwards.
+func (r *Room) admit(ctx context.Context, bytes int64) (release func(), err error) {
+	for deadline := time.Now().Add(maxRoomWait); !r.tryAdmit(ctx, bytes, time.Now().After(deadline)); {
+		if err := sleep.For(ctx, roomInterval); err != nil {
+			return nil, err
+		}
+	}
+	return func() {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.admitted -= bytes
+	}, nil
+}
+
+func (r *Room) tryAdmit(ctx context.Context, bytes int64, overdue bool) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.Free()-r.admitted >= bytes {
+		r.idle = time.Time{}
+	} else if !overdue && r.mayGrow(ctx) {
+		return false
+	}
+	r.admitted += bytes
+	return true
+}
+
+// mayGrow reports whether waiting can help.
+func (r *Room) mayGrow(ctx context.Context) bool {
+	evicts, uploading := r.Backlog(ctx)
+	switch {
+	case !evicts:
+		return false
+	case uploading:
+		r.idle = time.Time{}
+		return true
+	case r.idle.IsZero():
+		r.idle = time.Now()
+	}
+	return r.admitted > 0 || time.Since(r.idle) < maxIdleWait
+}
+
+// awaitRoom waits until the target has room for the referenced blobs that it lacks.
+func (r *Repository) awaitRoom(ctx context.Context, references []images.Reference) (release func(), err error) {
+	opt := &r.copier.opt
+	var missing int64
+	for _, ref := range references {
+		if opt.Room == nil || opt.DryRun || ref.Manifest || images.CheckDigest(ref.Digest) != nil {
+			continue
+		}
+		// After an error, assume that the blob is missing. Its copy retries, and reports the error.
+		if holder, _ := r.copier.target.Holder(ctx, ref.Digest); holder == "" {
+			missing += min(max(ref.Size, 0), maxStatedSize)
+		}
+	}
+	if missing == 0 {
+		return func() {}, nil
+	}
+	return opt.Room.admit(ctx, missing)
+}
+
+// maxStatedSize limits the sizes that a manifest claims, in bytes, so that their sum cannot
+// overflow.
+const maxStatedSize = 1 << 40
