@@ -99,6 +99,8 @@ type TagSnapshot struct {
 	// States holds the tag's state at the time of the snapshot, followed by its earlier states,
 	// newest first. It is empty if the tag did not exist.
 	States []db.TagChange
+	// Pushed is when the tag was last pushed, if it exists; see db.DB.LastPush.
+	Pushed time.Time
 	// Decided is the manifest that was chosen for an immutable tag, or "".
 	Decided digest.Digest
 	// Lost is true if the record of the tag is unreadable, or that of its manifest is missing.
@@ -190,10 +192,13 @@ func (r *RepositorySnapshot) Tag(ctx context.Context, name string) (TagSnapshot,
 		return t, nil
 	}
 	target, err := r.target(ctx, states[0])
-	if r.existed(target) {
-		t.States = states
-	}
 	t.Lost = target == nil // a deletion would have left a tombstone
+	if err != nil || !r.existed(target) {
+		return t, err
+	}
+	t.States = states
+	t.Pushed, err = r.db.LastPush(ctx, r.name, name, states[0])
+	t.Pushed = orDefault(t.Pushed, states[0].Set)
 	return t, err
 }
 

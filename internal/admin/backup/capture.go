@@ -156,6 +156,7 @@ func (c *capture) repository(ctx context.Context, name string) error {
 	type tag struct {
 		name string
 		images.TagChange
+		pushed time.Time // also counts a push that did not change the tag
 	}
 	var tags []tag
 	err := r.at.Tags(ctx, func(t images.TagSnapshot) error {
@@ -166,7 +167,7 @@ func (c *capture) repository(ctx context.Context, name string) error {
 			}
 		}
 		if len(t.States) > 0 {
-			tags = append(tags, tag{t.Name, t.States[0]})
+			tags = append(tags, tag{t.Name, t.States[0], t.Pushed})
 			c.sawTag(t.States[0].Set)
 		}
 		return c.state.Write(statefile.Line{Tag: &statefile.Tag{Repository: name, Name: t.Name, States: t.States, Immutable: t.Decided}})
@@ -179,7 +180,7 @@ func (c *capture) repository(ctx context.Context, name string) error {
 		return err
 	}
 	slices.Sort(untagged)
-	slices.SortFunc(tags, func(a, b tag) int { return cmp.Or(a.Set.Compare(b.Set), cmp.Compare(a.name, b.name)) })
+	slices.SortFunc(tags, func(a, b tag) int { return cmp.Or(a.pushed.Compare(b.pushed), cmp.Compare(a.name, b.name)) })
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(manifestsAtOnce)
 	for _, t := range tags {

@@ -19,10 +19,12 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/importer"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
@@ -443,4 +445,56 @@ func TestImportSparseTar(t *testing.T) {
 	report := runImport(t, openSource(t, sparseTar(t, dir)), target, importer.Options{Verify: true})
 	require.Empty(t, report.Problems)
 	require.Contains(t, contentsOf(t, target)["app"].Tags, "1.0")
+}
+
+// The order survives an export and an import, even with repeated pushes and with more tags than
+// an import sets one by one.
+func TestImportKeepsOrderOfManyTags(t *testing.T) {
+	s := registry(t)
+	p := pusher{t, s, "app"}
+	m := image(p.blob("{}"), p.blob("layer"))
+	for i := range 60 {
+		p.put(m, fmt.Sprint("v", i+1))
+	}
+	p.put(m, "v7")
+	for i := range 1000 {
+		p.put(m, fmt.Sprint("ci-", i))
+	}
+	groups := kvtest.NewMem(1)
+	runImport(t, openSource(t, runExport(t, s, t.TempDir(), ExportOptions{}).Path), open(t, groups, images.Options{}), importer.Options{})
+	rule := policy.Retention{Name: "releases", Repositories: policy.Patterns{"**"}, Tags: policy.Patterns{"v*"}, Newest: 3}
+	later := open(t, groups, images.Options{
+		Now: func() time.Time { return time.Now().Add(48 * time.Hour) }, Rules: &policy.Rules{Retention: []policy.Retention{rule}},
+	})
+	var expired []string
+	require.NoError(t, gc.New(later, gc.Options{}).ApplyRetention(t.Context(), true, func(e gc.Expired) { expired = append(expired, e.Tag) }))
+	require.Len(t, expired, 57)
+	for _, kept := range []string{"v7", "v60", "v59"} {
+		require.NotContains(t, expired, kept)
+	}
+}
+
+func TestImportWarnsOfOpenSeverityRule(t *testing.T) {
+	s := registry(t)
+	p := pusher{t, s, "prod/app"}
+	scanned := p.image("layer", nil, "1")
+	report := &scan.Report{Scanner: "test 1"}
+	_, err := scans.New(s).Put(t.Context(), "prod/app", scanned.Digest, report)
+	require.NoError(t, err)
+	rules := &policy.Rules{Pull: []policy.PullRule{{Name: "production", Repositories: policy.Patterns{"prod/**"}, Severity: scan.Critical}}}
+	target := open(t, kvtest.NewMem(1), images.Options{Rules: rules})
+	export := func() importer.Source { return openSource(t, runExport(t, s, t.TempDir(), ExportOptions{}).Path) }
+
+	notes := runImport(t, export(), target, importer.Options{}).Notes
+	require.Len(t, notes, 1)
+	require.Contains(t, notes[0], `the pull rule "production" accepts the imported images until they are scanned`)
+	result, err := scans.New(target).Result(t.Context(), "prod/app", scanned.Digest)
+	require.NoError(t, err)
+	require.Nil(t, result.Summary, "an import trusts no findings")
+
+	// Once scanning has begun, the rule refuses new images until they are scanned.
+	_, err = scans.New(target).Put(t.Context(), "prod/app", scanned.Digest, report)
+	require.NoError(t, err)
+	p.image("another layer", nil, "2")
+	require.Empty(t, runImport(t, export(), target, importer.Options{}).Notes)
 }

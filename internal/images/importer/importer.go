@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/errgroup"
@@ -19,6 +20,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
@@ -213,6 +215,7 @@ type repositoryImport struct {
 type tag struct {
 	name   string
 	digest digest.Digest
+	pushed time.Time // the push time to record; default: when the tag is set
 }
 
 func (im *Importer) repository(ctx context.Context, from string) error {
@@ -244,6 +247,9 @@ func (im *Importer) repository(ctx context.Context, from string) error {
 	}
 	r.reportRefused()
 	if err == nil {
+		err = r.noteUnscanned(ctx)
+	}
+	if err == nil {
 		err = r.recordExport(ctx)
 	}
 	n := r.copy.Counts()
@@ -258,6 +264,24 @@ func (im *Importer) repository(ctx context.Context, from string) error {
 		return fmt.Errorf("%s: %w", r.name, err)
 	}
 	return err
+}
+
+// noteUnscanned warns if a severity rule accepts the imported images, whatever the source knew
+// about them. An import copies no findings, and the rule takes effect only with the first scan.
+func (r *repositoryImport) noteUnscanned(ctx context.Context) error {
+	for _, rule := range r.target.DB().Rules().PullRules(r.name) {
+		if !rule.LimitsSeverity() || r.copy.Counts().Manifests == 0 {
+			continue
+		}
+		began, err := scans.New(r.target).Began(ctx)
+		if err != nil {
+			return err
+		}
+		if began.IsZero() {
+			r.note(fmt.Sprintf(`findings are not imported, so the pull rule %q accepts the imported images until they are scanned; run "scan" before clients pull`, rule.Name))
+		}
+	}
+	return nil
 }
 
 // checkWritable returns an error if the import must not write to a repository, because its name is
@@ -276,8 +300,8 @@ func (r *repositoryImport) copyImages(ctx context.Context, from string) error {
 	g.SetLimit(r.atOnce)
 	err := r.source.Entries(ctx, from, func(d digest.Digest, mediaType, name string) error {
 		if !r.selection.HasTag(name) {
-			attached = append(attached, tag{name, d})
-		} else if r.add(tag{name, d}) {
+			attached = append(attached, tag{name: name, digest: d})
+		} else if r.add(tag{name: name, digest: d}) {
 			g.Go(func() error { return r.manifest(gctx, d, mediaType) })
 		}
 		return context.Cause(gctx)
@@ -330,7 +354,8 @@ func (r *repositoryImport) copyAttached(ctx context.Context, tags []tag) error {
 }
 
 // tagsInOrder is how many of the newest tags are set sequentially, in source order. Retention rules
-// that keep the newest tags depend on that order.
+// that keep the newest tags depend on that order. Older tags are set concurrently, with push times
+// that record their order, so retention spares them for one grace period.
 const tagsInOrder = 1000
 
 // setTags sets the tags whose manifests were imported, from oldest to newest. From a running
@@ -345,6 +370,10 @@ func (r *repositoryImport) setTags(ctx context.Context) error {
 		}
 	}
 	early := max(0, len(ordinary)-tagsInOrder)
+	began := r.target.DB().Options().Now()
+	for i := range ordinary[:early] {
+		ordinary[i].pushed = began.Add(time.Duration(i - early))
+	}
 	for _, unordered := range [][]tag{attached, ordinary[:early]} {
 		g, gctx := errgroup.WithContext(ctx)
 		g.SetLimit(r.atOnce)
@@ -448,7 +477,7 @@ func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 		if kept || r.opt.DryRun {
 			break
 		}
-		if err = r.copy.SetTag(ctx, t.name, t.digest, now.Digest); !errors.Is(err, images.ErrPrecondition) || attempt == tagAttempts {
+		if err = r.copy.SetTag(ctx, t.name, t.digest, now.Digest, t.pushed); !errors.Is(err, images.ErrPrecondition) || attempt == tagAttempts {
 			break
 		}
 	}

@@ -176,8 +176,9 @@ func (r *Repository) CheckTag(tag string, d digest.Digest) error {
 }
 
 // SetTag points a tag to a stored manifest. It fails with images.ErrPrecondition unless the tag
-// currently points to the expected digest. If that digest is empty, the tag must not exist.
-func (r *Repository) SetTag(ctx context.Context, tag string, d, expected digest.Digest) error {
+// currently points to the expected digest. If that digest is empty, the tag must not exist. The
+// time pushed is as in images.PutManifest.
+func (r *Repository) SetTag(ctx context.Context, tag string, d, expected digest.Digest, pushed time.Time) error {
 	m, err := r.stored(ctx, d)
 	if err != nil {
 		return err
@@ -185,7 +186,7 @@ func (r *Repository) SetTag(ctx context.Context, tag string, d, expected digest.
 	if m == nil {
 		return errDeleted
 	}
-	p := images.PutManifest{Content: m.Content, MediaType: m.MediaType, Digest: d, Tags: []string{tag}}
+	p := images.PutManifest{Content: m.Content, MediaType: m.MediaType, Digest: d, Tags: []string{tag}, Pushed: pushed}
 	if expected == "" {
 		p.IfNoneMatch = []digest.Digest{"*"}
 	} else {
