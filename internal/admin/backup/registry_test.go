@@ -169,7 +169,7 @@ func TestImportOfNothingFails(t *testing.T) {
 			names  []string
 		}{
 			"untagged: the source has no selected tags": {names: []string{"app", "untagged"}},
-			`matches "v*"`:                    {filter: importer.Filter{Tags: policy.Patterns{"1.*", "v*"}}},
+			`matches "v*"`:                    {filter: importer.Filter{Tags: policy.Patterns{"v*"}}},
 			"the source has no selected tags": {filter: importer.Filter{Exclude: policy.Patterns{"app"}}},
 		} {
 			report, err := source.importer(test.filter, target, importer.Options{Repositories: test.names}).Run(t.Context())
