@@ -33,6 +33,7 @@ func init() {
 	add("outdated pulls", scenario.outdatedPulls)
 	add("going back in time", scenario.goingBack)
 	add("a snapshot of an earlier version", scenario.snapshotOfEarlierVersion)
+	add("a tag that a restore has left out", scenario.tagLeftOut)
 	add("purges of an earlier version", scenario.purgesOfEarlierVersion)
 
 	plantedBugs = append(plantedBugs, []struct{ name, file, old, new string }{
@@ -46,6 +47,7 @@ func init() {
 		{"going back does not pause retention", "restore/load_facts.go", "l.source.Snapshot == l.facts.newest", "BUG || OLD"},
 		{"a missing kind counts as empty", "restore/facts.go", "slices.Contains(snapshot.Kinds, k.Name)", "BUG || OLD"},
 		{"an outdated purge marker removes an image", "restore/load_facts.go", "h.Sequence < l.source.Snapshot.Sequence", "!BUG && OLD"},
+		{"a tag goes back beyond a restore that left it out", "restore/fallback.go", "isTruncated &&", "(BUG || isTruncated) &&"},
 		{"the purges of earlier versions are not saved", "catalog/facts.go", "_ = c.store.ListEarlierPurges(ctx)", "if !BUG { OLD }"},
 	}...)
 }
@@ -213,6 +215,21 @@ func (c scenario) snapshotOfEarlierVersion() {
 	c.check(c.lastPull(restored, used).Equal(c.lastPull(c.r.clients, used)), "a downgrade loses the pulls")
 	c.check(c.isPurged(restored, purged.Digest), "a downgrade loses a purge marker")
 	c.check(c.has(restored, returned.Digest), "an image that was pushed again after its purge is left out")
+}
+
+// tagLeftOut sets a tag again after a restore has left it out, and then makes it fall back. The
+// checks of each round require that the image that was left out does not return.
+func (c scenario) tagLeftOut() {
+	c.requireSync()
+	c.push(c.r, "app", c.images[0], "stable")
+	c.round(c.r, c.p, true)
+	disk, _ := c.restoreInto(restore.Options{Claim: true})
+	c.stop(c.r)
+	r := c.start(disk)
+	c.push(r, "team/web", c.images[0], "latest")
+	c.work(r, r.processes[0])
+	c.push(r, "app", c.images[2], "stable")
+	c.round(r, r.processes[0], true)
 }
 
 func (c scenario) purgesOfEarlierVersion() {

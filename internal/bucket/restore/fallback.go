@@ -125,8 +125,10 @@ func (s *Source) fallBack(t *tag, r, earlier *repository) (needed []*manifest, e
 	if err != nil {
 		return nil, err
 	}
+	// A shorter history is complete. Earlier states then belong to a tag that a restore left out.
+	isTruncated := len(line.States) > images.MaxHistory
 	for _, old := range cmp.Or(earlier, &repository{}).tags {
-		if old.name == t.name {
+		if isTruncated && old.name == t.name {
 			oldLine, err := s.readTag(old)
 			if err != nil {
 				return nil, err
