@@ -192,7 +192,8 @@ func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Di
 // That is rec itself, unless an undelete has written it. An undelete keeps the old timestamp of the
 // record, but its back-references have the current time. A deletion of that version would not
 // supersede them, so they would protect the manifest's children and layers like those of a push in
-// progress. The deletion therefore treats the undelete as a push at the time of its back-references.
+// progress. The deletion therefore treats the undelete as a push at the time of its
+// back-references.
 func (s *Store) announcedVersion(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (*format.Record, error) {
 	restored := rec.State == format.StateLive && rec.Mtime > rec.Timestamp // Mtime is the time of the undone deletion
 	if !restored {

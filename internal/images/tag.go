@@ -154,8 +154,8 @@ func (s *Store) replaceTag(ctx context.Context, repository string, c tagChange) 
 	return cmp.Or(s.records.Append(ctx, db.TagsList(repository), format.Drop(c.tag.Name, c.rec.Timestamp)), kv.ErrStale)
 }
 
-// finishUntag removes a deleted tag from the tag list, if an interrupted deletion has left it there.
-// The entry of a later push is newer than the tombstone, and stays.
+// finishUntag removes a deleted tag from the tag list, if an interrupted deletion has left it
+// there. The entry of a later push is newer than the tombstone, and stays.
 func (s *Store) finishUntag(ctx context.Context, repository string, t *db.Tag) error {
 	if t.Record == nil || t.Record.State != format.StateTombstone {
 		return nil

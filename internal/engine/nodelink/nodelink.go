@@ -15,7 +15,8 @@ type Node interface {
 	// Replicate makes r handle all changes to one group, until the node stops. The result gives
 	// access to the node's records of that group. The group must have exactly one backend.
 	Replicate(group uint32, r Replicator) (Records, error)
-	// Revision returns engine.DB.Revision for a record, or 0 if the node has no open backend for it.
+	// Revision returns engine.DB.Revision for a record, or 0 if the node has no open backend for
+	// it.
 	Revision(group uint32, id wire.ID) uint64
 }
 

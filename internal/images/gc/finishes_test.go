@@ -221,8 +221,8 @@ func TestBackfillUsesOtherReplicaOfRejectedRecord(t *testing.T) {
 			s.requireCopied(key)
 		})
 
-		// If the rejected replica is the only one, everything else is copied, but the group stays out
-		// of the quorum.
+		// If the rejected replica is the only one, everything else is copied, but the group stays
+		// out of the quorum.
 		withEachBadRecord(t, []uint32{1, 2, 3}, 2, wire.ErrInvalid, func(s *faultySite, key string) {
 			require.NoError(t, s.groups.Remove(t.Context(), 1, key))
 			s.groups.ReplaceDisk(3)

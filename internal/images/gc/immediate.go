@@ -23,7 +23,8 @@ import (
 // however long clients keep deleting.
 func (r *collection) collectNow(ctx context.Context) error {
 	r.immediate = true
-	// Reading the reviews advances the clock past the deletions of registries whose clocks are ahead.
+	// Reading the reviews advances the clock past the deletions of registries whose clocks are
+	// ahead.
 	if err := r.eachPendingReview(ctx, nil, func(db.Review) error { return nil }); err != nil {
 		return err
 	}

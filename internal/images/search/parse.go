@@ -24,7 +24,8 @@ func queryError(format string, args ...any) error {
 var (
 	digestReference = regexp.MustCompile(`^(?:.*@)?sha\d+:([0-9a-f]+)$`)
 	shortDigest     = regexp.MustCompile(`^[0-9a-f]{12,}$`)
-	// advisory matches the names that the databases of Grype and Trivy use, also at the end of a URL.
+	// advisory matches the names that the databases of Grype and Trivy use, also at the end of a
+	// URL.
 	advisory = regexp.MustCompile(`^(?:https?://.*[/=])?(ghsa-[\w*-]+|(?:cve|go|rustsec|pysec|osv|mal|dsa|dla|usn|rhsa|elsa|alsa|rlsa|alas\w*|suse-su|temp)-[\d*][\w:*-]*)/?$`)
 	// mavenCoordinates matches group:artifact[:packaging][:version[:scope]].
 	mavenCoordinates = regexp.MustCompile(`^([a-z][\w.-]*):([a-z*][\w.*-]*)(?::[a-z]+)??(?::(\d[^:]*)(?::[a-z]+)?)?$`)

@@ -18,8 +18,8 @@ type Query struct {
 	packages           []packageQuery
 	vulnerabilities    []string // complete names, which may contain wildcards
 
-	// ifEmpty is not nil if the text was taken literally, although it may be in an unknown notation.
-	// A search without results then fails with this error.
+	// ifEmpty is not nil if the text was taken literally, although it may be in an unknown
+	// notation. A search without results then fails with this error.
 	ifEmpty error
 }
 

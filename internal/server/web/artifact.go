@@ -96,9 +96,9 @@ func parse(m *images.Manifest) *manifest {
 	return parsed
 }
 
-// platformTest returns a function that reports whether an entry of an index is one of its platforms.
-// A BuildKit attestation is not. Neither is an artifact beside images, such as a SOCI index, but an
-// index of artifacts can have one for each platform.
+// platformTest returns a function that reports whether an entry of an index is one of its
+// platforms. A BuildKit attestation is not. Neither is an artifact beside images, such as a SOCI
+// index, but an index of artifacts can have one for each platform.
 func platformTest(entries []v1.Descriptor) func(*v1.Descriptor) bool {
 	isAttestation := func(d *v1.Descriptor) bool {
 		return d.Annotations["vnd.docker.reference.type"] != "" || d.Platform != nil && d.Platform.OS == "unknown"

@@ -140,8 +140,8 @@ func (c *Checker) Repair(f Finding, repair func() error) Finding {
 	return f
 }
 
-// ExplainRejection turns the error of a record's check into a finding, if a server has rejected that
-// record but still serves others. It returns any other error unchanged.
+// ExplainRejection turns the error of a record's check into a finding, if a server has rejected
+// that record but still serves others. It returns any other error unchanged.
 func (c *Checker) ExplainRejection(ctx context.Context, s *Copies, err error) ([]Finding, error) {
 	if !kv.IsRejected(err) || c.store.Check(ctx) != nil {
 		return nil, err

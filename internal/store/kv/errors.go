@@ -55,9 +55,9 @@ func IsDamage(err error) bool {
 	return errors.Is(err, format.ErrDamaged) || errors.Is(err, ErrCorrupt) || errors.Is(err, ErrChecksum)
 }
 
-// IsRejected reports whether err means that a server has answered, but cannot access a record. A bad
-// sector has this effect, and dnet_ioserv rejects the record before a write that a crash has torn.
-// Unlike damage, the condition may pass, so it never proves that data is lost.
+// IsRejected reports whether err means that a server has answered, but cannot access a record. A
+// bad sector has this effect, and dnet_ioserv rejects the record before a write that a crash has
+// torn. Unlike damage, the condition may pass, so it never proves that data is lost.
 func IsRejected(err error) bool { return errors.Is(err, wire.ErrInvalid) || errors.Is(err, wire.ErrIO) }
 
 // RemedyRejected is the advice for an error that satisfies IsRejected.
