@@ -175,6 +175,8 @@ policy:
   #    signers: [release] # names in signatures; one of them must have signed
   #    severity: critical # refuse fixable vulnerabilities at or above this level,
   #    grace: 14d         # once their fix has been known for this long
+  #    maxscanage: 7d     # refuse images whose last scan is older; default: no limit
+  #    requirescan: true  # also refuse unscanned images from before the first scan; default: false
   #    mode: report       # or enforce
   #    exempt: ["robot:prod-signer"]
   #    exceptions: [{id: CVE-2026-1234, repositories: [prod/shop], until: 2027-02-01, reason: unreachable}]

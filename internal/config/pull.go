@@ -19,8 +19,10 @@ type PullRule struct {
 	Signers      []string      `is:"words"`
 	Severity     string        `is:"low|medium|high|critical"`
 	Grace        time.Duration `is:"age"`
-	Mode         string        `is:"report|enforce"`
-	Exempt       []string      `is:"clients"`
+	MaxScanAge   time.Duration `is:"age"`
+	RequireScan  bool
+	Mode         string   `is:"report|enforce"`
+	Exempt       []string `is:"clients"`
 	Exceptions   []PullException
 }
 
@@ -41,6 +43,8 @@ func (k *rulesChecker) pullRules(c *Config, access *policy.Access) (rules []poli
 		k.rule("pull", i, t.Name, t.Repositories)
 		k.needs("repositories", t.Repositories)
 		rule := policy.PullRule{Name: t.Name, Repositories: t.Repositories, Signers: t.Signers, Grace: t.Grace, Enforce: t.Mode == "enforce", Exempt: t.Exempt}
+		rule.MaxScanAge = t.MaxScanAge
+		rule.RequireScan = t.RequireScan
 		rule.Severity, _ = scan.ParseSeverity(t.Severity) // The decoder has reported an invalid level.
 		if t.Mode == "" {
 			k.missing(k.at+"mode", "; give report to list the images that the rule would refuse, or enforce to refuse them")
@@ -82,8 +86,16 @@ func (k *rulesChecker) checkSigners(c *Config, t *PullRule) {
 	}
 }
 
+// minScanAge leaves a day for the daily scan of an image.
+const minScanAge = 48 * time.Hour
+
 func (k *rulesChecker) checkSeverity(access *policy.Access, t *PullRule) {
+	if t.MaxScanAge != 0 && t.MaxScanAge < minScanAge {
+		k.refuse(k.at+"maxscanage", "images are scanned only daily; give at least 2d")
+	}
 	switch {
+	case t.Severity == "" && (t.MaxScanAge != 0 || t.RequireScan):
+		k.missing(k.at+"severity", "; maxscanage and requirescan need it, so give low, medium, high, or critical")
 	case t.Severity == "" && (k.has(k.at+"severity") || k.has(k.at+"grace")):
 		k.missing(k.at+"severity", "; give low, medium, high, or critical, or remove severity and grace")
 	case t.Severity == "":

@@ -24,12 +24,12 @@ policy:
 }
 
 func TestPullRule(t *testing.T) {
-	s, err := loadPullRule(t, `signers: [release], severity: high, grace: 14d, mode: enforce, exempt: ["group:signers"],
+	s, err := loadPullRule(t, `signers: [release], severity: high, grace: 14d, maxscanage: 48h, requirescan: true, mode: enforce, exempt: ["group:signers"],
     exceptions: [{id: CVE-2026-1234, repositories: [prod/shop], until: 2999-02-01, reason: unreachable}]`, "")
 	require.NoError(t, err)
 	require.Equal(t, []policy.PullRule{{
 		Name: "production", Repositories: policy.Patterns{"prod/**"}, Signers: []string{"release"}, Severity: scan.High, Grace: 14 * 24 * time.Hour,
-		Enforce: true, Exempt: []string{"group:signers"},
+		MaxScanAge: 48 * time.Hour, RequireScan: true, Enforce: true, Exempt: []string{"group:signers"},
 		Exceptions: []policy.Exception{{ID: "CVE-2026-1234", Repositories: policy.Patterns{"prod/shop"}, Until: time.Date(2999, 2, 1, 0, 0, 0, 0, time.UTC)}},
 	}}, s.Policy.Pull)
 	require.Contains(t, strings.Join(s.Warnings, "\n"), "no image can be scanned")
@@ -52,6 +52,9 @@ func TestBadPullRules(t *testing.T) {
 		"severity: high, mode: enforce":                                       "grace: missing",
 		"severity: severe, mode: enforce":                                     "expected low, medium, high or critical",
 		limited + "signers: []":                                               "signers: missing",
+		signed + "requirescan: true":                                          "maxscanage and requirescan need it",
+		signed + "maxscanage: 7d":                                             "maxscanage and requirescan need it",
+		limited + "maxscanage: 1d":                                            "give at least 2d",
 		signed + "grace: 1d":                                                  "severity: missing",
 		signed + "severity: ''":                                               "severity: missing",
 		signed + "exempt: [anonymous]":                                        "anonymous stands for everybody",

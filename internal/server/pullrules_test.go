@@ -202,6 +202,24 @@ func TestReportedImagesAppearOnThePageAndInTheMetric(t *testing.T) {
 	require.Equal(t, []string{"refused"}, listed("bob"))
 }
 
+func TestRefusedPullIsListedAndCounted(t *testing.T) {
+	t.Parallel()
+	debug := porttest.Address(t)
+	r := run(t, configFile{
+		http: "debug: {addr: " + debug + ", prometheus: {enabled: true}}", elliptics: onCluster(ellipticstest.Start(t, 1)),
+		more: pullRules(t, signaturetest.NewSigner(t).KeyFile, "shop/**", "enforce"),
+	}.load(t))
+	pushImage(t, r.url, "alice", "shop/app", "v1")
+	resp, _ := as(t, "bob", "GET", r.url+"/v2/shop/app/manifests/v1", nil)
+	require.Equal(t, http.StatusForbidden, resp.StatusCode)
+	_, page := as(t, "bob", "GET", r.url+"/ui/refusals", nil, "Accept", "application/json")
+	require.Contains(t, string(page), `"status": "refused"`)
+	requireSoon(t, func() bool {
+		_, b := request(t, "GET", "http://"+debug+"/metrics", nil)
+		return strings.Contains(string(b), `elliptics_registry_pull_rule_images{rule="production",status="refused"} 1`)
+	}, "the metric counts the image")
+}
+
 func TestPullRuleOnlyReportsInMirroredRepositories(t *testing.T) {
 	t.Parallel()
 	upstream := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))

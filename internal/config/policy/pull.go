@@ -20,6 +20,12 @@ type PullRule struct {
 	// has passed since the registry first saw a fix. See LimitsSeverity.
 	Severity scan.Severity
 	Grace    time.Duration
+	// MaxScanAge is the age after which a scan result no longer satisfies the rule. Zero means no
+	// limit.
+	MaxScanAge time.Duration
+	// RequireScan makes the rule also refuse the unscanned images that predate the registry's first
+	// scan.
+	RequireScan bool
 	// Enforce is false if violations are only reported.
 	Enforce bool
 	// Exempt lists the clients that the rule does not apply to, in the syntax of AccessRule.Pull.
@@ -73,6 +79,16 @@ func (r *Rules) PullRules(repository string) (rules []*PullRule) {
 		}
 	}
 	return rules
+}
+
+// MaxScanAge returns the strictest PullRule.MaxScanAge for a repository, or zero if there is none.
+func (r *Rules) MaxScanAge(repository string) (age time.Duration) {
+	for _, rule := range r.PullRules(repository) {
+		if rule.MaxScanAge != 0 && (age == 0 || rule.MaxScanAge < age) {
+			age = rule.MaxScanAge
+		}
+	}
+	return age
 }
 
 // Exempts reports whether a pull rule lists a user as exempt, directly or through a group.

@@ -127,6 +127,10 @@ type Violation struct {
 	From time.Time `json:"from,omitzero"`
 	// Reason is a clause about the image, such as "it is not signed by release".
 	Reason string `json:"reason"`
+	// Platform names the image of an index that violates a severity rule, and Vulnerabilities are
+	// the items of the list in Reason. Both let a table show the reason briefly, and may be empty.
+	Platform        string   `json:"-"`
+	Vulnerabilities []string `json:"-"`
 	// Err is the storage error that prevented a decision, or nil. It is only for the log.
 	Err error `json:"-"`
 }
@@ -202,6 +206,9 @@ type failure struct {
 	from   time.Time // when the image stops meeting it
 	reason string
 	err    error // why it is unknown whether the image meets it, or nil
+
+	platform        string // see Violation
+	vulnerabilities []string
 }
 
 // undecided is the error of a check that the state of an image keeps from finishing. Unlike an
@@ -257,6 +264,10 @@ func (k *check) exceptedUntil(ctx context.Context, d digest.Digest) (until time.
 
 func (f *failure) violation(now time.Time, enforced bool) Violation {
 	v := Violation{Rule: f.rule.Name, Status: Refused, Reason: f.reason}
+	if f.err == nil {
+		v.Platform = f.platform
+		v.Vulnerabilities = f.vulnerabilities
+	}
 	var known undecided
 	switch {
 	case errors.As(f.err, &known):

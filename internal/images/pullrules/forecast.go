@@ -36,7 +36,7 @@ type Image struct {
 	Repository string        `json:"repository"`
 	Digest     digest.Digest `json:"digest"`
 	Tags       []string      `json:"tags,omitempty"`
-	// Pulled is the time of the last pull, which may be recorded up to a day too early.
+	// Pulled is the time of the last pull, refused or not. It may be up to a day too early.
 	Pulled     time.Time   `json:"pulled"`
 	Violations []Violation `json:"violations"`
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -50,6 +51,7 @@ func (k *check) severity(ctx context.Context, m *images.Manifest) []failure {
 	var failures []failure
 	for i, p := range platforms {
 		if f, failed := k.checkResult(ctx, p, results[i]); failed {
+			f.platform = p.name
 			failures = append(failures, k.fail(ctx, p.digest, f)...)
 		}
 	}
@@ -66,19 +68,37 @@ func (k *check) severity(ctx context.Context, m *images.Manifest) []failure {
 type platform struct {
 	digest digest.Digest
 	pushed time.Time
-	noun   string // how a reason refers to the image
+	name   string // such as "linux/arm64"; "" unless the image is checked as a part of an index
+}
+
+// noun returns the words with which a reason refers to the image.
+func (p platform) noun() string {
+	if p.name == "" {
+		return "it"
+	}
+	return "its " + p.name + " image"
+}
+
+// entryName returns the platform of an index's entry, or else the start of its digest.
+func entryName(entry v1.Descriptor) string {
+	p := entry.Platform
+	if p == nil || p.OS == "" {
+		return fmt.Sprintf("%.19s", entry.Digest)
+	}
+	name := strings.TrimSuffix(p.OS+"/"+p.Architecture+"/"+p.Variant, "/")
+	return fmt.Sprintf("%.40s", scan.CleanText(name))
 }
 
 // platforms returns m itself or the images that it lists, without the artifacts that are not
 // scanned.
 func (c *Checker) platforms(ctx context.Context, repository string, m *images.Manifest) (list []platform, err error) {
 	seen := make(map[digest.Digest]bool)
-	var visit func(m *images.Manifest, noun string, depth int) error
-	visit = func(m *images.Manifest, noun string, depth int) error {
+	var visit func(m *images.Manifest, name string, depth int) error
+	visit = func(m *images.Manifest, name string, depth int) error {
 		doc := m.Document()
 		if !db.IsIndex(m.MediaType) {
 			if scans.Scannable(doc) {
-				list = append(list, platform{m.Digest, m.Pushed, noun})
+				list = append(list, platform{m.Digest, m.Pushed, name})
 			}
 			return nil
 		}
@@ -95,7 +115,7 @@ func (c *Checker) platforms(ctx context.Context, repository string, m *images.Ma
 			}
 			child, err := c.images.Manifest(ctx, repository, entry.Digest)
 			if err == nil {
-				err = visit(child, fmt.Sprintf("its platform image %.19s", entry.Digest), depth+1)
+				err = visit(child, entryName(entry), depth+1)
 			}
 			if err != nil && !errors.Is(err, images.ErrManifestUnknown) { // A missing image cannot be pulled.
 				return err
@@ -103,7 +123,7 @@ func (c *Checker) platforms(ctx context.Context, repository string, m *images.Ma
 		}
 		return nil
 	}
-	err = visit(m, "it", 0)
+	err = visit(m, "", 0)
 	return list, err
 }
 
@@ -113,13 +133,32 @@ func (k *check) checkResult(ctx context.Context, p platform, result scans.Result
 		switch began, err := k.scans.Began(ctx); {
 		case err != nil:
 			return failure{err: err}, true
-		case predatesScans(p.pushed, began):
+		case predatesScans(p.pushed, began) && !k.rule.RequireScan:
 			return failure{}, false
-		case result.Failure != nil:
-			return failure{reason: p.noun + " could not be scanned: " + result.Failure.Reason}, true
 		}
-		return failure{err: undecided(p.noun + " has not been scanned yet")}, true
+		return needsScan(p, result, "has not been scanned yet"), true
 	}
+	f, failed = k.checkFindings(ctx, p, result)
+	isOverdue := failed && !f.from.After(k.now)
+	// The expiry of a result is not announced, because the next scan normally prevents it.
+	scanned := result.Summary.Scanned
+	if !isOverdue && k.rule.MaxScanAge != 0 && k.now.Sub(scanned) > k.rule.MaxScanAge {
+		return needsScan(p, result, "has not been scanned since "+scanned.UTC().Format("2 January 2006")), true
+	}
+	return f, failed
+}
+
+// needsScan returns the failure of an image without a usable result. It is temporary unless the
+// last scan has failed.
+func needsScan(p platform, result scans.Result, state string) failure {
+	if result.Failure != nil {
+		return failure{reason: p.noun() + " could not be scanned: " + result.Failure.Reason}
+	}
+	return failure{err: undecided(p.noun() + " " + state)}
+}
+
+// checkFindings compares the findings of a successful scan with the rule.
+func (k *check) checkFindings(ctx context.Context, p platform, result scans.Result) (f failure, failed bool) {
 	if result.Summary.Fixable.AtLeast(k.rule.Severity) == 0 {
 		return failure{}, false
 	}
@@ -144,7 +183,8 @@ func (k *check) checkResult(ctx context.Context, p platform, result scans.Result
 	if len(ids) > maxNamed {
 		ids[maxNamed] = "and others"
 	}
-	f.reason = fmt.Sprintf("%s has fixable vulnerabilities of severity %s or higher: %s", p.noun, k.rule.Severity, strings.Join(ids, ", "))
+	f.vulnerabilities = ids
+	f.reason = fmt.Sprintf("%s has fixable vulnerabilities of severity %s or higher: %s", p.noun(), k.rule.Severity, strings.Join(ids, ", "))
 	return f, len(ids) > 0
 }
 

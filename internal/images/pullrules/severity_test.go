@@ -5,11 +5,13 @@ import (
 	"testing"
 	"time"
 
+	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 )
 
 // newSeverityFixture returns a registry whose rule refuses high findings after seven days.
@@ -47,7 +49,7 @@ func TestFixableFindingRefusesAfterTheGracePeriod(t *testing.T) {
 	require.Equal(t, vulnerable+"CVE-2026-1", f.verdict(image))
 	require.Empty(t, f.verdict(clean))
 	require.Empty(t, f.verdict(f.index(clean, f.sign(f.release, clean))))
-	require.Equal(t, fmt.Sprintf("refused: its platform image %.19s has fixable vulnerabilities of severity high or higher: CVE-2026-1", image.Digest),
+	require.Equal(t, fmt.Sprintf("refused: its %.19s image has fixable vulnerabilities of severity high or higher: CVE-2026-1", image.Digest),
 		f.verdict(f.index(f.image(), clean, f.index(image))), "a refusal is more useful than a pending scan")
 
 	f.scanned(image, fixable("CVE-2026-1", scan.High), fixable("CVE-2026-2", scan.High), fixable("CVE-2026-3", scan.High), fixable("CVE-2026-4", scan.Critical))
@@ -80,7 +82,7 @@ func TestUnscannedImageWaitsOnlyIfPushedAfterScanningBegan(t *testing.T) {
 	image := f.image()
 	require.Empty(t, f.verdict(old))
 	require.Equal(t, "undecided: it has not been scanned yet", f.verdict(image))
-	require.Contains(t, f.verdict(f.index(first, image)), "undecided: its platform image")
+	require.Contains(t, f.verdict(f.index(first, image)), "undecided: its sha256:")
 	chart := f.put(f.manifest(nil, "", f.blob(typeChartConfig, []byte(`{"name":"app"}`)), f.blob(typeChart, f.archive("Chart.yaml"))))
 	require.Empty(t, f.verdict(chart), "charts are not scanned")
 
@@ -143,4 +145,46 @@ func TestUnscannedImagesAreReported(t *testing.T) {
 	requireReported(second)
 	f.scanned(second)
 	requireReported()
+}
+
+func TestRequireScan(t *testing.T) {
+	f := newSeverityFixture(t)
+	f.rule.RequireScan = true
+	f.reload()
+	old := f.image()
+	require.Equal(t, "undecided: it has not been scanned yet", f.verdict(old), "before the first scan")
+	require.Empty(t, f.verdict(f.scanned(f.image())))
+	require.Equal(t, "undecided: it has not been scanned yet", f.verdict(old))
+	accepted, err := f.Unscanned(t.Context())
+	require.NoError(t, err)
+	require.Empty(t, accepted)
+	require.NoError(t, f.scans.Fail(t.Context(), repository, old.Digest, "no memory"))
+	require.Equal(t, "refused: it could not be scanned: no memory", f.verdict(old))
+	require.Empty(t, f.verdict(f.scanned(old)))
+}
+
+func TestMaxScanAge(t *testing.T) {
+	f := newSeverityFixture(t)
+	clean, flawed := f.scanned(f.image()), f.scanned(f.image(), fixable("CVE-2026-1", scan.High))
+	f.ahead = 4 * day
+	require.Empty(t, f.verdict(clean), "there is no limit by default")
+	f.rule.MaxScanAge = 3 * day
+	f.reload()
+	const stale = "undecided: it has not been scanned since "
+	require.Contains(t, f.verdict(clean), stale)
+	require.Contains(t, f.verdict(flawed), stale, "a grace period does not excuse an old scan")
+	f.ahead = 8 * day
+	require.Equal(t, vulnerable+"CVE-2026-1", f.verdict(flawed))
+	require.NoError(t, f.scans.Fail(t.Context(), repository, clean.Digest, "no memory"))
+	require.Equal(t, "refused: it could not be scanned: no memory", f.verdict(clean))
+	f.ahead = 2 * day
+	require.Empty(t, f.Check(t.Context(), Pull{Repository: repository, Manifest: clean, Within: Notice}))
+}
+
+func TestReasonNamesThePlatform(t *testing.T) {
+	f := newSeverityFixture(t)
+	entry := imagestest.PointTo(f.scanned(f.image(), fixable("CVE-2026-1", scan.High)))
+	entry.Platform = &v1.Platform{OS: "linux", Architecture: "arm\n64"}
+	f.ahead = 8 * day
+	require.Contains(t, f.verdict(f.put(imagestest.Index(t, entry))), "refused: its linux/arm 64 image has fixable")
 }

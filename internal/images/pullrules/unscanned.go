@@ -21,10 +21,12 @@ import (
 // MaxUnscanned limits the result of Checker.Unscanned.
 const MaxUnscanned = 100
 
+func mayAcceptUnscanned(r *policy.PullRule) bool { return r.LimitsSeverity() && !r.RequireScan }
+
 // AcceptedUnscanned returns the names of the severity rules that accept a pull without knowing the
 // image's vulnerabilities. An exception for the image counts as a deliberate decision.
 func (c *Checker) AcceptedUnscanned(ctx context.Context, p Pull) (names []string, err error) {
-	rules := slices.DeleteFunc(c.config.Load().rulesFor(p), func(r *policy.PullRule) bool { return !r.LimitsSeverity() })
+	rules := slices.DeleteFunc(c.config.Load().rulesFor(p), func(r *policy.PullRule) bool { return !mayAcceptUnscanned(r) })
 	if len(rules) == 0 {
 		return nil, nil
 	}
@@ -56,7 +58,7 @@ func (c *Checker) AcceptedUnscanned(ctx context.Context, p Pull) (names []string
 // nothing until it changes.
 func (c *Checker) Unscanned(ctx context.Context) (list []string, err error) {
 	config := c.config.Load().rules
-	isIrrelevant := func(r *policy.PullRule) bool { return !r.Enforce || !r.LimitsSeverity() }
+	isIrrelevant := func(r *policy.PullRule) bool { return !r.Enforce || !mayAcceptUnscanned(r) }
 	if !slices.ContainsFunc(config.Pull, func(r policy.PullRule) bool { return !isIrrelevant(&r) }) {
 		return nil, nil
 	}

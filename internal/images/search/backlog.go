@@ -31,11 +31,12 @@ func (x *Index) Backlog(ctx context.Context, visible func(repository string) boo
 		if at := m.scan.attempted; at != 0 && at.Time().After(b.LastAttempt) {
 			b.LastAttempt = at.Time()
 		}
-		if !m.isDue(now, 0, pulled) {
+		isDueAt := func(t time.Time) bool { return m.isDue(t, 0, pulled) || x.expiresSoon(f, t) }
+		if !isDueAt(now) {
 			return
 		}
 		b.Due++
-		if m.version.Time().Before(earlier) && m.isDue(earlier, 0, pulled) {
+		if m.version.Time().Before(earlier) && isDueAt(earlier) {
 			b.Overdue++
 		}
 	})

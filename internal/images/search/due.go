@@ -53,7 +53,7 @@ func (x *Index) Due(ctx context.Context, visible func(repository string) bool, m
 	now := x.now()
 	var due []found
 	err = x.eachImage(ctx, v, func(f found, pulled *store.List) {
-		if f.manifest.isDue(now, maxAge, pulled) {
+		if f.manifest.isDue(now, maxAge, pulled) || x.expiresSoon(f, now) {
 			due = append(due, f)
 		}
 	})
@@ -90,6 +90,17 @@ func (x *Index) eachImage(ctx context.Context, v *view, f func(image found, pull
 		}
 	}
 	return nil
+}
+
+// expiresSoon reports whether the last scan of an image has reached half the age that a pull rule
+// allows. Without another scan, the first pull of an idle image would fail.
+func (x *Index) expiresSoon(f found, now time.Time) bool {
+	waited := now.Sub(f.manifest.scan.attempted.Time())
+	if waited <= rescanInterval {
+		return false
+	}
+	limit := x.images.DB().Rules().MaxScanAge(f.repository.name)
+	return limit != 0 && waited > limit/2
 }
 
 func (m *manifest) isDue(now time.Time, maxAge time.Duration, pulled *store.List) bool {

@@ -18,6 +18,7 @@ import (
 	"github.com/stretchr/testify/assert"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -352,4 +353,23 @@ func TestHitSaysThatItOmitsTags(t *testing.T) {
 		require.Len(t, hits[i].Tags, maxPerHit)
 		require.Equal(t, count > maxPerHit, hits[i].MoreTags)
 	}
+}
+
+func TestIdleImageIsDueBeforeItsScanExpires(t *testing.T) {
+	const day = 24 * time.Hour
+	f := newFixture(t, Options{})
+	f.images.SetRules(&policy.Rules{Pull: []policy.PullRule{{Repositories: policy.Patterns{"prod"}, MaxScanAge: 10 * day}}})
+	prod, dev := f.push("prod"), f.push("dev")
+	f.advance(2 * activePeriod)
+	f.scan("prod", prod.Digest, nil)
+	f.scan("dev", dev.Digest, nil)
+	due := func() []DueImage {
+		due, err := f.Due(t.Context(), func(string) bool { return true }, 0, 10)
+		require.NoError(t, err)
+		return due.Images
+	}
+	f.advance(4 * day)
+	require.Empty(t, due())
+	f.advance(2 * day)
+	require.Equal(t, []DueImage{{"prod", prod.Digest}}, due())
 }

@@ -47,6 +47,7 @@ func (c *call) getManifest() error {
 		}
 	}
 	if err := c.h.opt.CheckPull(c.r, Pull{c.grant, c.route.name, c.tag, m}); err != nil {
+		c.recordPull(m) // The client needs the image, so retention, scans, and Refusals must know it.
 		return c.refused(err)
 	}
 	c.digest = m.Digest
@@ -70,15 +71,20 @@ func (c *call) getManifest() error {
 			return c.w.err
 		}
 	}
-	if !c.fromFollower() && !c.grant.Scanner && c.r.Header.Get(scans.Header) == "" {
-		c.h.store.Pulled(c.route.name, m.Digest)
-	}
+	c.recordPull(m)
 	e := Event{Action: ActionPull, Digest: m.Digest, MediaType: m.MediaType, Size: m.Size}
 	if c.tag != "" {
 		e.Tags = []string{c.tag}
 	}
 	c.event(e)
 	return nil
+}
+
+// recordPull records that a client uses a manifest. Followers and scanners do not count.
+func (c *call) recordPull(m *images.Manifest) {
+	if !c.fromFollower() && !c.grant.Scanner && c.r.Header.Get(scans.Header) == "" {
+		c.h.store.Pulled(c.route.name, m.Digest)
+	}
 }
 
 // selectManifest returns the manifest to send. It normally ignores Accept, as RFC 9110, 12.5.1
