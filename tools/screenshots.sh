@@ -25,8 +25,8 @@ shot() {
 	curl -sSf -o /dev/null --noproxy '*' -H 'Accept: application/json' "http://$address/ui/$3"
 	chromium --headless --no-sandbox --no-proxy-server --hide-scrollbars --log-level=3 \
 		--host-resolver-rules='MAP * ~NOTFOUND, EXCLUDE 127.0.0.1' --user-data-dir="$work/profile" \
-		--window-size="1100,$2" --screenshot="docs/images/$1.png" "http://$address/ui/$3"
+		--window-size="1280,$2" --screenshot="docs/images/$1.png" "http://$address/ui/$3"
 }
 shot repositories 620 ''
-shot image 790 image/shop/checkout-12:latest
+shot image 960 image/shop/checkout:latest
 shot deleted 470 deleted

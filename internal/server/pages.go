@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/search"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
@@ -36,7 +37,8 @@ func (s *Server) newPages(parts hostParts) *web.Handler {
 	opt := web.Options{
 		Images: s.host.store, Collector: s.host.collector, Usage: usage.New(s.host.store), Sessions: logins,
 		Scans: scans.New(s.host.store), Search: s.search,
-		PublicPath: logins.publicPath, SharedStorage: s.storage.Cluster != nil || s.storage.Node == nil,
+		ReadRunning: func(ctx context.Context) (*running.List, error) { return running.Read(ctx, s.host.store) },
+		PublicPath:  logins.publicPath, SharedStorage: s.storage.Cluster != nil || s.storage.Node == nil,
 		Version: s.version, Cluster: s.cluster, Trust: s.host.pullRules.Trust, PullRules: s.host.pullRules, Logger: s.log,
 		Status: s.monitor.check, RecentStatus: s.monitor.recent,
 		Done: func(r *http.Request, done web.Change) {

@@ -186,9 +186,12 @@ func TestReportedImagesAppearOnThePageAndInTheMetric(t *testing.T) {
 	require.Equal(t, []string{"reported"}, listed("bob"))
 	require.Empty(t, listed("eve"), "eve may not pull")
 	require.Empty(t, listed(""))
-	for _, path := range []string{"/ui/refusals", "/ui/image/shop/app:v1"} {
+	for path, want := range map[string]string{
+		"/ui/refusals": ">would be refused<", "/ui/repository/shop/app": ">would be refused<",
+		"/ui/image/shop/app:v1": "<b>Would be refused</b> under the rule “production”: it is not signed by release.",
+	} {
 		_, b := as(t, "bob", "GET", r.url+path, nil, "Accept", "text/html")
-		require.Contains(t, string(b), "<b>Would be refused</b> under the rule “production”: it is not signed by release.")
+		require.Contains(t, string(b), want)
 	}
 	requireSoon(t, func() bool {
 		_, b := request(t, "GET", "http://"+debug+"/metrics", nil)

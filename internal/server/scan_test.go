@@ -102,7 +102,7 @@ func TestSearchAndFindingsRevealNothingHidden(t *testing.T) {
 	}
 	// Another registry reveals the digests that the hidden images will have.
 	other := run(t, configFile{elliptics: onCluster(ellipticstest.Start(t, 1))}.load(t))
-	paths := []string{"scans", "search?q=app", "search?q=1", "search?q=log4j", "search?q=lib-", "search?q=CVE-2021-44228"}
+	paths := []string{"scans", "vulnerabilities", "search?q=critical", "search?q=app", "search?q=1", "search?q=log4j", "search?q=lib-", "search?q=CVE-2021-44228"}
 	for _, name := range []string{"public/app", "shop/app", "secret/app"} {
 		d := pushPlatformImage(t, other.url, "", name)
 		paths = append(paths, "search?q="+name, "search?q=lib-"+name, "search?q="+d, "findings/"+name+":1", "findings/"+name+"@"+d,

@@ -88,7 +88,7 @@ async function accessible(page) {
 const pages = [
   "/ui/", "/ui/?in=shop/", "/ui/?q=nothing", "/ui/repository/shop/checkout", "/ui/image/shop/checkout:1.0", "/ui/image/shop/checkout:latest",
   "/ui/packages/shop/checkout:1.0", "/ui/compare?from=shop/checkout:1.0&to=shop/checkout:1.1", "/ui/packages/shop/checkout:1.1", "/ui/deleted", "/ui/space", "/ui/cluster", "/ui/login", "/ui/delete?repository=shop/checkout&tag=1.0", "/ui/nothing",
-  "/ui/findings/shop/checkout:1.0", "/ui/search", "/ui/search?q=e", "/ui/search?q=script", "/ui/search?q=GHSA-jfh8-c2jp-5v3q", "/ui/search?q=nothing",
+  "/ui/findings/shop/checkout:1.0", "/ui/vulnerabilities", "/ui/vulnerabilities?severity=low", "/ui/search", "/ui/search?q=e", "/ui/search?q=script", "/ui/search?q=GHSA-jfh8-c2jp-5v3q", "/ui/search?q=nothing",
 ];
 for (const [name, options] of Object.entries({
   light: { colorScheme: "light" }, dark: { colorScheme: "dark" }, phone: { viewport: { width: 390, height: 800 } },
@@ -138,6 +138,13 @@ policy:
     await accessible(page);
     await page.getByRole("link", { name: "prod/checkout:1.0" }).click();
     await page.getByRole("list", { name: "Pull rules" }).getByText("it is not signed by release").waitFor();
+    await accessible(page);
+    await page.getByRole("link", { name: "prod/checkout" }).click();
+    await page.getByText("1 pull rule").click();
+    await page.getByText("refused", { exact: true }).waitFor();
+    await accessible(page);
+    await page.getByRole("link", { name: "Repositories" }).first().click();
+    await page.getByRole("heading", { name: "Repositories" }).waitFor();
     await accessible(page);
   }
 });
@@ -235,12 +242,12 @@ policy: {access: [{name: all, repositories: ["**"], push: [alice], admin: [alice
   await page.getByLabel("Password").fill("alice");
   await page.getByRole("button", { name: "Sign in" }).click();
   await page.getByLabel("Name of the token").fill("laptop");
-  await page.getByLabel("How long it lasts").selectOption("90");
+  await page.getByLabel("Lifetime").selectOption("90");
   await page.getByRole("button", { name: "Create token" }).click();
   await page.getByRole("cell", { name: /^laptop/ }).waitFor();
   await page.getByText("It is a password, and is shown only now.").waitFor();
   await accessible(page);
-  await page.getByLabel("Name of a robot").fill("shop/ci");
+  await page.getByLabel("Robot").fill("shop/ci");
   await page.getByRole("button", { name: "Create token" }).click();
   await page.getByText("1 token will expire within 14 days.").waitFor();
   await page.getByRole("cell", { name: /no rule in policy.access names robot:shop\/ci/ }).waitFor();

@@ -53,6 +53,9 @@ func (c *Counts) level(s Severity) *int {
 	return [...]*int{&c.Unknown, &c.Low, &c.Medium, &c.High, &c.Critical}[s]
 }
 
+// Add counts one finding.
+func (c *Counts) Add(s Severity) { *c.level(s)++ }
+
 // At returns the number of findings at exactly the level s.
 func (c Counts) At(s Severity) int { return *c.level(s) }
 

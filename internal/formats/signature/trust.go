@@ -40,6 +40,8 @@ type Signature struct {
 	Statement string
 	// Verified is the name of the file whose key or CA verified the signature, or "".
 	Verified string
+	// Signer is the Source.Name of that file. It has no meaning unless Verified is set.
+	Signer string
 	// Expires is the time after which the signature is no longer valid, or zero.
 	Expires time.Time
 	// Problem is the reason why the signature is not verified, or will not be after Expires.
@@ -134,6 +136,7 @@ func (s *TrustStore) verify(now time.Time, e *evidence, result *Signature) *Sign
 		expires, err := a.verify(now, e)
 		if err == nil {
 			result.Verified, result.Expires = a.fileName, expires
+			result.Signer = a.Name
 			if !expires.IsZero() {
 				result.Problem = expiredReason(expires)
 			}

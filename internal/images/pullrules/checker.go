@@ -127,9 +127,9 @@ type Violation struct {
 	From time.Time `json:"from,omitzero"`
 	// Reason is a clause about the image, such as "it is not signed by release".
 	Reason string `json:"reason"`
-	// Platform names the image of an index that violates a severity rule, and Vulnerabilities are
-	// the items of the list in Reason. Both let a table show the reason briefly, and may be empty.
-	Platform        string   `json:"-"`
+	// Vulnerabilities are the items of the list in Reason, and Platforms name the images of an index
+	// that have them. Both let a table show the reason briefly, and may be empty.
+	Platforms       []string `json:"-"`
 	Vulnerabilities []string `json:"-"`
 	// Err is the storage error that prevented a decision, or nil. It is only for the log.
 	Err error `json:"-"`
@@ -207,7 +207,7 @@ type failure struct {
 	reason string
 	err    error // why it is unknown whether the image meets it, or nil
 
-	platform        string // see Violation
+	platforms       []string // see Violation
 	vulnerabilities []string
 }
 
@@ -265,7 +265,7 @@ func (k *check) exceptedUntil(ctx context.Context, d digest.Digest) (until time.
 func (f *failure) violation(now time.Time, enforced bool) Violation {
 	v := Violation{Rule: f.rule.Name, Status: Refused, Reason: f.reason}
 	if f.err == nil {
-		v.Platform = f.platform
+		v.Platforms = f.platforms
 		v.Vulnerabilities = f.vulnerabilities
 	}
 	var known undecided

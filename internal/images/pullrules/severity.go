@@ -51,17 +51,23 @@ func (k *check) severity(ctx context.Context, m *images.Manifest) []failure {
 	var failures []failure
 	for i, p := range platforms {
 		if f, failed := k.checkResult(ctx, p, results[i]); failed {
-			f.platform = p.name
 			failures = append(failures, k.fail(ctx, p.digest, f)...)
 		}
 	}
 	if len(failures) == 0 {
 		return nil
 	}
+	worst := slices.MinFunc(failures, func(a, b failure) int { return a.from.Compare(b.from) })
 	if i := slices.IndexFunc(failures, func(f failure) bool { return f.err == nil && !f.from.After(k.now) }); i >= 0 {
-		return failures[i : i+1]
+		worst = failures[i]
 	}
-	return []failure{slices.MinFunc(failures, func(a, b failure) int { return a.from.Compare(b.from) })}
+	worst.platforms = nil
+	for _, f := range failures {
+		if slices.Equal(f.vulnerabilities, worst.vulnerabilities) {
+			worst.platforms = append(worst.platforms, f.platforms...)
+		}
+	}
+	return []failure{worst}
 }
 
 // platform is an image that needs a scan.
@@ -184,6 +190,9 @@ func (k *check) checkFindings(ctx context.Context, p platform, result scans.Resu
 		ids[maxNamed] = "and others"
 	}
 	f.vulnerabilities = ids
+	if p.name != "" {
+		f.platforms = []string{p.name}
+	}
 	f.reason = fmt.Sprintf("%s has fixable vulnerabilities of severity %s or higher: %s", p.noun(), k.rule.Severity, strings.Join(ids, ", "))
 	return f, len(ids) > 0
 }

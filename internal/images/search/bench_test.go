@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -84,6 +85,7 @@ func BenchmarkSearch(b *testing.B) {
 	heap, cpu := liveHeap(), cpuTime(b)
 	require.Equal(b, *benchImages, f.search("nothing").Coverage.WithPackages)
 	build, memory := cpuTime(b)-cpu, liveHeap()-heap
+	b.Run("overview", func(b *testing.B) { benchmarkOverview(b, f) })
 	for _, text := range []string{"library-1234", "libbase", "CVE-2026-7", "1.49"} {
 		b.Run(text, func(b *testing.B) {
 			cpu, hits := cpuTime(b), 0
@@ -98,4 +100,24 @@ func BenchmarkSearch(b *testing.B) {
 			b.ReportMetric(float64(f.Bytes())/(1<<20), "estimated-MiB")
 		})
 	}
+}
+
+// benchmarkOverview measures the overview while every twentieth image runs.
+func benchmarkOverview(b *testing.B, f *fixture) {
+	report := running.Report{Environment: "production"}
+	for i := 0; i < *benchImages; i += 20 {
+		repository := fmt.Sprintf("team-%d/service-%d", i/50%40, i/50)
+		report.Images = append(report.Images, running.Image{Repository: repository, Reference: fmt.Sprint("1.", i%50)})
+	}
+	require.NoError(b, running.Replace(b.Context(), f.images, report))
+	cpu := cpuTime(b)
+	for b.Loop() {
+		environments, err := running.Read(b.Context(), f.images)
+		require.NoError(b, err)
+		o, err := f.Overview(b.Context(), func(string) bool { return true }, environments)
+		require.NoError(b, err)
+		require.Equal(b, *benchImages, o.Coverage.Scanned)
+		require.Len(b, report.Images, o.Running)
+	}
+	b.ReportMetric((cpuTime(b)-cpu).Seconds()/float64(b.N), "cpu-s/op")
 }

@@ -39,7 +39,7 @@ func (c *Coverage) add(r *repository) {
 		} else if complete {
 			c.WithPackages++
 		}
-		if m.scan.succeeded != 0 && !m.scan.omitted {
+		if m.scan.isIndexed() {
 			c.Scanned++
 			if at := m.scan.succeeded.Time(); c.Scanned == 1 || at.Before(c.OldestScan) {
 				c.OldestScan = at.UTC()

@@ -1,5 +1,5 @@
-// Package search finds images by name, tag, digest, package, or vulnerability, and finds the images
-// that are due for a scan.
+// Package search finds images by name, tag, digest, package, or vulnerability. It also summarizes
+// all vulnerabilities, and finds the images that are due for a scan.
 //
 // Each process keeps its own index in memory, so there is no stored format. The index is empty
 // until the first query, and no work is done between queries. Every query starts an update, which

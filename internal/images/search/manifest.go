@@ -66,6 +66,9 @@ type scanState struct {
 	failed    bool             // the last attempt failed
 }
 
+// isIndexed reports whether the index has the result of a scan.
+func (s *scanState) isIndexed() bool { return s.succeeded != 0 && !s.omitted }
+
 // These constants limit the work for one manifest, whose content a pusher controls.
 const (
 	maxChildren = 1000

@@ -39,6 +39,7 @@ var (
 // versions, * stands for any text. ParseQuery accepts a name, or a package with its versions:
 //
 //	log4j                     a part of a repository, tag, or package name
+//	critical, high            the same, or the severity of a vulnerability
 //	shop/app:1.2              parts of a repository name and a tag, or of a package name
 //	3f9a1c0de55b              at least 12 digits of a digest, or a part of a name
 //	log4j-core 2.14           a version that is 2.14, or begins with 2.14 and a separator
@@ -213,7 +214,9 @@ func parsePackage(name string, versions []string) (q Query, err error) {
 // parseName parses a word that can name anything.
 func parseName(word string) Query {
 	q := Query{repository: word, tag: word}
-	if !strings.Contains(word, "/") {
+	if word == "critical" || word == "high" {
+		q.severity = word
+	} else if !strings.Contains(word, "/") {
 		q.vulnerabilities = []string{word}
 	}
 	_ = q.addPackage(word) // It fails only for versions.

@@ -17,6 +17,7 @@ type Query struct {
 	digests            []string // prefixes of the hexadecimal part of a manifest's digest
 	packages           []packageQuery
 	vulnerabilities    []string // complete names, which may contain wildcards
+	severity           string   // the severity of a finding
 
 	// ifEmpty is not nil if the text was taken literally, although it may be in an unknown
 	// notation. A search without results then fails with this error.
@@ -50,6 +51,9 @@ func (q Query) String() string {
 	}
 	for _, name := range q.vulnerabilities {
 		parts = append(parts, fmt.Sprintf("the vulnerability %q", strings.ToUpper(name)))
+	}
+	if q.severity != "" {
+		parts = append(parts, "vulnerabilities of severity "+q.severity)
 	}
 	return strings.Join(parts, "; ")
 }
@@ -107,8 +111,9 @@ func (q *Query) matchingTerms(terms []term) (set []bool) {
 	}
 	for number, t := range terms {
 		name, rest, _ := strings.Cut(string(t), separator)
-		second, _, _ := strings.Cut(rest, separator)
-		if name == "" && q.matchesVulnerability(second) || name != "" && matchesPackage(packages, name, second) {
+		second, rest, _ := strings.Cut(rest, separator)
+		third, _, _ := strings.Cut(rest, separator)
+		if name == "" && (third == q.severity || q.matchesVulnerability(second)) || name != "" && matchesPackage(packages, name, second) {
 			if set == nil {
 				set = make([]bool, len(terms))
 			}

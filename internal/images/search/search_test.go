@@ -121,7 +121,7 @@ func TestQueries(t *testing.T) {
 	for text, want := range map[string][]digest.Digest{
 		"LOG4J": {current, old, other}, "apache:log4j": {current, old}, "log4j 2.14": {old}, "log4j@2.1": {current}, "log4j 2.": {current, old},
 		"log4j 2.14.10": nil, "@shop/cart": {old}, "@shop/cart@1.0": {old}, "zlib 1.2.13": {old}, "zlib 1:1.2": {old}, "stdlib 1.26": {current},
-		"cve-2021-44228": {old}, "ghsa-jfh8": {old}, "CVE-2021-4422": nil, "critical": nil,
+		"cve-2021-44228": {old}, "ghsa-jfh8": {old}, "CVE-2021-4422": nil, "critical": {old}, "high": nil,
 		"v2": {current, other}, "shop:v2": {current}, "shop/app:v": {index, current},
 		string(old): {old}, "x@" + string(index): {index}, other.Encoded()[:12]: {other}, string(other[:15]): {other}, other.Encoded()[1:13]: nil,
 	} {

@@ -38,6 +38,14 @@ func (t term) match(source string) Match {
 	return Match{Vulnerability: id, Severity: fields[2], Package: fields[3], Version: fields[4], Fix: fields[5], Source: source}
 }
 
+// finding decodes the term of a finding.
+func (t term) finding() scan.Finding {
+	fields := strings.Split(string(t), separator)
+	names := strings.Split(fields[1], " ")
+	severity, _ := scan.ParseSeverity(fields[2]) // findingTerm wrote a valid name.
+	return scan.Finding{ID: names[0], Aliases: names[1:], Severity: severity, Package: fields[3], Version: fields[4], Fix: fields[5]}
+}
+
 // termList is an ascending list of term numbers, encoded as varint differences.
 type termList []byte
 

@@ -51,6 +51,11 @@ type ManagedRobots struct {
 	MaxSeconds int64 `json:"max_seconds,omitempty"`
 }
 
+// Example returns a name for a robot that the first pattern is likely to match.
+func (m ManagedRobots) Example() string {
+	return strings.NewReplacer("**", "ci", "*", "ci").Replace(m.Patterns[0])
+}
+
 // MaxLifetime returns MaxSeconds as text.
 func (m ManagedRobots) MaxLifetime() string {
 	return policy.Days(time.Duration(m.MaxSeconds) * time.Second)

@@ -9,11 +9,12 @@ import (
 	"time"
 
 	"github.com/opencontainers/go-digest"
-	"golang.org/x/sync/errgroup"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/pullrules"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 )
 
@@ -96,29 +97,15 @@ func (h *Handler) scanStatus(ctx context.Context, repository string, digests []d
 // scanningBegan reports whether any image has been scanned. Until then, the pages omit scans.
 func (h *Handler) scanningBegan(ctx context.Context) (bool, error) {
 	began, err := h.opt.Scans.Began(ctx)
+	if !began.IsZero() {
+		h.seenScans.Store(true)
+	}
 	return !began.IsZero(), err
 }
 
 // isScannable reports whether the manifest is a platform image.
 func (m *manifest) isScannable() bool {
 	return scans.Scannable(&db.Document{Config: m.Config, Layers: m.Layers})
-}
-
-// addScans sets the field Scan of the lines that are images, and reports whether there are any.
-func (h *Handler) addScans(ctx context.Context, repository string, lines []TagLine) (added bool, err error) {
-	if began, err := h.scanningBegan(ctx); err != nil || !began {
-		return false, err
-	}
-	g, ctx := errgroup.WithContext(ctx)
-	g.SetLimit(16)
-	for i := range lines {
-		g.Go(func() (err error) {
-			lines[i].Scan, err = h.combinedStatus(ctx, repository, lines[i].scannable)
-			return err
-		})
-	}
-	err = g.Wait()
-	return slices.ContainsFunc(lines, func(l TagLine) bool { return l.Scan != nil }), err
 }
 
 // combinedStatus returns the status of a manifest's platform images, or nil if it has none.
@@ -176,16 +163,49 @@ func (h *Handler) readFindings(ctx context.Context, t *target) (*ScanStatus, []s
 	return status, report.Findings, nil
 }
 
+// Finding is a finding of a scan, as the pages show it.
+type Finding struct {
+	scan.Finding
+	Advisory string `json:"advisory,omitempty"` // see advisoryURL
+	// Exceptions tolerate the vulnerability, or the whole image.
+	Exceptions []pullrules.Exception `json:"exceptions,omitempty"`
+}
+
+// describeFindings adds advisories and exceptions to findings of a target's selected image.
+func (h *Handler) describeFindings(ctx context.Context, t *target, findings []scan.Finding) ([]Finding, error) {
+	list := make([]Finding, len(findings))
+	for i, f := range findings {
+		list[i] = Finding{Finding: f, Advisory: advisoryURL(f.Names()...)}
+	}
+	if len(list) == 0 || !h.hasPullRules() {
+		return list, nil
+	}
+	forImage, err := h.opt.PullRules.ImageExceptions(ctx, t.repository, t.shown)
+	if err != nil {
+		return nil, err
+	}
+	// A rule that only requires a signature says nothing about findings.
+	rules := h.pullRules(t.repository)
+	forImage = slices.DeleteFunc(forImage, func(e pullrules.Exception) bool {
+		return !slices.ContainsFunc(rules, func(r *policy.PullRule) bool { return r.Name == e.Rule && r.LimitsSeverity() })
+	})
+	for i := range list {
+		list[i].Exceptions = append(h.opt.PullRules.VulnerabilityExceptions(t.repository, list[i].Names()), forImage...)
+	}
+	return list, nil
+}
+
 // topFindings is the number of findings on the page of an image.
 const topFindings = 10
 
 // addFindings fills in the scan status and the most severe findings.
 func (h *Handler) addFindings(ctx context.Context, v *Image, t *target) error {
-	if began, err := h.scanningBegan(ctx); err != nil || !began {
+	status, findings, err := h.readFindings(ctx, t)
+	if err != nil {
 		return err
 	}
-	status, findings, err := h.readFindings(ctx, t)
-	v.Scan, v.Findings = status, slices.Clone(findings[:min(len(findings), topFindings)])
+	v.Scan = status
+	v.Findings, err = h.describeFindings(ctx, t, findings[:min(len(findings), topFindings)])
 	return err
 }
 
@@ -199,8 +219,8 @@ type FindingsPage struct {
 	Scan       *ScanStatus   `json:"scan,omitempty"` // nil for an artifact, which is not scanned
 	Search     string        `json:"search,omitempty"`
 	// Findings are the findings that match Search, with the most severe first.
-	Findings []scan.Finding `json:"findings"`
-	Notices  Notices        `json:"notices,omitempty"`
+	Findings []Finding `json:"findings"`
+	Notices  Notices   `json:"notices,omitempty"`
 }
 
 // Reference returns the image's name for use in links.
@@ -209,7 +229,7 @@ func (p *FindingsPage) Reference() string {
 }
 
 // Shown returns the findings for the HTML page, which shows a limited number.
-func (p *FindingsPage) Shown() []scan.Finding { return p.Findings[:min(len(p.Findings), maxRows)] }
+func (p *FindingsPage) Shown() []Finding { return p.Findings[:min(len(p.Findings), maxRows)] }
 
 func (h *Handler) findings(r *request) (*page, error) {
 	t, err := h.target(r, r.PathValue("reference"), r.query("platform"))
@@ -218,7 +238,7 @@ func (h *Handler) findings(r *request) (*page, error) {
 	}
 	v := &FindingsPage{
 		Repository: t.repository, Tag: t.tag, Digest: cmp.Or(t.shown, t.digest), Platforms: t.platforms, Platform: selectedName(t.platforms),
-		Search: strings.TrimSpace(r.query("q")), Findings: []scan.Finding{}, Notices: t.notices,
+		Search: strings.TrimSpace(r.query("q")), Notices: t.notices,
 	}
 	words, err := searchWords(v.Search)
 	if err != nil {
@@ -228,11 +248,15 @@ func (h *Handler) findings(r *request) (*page, error) {
 	if v.Scan, all, err = h.readFindings(r.Context(), t); err != nil {
 		return nil, err
 	}
+	var matching []scan.Finding
 	for _, f := range all {
 		line := strings.ToLower(strings.Join(append(f.Names(), f.Severity.String(), f.Package, f.Version), " "))
 		if !slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(line, w) }) {
-			v.Findings = append(v.Findings, f)
+			matching = append(matching, f)
 		}
+	}
+	if v.Findings, err = h.describeFindings(r.Context(), t, matching); err != nil {
+		return nil, err
 	}
 	return &page{Title: "Vulnerabilities of " + t.reference(), Section: "repositories", template: "findings.html", view: v}, nil
 }
@@ -241,9 +265,9 @@ func (h *Handler) findings(r *request) (*page, error) {
 type FindingChanges struct {
 	// Compared is false unless the scanner recognized packages in both images. The lists are then
 	// empty.
-	Compared bool           `json:"compared"`
-	Added    []scan.Finding `json:"added"`
-	Fixed    []scan.Finding `json:"fixed"`
+	Compared bool      `json:"compared"`
+	Added    []Finding `json:"added"`
+	Fixed    []Finding `json:"fixed"`
 }
 
 // compareFindings sets v.Findings, unless scans are not in use or a side is not a platform image.
@@ -259,12 +283,17 @@ func (h *Handler) compareFindings(r *request, v *Comparison, from, to *target) e
 	if err != nil || after == nil {
 		return err
 	}
-	changes := &FindingChanges{Compared: before.Packages > 0 && after.Packages > 0, Added: []scan.Finding{}, Fixed: []scan.Finding{}}
+	changes := &FindingChanges{Compared: before.Packages > 0 && after.Packages > 0, Added: []Finding{}, Fixed: []Finding{}}
 	v.Findings = changes
 	if !changes.Compared {
 		return nil
 	}
-	changes.Added, changes.Fixed = scan.Subtract(current, old), scan.Subtract(old, current)
+	if changes.Added, err = h.describeFindings(r.Context(), to, scan.Subtract(current, old)); err != nil {
+		return err
+	}
+	if changes.Fixed, err = h.describeFindings(r.Context(), from, scan.Subtract(old, current)); err != nil {
+		return err
+	}
 	if !r.wantsJSON() {
 		changes.Added = firstRows(changes.Added, maxRows, "added findings", &v.Notices)
 		changes.Fixed = firstRows(changes.Fixed, maxRows, "fixed findings", &v.Notices)

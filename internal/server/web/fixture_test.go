@@ -2,6 +2,7 @@ package web
 
 import (
 	"bytes"
+	"context"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -18,9 +19,11 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/search"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
@@ -36,6 +39,8 @@ type site struct {
 	people  *people
 	log     *bytes.Buffer
 	ago     atomic.Int64 // how far the store's clock is behind, in nanoseconds
+	// signer makes fill sign most images. Without it, their signatures are invalid.
+	signer *signaturetest.Signer
 }
 
 // people is a fake session store that returns the viewer chosen by the test.
@@ -84,6 +89,7 @@ func newSiteOfAge(t testing.TB, age time.Duration, change ...func(*Options)) *si
 	require.NoError(t, err)
 	opt := Options{Images: s.images, Collector: gc.New(s.images, gc.Options{}), Usage: usage.New(s.images), Sessions: s.people, Host: "registry.example.com", Version: "1.2.3", Logger: slog.New(slog.NewTextHandler(s.log, nil))}
 	opt.Scans, opt.Search = scans.New(s.images), search.New(s.images, search.Options{})
+	opt.ReadRunning = func(ctx context.Context) (*running.List, error) { return running.Read(ctx, s.images) }
 	for _, f := range change {
 		f(&opt)
 	}
@@ -248,8 +254,12 @@ func (s *site) fill(repositories, baseSize int) {
 			Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: children,
 			Annotations: map[string]string{v1.AnnotationRevision: fmt.Sprintf("%x", random.Uint64())},
 		}, by, tags...)
-		if i%2 == 0 {
+		if s.signer != nil && i%11 != 5 {
+			s.refer(repository, index, bundleType, string(s.signer.Bundle(index)))
+		} else if s.signer == nil && i%2 == 0 {
 			s.refer(repository, index, bundleType, bundle(cosignPredicate))
+		}
+		if i%2 == 0 {
 			s.refer(repository, index, "application/spdx+json", spdx(fmt.Sprintf("1.%d", version)))
 		}
 		if i%7 == 3 {

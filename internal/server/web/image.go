@@ -14,7 +14,6 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 	"golang.org/x/sync/errgroup"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/pullrules"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/signatures"
@@ -57,10 +56,14 @@ type Image struct {
 	Notices            Notices      `json:"notices,omitempty"`
 	// Scan is the status of the displayed image, and Findings are its 10 most severe findings. Scan
 	// is nil for an artifact, and before the registry's first scan.
-	Scan     *ScanStatus    `json:"scan,omitempty"`
-	Findings []scan.Finding `json:"findings,omitempty"`
-	// Violations are the pull rules that Digest violates, or soon will, for a client that is not
-	// exempt.
+	Scan     *ScanStatus `json:"scan,omitempty"`
+	Findings []Finding   `json:"findings,omitempty"`
+	// Assessment covers Digest with all its platforms. It is nil unless assessor.isNeeded.
+	Assessment *Assessment `json:"assessment,omitempty"`
+	// Rules names the pull rules of the repository, and Exceptions are those for Digest.
+	Rules      []string              `json:"-"`
+	Exceptions []pullrules.Exception `json:"exceptions,omitempty"`
+	// Violations repeats Assessment.Violations, for compatibility.
 	Violations []pullrules.Violation `json:"violations,omitempty"`
 	// SignsSubject reports whether Signatures are for Subject instead of Digest.
 	SignsSubject bool `json:"-"`
@@ -171,7 +174,7 @@ func (h *Handler) image(r *request) (*page, error) {
 	var attachmentNotices Notices
 	g, ctx := errgroup.WithContext(r.Context())
 	g.Go(func() error { return h.contents(ctx, r.viewer, v, t) })
-	g.Go(func() error { return h.addFindings(ctx, v, t) })
+	g.Go(func() error { return h.addAssessment(ctx, v, t) })
 	g.Go(func() (err error) {
 		if v.Attached, attachmentNotices, err = h.attachments(ctx, t); err == nil {
 			v.Provenance = h.provenance(ctx, repository, v.Attached, &attachmentNotices)
@@ -179,7 +182,6 @@ func (h *Handler) image(r *request) (*page, error) {
 		return err
 	})
 	g.Go(func() (err error) { v.Pulled, err = h.opt.Images.LastPull(ctx, repository, t.digest); return err })
-	g.Go(func() error { v.Violations = h.violations(ctx, t); return nil })
 	if t.tag != "" {
 		g.Go(func() (err error) { v.History, err = h.history(ctx, repository, t.tag, v.MayRestore); return err })
 	}
@@ -194,6 +196,32 @@ func (h *Handler) image(r *request) (*page, error) {
 		return nil, err
 	}
 	return &page{Title: t.reference(), Section: "repositories", template: "image.html", view: v}, nil
+}
+
+// addAssessment fills in the assessment, the pull rules, and the findings.
+func (h *Handler) addAssessment(ctx context.Context, v *Image, t *target) error {
+	a, err := h.newAssessor(ctx)
+	if err != nil || !a.isNeeded() {
+		return err
+	}
+	assessment, err := a.assess(ctx, imageRef{t.repository, t.tag, t.digest}, true)
+	if err != nil {
+		return err
+	}
+	v.Assessment = &assessment
+	v.Violations = assessment.Violations
+	for _, rule := range h.pullRules(t.repository) {
+		v.Rules = append(v.Rules, rule.Name)
+	}
+	if len(v.Rules) > 0 {
+		if v.Exceptions, err = h.opt.PullRules.ImageExceptions(ctx, t.repository, t.digest); err != nil {
+			return err
+		}
+	}
+	if !a.hasScans {
+		return nil
+	}
+	return h.addFindings(ctx, v, t)
 }
 
 // addSignatures fills in the results of signature verification. The artifact a is the summary of

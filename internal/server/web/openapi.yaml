@@ -110,6 +110,20 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/SearchPage"}}}
         default: {$ref: "#/components/responses/Error"}
 
+  /ui/vulnerabilities:
+    get:
+      operationId: listVulnerabilities
+      summary: List the vulnerabilities of all images, the most urgent first
+      parameters:
+        - {name: severity, in: query, schema: {enum: [critical, high, medium, low, unknown]}, description: Lists only this severity.}
+        - {name: page, in: query, schema: {type: integer}, description: "The page number, from 1."}
+        - {name: n, in: query, schema: {enum: [50, 500]}, description: The number of vulnerabilities. The default is 50.}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/VulnerabilitiesPage"}}}
+        default: {$ref: "#/components/responses/Error"}
+
   /ui/findings/{reference}:
     get:
       operationId: listFindings
@@ -506,6 +520,7 @@ components:
         previous: {type: string, description: The query string of the previous page.}
         next: {type: string, description: The query string of the next page.}
         incomplete: {type: boolean, description: "Some repositories have not been read yet, so sizes are missing and the order can be wrong."}
+        notices: {type: array, items: {type: string}}
     Namespace:
       description: A common prefix of repository names.
       type: object
@@ -525,6 +540,8 @@ components:
         partial: {type: boolean, description: The size is a lower bound.}
         pushed: {type: string, format: date-time}
         pulled: {type: string, format: date-time, description: The day of the last pull.}
+        assessment: {$ref: "#/components/schemas/Assessment", description: That of the newest tag.}
+        environments: {type: array, items: {type: string}, description: "The environments in which any image of the repository runs."}
     RepositoryPage:
       description: A repository with a page of its tags.
       type: object
@@ -566,6 +583,9 @@ components:
         pushed: {type: string, format: date-time, description: "When the tag was set, ignoring any restore after a deletion."}
         pushed_by: {type: string}
         scan: {$ref: "#/components/schemas/ScanStatus"}
+        verdict: {type: string, enum: [accepted, refused, undecided, upcoming, reported], description: The status of the first violation. Absent if the repository has no pull rules.}
+        violations: {type: array, items: {$ref: "#/components/schemas/Violation"}}
+        environments: {type: array, items: {type: string}, description: "The environments in which the image runs."}
     Image:
       description: An image or an artifact. For an index, the details are those of the selected platform.
       type: object
@@ -601,6 +621,8 @@ components:
         immutable: {type: boolean, description: A rule protects the tag.}
         may_delete: {type: boolean}
         may_restore: {type: boolean}
+        assessment: {$ref: "#/components/schemas/Assessment"}
+        exceptions: {type: array, items: {$ref: "#/components/schemas/RuleException"}, description: "The exceptions for the whole image."}
     PullCommand:
       description: A shell command that downloads an image.
       type: object
@@ -675,8 +697,9 @@ components:
         repository: {type: string}
         digest: {type: string}
         tags: {type: array, items: {type: string}}
-        pulled: {type: string, format: date-time, description: The last pull. It may be recorded up to a day too early.}
+        pulled: {type: string, format: date-time, description: "The last pull, refused or not. It may be recorded up to a day too early."}
         violations: {type: array, items: {$ref: "#/components/schemas/Violation"}}
+        environments: {type: array, items: {type: string}, description: "The environments in which the image runs."}
     Violation:
       description: A reason why an image does not satisfy a pull rule, for a client that is not exempt.
       type: object
@@ -694,6 +717,7 @@ components:
         issuer: {type: string}
         verified: {type: string, description: The file of the key or CA that verified it. Absent if it is not verified.}
         problem: {type: string, description: Why it is not verified.}
+        signer: {type: string, description: The name that pull rules use for that file.}
     Provenance:
       description: The origin of an image as it was pushed. It is not verified.
       type: object
@@ -776,6 +800,87 @@ components:
         package: {type: string, minLength: 1}
         version: {type: string}
         fix: {type: string, description: The versions that fix the vulnerability.}
+        advisory: {type: string, description: The URL of a public description.}
+        exceptions: {type: array, items: {$ref: "#/components/schemas/RuleException"}, description: "The exceptions for the vulnerability, and for the whole image."}
+    Assessment:
+      description: >-
+        Whether an image is signed, vulnerable, refused, and running. The fields mean the same as in TagLine.
+        It is absent in a registry without scans, pull rules, trusted keys, and environments.
+      type: object
+      properties:
+        signed: {type: boolean}
+        verified: {type: boolean}
+        unchecked: {type: boolean}
+        scan: {$ref: "#/components/schemas/ScanStatus"}
+        verdict: {type: string, enum: [accepted, refused, undecided, upcoming, reported], description: The status of the first violation. Absent if the repository has no pull rules.}
+        violations: {type: array, items: {$ref: "#/components/schemas/Violation"}}
+        environments: {type: array, items: {type: string}, description: "The environments in which the image runs."}
+    RuleException:
+      description: A current exception of a pull rule. Other rules may still refuse the image.
+      type: object
+      required: [rule, until]
+      properties:
+        rule: {type: string}
+        until: {type: string, format: date-time}
+    VulnerabilitiesPage:
+      description: >-
+        A page of the vulnerabilities in the repositories that the user may pull. Those of running images come first.
+        Each part is sorted by severity, and then by whether a fix exists and by the number of images.
+      type: object
+      required: [counts, total, vulnerabilities, coverage, running, running_unscanned, page, pages]
+      properties:
+        severity: {type: string}
+        counts: {$ref: "#/components/schemas/FindingCounts", description: "The number of vulnerabilities at each level, regardless of the parameter severity."}
+        total: {type: integer, description: The number of vulnerabilities on all pages.}
+        vulnerabilities: {type: array, items: {$ref: "#/components/schemas/Vulnerability"}}
+        coverage: {$ref: "#/components/schemas/SearchCoverage"}
+        running: {type: integer, description: The number of platform images that run in an environment.}
+        running_unscanned: {type: integer, description: The running images whose findings are unknown.}
+        page: {type: integer}
+        pages: {type: integer}
+        previous: {type: string, description: The query string of the previous page.}
+        next: {type: string, description: The query string of the next page.}
+    Vulnerability:
+      description: The findings with one ID and one severity. An ID appears more than once if scans rate it differently.
+      type: object
+      required: [id, severity, fixes, images, running, repositories, repository_count]
+      properties:
+        id: {type: string}
+        aliases: {type: array, items: {type: string}}
+        severity: {type: string, enum: [critical, high, medium, low, unknown]}
+        advisory: {type: string, description: The URL of a public description.}
+        fixes: {type: array, items: {$ref: "#/components/schemas/VulnerabilityFix"}, description: "Up to 10 packages, with those that have a fix first."}
+        more_fixes: {type: boolean}
+        images: {type: integer, description: The number of affected platform images.}
+        running: {type: integer, description: The number of those that run.}
+        environments: {type: array, items: {type: string}}
+        examples: {type: array, items: {$ref: "#/components/schemas/VulnerabilityExample"}, description: "Up to 10 running images."}
+        repositories: {type: array, items: {type: string}, description: "Up to 10 affected repositories."}
+        repository_count: {type: integer}
+        exceptions: {type: array, items: {$ref: "#/components/schemas/VulnerabilityException"}, description: "Exceptions for whole images are not listed."}
+    VulnerabilityFix:
+      description: An affected package.
+      type: object
+      required: [package]
+      properties:
+        package: {type: string}
+        fix: {type: string, description: The versions that fix the vulnerability.}
+    VulnerabilityExample:
+      description: A running platform image.
+      type: object
+      required: [repository, digest]
+      properties:
+        repository: {type: string}
+        tag: {type: string, description: A tag of the image or of its index.}
+        digest: {type: string}
+    VulnerabilityException:
+      description: A current exception of a pull rule, with the affected repositories that it covers.
+      type: object
+      required: [rule, until, repositories]
+      properties:
+        rule: {type: string}
+        until: {type: string, format: date-time}
+        repositories: {type: array, items: {type: string}}
     FindingCounts:
       description: The number of findings at each level.
       type: object
@@ -888,6 +993,7 @@ components:
         pages: {type: integer}
         previous: {type: string, description: The query string of the previous page.}
         next: {type: string, description: The query string of the next page.}
+        notices: {type: array, items: {type: string}}
     SearchHit:
       description: A manifest whose tag, digest, package, or finding matches.
       type: object
@@ -901,6 +1007,7 @@ components:
         pushed: {type: string, format: date-time}
         matches: {type: array, items: {$ref: "#/components/schemas/SearchMatch"}, description: Up to 10 packages and findings.}
         more_matches: {type: boolean}
+        assessment: {$ref: "#/components/schemas/Assessment", description: "That of the first tag, or else that of the digest."}
     SearchMatch:
       description: A package, or a vulnerability in a package.
       type: object

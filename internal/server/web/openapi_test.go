@@ -262,6 +262,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	c.images.SetRules(&policy.Rules{Quotas: []policy.Quota{{Name: "a", Prefix: "team", Bytes: 1 << 20}}})
 	c.call(200, "/ui/", "") // Empty lists must have the right type, too.
 	c.call(200, "/ui/deleted", "")
+	c.call(200, "/ui/vulnerabilities", "")
 	c.fill(5, 7000)
 	first := c.image("team/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("one")}, "1", "latest")
 	second := c.image("team/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("two")}, "2", "latest")
@@ -283,13 +284,14 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	} {
 		c.call(200, path, "")
 	}
+	c.run("production", "team/app:1")
 	c.call(200, "/ui/scans", "")
 	c.call(200, "/ui/scans/team/app@"+string(first.Digest), vulnerableReport)
 	c.call(200, "/ui/scans/team/app@"+string(second.Digest), cleanReport)
 	c.call(200, "/ui/scans/team/app@"+string(second.Digest), `{"failure": "no memory"}`)
 	for _, path := range []string{
 		"/ui/repository/team/app", "/ui/image/team/app:1", "/ui/findings/team/app:1", "/ui/compare?from=team/app:1&to=team/app:2",
-		"/ui/search?q=zlib", "/ui/search?q=CVE-2021-44228", "/ui/search?q=nothing",
+		"/ui/search?q=zlib", "/ui/search?q=CVE-2021-44228", "/ui/search?q=nothing", "/ui/", "/ui/vulnerabilities",
 	} {
 		c.call(200, path, "")
 	}

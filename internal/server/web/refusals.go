@@ -2,18 +2,26 @@ package web
 
 import (
 	"context"
+	"slices"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/pullrules"
 )
 
 // Refusals is the page with the recently pulled images that violate a pull rule, or soon will.
 type Refusals struct {
-	Images []pullrules.Image `json:"images"`
+	Images []RefusedImage `json:"images"`
 	// Read is when the images were checked, or zero if they are still being checked.
 	Read    time.Time `json:"read,omitzero"`
 	Notices Notices   `json:"notices,omitempty"`
 	Reading bool      `json:"-"` // a refresh is in progress
+}
+
+// RefusedImage is a row of the page Refusals.
+type RefusedImage struct {
+	pullrules.Image
+	Environments []string `json:"environments,omitempty"` // where the image runs
 }
 
 // forecastAge is the age at which the list of refusals is refreshed.
@@ -24,6 +32,14 @@ func (h *Handler) RulesChanged() { h.forecast.changed() }
 
 func (h *Handler) hasPullRules() bool { return h.opt.PullRules != nil && h.opt.PullRules.HasRules() }
 
+// pullRules returns the rules for a repository.
+func (h *Handler) pullRules(repository string) []*policy.PullRule {
+	if h.opt.PullRules == nil {
+		return nil
+	}
+	return h.opt.PullRules.Rules(repository)
+}
+
 func (h *Handler) refusals(r *request) (*page, error) {
 	if !h.hasPullRules() {
 		return nil, notFound("This registry has no pull rules. The setting policy.pull adds them.")
@@ -32,11 +48,20 @@ func (h *Handler) refusals(r *request) (*page, error) {
 	if now.Err != nil && now.At.IsZero() {
 		return nil, now.Err
 	}
-	v := &Refusals{Images: []pullrules.Image{}, Read: now.At, Reading: now.Old || now.At.IsZero()}
+	v := &Refusals{Images: []RefusedImage{}, Read: now.At, Reading: now.Old || now.At.IsZero()}
+	a, err := h.newAssessor(r.Context())
+	if err != nil {
+		return nil, err
+	}
 	for _, image := range now.Value.Images {
-		if r.viewer.mayPull(image.Repository) {
-			v.Images = append(v.Images, image)
+		if !r.viewer.mayPull(image.Repository) {
+			continue
 		}
+		environments, err := a.runningIn(r.Context(), image.Repository)
+		if err != nil {
+			return nil, err
+		}
+		v.Images = append(v.Images, RefusedImage{image, environments[image.Digest]})
 	}
 	if !r.wantsJSON() {
 		v.Images = firstRows(v.Images, maxRows, "images", &v.Notices)
@@ -52,14 +77,33 @@ func (h *Handler) refusals(r *request) (*page, error) {
 	return &page{Title: "Refusals", Section: "refusals", template: "refusals.html", view: v}, nil
 }
 
-// violations returns the pull rules that the target violates for a client that is not exempt.
-func (h *Handler) violations(ctx context.Context, t *target) []pullrules.Violation {
-	if !h.hasPullRules() {
-		return nil
+// violations returns the pull rules that an image violates for a client that is not exempt.
+func (h *Handler) violations(ctx context.Context, image imageRef) ([]pullrules.Violation, error) {
+	m, err := h.opt.Images.Manifest(ctx, image.repository, image.digest)
+	if err != nil {
+		return nil, err
 	}
-	list := h.opt.PullRules.Check(ctx, pullrules.Pull{Repository: t.repository, Tag: t.tag, Manifest: t.manifest, Within: pullrules.Notice})
+	list := h.opt.PullRules.Check(ctx, pullrules.Pull{Repository: image.repository, Tag: image.tag, Manifest: m, Within: pullrules.Notice})
 	for _, v := range list {
-		h.logStorageFailure(v.Err, t.repository, t.digest)
+		h.logStorageFailure(v.Err, image.repository, image.digest)
+	}
+	return list, nil
+}
+
+// Rule is a pull rule as it applies to one repository.
+type Rule struct {
+	*policy.PullRule
+	// Tolerated are the current exceptions for vulnerabilities. An exception for an image appears
+	// only on that image's page, because the image may be in a hidden repository.
+	Tolerated []policy.Exception
+}
+
+func (h *Handler) describeRules(repository string) (list []Rule) {
+	for _, rule := range h.pullRules(repository) {
+		tolerated := slices.DeleteFunc(slices.Clone(rule.Exceptions), func(e policy.Exception) bool {
+			return e.IsForImage() || !e.AppliesTo(repository) || !e.Until.After(h.opt.Now())
+		})
+		list = append(list, Rule{rule, tolerated})
 	}
 	return list
 }

@@ -2,6 +2,7 @@ package web
 
 import (
 	"cmp"
+	"context"
 	"net/url"
 	"slices"
 	"strconv"
@@ -32,7 +33,18 @@ type Repositories struct {
 	Paging
 	// Incomplete says that not all repositories have been read yet: some have no size, and the
 	// order by time or size may be wrong.
-	Incomplete bool `json:"incomplete,omitempty"`
+	Incomplete bool    `json:"incomplete,omitempty"`
+	Notices    Notices `json:"notices,omitempty"`
+}
+
+// HasScans reports whether a row has a scan status.
+func (v *Repositories) HasScans() bool {
+	return slices.ContainsFunc(v.Repositories, func(r Repository) bool { return r.Assessment != nil && r.Assessment.Scan != nil })
+}
+
+// HasRunning reports whether a row has an environment.
+func (v *Repositories) HasRunning() bool {
+	return slices.ContainsFunc(v.Repositories, func(r Repository) bool { return len(r.Environments) > 0 })
 }
 
 // Paging says which part of a list a page shows.
@@ -69,6 +81,9 @@ type Repository struct {
 	// Pulled is the day of the last pull.
 	Pulled *time.Time `json:"pulled,omitempty"`
 	Share  int64      `json:"-"` // the size as a percentage of the largest on the page
+	// Assessment is that of the tag Newest; see assessor.assessAll.
+	Assessment   *Assessment `json:"assessment,omitempty"`
+	Environments []string    `json:"environments,omitempty"` // where any image of the repository runs
 }
 
 func (h *Handler) repositories(r *request) (*page, error) {
@@ -114,8 +129,31 @@ func (h *Handler) repositories(r *request) (*page, error) {
 			v.Repositories[i].Share = 100 * *b / largest
 		}
 	}
+	if err := h.assessRepositories(r.Context(), v); err != nil {
+		return nil, err
+	}
 	v.Paging = pages(r.URL.Query(), from, len(names), v.Rows)
 	return &page{Title: "Repositories", Section: "repositories", template: "repositories.html", view: v}, nil
+}
+
+// assessRepositories fills in the assessments and the environments of the rows.
+func (h *Handler) assessRepositories(ctx context.Context, v *Repositories) error {
+	a, err := h.newAssessor(ctx)
+	if err != nil {
+		return err
+	}
+	newest := make([]imageRef, len(v.Repositories))
+	for i, row := range v.Repositories {
+		newest[i] = imageRef{repository: row.Name, tag: row.Newest}
+	}
+	for i, assessment := range a.assessAll(ctx, newest, &v.Notices) {
+		row := &v.Repositories[i]
+		row.Assessment = assessment
+		if row.Environments, err = a.environmentsOf(ctx, row.Name); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // sort sorts repository names by their cached data.
@@ -179,7 +217,7 @@ func namespaces(names []string, within string) (list []Namespace) {
 // pageQuery returns the address of another page of a list, relative to the current page.
 func pageQuery(query url.Values, n int) string {
 	q := url.Values{}
-	for _, key := range []string{"q", "in", "sort", "n"} {
+	for _, key := range []string{"q", "in", "sort", "n", "severity"} {
 		if v := query.Get(key); v != "" {
 			q.Set(key, v)
 		}

@@ -29,10 +29,13 @@ type RepositoryPage struct {
 
 	Paging
 
-	HasScans  bool   `json:"-"` // a line has a scan status
-	MayDelete bool   `json:"may_delete"`
-	Command   string `json:"command,omitempty"`
-	// Description is the description of the newest image on the page.
+	HasScans   bool   `json:"-"` // a line has a scan status
+	HasRunning bool   `json:"-"` // a line has an environment
+	Blocked    bool   `json:"-"` // pull rules refuse Command, and every other line
+	Rules      []Rule `json:"-"`
+	MayDelete  bool   `json:"may_delete"`
+	Command    string `json:"command,omitempty"`
+	// Description is the description of the image in Command.
 	Description string `json:"description,omitempty"`
 }
 
@@ -43,20 +46,16 @@ type TagLine struct {
 	Kind      string        `json:"kind"` // see artifact
 	Platforms []string      `json:"platforms,omitempty"`
 	Bytes     int64         `json:"bytes"`
-	Signed    bool          `json:"signed,omitempty"`    // a signature is attached, from any signer
-	Verified  bool          `json:"verified,omitempty"`  // a signature is from a trusted signer
-	Unchecked bool          `json:"unchecked,omitempty"` // no signature is verified, but not all were checked
 	Immutable bool          `json:"immutable,omitempty"` // a rule forbids changing or deleting the tag
 	Partial   bool          `json:"partial,omitempty"`   // Platforms and Bytes cover only a part of a large index
 	Set       time.Time     `json:"set"`
 	By        string        `json:"by,omitempty"` // who set the tag
 	// Pushed and PushedBy are like Set and By, but do not change when a deleted tag is restored.
-	Pushed   time.Time   `json:"pushed"`
-	PushedBy string      `json:"pushed_by,omitempty"`
-	Also     []string    `json:"-"`              // other tags on the page for the same image
-	Scan     *ScanStatus `json:"scan,omitempty"` // nil for an artifact, and before the registry's first scan
+	Pushed   time.Time `json:"pushed"`
+	PushedBy string    `json:"pushed_by,omitempty"`
+	Also     []string  `json:"-"` // other tags on the page for the same image
 
-	scannable scannable
+	Assessment
 }
 
 // maxAlso bounds TagLine.Also.
@@ -108,9 +107,9 @@ func (h *Handler) repository(r *request) (*page, error) {
 		return nil, err
 	}
 	joinTags(v.Images)
-	if v.HasScans, err = h.addScans(r.Context(), name, v.Images); err != nil {
-		return nil, err
-	}
+	v.HasScans = slices.ContainsFunc(v.Images, func(l TagLine) bool { return l.Scan != nil })
+	v.HasRunning = slices.ContainsFunc(v.Images, func(l TagLine) bool { return len(l.Environments) > 0 })
+	v.Rules = h.describeRules(name)
 	lines, err := h.catalog.current(r.Context(), []string{name})
 	if err != nil {
 		return nil, err
@@ -120,7 +119,9 @@ func (h *Handler) repository(r *request) (*page, error) {
 		v.Bytes, v.Partial = &lines[0].bytes, lines[0].partial
 	}
 	if len(v.Images) > 0 {
-		newest := &v.Images[0]
+		// Offer a command that works.
+		newest := &v.Images[max(slices.IndexFunc(v.Images, func(l TagLine) bool { return !l.Blocked() }), 0)]
+		v.Blocked = newest.Blocked()
 		// An error means that the image has just been deleted.
 		if t, err := h.target(r, name+"@"+string(newest.Digest), ""); err == nil {
 			v.Command = pullCommands(newest.Kind, t.parsed, h.host(r.Request)+"/"+name, newest.Tag, newest.Digest)[0].Command
@@ -146,6 +147,10 @@ func signatureTags(tags []images.TagEntry) map[digest.Digest]string {
 // tagLines reads the images that the given tags point to. It skips tags that have been deleted
 // meanwhile.
 func (h *Handler) tagLines(ctx context.Context, repository string, tags []images.TagEntry, signatures map[digest.Digest]string) ([]TagLine, error) {
+	assessor, err := h.newAssessor(ctx)
+	if err != nil {
+		return nil, err
+	}
 	lines := make([]TagLine, len(tags))
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(16)
@@ -167,13 +172,18 @@ func (h *Handler) tagLines(ctx context.Context, repository string, tags []images
 			}
 			lines[i] = TagLine{
 				Tag: tag.Name, Digest: tag.Digest, Kind: a.kind, Platforms: a.platforms, Bytes: a.bytes, Set: tag.Set, By: tag.By,
-				Pushed: entry.Set, PushedBy: tag.Pusher(), Immutable: h.opt.Images.Immutable(repository, tag.Name), scannable: a.scannable,
+				Pushed: entry.Set, PushedBy: tag.Pusher(), Immutable: h.opt.Images.Immutable(repository, tag.Name),
 				Partial: a.partial,
 			}
-			return h.markSigned(ctx, repository, &lines[i], signatures[tag.Digest] != "")
+			lines[i].Assessment, err = assessor.assess(ctx, imageRef{repository, tag.Name, tag.Digest}, signatures[tag.Digest] != "")
+			if errors.Is(err, images.ErrManifestUnknown) {
+				lines[i] = TagLine{}
+				return nil
+			}
+			return err
 		})
 	}
-	err := g.Wait()
+	err = g.Wait()
 	return slices.DeleteFunc(lines, func(l TagLine) bool { return l.Tag == "" }), err
 }
 

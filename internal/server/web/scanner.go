@@ -82,6 +82,7 @@ func (h *Handler) storeScan(r *request) (*page, error) {
 		if err != nil {
 			return nil, err
 		}
+		h.seenScans.Store(true)
 		h.opt.Done(r.Request, Change{Action: Scan, User: r.viewer.Name, Repository: repository, Digest: d, Failure: scan.CleanText(upload.Failure)})
 		if len(critical) > 0 && h.opt.FoundCritical != nil {
 			h.opt.FoundCritical(r.Request, r.viewer.Name, repository, d, critical)

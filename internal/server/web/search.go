@@ -1,6 +1,7 @@
 package web
 
 import (
+	"context"
 	"errors"
 	"strings"
 
@@ -11,7 +12,19 @@ import (
 type SearchPage struct {
 	Search string `json:"search"`
 	search.Results
+	// Hits hides the field of Results.
+	Hits    []SearchHit `json:"hits"`
+	Notices Notices     `json:"notices,omitempty"`
 	Paging
+}
+
+// SearchHit is a row of the search results.
+type SearchHit struct {
+	search.Hit
+	// Assessment is that of the first tag, which names the row and may point to an index. Without
+	// tags, it is that of Digest. See assessor.assessAll.
+	Assessment *Assessment `json:"assessment,omitempty"`
+	Path       string      `json:"-"` // the page of the assessed image, relative to /ui/
 }
 
 func (h *Handler) search(r *request) (*page, error) {
@@ -34,7 +47,34 @@ func (h *Handler) search(r *request) (*page, error) {
 		return nil, err
 	}
 	v.Results, v.Paging = *results, pages(r.URL.Query(), from, results.HitCount, rows)
-	return p, nil
+	return p, h.assessHits(r.Context(), v)
+}
+
+// assessHits converts v.Results.Hits into v.Hits.
+func (h *Handler) assessHits(ctx context.Context, v *SearchPage) error {
+	a, err := h.newAssessor(ctx)
+	if err != nil {
+		return err
+	}
+	rows := make([]imageRef, len(v.Results.Hits))
+	for i, hit := range v.Results.Hits {
+		rows[i] = imageRef{repository: hit.Repository, digest: hit.Digest}
+		if len(hit.Tags) > 0 {
+			rows[i].tag = hit.Tags[0]
+		}
+	}
+	v.Hits = make([]SearchHit, len(rows))
+	for i, assessment := range a.assessAll(ctx, rows, &v.Notices) {
+		hit := v.Results.Hits[i]
+		v.Hits[i] = SearchHit{Hit: hit, Assessment: assessment, Path: imagePath(hit.Repository, "", hit.Digest)}
+		if assessment != nil {
+			v.Hits[i].Path = imagePath(hit.Repository, rows[i].tag, hit.Digest)
+		}
+		if assessment != nil && rows[i].digest != hit.Digest {
+			v.Hits[i].Path += "?platform=" + string(hit.Digest)
+		}
+	}
+	return nil
 }
 
 // refuseSearch turns an error that wraps search.ErrQuery into a sentence.

@@ -11,6 +11,9 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
 
@@ -23,7 +26,12 @@ func TestShow(t *testing.T) {
 	if *show == "" {
 		t.Skip("it is for people: see -show")
 	}
-	s := newOldSite(t, func(o *Options) {
+	signer := signaturetest.NewSigner(t)
+	rules := withRules(t, signer, policy.PullRule{
+		Name: "production", Repositories: policy.Patterns{"shop/**"}, Signers: []string{"release"}, Severity: scan.Critical, Enforce: true,
+		Exceptions: []policy.Exception{{ID: lodash.ID, Until: exceptionsEnd}},
+	}, policy.PullRule{Name: "platform", Repositories: policy.Patterns{"platform/**"}, Severity: scan.Critical, Grace: 7 * 24 * time.Hour, Enforce: true})
+	s := newOldSite(t, rules, func(o *Options) {
 		o.Status = func(context.Context) problem.Status { return problem.NewStatus(nil, make([]problem.Machine, 3)) }
 		o.RecentStatus = o.Status
 		o.Cluster = func(context.Context) Cluster {
@@ -37,7 +45,9 @@ func TestShow(t *testing.T) {
 		}
 		o.Collector = expiring{o.Collector}
 	})
+	s.signer = signer
 	s.fill(200, 280_000)
+	s.scanAndRun()
 	mux := http.NewServeMux()
 	mux.Handle("/ui/", s.handler)
 	mux.Handle("/{$}", http.RedirectHandler("/ui/", http.StatusFound))
@@ -45,6 +55,36 @@ func TestShow(t *testing.T) {
 	require.NoError(t, err)
 	t.Logf("http://%s/", l.Addr())
 	require.NoError(t, (&http.Server{Handler: mux, ReadHeaderTimeout: time.Minute}).Serve(l))
+}
+
+// scanAndRun scans the images of the sample registry, and reports some as running.
+func (s *site) scanAndRun() {
+	ctx := s.t.Context()
+	names, _, err := s.images.Repositories(ctx, "", 1000)
+	require.NoError(s.t, err)
+	findings := [][]scan.Finding{nil, {axios}, nil, {lodash, axios, unfixed}, nil, {unfixed}, {log4shell, axios}}
+	environments := make(map[string][]string)
+	for i, name := range names {
+		tags, err := s.images.TagList(ctx, name)
+		require.NoError(s.t, err)
+		for _, tag := range tags {
+			m, err := s.images.Tagged(ctx, name, tag.Name)
+			require.NoError(s.t, err)
+			for _, entry := range m.Document().Manifests {
+				if entry.Platform.OS == "linux" {
+					s.storeFindings(name, entry.Digest, findings[i%len(findings)]...)
+				}
+			}
+			if tag.Name == "latest" && i%3 != 2 {
+				s.images.Pulled(name, m.Digest)
+				environment := []string{"production", "staging"}[i%3]
+				environments[environment] = append(environments[environment], name+":latest")
+			}
+		}
+	}
+	for name, references := range environments {
+		s.run(name, references...)
+	}
 }
 
 // expiring is a fake collector with a retention rule.

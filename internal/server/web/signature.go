@@ -21,6 +21,7 @@ type Signature struct {
 	// Verified is the file of the key or CA that verified the signature. If Verified is empty,
 	// Problem has the reason.
 	Verified string `json:"verified,omitempty"`
+	Signer   string `json:"signer,omitempty"` // the name that pull rules use for that file
 	Problem  string `json:"problem,omitempty"`
 }
 
@@ -41,7 +42,11 @@ func (h *Handler) readSignatures(ctx context.Context, repository string, m *imag
 // verdicts returns the current verdicts on the artifact's signatures for a subject.
 func (a *artifact) verdicts(now time.Time, subject digest.Digest, where signatures.Location) (list []Signature) {
 	for _, s := range a.Verdicts(now, subject, where) {
-		list = append(list, Signature{Identity: s.Identity, Issuer: s.Issuer, Verified: s.Verified, Problem: s.Problem})
+		verdict := Signature{Identity: s.Identity, Issuer: s.Issuer, Verified: s.Verified, Problem: s.Problem}
+		if s.Verified != "" {
+			verdict.Signer = s.Signer
+		}
+		list = append(list, verdict)
 	}
 	return list
 }
@@ -63,14 +68,13 @@ func signaturesOn(subject digest.Digest, attached []Attached) (list []Signature)
 // maxRowSignatures limits the signature artifacts that are verified for one row of a list.
 const maxRowSignatures = 16
 
-// markSigned fills in the fields of a row that describe its signatures. hasTag reports whether
-// cosign's signature tag exists for the row's image.
-func (h *Handler) markSigned(ctx context.Context, repository string, line *TagLine, hasTag bool) error {
+// markSigned fills in the fields of an assessment that describe the signatures.
+func (h *Handler) markSigned(ctx context.Context, image imageRef, v *Assessment, mayHaveTag bool) error {
 	found, err := h.verifier.Search(ctx, signatures.Query{
-		Trust: h.opt.Trust(), Repository: repository, Subject: line.Digest, NoTag: !hasTag, MaxReferrers: maxAttached, MaxReads: maxRowSignatures,
+		Trust: h.opt.Trust(), Repository: image.repository, Subject: image.digest, NoTag: !mayHaveTag, MaxReferrers: maxAttached, MaxReads: maxRowSignatures,
 	})
-	line.Signed = found.Found
-	line.Verified = found.Verified
-	line.Unchecked = found.Incomplete != nil
+	v.Signed = found.Found
+	v.Verified = found.Verified
+	v.Unchecked = found.Incomplete != nil
 	return err
 }

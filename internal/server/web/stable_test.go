@@ -15,9 +15,10 @@ var documentTypes = map[string]any{
 	"/ui/cluster": Cluster{}, "/ui/access": Access{}, "/ui/delete": Deletion{}, "/ui/login": Login{}, "/ui/undelete": Move{}, "/ui/packages": Packages{}, "/ui/compare": Comparison{},
 	"/ui/search": SearchPage{}, "/ui/findings": FindingsPage{}, "/ui/scans": search.DueImages{}, "POST /ui/scans": ScanStatus{},
 	"/ui/free": FreePlan{}, "POST /ui/free": Freed{}, "an error": Problem{}, "something deleted": Gone{},
-	"/ui/status":      problem.Status{},
-	"/ui/refusals":    Refusals{},
-	"POST /ui/delete": DeleteResult{}, "POST /ui/undelete": RestoreResult{}, "POST /ui/tokens/create": NewToken{}, "POST /ui/tokens/revoke": RevokedToken{}, "POST /ui/login": Session{},
+	"/ui/status":          problem.Status{},
+	"/ui/vulnerabilities": VulnerabilitiesPage{},
+	"/ui/refusals":        Refusals{},
+	"POST /ui/delete":     DeleteResult{}, "POST /ui/undelete": RestoreResult{}, "POST /ui/tokens/create": NewToken{}, "POST /ui/tokens/revoke": RevokedToken{}, "POST /ui/login": Session{},
 }
 
 // For compatibility with scripts, no JSON field of a page is removed or changes its type.

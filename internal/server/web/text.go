@@ -13,18 +13,22 @@ import (
 
 // functions are available to the templates.
 var functions = template.FuncMap{
-	"bytes":  func(n int64) string { return humanize.IBytes(uint64(max(n, 0))) },
-	"exact":  func(n int64) string { return humanize.Comma(n) + " bytes" },
-	"count":  func(n int) string { return humanize.Comma(int64(n)) },
-	"ago":    func(t time.Time) string { return ago(t, time.Now()) },
-	"in":     func(t time.Time) string { return until(t, time.Now()) },
-	"day":    func(t time.Time) string { return t.UTC().Format("2 January") },
-	"iso":    func(t time.Time) string { return t.UTC().Format(time.RFC3339) },
-	"clock":  func(t time.Time) string { return t.UTC().Format("2 January 2006, 15:04:05 UTC") },
-	"short":  func(v any) string { return short(fmt.Sprint(v)) },
-	"parent": func(name string) string { return name[:strings.LastIndexByte(name, '/')+1] },
-	"last":   func(name string) string { return name[strings.LastIndexByte(name, '/')+1:] },
-	"link":   link,
+	"bytes":     func(n int64) string { return humanize.IBytes(uint64(max(n, 0))) },
+	"exact":     func(n int64) string { return humanize.Comma(n) + " bytes" },
+	"count":     func(n int) string { return humanize.Comma(int64(n)) },
+	"ago":       func(t time.Time) string { return ago(t, time.Now()) },
+	"in":        func(t time.Time) string { return until(t, time.Now()) },
+	"day":       func(t time.Time) string { return t.UTC().Format("2 January") },
+	"date":      func(t time.Time) string { return t.UTC().Format("2 Jan 2006") },
+	"period":    period,
+	"advisory":  advisoryURL,
+	"imagePath": imagePath,
+	"iso":       func(t time.Time) string { return t.UTC().Format(time.RFC3339) },
+	"clock":     func(t time.Time) string { return t.UTC().Format("2 January 2006, 15:04:05 UTC") },
+	"short":     func(v any) string { return short(fmt.Sprint(v)) },
+	"parent":    func(name string) string { return name[:strings.LastIndexByte(name, '/')+1] },
+	"last":      func(name string) string { return name[strings.LastIndexByte(name, '/')+1:] },
+	"link":      link,
 	// Omit the prefix "linux/", because nearly all images are for Linux.
 	"platform": func(s string) string { return strings.TrimPrefix(s, "linux/") },
 	"many":     many,
@@ -49,6 +53,15 @@ func many(n int, one string) string {
 		plural = stem + "ies"
 	}
 	return humanize.Comma(int64(n)) + " " + plural
+}
+
+// period formats a duration of the configuration, such as "14 days".
+func period(d time.Duration) string {
+	const day = 24 * time.Hour
+	if d%day == 0 {
+		return many(int(d/day), "day")
+	}
+	return d.String()
 }
 
 // author returns the display name for the author of a tag version.

@@ -15,6 +15,7 @@ import (
 	"regexp"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/opencontainers/go-digest"
@@ -30,6 +31,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirrorcache"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/pullrules"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/search"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/signatures"
@@ -104,6 +106,8 @@ type Options struct {
 	Trust func() *signature.TrustStore
 	// PullRules may be nil if the registry has no pull rules.
 	PullRules *pullrules.Checker
+	// ReadRunning returns the images that run in each environment. By default, there are none.
+	ReadRunning func(context.Context) (*running.List, error)
 	// Tokens is nil if the registry has no authentication.
 	Tokens Tokens
 	// SharedStorage is true if other machines may serve the same registry. Each has its own audit
@@ -152,6 +156,7 @@ type Handler struct {
 	quotas    *snapshot[[]usage.QuotaUsage]
 	forecast  *snapshot[pullrules.Forecast]
 	freeing   ctxlock.Mutex // held while a quota is being freed
+	seenScans atomic.Bool   // a request has seen that scanning began; it saves the menu a read
 }
 
 // New returns a Handler. The caller must call Close.
@@ -164,6 +169,9 @@ func New(opt Options) *Handler {
 	}
 	if opt.Trust == nil {
 		opt.Trust = func() *signature.TrustStore { return nil }
+	}
+	if opt.ReadRunning == nil {
+		opt.ReadRunning = func(context.Context) (*running.List, error) { return nil, nil }
 	}
 	if opt.Now == nil {
 		opt.Now = time.Now
@@ -187,6 +195,7 @@ func New(opt Options) *Handler {
 	h.page("GET /ui/compare", limited(h.readers.sbomPages, h.compare))
 	h.page("GET /ui/file/{reference...}", h.file)
 	h.page("GET /ui/search", limited(h.readers.searches, h.search))
+	h.page("GET /ui/vulnerabilities", limited(h.readers.searches, h.vulnerabilities))
 	h.page("GET /ui/findings/{reference...}", limited(h.readers.sbomPages, h.findings))
 	h.page("GET /ui/scans", h.dueImages)
 	h.page(storeScanRoute, h.storeScan)
@@ -417,6 +426,7 @@ type frame struct {
 	Status    *problem.Status // nil unless the viewer is an administrator
 	Note      note            // the message about the last change
 	PullRules bool            // the registry has pull rules
+	Scans     bool            // the registry has scans
 	Assets    string          // see assetsVersion
 }
 
@@ -424,7 +434,7 @@ func (h *Handler) frame(r *request, p *page) *frame {
 	f := &frame{
 		page: p, View: p.view, Base: h.Base(r.Request), Host: h.host(r.Request), Version: h.opt.Version,
 		Viewer: r.viewer, Path: h.opt.PublicPath(r.Request) + r.URL.RequestURI(), SignIn: h.canSignIn(r), Assets: assetsVersion(),
-		PullRules: h.hasPullRules(),
+		PullRules: h.hasPullRules(), Scans: h.seenScans.Load(),
 	}
 	f.Note = h.note(r.Context(), r.URL.Query())
 	switch {

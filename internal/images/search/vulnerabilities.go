@@ -1,0 +1,225 @@
+package search
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+)
+
+// Overview lists the vulnerabilities of all images that a caller may see.
+type Overview struct {
+	// List has the vulnerabilities of running images first. Each part is sorted by severity, and
+	// then by whether a fix exists and by the number of images.
+	List     []*Vulnerability `json:"-"`
+	Coverage Coverage         `json:"coverage"`
+	// Running is the number of platform images that run in an environment. The findings of
+	// RunningUnscanned of them are unknown.
+	Running          int `json:"running"`
+	RunningUnscanned int `json:"running_unscanned"`
+}
+
+// Vulnerability summarizes the findings with one ID and one severity. Distributions can rate the
+// same vulnerability differently, so an ID may appear with several severities.
+type Vulnerability struct {
+	ID       string        `json:"id"`
+	Aliases  []string      `json:"aliases,omitempty"`
+	Severity scan.Severity `json:"severity"`
+	// Fixes are up to 10 affected packages, with those that have a fix first.
+	Fixes     []Fix `json:"fixes"`
+	MoreFixes bool  `json:"more_fixes,omitempty"`
+	// Images is the number of affected platform images, and Running is how many of them run.
+	Images  int `json:"images"`
+	Running int `json:"running"`
+	// Environments are the sorted environments of the running images.
+	Environments []string `json:"environments,omitempty"`
+	// Examples are up to 10 of the running images. Platforms with the same tag appear once.
+	Examples []Example `json:"examples,omitempty"`
+	// Repositories are the sorted repositories of the affected images.
+	Repositories []string `json:"repositories"`
+
+	last *manifest // the image that was counted last
+}
+
+// Fix is an affected package with the versions that fix it.
+type Fix struct {
+	Package string `json:"package"`
+	Fix     string `json:"fix,omitempty"` // "" if there is none
+}
+
+// Example names a running image.
+type Example struct {
+	Repository string        `json:"repository"`
+	Tag        string        `json:"tag,omitempty"` // a tag of the image or of its index
+	Digest     digest.Digest `json:"digest"`
+}
+
+// Overview summarizes the findings in the repositories for which visible returns true. Its errors
+// come from the storage.
+func (x *Index) Overview(ctx context.Context, visible func(repository string) bool, environments *running.List) (*Overview, error) {
+	v, err := x.view(ctx, visible)
+	if err != nil {
+		return nil, err
+	}
+	o := &Overview{Coverage: Coverage{PendingRepositories: v.pending}}
+	t := newTally(v.terms)
+	withRunning := environments.Repositories()
+	for _, r := range v.repositories {
+		o.Coverage.add(r)
+		_, hasRunning := slices.BinarySearch(withRunning, r.name)
+		for i := range r.manifests {
+			image := deployment{found: found{repository: r, manifest: &r.manifests[i]}}
+			m := image.manifest
+			if !m.isImage {
+				continue
+			}
+			if hasRunning {
+				image.locate(environments)
+			}
+			if len(image.environments) > 0 {
+				o.Running++
+				if !m.scan.isIndexed() {
+					o.RunningUnscanned++
+				}
+			}
+			m.scan.terms.each(t.isFinding, func(number int) bool {
+				t.vulnerability(number).count(&image)
+				return true
+			})
+		}
+	}
+	o.List = t.sorted()
+	return o, nil
+}
+
+// deployment is a platform image with the environments in which it runs.
+type deployment struct {
+	found
+	environments []string // may have duplicates
+	tag          string   // preferably the tag that was reported
+}
+
+// locate finds the reports of the image, of the indexes above it, and of their tags.
+func (d *deployment) locate(list *running.List) {
+	lineage := []*manifest{d.manifest}
+	for i := 0; i < len(lineage) && i < maxChildren; i++ {
+		m := lineage[i]
+		lineage = append(lineage, m.parents...)
+		d.environments = append(d.environments, list.Where(d.repository.name, string(m.digest))...)
+		for _, t := range m.tags {
+			environments := list.Where(d.repository.name, t.name)
+			d.environments = append(d.environments, environments...)
+			if d.tag == "" || len(environments) > 0 {
+				d.tag = t.name
+			}
+		}
+	}
+}
+
+// tally groups the terms of findings by vulnerability. It decodes a term only when an image has
+// it, because the dictionary also has the terms of hidden and deleted images.
+type tally struct {
+	terms     []term
+	isFinding []bool           // by term number
+	ofTerm    []*Vulnerability // by term number; nil until the term is decoded
+	byID      map[ratedID]*Vulnerability
+}
+
+type ratedID struct {
+	id       string
+	severity scan.Severity
+}
+
+func newTally(terms []term) *tally {
+	t := &tally{terms: terms, isFinding: make([]bool, len(terms)), ofTerm: make([]*Vulnerability, len(terms)), byID: make(map[ratedID]*Vulnerability)}
+	for number, term := range terms {
+		t.isFinding[number] = strings.HasPrefix(string(term), separator)
+	}
+	return t
+}
+
+// vulnerability returns the entry for the term of a finding.
+func (t *tally) vulnerability(number int) *Vulnerability {
+	if v := t.ofTerm[number]; v != nil {
+		return v
+	}
+	f := t.terms[number].finding()
+	key := ratedID{f.ID, f.Severity}
+	v := t.byID[key]
+	if v == nil {
+		v = &Vulnerability{ID: f.ID, Severity: f.Severity}
+		t.byID[key] = v
+	}
+	v.Aliases = append(v.Aliases, f.Aliases...)
+	v.Fixes = append(v.Fixes, Fix{f.Package, f.Fix})
+	t.ofTerm[number] = v
+	return v
+}
+
+// count adds an image, unless another of its packages has the same vulnerability.
+func (v *Vulnerability) count(image *deployment) {
+	if v.last == image.manifest {
+		return
+	}
+	v.last = image.manifest
+	v.Images++
+	repository := image.repository.name
+	if n := len(v.Repositories); n == 0 || v.Repositories[n-1] != repository {
+		v.Repositories = append(v.Repositories, repository)
+	}
+	if len(image.environments) == 0 {
+		return
+	}
+	v.Running++
+	for _, name := range image.environments {
+		if i, known := slices.BinarySearch(v.Environments, name); !known {
+			v.Environments = slices.Insert(v.Environments, i, name)
+		}
+	}
+	hasSameTag := func(e Example) bool { return e.Repository == repository && e.Tag != "" && e.Tag == image.tag }
+	if len(v.Examples) < maxPerHit && !slices.ContainsFunc(v.Examples, hasSameTag) {
+		v.Examples = append(v.Examples, Example{repository, image.tag, image.manifest.digest})
+	}
+}
+
+// sorted completes the entries, and returns them in the order of Overview.List.
+func (t *tally) sorted() []*Vulnerability {
+	list := make([]*Vulnerability, 0, len(t.byID))
+	for _, v := range t.byID {
+		slices.Sort(v.Aliases)
+		v.Aliases = slices.Compact(v.Aliases)
+		slices.SortFunc(v.Fixes, func(a, b Fix) int {
+			return cmp.Or(trueFirst(a.Fix != "", b.Fix != ""), cmp.Compare(a.Package, b.Package), cmp.Compare(a.Fix, b.Fix))
+		})
+		v.Fixes = slices.Compact(v.Fixes)
+		v.MoreFixes = len(v.Fixes) > maxPerHit
+		v.Fixes = v.Fixes[:min(len(v.Fixes), maxPerHit)]
+		list = append(list, v)
+	}
+	slices.SortFunc(list, func(a, b *Vulnerability) int {
+		return cmp.Or(
+			trueFirst(a.Running > 0, b.Running > 0),
+			cmp.Compare(b.Severity, a.Severity),
+			trueFirst(a.Fixes[0].Fix != "", b.Fixes[0].Fix != ""),
+			cmp.Compare(b.Running, a.Running),
+			cmp.Compare(b.Images, a.Images),
+			cmp.Compare(a.ID, b.ID),
+		)
+	})
+	return list
+}
+
+func trueFirst(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return -1
+	}
+	return 1
+}

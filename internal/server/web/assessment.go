@@ -1,0 +1,169 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/opencontainers/go-digest"
+	"golang.org/x/sync/errgroup"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/pullrules"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+)
+
+// verdictAccepted is the verdict on an image without violations.
+const verdictAccepted = "accepted"
+
+// Assessment says whether an image is signed, vulnerable, refused, and running. All pages get it
+// from assessor.assess, so that they agree.
+type Assessment struct {
+	Signed    bool `json:"signed,omitempty"`    // a signature is attached, from any signer
+	Verified  bool `json:"verified,omitempty"`  // a signature is from a trusted signer
+	Unchecked bool `json:"unchecked,omitempty"` // no signature is verified, but not all were checked
+	// Scan covers all platforms. It is nil for an artifact, and before the registry's first scan.
+	Scan *ScanStatus `json:"scan,omitempty"`
+	// Verdict is "accepted", or the status of the first violation. It is "" if the repository has no
+	// pull rules.
+	Verdict string `json:"verdict,omitempty"`
+	// Violations are the pull rules that the image violates, or soon will, for a client that is not
+	// exempt.
+	Violations   []pullrules.Violation `json:"violations,omitempty"`
+	Environments []string              `json:"environments,omitempty"` // where the image runs
+}
+
+// Blocked reports whether a pull fails, unless the client is exempt.
+func (a Assessment) Blocked() bool { return len(a.Violations) > 0 && a.Violations[0].Blocks() }
+
+// imageRef names an image by its tag, by its digest, or by both.
+type imageRef struct {
+	repository, tag string
+	digest          digest.Digest
+}
+
+// assessor assesses the images of one page. It is safe for concurrent use.
+type assessor struct {
+	*Handler
+	hasScans bool
+	running  *running.List
+
+	mu           sync.Mutex
+	environments map[string]func() (map[digest.Digest][]string, error) // by repository
+}
+
+// newAssessor reads which features the registry uses. That takes two small reads.
+func (h *Handler) newAssessor(ctx context.Context) (a *assessor, err error) {
+	a = &assessor{Handler: h, environments: make(map[string]func() (map[digest.Digest][]string, error))}
+	if a.hasScans, err = h.scanningBegan(ctx); err != nil {
+		return nil, err
+	}
+	if a.running, err = h.opt.ReadRunning(ctx); err != nil {
+		return nil, err
+	}
+	return a, nil
+}
+
+// isNeeded reports whether the registry has scans, pull rules, trusted keys, or environments.
+// Otherwise pages skip the assessment, to save its reads.
+func (a *assessor) isNeeded() bool {
+	return a.hasScans || a.hasPullRules() || !a.opt.Trust().IsEmpty() || !a.running.Empty()
+}
+
+// runningIn returns the environments of each running manifest of a repository.
+func (a *assessor) runningIn(ctx context.Context, repository string) (map[digest.Digest][]string, error) {
+	if a.running.Empty() {
+		return nil, nil
+	}
+	a.mu.Lock()
+	read, known := a.environments[repository]
+	if !known {
+		read = sync.OnceValues(func() (map[digest.Digest][]string, error) { return a.running.Images(ctx, repository) })
+		a.environments[repository] = read
+	}
+	a.mu.Unlock()
+	return read()
+}
+
+// environmentsOf returns the sorted environments that run any image of a repository.
+func (a *assessor) environmentsOf(ctx context.Context, repository string) ([]string, error) {
+	byDigest, err := a.runningIn(ctx, repository)
+	all := slices.Concat(slices.Collect(maps.Values(byDigest))...)
+	slices.Sort(all)
+	return slices.Compact(all), err
+}
+
+// assess requires the image's digest. The argument mayHaveSignatureTag is false if the caller knows
+// that cosign's signature tag does not exist.
+func (a *assessor) assess(ctx context.Context, image imageRef, mayHaveSignatureTag bool) (v Assessment, err error) {
+	if err := a.markSigned(ctx, image, &v, mayHaveSignatureTag); err != nil {
+		return v, err
+	}
+	if a.hasScans {
+		summary, err := a.artifact(ctx, image.repository, image.digest)
+		if err != nil {
+			return v, err
+		}
+		if v.Scan, err = a.combinedStatus(ctx, image.repository, summary.scannable); err != nil {
+			return v, err
+		}
+	}
+	if len(a.pullRules(image.repository)) > 0 {
+		if v.Violations, err = a.violations(ctx, image); err != nil {
+			return v, err
+		}
+		v.Verdict = verdictAccepted
+		if len(v.Violations) > 0 {
+			v.Verdict = string(v.Violations[0].Status)
+		}
+	}
+	environments, err := a.runningIn(ctx, image.repository)
+	v.Environments = environments[image.digest]
+	return v, err
+}
+
+// assessAll assesses the rows of a list that spans repositories, and replaces the digest of each
+// row that has a tag with the tag's current digest. The result for a row is nil if the row names no
+// image, or if its image cannot be read, because one damaged image must not break the list.
+func (a *assessor) assessAll(ctx context.Context, rows []imageRef, notices *Notices) []*Assessment {
+	list := make([]*Assessment, len(rows))
+	if !a.isNeeded() {
+		return list
+	}
+	var g errgroup.Group
+	g.SetLimit(16)
+	for i := range rows {
+		g.Go(func() (err error) {
+			list[i], err = a.assessRow(ctx, &rows[i])
+			if errors.Is(err, images.ErrTagUnknown) || errors.Is(err, images.ErrManifestUnknown) {
+				return nil
+			}
+			return err
+		})
+	}
+	if err := g.Wait(); err != nil {
+		a.opt.Logger.Warn("cannot assess an image for a page", "error", err)
+		notices.add("The signatures, findings, and verdicts of some images are missing, because %s.", whyUnreadable(err))
+	}
+	return list
+}
+
+func (a *assessor) assessRow(ctx context.Context, row *imageRef) (*Assessment, error) {
+	if row.tag != "" {
+		tag, err := a.opt.Images.Tag(ctx, row.repository, row.tag)
+		if err != nil {
+			return nil, err
+		}
+		row.digest = tag.Digest
+	}
+	if row.digest == "" {
+		return nil, nil
+	}
+	v, err := a.assess(ctx, *row, true)
+	if err != nil {
+		return nil, err
+	}
+	return &v, nil
+}

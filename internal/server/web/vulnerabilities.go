@@ -1,0 +1,116 @@
+package web
+
+import (
+	"regexp"
+	"slices"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/pullrules"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/search"
+)
+
+// VulnerabilitiesPage lists the vulnerabilities of all images that the viewer may pull, with the
+// most urgent first.
+type VulnerabilitiesPage struct {
+	Severity string `json:"severity,omitempty"` // the only severity in the list, or "" for all
+	// Counts has the number of vulnerabilities at each level, regardless of Severity.
+	Counts          scan.Counts     `json:"counts"`
+	Total           int             `json:"total"` // the number of rows on all pages
+	Vulnerabilities []Vulnerability `json:"vulnerabilities"`
+	search.Overview
+	Paging
+}
+
+// Levels returns the severities that have vulnerabilities, the highest first.
+func (p *VulnerabilitiesPage) Levels() []scan.Severity {
+	all := []scan.Severity{scan.Critical, scan.High, scan.Medium, scan.Low, scan.Unknown}
+	return slices.DeleteFunc(all, func(s scan.Severity) bool { return p.Counts.At(s) == 0 })
+}
+
+// Vulnerability is a row of the overview.
+type Vulnerability struct {
+	search.Vulnerability
+	Advisory string `json:"advisory,omitempty"` // see advisoryURL
+	// RepositoryCount is the number of affected repositories. Repositories has only the first ones.
+	RepositoryCount int                      `json:"repository_count"`
+	Exceptions      []VulnerabilityException `json:"exceptions,omitempty"`
+}
+
+// VulnerabilityException is an exception with the affected repositories that it covers.
+type VulnerabilityException struct {
+	pullrules.Exception
+	Repositories []string `json:"repositories"`
+}
+
+// maxRepositoriesPerRow limits Vulnerability.Repositories.
+const maxRepositoriesPerRow = 10
+
+func (h *Handler) vulnerabilities(r *request) (*page, error) {
+	v := &VulnerabilitiesPage{Severity: r.choice("severity", "", "critical", "high", "medium", "low", "unknown"), Vulnerabilities: []Vulnerability{}}
+	a, err := h.newAssessor(r.Context())
+	if err != nil {
+		return nil, err
+	}
+	overview, err := h.opt.Search.Overview(r.Context(), r.viewer.mayPull, a.running)
+	if err != nil {
+		return nil, err
+	}
+	v.Overview = *overview
+	rows := r.rows(pageSize, largePage)
+	from := r.pageIndex() * rows
+	for _, found := range overview.List {
+		v.Counts.Add(found.Severity)
+		if v.Severity != "" && found.Severity.String() != v.Severity {
+			continue
+		}
+		if v.Total >= from && v.Total < from+rows {
+			v.Vulnerabilities = append(v.Vulnerabilities, h.describeVulnerability(found))
+		}
+		v.Total++
+	}
+	v.Paging = pages(r.URL.Query(), from, v.Total, rows)
+	return &page{Title: "Vulnerabilities", Section: "vulnerabilities", template: "vulnerabilities.html", view: v}, nil
+}
+
+func (h *Handler) describeVulnerability(found *search.Vulnerability) Vulnerability {
+	names := append([]string{found.ID}, found.Aliases...)
+	v := Vulnerability{Vulnerability: *found, Advisory: advisoryURL(names...), RepositoryCount: len(found.Repositories)}
+	v.Repositories = found.Repositories[:min(v.RepositoryCount, maxRepositoriesPerRow)]
+	if !h.hasPullRules() {
+		return v
+	}
+	for _, repository := range found.Repositories {
+		for _, e := range h.opt.PullRules.VulnerabilityExceptions(repository, names) {
+			i := slices.IndexFunc(v.Exceptions, func(other VulnerabilityException) bool { return other.Exception == e })
+			if i < 0 {
+				i = len(v.Exceptions)
+				v.Exceptions = append(v.Exceptions, VulnerabilityException{Exception: e})
+			}
+			v.Exceptions[i].Repositories = append(v.Exceptions[i].Repositories, repository)
+		}
+	}
+	return v
+}
+
+// advisorySites are the public databases of vulnerabilities, with the names that each one has.
+var advisorySites = []struct {
+	names  *regexp.Regexp
+	prefix string
+}{
+	{regexp.MustCompile(`^CVE-\d+-\d+$`), "https://nvd.nist.gov/vuln/detail/"},
+	{regexp.MustCompile(`^GHSA(-\w+)+$`), "https://github.com/advisories/"},
+	{regexp.MustCompile(`^(GO|PYSEC|RUSTSEC|OSV|MAL|DSA|DLA|USN|RHSA|ALSA|RLSA|SUSE-SU)-[\d:-]+$`), "https://osv.dev/vulnerability/"},
+}
+
+// advisoryURL returns the address of a public description of a vulnerability with the given names,
+// or "". It is derived from the names, so a scanner cannot place links on the pages.
+func advisoryURL(names ...string) string {
+	for _, name := range names {
+		for _, site := range advisorySites {
+			if site.names.MatchString(name) {
+				return site.prefix + name
+			}
+		}
+	}
+	return ""
+}
