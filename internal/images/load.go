@@ -26,6 +26,9 @@ import (
 // Loader is safe for concurrent use.
 type Loader struct {
 	store *Store
+	// sending is held while a batch is written. Concurrent batches would queue up in the storage,
+	// and time out there on a slow machine.
+	sending sync.Mutex
 
 	mu      sync.Mutex
 	pending batch
@@ -42,9 +45,12 @@ type batch struct {
 
 // A Loader sends its batch when the batch reaches one of these limits.
 const (
-	maxBatchWrites = 2000
+	maxBatchWrites = 1000
 	maxBatchBytes  = 2 << 20
 )
+
+// maxBatchAttempts limits how often a batch is sent while the storage is unavailable.
+const maxBatchAttempts = 5
 
 // NewLoader returns a Loader. It does no I/O.
 func (s *Store) NewLoader() *Loader { return &Loader{store: s, blobs: make(map[string]bool)} }
@@ -78,9 +84,30 @@ func (l *Loader) AddEntry(ctx context.Context, list string, e format.ListEntry) 
 
 // Flush writes everything that was added by the calls that have returned.
 func (l *Loader) Flush(ctx context.Context) error {
+	return l.sendIf(ctx, func(*batch) bool { return true })
+}
+
+// add calls f with the lock held, and sends the batch if it is full afterwards.
+func (l *Loader) add(ctx context.Context, f func(*batch)) error {
 	l.mu.Lock()
-	b := l.pending
-	l.pending = batch{}
+	f(&l.pending)
+	full := l.pending.isFull()
+	l.mu.Unlock()
+	if !full {
+		return nil
+	}
+	return l.sendIf(ctx, (*batch).isFull)
+}
+
+// sendIf waits for the previous batch, and then sends the pending batch if it meets a condition.
+func (l *Loader) sendIf(ctx context.Context, condition func(*batch) bool) (err error) {
+	l.sending.Lock()
+	defer l.sending.Unlock()
+	var b batch
+	l.mu.Lock()
+	if condition(&l.pending) {
+		b, l.pending = l.pending, b
+	}
 	l.mu.Unlock()
 	appends := make([]store.Entries, 0, len(b.lists))
 	for _, list := range slices.Sorted(maps.Keys(b.lists)) {
@@ -88,22 +115,18 @@ func (l *Loader) Flush(ctx context.Context) error {
 		slices.SortStableFunc(entries, func(a, b format.ListEntry) int { return cmp.Compare(b.Timestamp, a.Timestamp) }) // see store.Entries
 		appends = append(appends, store.Entries{List: list, Entries: entries})
 	}
-	ctx, cancel := l.store.db.Detach(ctx)
-	defer cancel()
-	return l.store.records.WriteAll(ctx, b.records, appends...)
+	for range maxBatchAttempts {
+		attempt, cancel := l.store.db.Detach(ctx)
+		err = l.store.records.WriteAll(attempt, b.records, appends...)
+		cancel()
+		if !IsUnavailable(err) || ctx.Err() != nil {
+			break
+		}
+	}
+	return err
 }
 
-// add calls f with the lock held, and sends the batch if it is full afterwards.
-func (l *Loader) add(ctx context.Context, f func(*batch)) error {
-	l.mu.Lock()
-	f(&l.pending)
-	full := l.pending.writes >= maxBatchWrites || l.pending.bytes >= maxBatchBytes
-	l.mu.Unlock()
-	if full {
-		return l.Flush(ctx)
-	}
-	return nil
-}
+func (b *batch) isFull() bool { return b.writes >= maxBatchWrites || b.bytes >= maxBatchBytes }
 
 func (b *batch) write(rec *format.Record) {
 	b.records = append(b.records, rec)

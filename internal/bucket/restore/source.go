@@ -25,8 +25,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Source is a snapshot as a importer.Source. It offers only complete images, whose blobs are all in
-// the bucket, and it gives each tag the newest of its states that is complete.
+// Source is a snapshot as an importer.Source. It offers only complete images, whose blobs are all
+// in the bucket, and it gives each tag the newest of its states that is complete.
 type Source struct {
 	Snapshot layout.Name
 	Time     time.Time // when the snapshot was taken

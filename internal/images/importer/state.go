@@ -16,7 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 )
 
-// readState reads the state file of a backup (see statefile.Name) to learn which manifests are mirrored.
+// readState reads the state file of a backup to learn which manifests are mirrored.
 // It also reports repositories that the backup should have but lacks.
 func (im *Importer) readState(ctx context.Context, presentRepositories []string) error {
 	im.origins = make(map[string]string)
