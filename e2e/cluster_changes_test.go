@@ -309,7 +309,7 @@ func TestRunbookRestore(t *testing.T) {
 	require.Eventually(t, func() bool { return r.push("reg2", "after-the-restore") == nil }, startTimeout, 100*time.Millisecond)
 	r.run("reg1", "systemctl restart elliptics-registry")
 	r.awaitAction("reg2", "rejoin", 3)
-	r.follow("Restore from snapshots")
+	r.follow("Restore from disk snapshots")
 	r.requireHealthy(threeHosts...)
 }
 

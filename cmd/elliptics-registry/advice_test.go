@@ -142,7 +142,7 @@ func stringOf(n ast.Node) (text string, constant bool) {
 }
 
 // runbooks are the pages that operators follow when something has failed.
-var runbooks = []string{"backup.md", "cluster-changes.md", "clusters.md", "quorum-loss.md", "runbooks.md"}
+var runbooks = []string{"backup.md", "cluster-changes.md", "clusters.md", "quorum-loss.md", "recovery.md", "runbooks.md"}
 
 // eachAdvice calls f for each command that a message or a runbook names.
 func eachAdvice(t *testing.T, f func(position string, a advice)) {

@@ -23,17 +23,17 @@ directory, or a tar archive if it ends with .tar. skopeo, crane, oras, and zot c
 the result, and "import" restores it. REPOSITORY arguments select those repositories and
 the ones nested below them; the default is all.
 
-The export is a snapshot of the registry at its start, even if clients push and delete
+The export holds the images as they were at its start, even if clients push and delete
 meanwhile. It includes untagged manifests, referrers, tag histories, the digests of
 immutable tags, and the hashes of tokens. Layers that are only in the bucket are
 downloaded, so the export fails if the bucket is unavailable.
 
-For backups, use --snapshot. Each run then creates a new directory in DESTINATION, in
-which unchanged blobs are hard links to the previous snapshot. Only new blobs take
-space, and any snapshot can be deleted with rm -r.
+For backups, use --snapshot. Each run then creates a dated export: a new directory in
+DESTINATION, in which unchanged blobs are hard links to the previous one. Only new blobs
+take space, and any dated export can be deleted with rm -r.
 
-A snapshot of a cluster machine that is stopped or has no quorum may be out of date. It is
-written, but no older snapshot is removed, and the exit status is 1.
+A dated export of a cluster machine that is stopped or has no quorum may be out of date.
+It is written, but no older export is removed, and the exit status is 1.
 
 For air gaps, --since leaves out the blobs that an earlier export contains. Import the
 exports in the order in which they were made.
@@ -76,8 +76,8 @@ func exportCommand() *cobra.Command {
 	f.report.AddFlags(cmd, "print only what failed")
 	f.rate.AddFlags(cmd, "the registry")
 	fs := cmd.Flags()
-	fs.BoolVar(&f.options.Snapshots, "snapshot", false, "create a new directory in DESTINATION, with hard links to the previous snapshot")
-	fs.IntVar(&f.options.Keep, "keep", 0, "with --snapshot, keep only this `number` of snapshots (default: all)")
+	fs.BoolVar(&f.options.Snapshots, "snapshot", false, "create a dated export: a new directory in DESTINATION, with hard links to the previous one")
+	fs.IntVar(&f.options.Keep, "keep", 0, "with --snapshot, keep only this `number` of dated exports (default: all)")
 	fs.StringVar(&f.since, "since", "", "leave out the blobs of this earlier `export` and of its predecessors")
 	fs.BoolVar(&f.options.Verify, "verify", false, "read back and verify everything that was written")
 	fs.BoolVarP(&f.options.DryRun, "dry-run", "d", false, "only count what would be exported")
@@ -97,9 +97,9 @@ func (f *exportFlags) run(cmd *cobra.Command, destination string, repositories [
 	case f.options.Keep < 0:
 		return cli.Usagef("--keep: bad value %d; expected a positive number", f.options.Keep)
 	case f.options.Keep > 0 && !f.options.Snapshots:
-		return cli.Usagef("--keep is for snapshots; add --snapshot")
+		return cli.Usagef("--keep is for dated exports; add --snapshot")
 	case f.since != "" && f.options.Snapshots:
-		return cli.Usagef("--since cannot be used with --snapshot, because every snapshot must be complete")
+		return cli.Usagef("--since cannot be used with --snapshot, because every dated export must be complete")
 	}
 	if err := backup.CheckDestination(destination, f.options.Snapshots); err != nil {
 		return cli.UsageError{Err: err}
@@ -177,8 +177,8 @@ func (f *exportFlags) runExport(cmd *cobra.Command, ex *backup.Exporter, destina
 		return cli.ProblemsError{Err: fmt.Errorf("%w %s for the reasons above", errIncompleteExport, cli.Plural(n, "item"))}
 	}
 	if report.Outdated && f.options.Snapshots {
-		return cli.ProblemsError{Err: fmt.Errorf("the snapshot may be out of date (%s), because this machine is stopped or out of its cluster; "+
-			"no older snapshot was removed; run \"cluster status\" on a running machine, or run the backup there", describeNewestTag(report))}
+		return cli.ProblemsError{Err: fmt.Errorf("the export may be out of date (%s), because this machine is stopped or out of its cluster; "+
+			"no older export was removed; run \"cluster status\" on a running machine, or run the backup there", describeNewestTag(report))}
 	}
 	return nil
 }
@@ -223,7 +223,7 @@ func printExported(w io.Writer, r *backup.ExportReport, quiet bool) {
 		fmt.Fprintf(w, "incomplete: %s, with layers that were never pulled; only a mirror of the same registry can fetch them\n", cli.Plural(r.Partial, "mirrored manifest"))
 	}
 	for _, name := range r.Removed {
-		fmt.Fprintln(w, "removed snapshot", name)
+		fmt.Fprintln(w, "removed export", name)
 	}
 	if r.Path != "" {
 		fmt.Fprintln(w, r.Path)

@@ -85,7 +85,7 @@ func TestExport(t *testing.T) {
 		"export":           "wrong number of arguments",
 		"export " + backup: "is not empty; name a new directory, or make a new snapshot",
 		"export " + filepath.Join(dir, "registry.yml"): "registry.yml is not a directory",
-		"export x --keep 3":                            "--keep is for snapshots",
+		"export x --keep 3":                            "--keep is for dated exports",
 		"export x Shop":                                "invalid repository name",
 		"export x --snapshot --jobs 0":                 "--jobs: bad value 0",
 	} {
@@ -148,12 +148,12 @@ func TestExportOfALostSegment(t *testing.T) {
 	require.Equal(t, []string{"1.0"}, tagsIn(t, filepath.Join(out, "shop/app")))
 }
 
-// The restore drill in the documentation works as written, with only the directories changed.
+// The test of an export in the documentation works as written, with only the directories changed.
 func TestRestoreDrill(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../../docs/backup.md")
+	text, err := os.ReadFile("../../docs/recovery.md")
 	require.NoError(t, err)
-	_, after, ok := strings.Cut(string(text), "<!-- drill -->\n```console\n")
+	_, after, ok := strings.Cut(string(text), "<!-- test an export -->\n```console\n")
 	require.True(t, ok)
 	drill, _, _ := strings.Cut(after, "```")
 
@@ -166,7 +166,7 @@ func TestRestoreDrill(t *testing.T) {
 		r := runCommand(t, "export", backup, "--snapshot", "--config", filepath.Join(dir, "registry.yml"))
 		require.Zero(t, r.status, r.errOut)
 	}
-	here := strings.NewReplacer("/var/backups/elliptics-registry", backup, "/tmp/drill", scratch)
+	here := strings.NewReplacer("/var/backups/elliptics-registry", backup, "/tmp/test", scratch)
 	var last string
 	for line := range strings.Lines(drill) {
 		args := strings.Fields(here.Replace(strings.TrimPrefix(line, "$ ")))

@@ -33,7 +33,7 @@ const importHelp = `Import images with their digests, tags, and referrers. SOURC
   - the URL of a running registry, such as Harbor, Distribution, or zot
   - a directory or a tar archive with one or more OCI image layouts, as written by
     "export", zot, skopeo, or docker save
-  - a directory with snapshots from "export --snapshot", of which the newest is used
+  - a directory with dated exports from "export --snapshot", of which the newest is used
   - the rootdirectory of CNCF Distribution (registry:2 or registry:3) with the
     filesystem driver, often /var/lib/registry
   - s3://BUCKET/PREFIX with the rootdirectory of Distribution's s3 driver, or with this
@@ -91,7 +91,7 @@ func importCommand() *cobra.Command {
 		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
 			isBucket := len(args) > 0 && s3.IsURL(args[0])
 			if !isBucket && f.choice != (restore.Choice{}) {
-				return cli.Usagef("--at and --snapshot need a bucket as the SOURCE, as in s3://images/production")
+				return cli.Usagef("--at and --snapshot need a bucket as the SOURCE, as in s3://images/production; to select a dated export, name its directory")
 			}
 			if len(args) == 0 || !isURL(args[0]) || isBucket {
 				if err := f.registry.checkUnused(); err != nil {

@@ -123,7 +123,7 @@ func TestExportSince(t *testing.T) {
 	const export = "export --config DIR/registry.yml "
 	require.Zero(t, run(export+"DIR/week1.tar").status)
 	require.Contains(t, run(export+"DIR/week2.tar --since DIR/week1.tar").out, "left out 2 blobs of earlier exports")
-	require.Contains(t, run(export+"DIR/backup --snapshot --since DIR/week1.tar").message(t), "every snapshot must be complete")
+	require.Contains(t, run(export+"DIR/backup --snapshot --since DIR/week1.tar").message(t), "every dated export must be complete")
 	require.Contains(t, run(export+"DIR/week1.tar --since DIR/./week1.tar").message(t), "would replace")
 	require.Equal(t, cli.StatusUsage, run(export+"DIR/week3.tar --since DIR/nowhere").status)
 

@@ -21,8 +21,8 @@ func scrubCommand() *cobra.Command {
 	var tool repairFlags
 	cmd := &cobra.Command{
 		Use:   "scrub",
-		Short: "Compare replicas, and restore missing or damaged data",
-		Long: `Read every replica of all data, and restore missing, outdated, or damaged copies from an
+		Short: "Compare replicas, and repair missing or damaged data",
+		Long: `Read every replica of all data, and repair missing, outdated, or damaged copies from an
 intact one. Run it regularly, and after replacing a disk or adding a group.
 
 Data that no group can read is reported and then treated as missing, so that the next

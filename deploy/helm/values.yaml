@@ -107,12 +107,12 @@ maintenance:
   command: ""
   pod: 0 # the number of the registry whose volume the command uses
 
-# Snapshots on a separate volume, which is kept when the chart is uninstalled:
+# Dated exports on a separate volume, which is kept when the chart is uninstalled:
 # docs/backup.md.
 backup:
   enabled: false
   schedule: "0 3 * * *"
-  keep: 14 # the number of snapshots to keep
+  keep: 14 # the number of exports to keep
   size: 200Gi
   storageClassName: "" # default: the default class of the Kubernetes cluster
   existingClaim: "" # a claim to use instead of creating one

@@ -144,7 +144,7 @@ spec:
         accessModes: [ReadWriteOnce]
         resources:
           requests: {storage: 100Gi}
-# Snapshots on a volume of their own: docs/backup.md.
+# Dated exports on a volume of their own: docs/backup.md.
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim

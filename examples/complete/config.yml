@@ -27,8 +27,8 @@ http:
   #prefix: /registry/     # path prefix of all routes
   #relativeurls: false    # true: use relative URLs in Location headers
   #secret: a-long-random-text   # signs upload URLs; by default, the registries of a cluster share a generated one
-  #maxchunk: 100MiB             # maximum request size of a proxy in front, for clients that push in parts
-  #trustedproxies: [127.0.0.1]  # proxies whose X-Forwarded-For is trusted: addresses, networks, unix
+  #maxchunk: 100MiB             # maximum request size of a proxy in front; sent as OCI-Chunk-Max-Length, which most clients ignore
+  #trustedproxies: [127.0.0.1]  # proxies whose X-Forwarded-For and X-Request-Id are trusted: addresses, networks, or unix for a Unix socket's clients
   draintimeout: 8s        # time for requests to complete after a stop signal
   headers:
     X-Content-Type-Options: [nosniff]
@@ -146,7 +146,7 @@ validation:
       #platformlist: [{os: linux, architecture: amd64}]
 
 metrics:
-  repositories: 20        # number of most used repositories with separate metrics
+  repositories: 20        # number of most used repositories with separate metrics, 0 to 1000
 
 catalog:
   maxentries: 10000       # per page
@@ -231,7 +231,7 @@ health:
 #  username: alice
 #  password: secret         # or passwordfile: /run/secrets/docker-hub
 #  ttl: 168h
-#  aliases: [docker.io]     # other names of the upstream registry
+#  aliases: [docker.io]     # other names that containerd may request for the upstream, as when that is itself a cache
 #  checkinterval: 1m        # between two checks of a tag with upstream
 #  followdeletions: false
 #  exec: {command: docker-credential-helper, lifetime: 24h}

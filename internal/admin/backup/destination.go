@@ -89,7 +89,7 @@ func openDestination(dir string, snapshots bool) (_ *destination, err error) {
 			return nil, err
 		}
 		if slices.ContainsFunc(files, func(f fs.DirEntry) bool { return f.Name() != unfinishedDir && f.Name() != "lost+found" }) {
-			return nil, fmt.Errorf("%w: %s is not empty; name a new directory, or make a new snapshot in this one with --snapshot", ErrDestination, dir)
+			return nil, fmt.Errorf("%w: %s is not empty; name a new directory, or create a dated export in this one with --snapshot", ErrDestination, dir)
 		}
 	}
 	if err := os.MkdirAll(unfinished, 0o755); err != nil {
