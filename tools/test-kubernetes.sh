@@ -8,7 +8,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 export CGO_ENABLED=0
 go=${GO:-go}
-old=b4c51f11 # the version from which the upgrade is tested
+old=d4bd9191 # the version from which the upgrade is tested
 
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT

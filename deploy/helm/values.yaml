@@ -20,6 +20,7 @@ replicas: 2 # stateless registries for these nodes
 
 # The volume of each registry, or of each node.
 persistence:
+  enabled: true # false: a single registry uses an emptyDir, and relies on bucket.restore
   size: 100Gi
   storageClassName: "" # default: the default class of the Kubernetes cluster
   existingClaim: "" # a claim for the single registry, instead of a new one
@@ -31,6 +32,7 @@ bucket:
   region: ""
   existingSecret: "" # a Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY
   credentials: "" # "aws" for the cloud role of serviceAccount, instead of a Secret
+  restore: false # true: a registry whose volumes are all empty loads its images from the bucket
   history: "" # how far back a restore can go; default: 7d
   local: "" # such as 200GiB, to keep the other layers only in the bucket; default: keep all
 

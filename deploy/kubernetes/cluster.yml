@@ -167,7 +167,7 @@ spec:
   jobTemplate:
     spec:
       backoffLimit: 1
-      ttlSecondsAfterFinished: 3600 # a claim cannot be deleted while a finished pod names it
+      ttlSecondsAfterFinished: 86400 # a claim cannot be deleted while a finished pod names it
       template:
         metadata:
           labels: {app.kubernetes.io/name: elliptics-registry, app.kubernetes.io/component: maintenance}

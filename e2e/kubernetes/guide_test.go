@@ -20,42 +20,54 @@ extraVolumeMounts: [{name: ca, mountPath: /etc/ca}]
 
 const (
 	createCA = "kubectl create configmap ca --from-file ca.crt"
+	upgrade  = "helm upgrade registry deploy/helm -f values.yaml "
 	podIDs   = "kubectl get pods -l app.kubernetes.io/component=registry -o jsonpath='{..metadata.uid} {..restartCount}'"
 )
+
+// install follows the guide's installation, with additional values.
+func install(s *shell, values string) *load {
+	s.readGuide(strings.NewReplacer(
+		`{repository: docker.io/acme/elliptics-registry, tag: "1.0"}`, imageValues(*image),
+		"https://registry.example.com", "http://"+registryHost, "registry.example.com", registryHost,
+		"https://login.example.com", s.issuer.URL, "https://s3.example.com", startMinIO(s),
+	))
+	s.write("site.yaml", siteValues+trustValues)
+	s.follow("namespace")
+	s.deleteNamespaceLater()
+	s.run(createCA)
+	s.follow("first values")
+	s.set(values)
+	s.follow("apply")
+	return newLoad(s, "registry-0")
+}
 
 // TestGuide takes one registry through its whole life.
 func TestGuide(t *testing.T) {
 	s := newShell(t)
-	issuer := startIssuer(s)
-	s.write("site.yaml", siteValues+trustValues)
-	s.readGuide(strings.NewReplacer(
-		`{repository: docker.io/acme/elliptics-registry, tag: "1.0"}`, imageValues(*image),
-		"https://registry.example.com", "http://"+registryHost, "registry.example.com", registryHost,
-		"https://login.example.com", issuer.URL, "https://s3.example.com", startMinIO(s),
-	))
-	s.follow("namespace")
-	s.deleteNamespaceLater()
-	s.run(createCA)
-	s.follow("first values", "apply")
-	l := newLoad(s, "registry-0")
+	l := install(s, "backup: {enabled: true}")
 
 	l.pullWithKubelet()
 	l.during("restart of a single server", func() {
-		l.follow("sign-on secret", "sign-on values", "bucket secret", "bucket values", "apply")
+		l.follow("sign-on secret", "sign-on values", "apply")
 	})
-	l.changeRules(issuer)
+	l.changeRules(s.issuer)
+	l.follow("scanner secret")
 	l.runJobs()
-	l.requireRefused("--set cluster.replicas=3", "--cascade=orphan")
+	l.changeBucketKey()
+	l.rollBackBadImage()
+	l.requireRefused(upgrade+"--set cluster.replicas=3", "cluster.replicas=1 first")
 	l.during("growth from one pod to three", func() {
 		l.follow("grow")
 		l.set("cluster: {replicas: 3}")
 		l.follow("apply")
 		l.awaitInSync("registry", 3)
 	})
-	l.requireRefused("--set cluster.replicas=0", "this registry is a cluster")
-	l.requireRefused("--set cluster.replicas=1", "cluster remove")
-	l.requireRefused("--set persistence.size=200Gi", "--cascade=orphan")
-	l.requireRefused("--set config.policy.acess=none", "acess")
+	l.requireRefused(upgrade+"--set cluster.replicas=0", "this registry is a cluster")
+	l.requireRefused(upgrade+"--set cluster.replicas=1", "cluster remove")
+	l.requireRefused(upgrade+"--set persistence.size=200Gi", "--cascade=orphan")
+	l.requireRefused(upgrade+"--set config.policy.acess=none", "acess")
+	l.requireRefused("helm rollback registry", "registry-keep-topology")
+	l.requireRefused("helm template registry deploy/helm -f values.yaml --dry-run=server --set cluster.replicas=1", "cluster remove")
 	l.unnoticed("drain of each pod", func() { l.drain("registry") })
 	l.unnoticed("rollout", func() {
 		l.set("podLabels: {team: platform}")
@@ -63,7 +75,12 @@ func TestGuide(t *testing.T) {
 	})
 	l.changeVolumes()
 	l.loseQuorum()
-	l.restoreBucket()
+	l.requireRefused("helm rollback registry", "registry-keep-topology") // That revision has a command.
+	l.set("userID: 1234")                                                // New volumes are an opportunity to test another user.
+	l.loseNamespace("recovery of a cluster", func() {
+		l.follow("sign-on secret", "apply")
+		l.awaitInSync("registry", 3)
+	})
 	l.unnoticed("shrinking to one pod", func() {
 		l.follow("shrink")
 		l.awaitInSync("registry", 1)
@@ -72,7 +89,21 @@ func TestGuide(t *testing.T) {
 		l.run("kubectl delete pvc data-registry-1 data-registry-2")
 	})
 	l.restoreBackup()
+	l.loseNamespace("recovery without Helm's release", func() { l.follow("sign-on secret", "render") })
+	l.unnoticed("second rendering", func() { l.follow("render") })
 	require.Empty(t, s.blocks, "these parts of the guide have not run")
+}
+
+func TestWithoutVolume(t *testing.T) {
+	l := install(newShell(t), "persistence: {enabled: false}")
+	require.Empty(t, l.run("kubectl get pvc -o name"))
+	for range 3 {
+		l.interrupted("replacement of the pod", func() {
+			l.run("kubectl delete pod registry-0")
+			l.await("kubectl wait pod/registry-0 --for condition=Ready")
+		})
+	}
+	l.loseNamespace("recovery of a pod without a volume", func() { l.follow("apply") })
 }
 
 // An upgrade from the previous chart keeps the values, and replaces the program.
@@ -116,15 +147,15 @@ func (s *shell) drain(name string) {
 	s.awaitInSync(name, 3)
 }
 
-// requireRefused checks that an upgrade fails with a message, and changes no object.
-func (s *shell) requireRefused(flags, message string) {
+// requireRefused checks that a command fails with a message, and changes no object.
+func (s *shell) requireRefused(command, message string) {
 	s.Helper()
 	const objects = "kubectl get configmap/registry statefulset/registry service/registry -o jsonpath='{.items[*].data} {.items[*].spec}'"
 	before := s.run(objects)
-	out, err := s.try("helm upgrade registry deploy/helm -f values.yaml " + flags)
-	require.Error(s, err, flags)
+	out, err := s.try(command)
+	require.Error(s, err, command)
 	require.Contains(s, out, message)
-	require.Equal(s, before, s.run(objects), flags)
+	require.Equal(s, before, s.run(objects), command)
 }
 
 func (l *load) pullWithKubelet() {
@@ -174,7 +205,30 @@ func (l *load) runJobs() {
 			l.runJob(name)
 		}
 		l.run("kubectl exec registry-0 -- elliptics-registry bucket sync")
-		l.follow("drill")
+		require.Contains(l, l.follow("drill"), "the copy is read-only")
+	})
+}
+
+// changeBucketKey replaces the bucket's key with a wrong one, and back, while the pod keeps running.
+func (l *load) changeBucketKey() {
+	const setKey = `kubectl patch secret bucket -p '{"stringData": {"AWS_SECRET_ACCESS_KEY": "'%s'"}}'`
+	const status = "kubectl exec registry-0 -- elliptics-registry status"
+	before := l.run(podIDs)
+	l.unnoticed("change of the bucket's key", func() {
+		l.run(fmt.Sprintf(setKey, "wrong"))
+		l.await("{ " + status + " || true; } | grep -i 'secret'")
+		require.Contains(l, l.follow("drill"), "secret", "the wait ends, and the log has the reason")
+		l.run(fmt.Sprintf(setKey, `"$KEY"`))
+		l.await(status)
+	})
+	require.Equal(l, before, l.run(podIDs), "a pod has restarted")
+}
+
+func (l *load) rollBackBadImage() {
+	l.interrupted("rollback from an image that does not exist", func() {
+		l.run(upgrade + "--set image.tag=mistyped --set image.pullPolicy=Never")
+		l.await("kubectl get pod registry-0 | grep ErrImageNeverPull")
+		l.run("helm rollback registry --wait")
 	})
 }
 
@@ -209,22 +263,23 @@ func (l *load) loseQuorum() {
 	l.requireAllImages("the recovery")
 }
 
-func (l *load) restoreBucket() {
-	// Any pod can take this command, although only one writes to the bucket.
-	l.run("kubectl exec registry-0 -- elliptics-registry bucket sync; kubectl delete namespace registry")
-	l.during("restore from the bucket", func() {
-		l.set("userID: 1234") // The new volumes are an opportunity to test another user.
-		l.follow("namespace", "sign-on secret", "bucket secret")
+// loseNamespace deletes the namespace with its volumes under load, and installs the registry again.
+func (l *load) loseNamespace(name string, install func()) {
+	l.interrupted(name, func() {
+		l.run("kubectl delete namespace registry")
+		l.follow("namespace")
 		l.run(createCA)
-		l.follow("restore", "apply")
-		l.awaitInSync("registry", 3)
+		install()
 	})
-	l.requireAllImages("the restore from the bucket")
 }
 
 func (l *load) restoreBackup() {
+	const password = "kubectl get secret registry-users -o jsonpath='{.data.password}'"
+	before := l.run(password)
 	l.runJob("backup")
-	l.run("helm uninstall registry; kubectl delete jobs --all; kubectl delete pvc data-registry-0")
-	l.during("restore from the backup", func() { l.follow("import", "apply") })
+	l.follow("import")
+	l.set("bucket: {url: 's3://images/imported'}")
+	l.follow("apply")
 	l.requireAllImages("the restore from the backup")
+	require.Equal(l, before, l.run(password), "the users were deleted")
 }

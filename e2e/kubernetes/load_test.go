@@ -13,6 +13,7 @@ import (
 	"net"
 	"net/http"
 	"runtime"
+	"strings"
 	"sync"
 	"time"
 
@@ -224,6 +225,18 @@ func (l *load) unnoticed(name string, operation func()) {
 	}
 }
 
+// interrupted runs an operation during which requests may fail, but never with a false 404. No
+// acknowledged image may be lost.
+func (l *load) interrupted(name string, operation func()) {
+	l.Helper()
+	for _, err := range l.during(name, operation) {
+		if refusal := new(statusError); errors.As(err, &refusal) && refusal.status == http.StatusNotFound && !strings.Contains(refusal.text, "/uploads/") {
+			l.Errorf("%s: %v", name, err)
+		}
+	}
+	l.requireAllImages(name)
+}
+
 // requireAllImages checks every image that was ever acknowledged.
 func (l *load) requireAllImages(after string) {
 	l.Helper()
@@ -235,7 +248,7 @@ func (l *load) requireAllImages(after string) {
 // eventually repeats a request until it succeeds.
 func (l *load) eventually(request func() error) {
 	l.Helper()
-	for deadline := time.Now().Add(patience); ; time.Sleep(500 * time.Millisecond) {
+	for deadline := time.Now().Add(timeout); ; time.Sleep(500 * time.Millisecond) {
 		err := request()
 		if err == nil {
 			return

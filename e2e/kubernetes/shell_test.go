@@ -28,8 +28,8 @@ var (
 	registryHost = nodeAddress + ":30500"
 )
 
-// patience limits each command, and each wait for a state.
-const patience = 4 * time.Minute
+// timeout limits each command, and each wait for a state.
+const timeout = 4 * time.Minute
 
 // siteValues adapt every installation to a cluster with one node and no ingress controller.
 const siteValues = `
@@ -43,6 +43,7 @@ type shell struct {
 	*testing.T
 	dir    string
 	env    []string
+	issuer *issuer
 	values map[string]any    // the content of values.yaml
 	blocks map[string]string // the guide's code blocks that have not run yet, by the comment above them
 	done   map[string]string // the blocks that have run
@@ -62,6 +63,7 @@ func newShell(t *testing.T) *shell {
 	s.write("kubeconfig", string(config)) // The guide changes its copy.
 	s.write("site.yaml", siteValues)
 	s.env = []string{"PATH=" + os.Getenv("PATH"), "HOME=" + s.dir, "KUBECONFIG=" + filepath.Join(s.dir, "kubeconfig")}
+	s.issuer = startIssuer(s)
 	return s
 }
 
@@ -69,10 +71,10 @@ func (s *shell) write(name, content string) {
 	require.NoError(s, os.WriteFile(filepath.Join(s.dir, name), []byte(content), 0o600))
 }
 
-// try runs a script, in which every "helm upgrade" also reads site.yaml.
+// try runs a script, in which every "helm upgrade" and "helm template" also reads site.yaml.
 func (s *shell) try(script string) (string, error) {
-	const helm = `helm() { if [ "$1" = upgrade ]; then command helm "$@" -f site.yaml; else command helm "$@"; fi; }`
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	const helm = `helm() { if [[ $1 =~ upgrade|template ]]; then command helm "$@" -f site.yaml; else command helm "$@"; fi; }`
+	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c", helm+"\n"+script)
 	cmd.Dir, cmd.Env, cmd.WaitDelay = s.dir, s.env, time.Second
@@ -90,7 +92,7 @@ func (s *shell) run(script string) string {
 // await repeats a script until it succeeds.
 func (s *shell) await(script string) {
 	s.Helper()
-	for deadline := time.Now().Add(patience); ; time.Sleep(time.Second) {
+	for deadline := time.Now().Add(timeout); ; time.Sleep(time.Second) {
 		out, err := s.try(script)
 		if err == nil {
 			return
@@ -122,7 +124,8 @@ func (s *shell) readGuide(names *strings.Replacer) {
 }
 
 // follow runs code blocks of the guide. It merges a block of values into values.yaml.
-func (s *shell) follow(names ...string) {
+// It returns the output of the last command block.
+func (s *shell) follow(names ...string) (output string) {
 	s.Helper()
 	for _, name := range names {
 		if block, ok := s.blocks[name]; ok {
@@ -132,11 +135,12 @@ func (s *shell) follow(names ...string) {
 		block := s.done[name]
 		require.NotEmpty(s, block, "the guide has no block %q", name)
 		if strings.HasPrefix(block, "$ ") {
-			s.run(strings.ReplaceAll("\n"+block, "\n$ ", "\n"))
+			output = s.run(strings.ReplaceAll("\n"+block, "\n$ ", "\n"))
 		} else {
 			s.set(block)
 		}
 	}
+	return output
 }
 
 // set merges YAML into values.yaml.

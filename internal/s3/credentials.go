@@ -24,11 +24,21 @@ var errNoCredentials = errors.New("no credentials for the bucket; set AWS_ACCESS
 // getenv returns a variable without the line break that often ends a value from a secret store.
 func getenv(name string) string { return strings.TrimSpace(os.Getenv(name)) }
 
+func isKeyDirectory(path string) bool {
+	_, err := os.Stat(filepath.Join(path, "AWS_ACCESS_KEY_ID"))
+	return path != "" && err == nil
+}
+
 // findCredentials returns the credentials that the options select, and a description of their
 // source for messages. It contacts no server.
 func findCredentials(opt Options) (*credentials.Credentials, string, error) {
 	if opt.Credentials == CloudRole {
 		return roleCredentials()
+	}
+	// A pod can have one Secret both in its variables and in a directory. Only the files follow a
+	// change of that Secret.
+	if dir := getenv("AWS_SHARED_CREDENTIALS_FILE"); opt.Credentials == "" && isKeyDirectory(dir) {
+		return fileCredentials(dir)
 	}
 	id, secret := getenv("AWS_ACCESS_KEY_ID"), getenv("AWS_SECRET_ACCESS_KEY")
 	if opt.Credentials == "" && (id != "" || secret != "") {

@@ -46,6 +46,22 @@ func secretOf(opt Options) (string, error) {
 	return v.SecretAccessKey, err
 }
 
+func TestMountedSecretOverridesVariables(t *testing.T) {
+	dir := ClearEnvironment(t)
+	t.Setenv("AWS_ACCESS_KEY_ID", "id")
+	t.Setenv("AWS_SECRET_ACCESS_KEY", "old-s3cr3t")
+	t.Setenv("AWS_SHARED_CREDENTIALS_FILE", dir)
+	secret, err := secretOf(Options{})
+	require.NoError(t, err)
+	require.Equal(t, "old-s3cr3t", secret, "the directory has no keys")
+
+	writeFile(t, filepath.Join(dir, "AWS_ACCESS_KEY_ID"), "id")
+	writeFile(t, filepath.Join(dir, "AWS_SECRET_ACCESS_KEY"), "new-s3cr3t")
+	secret, err = secretOf(Options{})
+	require.NoError(t, err)
+	require.Equal(t, "new-s3cr3t", secret)
+}
+
 func TestFormsOfCredentialsFile(t *testing.T) {
 	home := ClearEnvironment(t)
 	const secret, plain = "s3cr3t#a;b=c\\", "[default]\naws_access_key_id = id\naws_secret_access_key = %s\n"

@@ -40,6 +40,7 @@ type manifest struct {
 	policies     []networkingv1.NetworkPolicy
 	budgets      []policyv1.PodDisruptionBudget
 	claims       []corev1.PersistentVolumeClaim
+	jobs         []batchv1.Job
 	sets         []appsv1.StatefulSet
 	pods         []corev1.PodTemplateSpec // the pod templates of all objects that run pods
 	volumeClaims map[string]bool          // the claims of pod templates, by app name and volume name
@@ -121,21 +122,25 @@ func read(t *testing.T, path string) manifest {
 		case "batch/v1 Job":
 			var v batchv1.Job
 			into(&v)
-			m.addJob(t, v.Spec)
+			m.jobs = append(m.jobs, v)
+			m.addPod(t, nil, v.Spec.Template)
 		case "batch/v1 CronJob":
 			var v batchv1.CronJob
 			into(&v)
-			m.addJob(t, v.Spec.JobTemplate.Spec)
+			m.addScheduledJob(t, v.Spec.JobTemplate.Spec)
 		default:
 			t.Errorf("%s: %s %s is a kind that this test does not know", path, meta.APIVersion, meta.Kind)
 		}
 	}
 }
 
-func (m *manifest) addJob(t *testing.T, job batchv1.JobSpec) {
+func (m *manifest) addScheduledJob(t *testing.T, job batchv1.JobSpec) {
 	t.Helper()
 	if job.TTLSecondsAfterFinished == nil && len(claims(job.Template)) > 0 {
 		t.Errorf("finished pods of %s would keep their claims from being deleted", job.Template.Spec.Containers[0].Name)
+	}
+	if ttl := job.TTLSecondsAfterFinished; ttl != nil && *ttl < 12*60*60 {
+		t.Errorf("if %s fails at night, its log is gone by the morning", job.Template.Spec.Containers[0].Name)
 	}
 	m.addPod(t, nil, job.Template)
 }
@@ -246,7 +251,7 @@ func checkPod(t *testing.T, m manifest, configs map[string]bool, pod corev1.PodT
 				t.Errorf("container %s has no variable %s", c.Name, name[1])
 			}
 		}
-		detectsEmptyDisk := !slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == "data" })
+		detectsEmptyDisk := !slices.ContainsFunc(c.VolumeMounts, func(m corev1.VolumeMount) bool { return m.Name == "data" && !stays[m.Name] })
 		for _, mount := range c.VolumeMounts {
 			if !volumes[mount.Name] {
 				t.Errorf("container %s mounts %s, which is not a volume", c.Name, mount.Name)

@@ -49,7 +49,7 @@ func template(t *testing.T, values string, cluster installed) (map[string]string
 	if err != nil {
 		t.Fatal(err)
 	}
-	all, err := chartutil.ToRenderValues(chart, given, chartutil.ReleaseOptions{Name: "images", Namespace: "registry"}, nil)
+	all, err := chartutil.ToRenderValues(chart, given, chartutil.ReleaseOptions{Name: "images", Namespace: "registry", IsUpgrade: len(cluster) > 0}, nil)
 	if err != nil {
 		return nil, err // from values.schema.json
 	}
@@ -178,7 +178,7 @@ func TestChart(t *testing.T) {
 		"configured": {
 			`{config: {log: {level: warn}, auth: {htpasswd: {realm: images}}}, envFrom: [{secretRef: {name: registry}}], imagePullSecrets: [{name: pull}],
 			  persistence: {storageClassName: fast}, nodeSelector: {disk: ssd}}`,
-			3, []string{"level: warn", "formatter: json", "realm: images"},
+			4, []string{"level: warn", "formatter: json", "realm: images"},
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -264,6 +264,9 @@ func TestChartAdministrator(t *testing.T) {
 		t.Errorf("%q may delete", deleters)
 	}
 
+	if users.Annotations["helm.sh/resource-policy"] != "keep" {
+		t.Error("uninstalling keeps the images, but deletes the users")
+	}
 	if again := render(t, values).secrets[0]; string(again.Data["password"]) == string(users.Data["password"]) {
 		t.Error("two installations have the same password")
 	}
@@ -511,6 +514,8 @@ func TestChartRefuses(t *testing.T) {
 		"{auth: {existingSecret: people}}":                                 "set url to the address where clients log in, such as http://images-elliptics-registry.registry:5000",
 		"{scanner: {enabled: true, image: a, existingSecret: b}}":          "scanner needs url",
 		"{auth: {admins: ['a:ann']}, config: {auth: {oidc: [{name: a}]}}}": "every user could delete",
+		"{persistence: {enabled: false}, bucket: {url: 's3://images/a'}}":  "set bucket.restore",
+		"{persistence: {enabled: false}, cluster: {replicas: 3}}":          "needs a persistent volume",
 		"{ingress: {enabled: true}}":                                       "need url",
 		"{url: 'https://a.example', httpRoute: {enabled: true}}":           "name a gateway",
 		"{nodes: 3, cluster: {replicas: 3}}":                               "set one to 0",

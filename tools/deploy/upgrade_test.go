@@ -1,19 +1,29 @@
 package deploy
 
 import (
+	"maps"
+	"path"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 
+	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// install returns the objects that the guards read after an installation with these values. All
-// pods are ready.
-func install(t *testing.T, values string) (objects installed) {
+// newNamespace holds the object that Kubernetes creates in every namespace.
+var newNamespace = installed{&corev1.ConfigMap{ObjectMeta: metav1.ObjectMeta{Namespace: "registry", Name: "kube-root-ca.crt"}}}
+
+// install returns the objects that the guards read after "helm install" with these values.
+func install(t *testing.T, values string) installed {
 	t.Helper()
-	m := render(t, values)
+	return running(render(t, values, newNamespace...))
+}
+
+// running returns the objects of a manifest after it was applied. All pods are ready.
+func running(m manifest) (objects installed) {
 	for _, set := range m.sets {
 		objects = append(objects, &set)
 		for i := range *set.Spec.Replicas {
@@ -29,17 +39,21 @@ func install(t *testing.T, values string) (objects installed) {
 	for _, claim := range m.claims {
 		objects = append(objects, &claim)
 	}
-	objects = append(objects, &m.configs[0])
+	for _, config := range m.configs {
+		objects = append(objects, &config)
+	}
 	for _, o := range objects {
 		o.(metav1.Object).SetNamespace("registry")
 	}
-	return objects
+	return append(objects, newNamespace...)
 }
 
 func TestChartRefusesUpgradesThatWouldFail(t *testing.T) {
 	const orphan = "kubectl -n registry delete statefulset images-elliptics-registry --cascade=orphan"
 	for _, c := range []struct{ from, to, want string }{
-		{"", "cluster: {replicas: 3}", orphan},
+		{"", "cluster: {replicas: 3}", "cluster.replicas=1 first"},
+		{"", "persistence: {enabled: false}", orphan},
+		{"persistence: {enabled: false}", "", orphan},
 		{"", "persistence: {size: 1Ti}", orphan},
 		{"", "persistence: {storageClassName: fast}", orphan},
 		{"", "persistence: {existingClaim: old}", orphan},
@@ -50,6 +64,8 @@ func TestChartRefusesUpgradesThatWouldFail(t *testing.T) {
 		{"backup: {enabled: true}", "backup: {enabled: true, size: 1Gi}", "cannot shrink"},
 		{"backup: {enabled: true}", "backup: {enabled: true, storageClassName: slow}", "cannot change its class"},
 
+		{"", "cluster: {replicas: 1}", ""},
+		{"persistence: {enabled: false}", "persistence: {enabled: false}", ""},
 		{"persistence: {size: 0.5Ti}", "persistence: {size: 0.5Ti}", ""},
 		{"persistence: {size: 1G}", "persistence: {size: 1000000000}", ""},
 		{"persistence: {existingClaim: old}", "persistence: {existingClaim: new}", ""},
@@ -62,11 +78,84 @@ func TestChartRefusesUpgradesThatWouldFail(t *testing.T) {
 		}
 	}
 
-	orphaned := install(t, "")[1:]
+	rendered := running(render(t, ""))
+	if _, err := template(t, "cluster: {replicas: 1}", rendered); err == nil || !strings.Contains(err.Error(), orphan) {
+		t.Errorf("an upgrade changes immutable fields: %v", err)
+	}
+	orphaned := rendered[1:]
 	if _, err := template(t, "cluster: {replicas: 3}", orphaned); err == nil || !strings.Contains(err.Error(), "cluster.replicas=1 first") {
 		t.Errorf("new pods wait for a single server: %v", err)
 	}
 	render(t, "cluster: {replicas: 1}", orphaned...)
+}
+
+// Only the policy Parallel replaces a pod that cannot start, but an installed policy cannot change.
+func TestSingleServerIsParallelIfNew(t *testing.T) {
+	for name, c := range map[string]struct {
+		cluster installed
+		want    appsv1.PodManagementPolicyType
+	}{
+		"installation":                  {newNamespace, appsv1.ParallelPodManagement},
+		"upgrade":                       {install(t, ""), appsv1.ParallelPodManagement},
+		"rendering":                     {nil, ""},
+		"upgrade from an earlier chart": {running(render(t, "")), ""},
+	} {
+		if got := render(t, "", c.cluster...).sets[0].Spec.PodManagementPolicy; got != c.want {
+			t.Errorf("%s: the policy is %q, not %q", name, got, c.want)
+		}
+	}
+}
+
+// The hook of the old revision succeeds if the file that it reads is installed.
+func TestChartRefusesRollbacksThatWouldFail(t *testing.T) {
+	for _, c := range []struct {
+		from, to string
+		allowed  bool
+	}{
+		{"image: {tag: mistyped}", "", true},
+		{"maintenance: {command: fsck}", "", true},
+		{"persistence: {size: 0.5Ti}", "persistence: {size: 512Gi}", true},
+		{"{nodes: 3, replicas: 5}", "nodes: 3", true},
+		{"cluster: {replicas: 3}", "cluster: {replicas: 1}", false},
+		{"cluster: {replicas: 1}", "", false},
+		{"persistence: {size: 1Ti}", "", false},
+		{"", "maintenance: {command: fsck}", false},
+	} {
+		file := path.Base(render(t, c.to, newNamespace...).pod(t, "keep-topology").Spec.Containers[0].Args[1])
+		allowed := slices.ContainsFunc(render(t, c.from, newNamespace...).configs, func(m corev1.ConfigMap) bool { return m.Data[file] != "" })
+		if allowed != c.allowed {
+			t.Errorf("the rollback from %q to %q is allowed: %v", c.from, c.to, allowed)
+		}
+	}
+}
+
+// "helm --wait" waits for every claim, and a claim may wait for a pod.
+func TestEveryClaimHasAConsumer(t *testing.T) {
+	for _, values := range []string{
+		"backup: {enabled: true}", "maintenance: {command: fsck}", "{nodes: 3, backup: {enabled: true}}",
+		"{cluster: {replicas: 3}, backup: {enabled: true}, maintenance: {command: fsck, pod: 2}}",
+	} {
+		m := render(t, values, newNamespace...)
+		var used []string
+		for _, job := range m.jobs {
+			if job.Annotations["helm.sh/hook"] == "" {
+				used = slices.AppendSeq(used, maps.Values(claims(job.Spec.Template)))
+			}
+		}
+		for _, claim := range m.claims {
+			if !slices.Contains(used, claim.Name) {
+				t.Errorf("%s: no pod uses the claim %s before the hooks run", values, claim.Name)
+			}
+		}
+	}
+}
+
+// Without a release, each change of a setting that restarts no pod gets a job with a new name.
+func TestRenderedConfigurationIsChecked(t *testing.T) {
+	first, second := render(t, "config: {policy: {typo: 1}}").jobs, render(t, "config: {policy: {typo: 2}}").jobs
+	if len(first) != 1 || len(second) != 1 || first[0].Name == second[0].Name || first[0].Spec.Template.Spec.Containers[0].Args[0] != "check-config" {
+		t.Errorf("the jobs are %+v and %+v", first, second)
+	}
 }
 
 func TestChartChecksChangedConfiguration(t *testing.T) {

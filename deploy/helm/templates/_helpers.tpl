@@ -69,6 +69,9 @@ templates therefore read such sections as in ($v.bucket).url, which tolerates a 
 {{- range $key, $value := pick $v.bucket "url" "endpoint" "region" "credentials" "history" "local" -}}
 {{- if $value -}}{{- $_ := set $bucket $key $value -}}{{- end -}}
 {{- end -}}
+{{- if $v.bucket.restore -}}{{- $_ := set $bucket "restore" true -}}{{- end -}}
+{{- /* Without a volume, a push that the last round has not uploaded is lost. */ -}}
+{{- if not (include "registry.persistence" . | fromJson).enabled -}}{{- $_ := set $bucket "stoptimeout" "4m" -}}{{- end -}}
 {{- $_ := set $config "bucket" $bucket -}}
 {{- end -}}
 {{- if include "registry.users" . -}}
@@ -120,6 +123,9 @@ and reloads the keys that are left out here.
     sources:
       {{- index . 1 | trim | nindent 6 }}
 - {name: temporary-files, emptyDir: {}}
+{{- with ((index . 0).Values.bucket).existingSecret }}
+- {name: bucket-keys, secret: {secretName: {{ . }}}}
+{{- end }}
 {{- with (index . 0).Values.extraVolumes }}
 {{ toYaml . }}
 {{- end }}
@@ -127,6 +133,9 @@ and reloads the keys that are left out here.
 
 {{- define "registry.mounts" -}}
 - {name: config, mountPath: /etc/elliptics-registry, readOnly: true}
+{{- if (.Values.bucket).existingSecret }}
+- {name: bucket-keys, mountPath: /etc/bucket-keys, readOnly: true}
+{{- end }}
 {{- if not (toJson .Values.extraVolumeMounts | contains `"mountPath":"/tmp"`) }}
 - {name: temporary-files, mountPath: /tmp}
 {{- end }}
@@ -135,13 +144,20 @@ and reloads the keys that are left out here.
 {{- end }}
 {{- end -}}
 
-{{/* The environment of registries and jobs. */}}
+{{/*
+The environment of registries and jobs. The registry prefers the bucket's keys in the mounted
+files, which it rereads. An older image, and the Secret's other settings, need the variables.
+*/}}
 {{- define "registry.env" -}}
 {{- $sources := .Values.envFrom | default list -}}
+{{- $env := .Values.env | default list -}}
 {{- with (.Values.bucket).existingSecret -}}
 {{- $sources = append $sources (dict "secretRef" (dict "name" .)) -}}
+{{- if not (toJson $env | regexMatch `"AWS_(ACCESS_KEY_ID|SECRET_ACCESS_KEY|SHARED_CREDENTIALS_FILE)"`) -}}
+{{- $env = append $env (dict "name" "AWS_SHARED_CREDENTIALS_FILE" "value" "/etc/bucket-keys") -}}
 {{- end -}}
-env: {{ .Values.env | default list | toJson }}
+{{- end -}}
+env: {{ toJson $env }}
 envFrom: {{ toJson $sources }}
 {{- end -}}
 
@@ -184,7 +200,7 @@ topologySpreadConstraints:
 {{- end -}}
 
 {{- define "registry.pod" -}}
-terminationGracePeriodSeconds: 60
+terminationGracePeriodSeconds: {{ (include "registry.persistence" . | fromJson).enabled | ternary 60 300 }}
 automountServiceAccountToken: false
 enableServiceLinks: false # a Service named "registry" would set REGISTRY_ variables
 {{- with include "registry.account" . }}
@@ -221,31 +237,5 @@ securityContext:
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 resources: {{ toJson .Values.resources }}
-{{- end -}}
-
-{{/* The spec of a claim for the values persistence or backup. */}}
-{{- define "registry.claim" -}}
-accessModes: [ReadWriteOnce]
-{{- with .storageClassName }}
-storageClassName: {{ . }}
-{{- end }}
-resources:
-  requests: {storage: {{ .size }}}
-{{- end -}}
-
-{{/* The name of the claim with the images of one registry: (list . 0). */}}
-{{- define "registry.dataClaim" -}}
-{{- $root := index . 0 -}}
-{{- $root.Values.persistence.existingClaim | default (printf "data-%s-%d" (include "registry.name" $root) (index . 1)) -}}
-{{- end -}}
-
-{{- define "registry.backupClaim" -}}
-{{- .Values.backup.existingClaim | default (printf "%s-backup" (include "registry.name" .)) -}}
-{{- end -}}
-
-{{/* A quantity in bytes. Kubernetes stores 0.5Ti as 512Gi, so texts cannot be compared. */}}
-{{- define "registry.bytes" -}}
-{{- $units := dict "k" 1e3 "M" 1e6 "G" 1e9 "T" 1e12 "P" 1e15 "Ki" 0x1p10 "Mi" 0x1p20 "Gi" 0x1p30 "Ti" 0x1p40 "Pi" 0x1p50 "m" 1e-3 -}}
-{{- $unit := regexFind "[A-Za-z]+$" (toString .) -}}
-{{- mulf (toString . | trimSuffix $unit | float64) (get $units $unit | default 1) | ceil | int64 -}}
+terminationMessagePolicy: FallbackToLogsOnError # "kubectl describe" shows why the program refused to start
 {{- end -}}

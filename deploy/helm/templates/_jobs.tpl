@@ -9,11 +9,14 @@ The spec of a job that runs the program. The argument is a dict with these keys:
   affinity  the job's own affinity rules (optional)
   files     the sources of /etc/elliptics-registry (default: those of the registries)
   retries   how often a failed pod is replaced (default: never)
+  keep      whether the finished job stays (default: it is deleted after a day)
 */}}
 {{- define "registry.job" -}}
 {{- $root := .root -}}
 backoffLimit: {{ .retries | default 0 }}
-ttlSecondsAfterFinished: 3600 # a claim cannot be deleted while a finished pod names it
+{{- if not .keep }}
+ttlSecondsAfterFinished: 86400 # a claim cannot be deleted while a finished pod names it
+{{- end }}
 template:
   metadata:
     labels: {{ include "registry.podLabels" (list $root "maintenance") }}
@@ -48,6 +51,29 @@ template:
 {{- end -}}
 
 {{/*
+A job that is part of the release, with the keys of registry.job. A job cannot be changed, so its
+name has a hash of its spec and of the optional key "input". It needs "keep", because Argo CD would
+create it again after its deletion.
+*/}}
+{{- define "registry.releaseJob" -}}
+{{- $spec := include "registry.job" . -}}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ include "registry.name" .root }}-{{ .name }}-{{ print $spec .input | sha256sum | trunc 8 }}
+  labels: {{ include "registry.podLabels" (list .root "maintenance") }}
+spec:
+  {{- $spec | nindent 2 }}
+{{- end -}}
+
+{{/* The affinity rules for a job that runs on the first registry's machine. */}}
+{{- define "registry.besideFirstPod" -}}
+{{- $machine := include "registry.machine" (list . "registry") | fromYaml -}}
+{{- $_ := set $machine.labelSelector.matchLabels "statefulset.kubernetes.io/pod-name" (printf "%s-0" (include "registry.name" .)) -}}
+podAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{{ toJson $machine }}]}
+{{- end -}}
+
+{{/*
 A CronJob, with the keys of registry.job and "schedule". Without a schedule, it runs only on
 request. Without "data", it runs on the first registry's machine, and uses that registry's volume.
 */}}
@@ -57,9 +83,7 @@ request. Without "data", it runs on the first registry's machine, and uses that 
 {{- $job := merge (dict "retries" 1 "args" (concat .args (list "--config" "/etc/elliptics-registry/config.yml"))) (omit . "root") -}}
 {{- $_ := set $job "root" $root -}}
 {{- if not (or .data $root.Values.nodes) -}}
-{{- $machine := include "registry.machine" (list $root "registry") | fromYaml -}}
-{{- $_ := set $machine.labelSelector.matchLabels "statefulset.kubernetes.io/pod-name" (printf "%s-0" $name) -}}
-{{- $_ := set $job "affinity" (dict "podAffinity" (dict "requiredDuringSchedulingIgnoredDuringExecution" (list $machine))) -}}
+{{- $_ := set $job "affinity" (include "registry.besideFirstPod" $root | fromYaml) -}}
 {{- $_ := set $job "data" (dict "persistentVolumeClaim" (dict "claimName" (include "registry.dataClaim" (list $root 0)))) -}}
 {{- end -}}
 apiVersion: batch/v1

@@ -51,7 +51,9 @@ WARNING: {{ . }} has no effect, because it is not a value of this chart. If it h
 {{- if not ($v.bucket).url -}}
 {{- $_ := set $ignored "without bucket.url" (set $bucket "maintenance.drill" ($v.maintenance).drill) -}}
 {{- end -}}
-{{- if not $v.nodes -}}
+{{- if $v.nodes -}}
+{{- $_ := set $ignored "with nodes" (dict "maintenance.drill" ($v.maintenance).drill) -}}
+{{- else -}}
 {{- $_ := set $ignored "without nodes" (dict "replicas" (and $v.replicas (ne (int $v.replicas) 2))) -}}
 {{- end -}}
 {{- if not $v.cluster.replicas -}}
@@ -64,11 +66,19 @@ WARNING: {{ . }} has no effect, because it is not a value of this chart. If it h
 {{- $_ := set $ignored "unless url begins with https" (dict "ingress.tlsSecret" $v.ingress.tlsSecret) -}}
 {{- end -}}
 {{- range $section, $size := dict "persistence" "100Gi" "backup" "200Gi" -}}
-{{- $claim := index $v $section -}}
+{{- $claim := index $v $section | default dict -}}
 {{- if $claim.existingClaim -}}
 {{- $changed := dict (print $section ".size") (ne (toString $claim.size) $size) (print $section ".storageClassName") $claim.storageClassName -}}
 {{- $_ := set $ignored (printf "on %s.existingClaim" $section) $changed -}}
 {{- end -}}
+{{- end -}}
+{{- $persistence := include "registry.persistence" . | fromJson -}}
+{{- if not $persistence.enabled -}}
+{{- $volume := dict "persistence.size" (ne (toString $persistence.size) "100Gi") "persistence.storageClassName" $persistence.storageClassName -}}
+{{- range $key, $default := dict "fsck" "0 4 * * 0" "scrub" "0 5 15 * *" "rate" "50MiB" -}}
+{{- $_ := set $volume (print "maintenance." $key) (ne (get ($v.maintenance | default dict) $key | default $default) $default) -}}
+{{- end -}}
+{{- $_ := set $ignored "without persistence.enabled" $volume -}}
 {{- end -}}
 {{- range $reason, $values := $ignored -}}
 {{- range $path, $changed := $values -}}
@@ -84,6 +94,9 @@ WARNING: Every user can delete images, because there are no access rules. Set ur
 {{- $defaultRules := and (include "registry.hasRules" .) (not (($v.config).policy).access) (not (include "registry.choseAdmins" .)) -}}
 {{- if and $defaultRules $own.oidc (not (or $own.htpasswd (include "registry.users" .))) }}
 WARNING: Nobody can delete images or manage the registry. List your administrators in auth.admins, such as "group:company:ops".
+{{- end -}}
+{{- if not (or $persistence.enabled ($v.bucket).url $v.configSecret) }}
+WARNING: All images are lost when the pod is replaced. Set bucket.url and bucket.restore, or persistence.enabled.
 {{- end -}}
 {{- if and $v.httpRoute.enabled $v.tls.existingSecret }}
 WARNING: With tls.existingSecret, the gateway needs a BackendTLSPolicy, which this chart does not create.

@@ -1,11 +1,15 @@
 {{- /*
 A running registry ignores a bad configuration, but could not restart with it. This hook therefore
 checks a changed configuration before the upgrade replaces anything.
+
+If the objects are only rendered, a hook could wait forever for a Secret that the same change
+creates. An ordinary job then reports a mistake in the settings that restart no pod.
 */ -}}
 {{- $v := .Values }}
 {{- $name := include "registry.name" . }}
 {{- $installed := (lookup "v1" "ConfigMap" .Release.Namespace $name).data }}
-{{- if and $installed (not $v.configSecret) }}
+{{- if $v.configSecret }}
+{{- else if and $installed .Release.IsUpgrade }}
 {{- $old := index $installed "config.yml" | fromYaml }}
 {{- $new := include "registry.config" . | fromYaml }}
 {{- range list $old $new }}
@@ -42,5 +46,10 @@ metadata:
   annotations: {{ merge (dict "helm.sh/hook-output-log-policy" "hook-failed") $hook | toJson }}
 spec:
   {{- toYaml $spec | nindent 2 }}
+{{- end }}
+{{- else if or $installed (not (include "registry.connected" .)) }}
+{{- if or ($v.config).policy ($v.config).signatures (($v.config).log).level (include "registry.choseAdmins" .) }}
+{{- $job := dict "root" . "name" "check-config" "args" (list "check-config") "data" (dict "emptyDir" dict) "keep" true }}
+{{ include "registry.releaseJob" (set $job "input" (include "registry.config" .)) }}
 {{- end }}
 {{- end }}

@@ -18,8 +18,8 @@
 {{- $pod := dict "matchLabels" (dict "statefulset.kubernetes.io/pod-name" (printf "%s-%d" $name $index)) }}
 {{- $term := dict "topologyKey" "kubernetes.io/os" "labelSelector" $pod }}
 {{- $_ := set $job "affinity" (dict "podAntiAffinity" (dict "requiredDuringSchedulingIgnoredDuringExecution" (list $term))) }}
-{{- if not (or $v.persistence.existingClaim (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim)) }}
-# A restore needs the claim before the StatefulSet has created it.
+{{- if not (or ($v.persistence).existingClaim (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim)) }}
+# An import needs the claim before the StatefulSet has created it.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:
@@ -27,7 +27,7 @@ metadata:
   labels: {{ include "registry.selector" (list $ "registry") }}
   annotations: {helm.sh/resource-policy: keep, argocd.argoproj.io/sync-options: Prune=false}
 spec:
-  {{- include "registry.claim" $v.persistence | nindent 2 }}
+  {{- include "registry.claim" (include "registry.persistence" $ | fromJson) | nindent 2 }}
 ---
 {{- end }}
 {{- end }}

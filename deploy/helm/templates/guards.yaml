@@ -6,6 +6,7 @@ would refuse them only after Helm has replaced other objects.
 {{- $name := include "registry.name" . -}}
 {{- $namespace := .Release.Namespace -}}
 {{- $kubectl := printf "kubectl -n %s" $namespace -}}
+{{- $persistence := include "registry.persistence" . | fromJson -}}
 {{- $pods := max 1 (int $v.cluster.replicas) | int -}}
 
 {{- /* Other unknown keys can hold YAML anchors, so they only get a warning. */ -}}
@@ -20,18 +21,28 @@ would refuse them only after Helm has replaced other objects.
 {{- if and $v.cluster.replicas $v.nodes -}}
 {{- fail "cluster.replicas and nodes are two ways to store images: set one to 0" -}}
 {{- end -}}
-{{- if and $v.cluster.replicas $v.persistence.existingClaim -}}
+{{- if and $v.cluster.replicas $persistence.existingClaim -}}
 {{- fail (printf "persistence.existingClaim: each machine of a cluster has its own claim: remove this value, and name yours data-%s-0 and so on" $name) -}}
 {{- end -}}
-{{- if and $v.nodes $v.persistence.existingClaim -}}
+{{- if and $v.nodes $persistence.existingClaim -}}
 {{- fail (printf "persistence.existingClaim: each node has its own claim: remove this value, and name yours data-%s-node-1 and so on" $name) -}}
+{{- end -}}
+{{- if not $persistence.enabled -}}
+{{- $needVolumes := dict "cluster.replicas" $v.cluster.replicas "nodes" $v.nodes "persistence.existingClaim" $persistence.existingClaim
+  "backup.enabled" $v.backup.enabled "maintenance.command" ($v.maintenance).command -}}
+{{- range $path, $value := $needVolumes -}}
+{{- if $value -}}{{- fail (printf "%s needs a persistent volume: remove it, or persistence.enabled" $path) -}}{{- end -}}
+{{- end -}}
+{{- if and ($v.bucket).url (not $v.bucket.restore) (not $v.configSecret) -}}
+{{- fail "with persistence.enabled=false, every new pod starts empty: set bucket.restore=true to load the images from the bucket" -}}
+{{- end -}}
 {{- end -}}
 {{- /* 2 is the default, and 1 describes a single registry correctly. */ -}}
 {{- if and (not $v.nodes) (gt (int $v.replicas) 2) (ne (int $v.replicas) $pods) -}}
 {{- fail "replicas has no effect without nodes: set cluster.replicas to run several registries" -}}
 {{- end -}}
-{{- if and $v.nodes ($v.bucket).url -}}
-{{- fail "bucket.url needs a single server or a cluster: with nodes, use backup.enabled" -}}
+{{- range $key, $value := and $v.nodes ($v.bucket).url | empty | ternary dict (pick ($v.bucket | default dict) "local" "restore") -}}
+{{- if $value -}}{{- fail (printf "bucket.%s needs a single server or a cluster: remove it, or nodes" $key) -}}{{- end -}}
 {{- end -}}
 {{- if ge (int ($v.maintenance).pod) $pods -}}
 {{- fail (printf "maintenance.pod: no registry with a volume has the number %v; the first is 0" ($v.maintenance).pod) -}}
@@ -57,10 +68,11 @@ would refuse them only after Helm has replaced other objects.
 {{- fail (printf "to make a cluster of this registry, run this command, which keeps the pod running, and then upgrade with cluster.replicas=1 first: %s" $orphan) -}}
 {{- end -}}
 {{- $claim := (.volumeClaimTemplates | default (list dict) | first).spec -}}
-{{- $changed := ne (empty $claim) (not (empty $v.persistence.existingClaim)) -}}
+{{- $changed := ne (empty $claim) (or (not $persistence.enabled) (not (empty $persistence.existingClaim))) -}}
+{{- $changed = or $changed (and (not $persistence.enabled) (ne (.podManagementPolicy | default "") "Parallel")) -}}
 {{- if and $claim (not $changed) -}}
-{{- $changed = or (ne (include "registry.bytes" $claim.resources.requests.storage) (include "registry.bytes" $v.persistence.size))
-  (ne ($claim.storageClassName | default "") ($v.persistence.storageClassName | default "")) -}}
+{{- $changed = or (ne (include "registry.bytes" $claim.resources.requests.storage) (include "registry.bytes" $persistence.size))
+  (ne ($claim.storageClassName | default "") ($persistence.storageClassName | default "")) -}}
 {{- end -}}
 {{- if $changed -}}
 {{- fail (printf "persistence has changed, and Kubernetes cannot update the volumes of a StatefulSet. If the change is intended, run this command, which keeps the pods and volumes, and upgrade again: %s" $orphan) -}}
@@ -73,13 +85,13 @@ would refuse them only after Helm has replaced other objects.
 {{- end -}}
 {{- end -}}
 {{- end -}}
-{{- else -}}
+{{- end -}}
+
 {{- /* New pods would wait for the single server, which Kubernetes restarts only after they are ready. */ -}}
 {{- if and (gt $pods 1) (not ($v.maintenance).command) -}}
 {{- with (lookup "v1" "Pod" $namespace (printf "%s-0" $name)).spec -}}
 {{- if not (toJson .containers | contains `"containerPort":5010`) -}}
 {{- fail (printf "%s-0 is still a single server: upgrade with cluster.replicas=1 first" $name) -}}
-{{- end -}}
 {{- end -}}
 {{- end -}}
 {{- end -}}

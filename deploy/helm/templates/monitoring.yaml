@@ -36,6 +36,14 @@ metadata:
   labels: {{ $selected }}
 spec:
   {{- .Files.Get "files/alerts.yml" | nindent 2 }}
+    - name: elliptics-registry-jobs
+      rules:
+        - alert: RegistryJobFailed # needs kube-state-metrics
+          expr: kube_job_failed{condition="true", namespace="{{ .Release.Namespace }}", job_name=~"{{ $name }}-(backup|drill|fsck|scrub)-.*"} == 1
+          labels: {severity: warning}
+          annotations:
+            summary: {{ `"The job {{ $labels.job_name }} has failed."` }}
+            description: Read its log with "kubectl logs", fix the cause, and delete the job.
 {{- end }}
 {{- if .Values.metrics.dashboard }}
 ---

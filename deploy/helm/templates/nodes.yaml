@@ -61,7 +61,7 @@ spec:
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:
-        {{- include "registry.claim" .Values.persistence | nindent 8 }}
+        {{- include "registry.claim" (include "registry.persistence" . | fromJson) | nindent 8 }}
   template:
     metadata:
       labels: {{ include "registry.podLabels" (list . "node") }}

@@ -1,6 +1,8 @@
 {{- $name := include "registry.name" . -}}
 {{- $scheme := ternary "HTTPS" "HTTP" (not (empty .Values.tls.existingSecret)) -}}
 {{- $runs := empty (.Values.maintenance).command -}}
+{{- $persistence := include "registry.persistence" . | fromJson -}}
+{{- $hasVolume := and $persistence.enabled (not .Values.nodes) -}}
 {{- if not .Values.configSecret -}}
 apiVersion: v1
 kind: ConfigMap
@@ -53,16 +55,19 @@ spec:
   podManagementPolicy: Parallel # no pod becomes ready until its peers have started
   minReadySeconds: 10 # time to become a voter before the next pod restarts
   {{- else }}
-  serviceName: {{ $name }}
   replicas: {{ ternary 1 0 $runs }} # do not increase: each replica would have separate images
+  {{- if include "registry.parallel" . }}
+  serviceName: {{ $name }}-cluster
+  podManagementPolicy: Parallel
+  {{- else }}
+  serviceName: {{ $name }}
   {{- end }}
-  {{- if not .Values.nodes }}
-  {{- if not .Values.persistence.existingClaim }}
+  {{- end }}
+  {{- if and $hasVolume (not $persistence.existingClaim) }}
   volumeClaimTemplates:
     - metadata: {name: data}
       spec:
-        {{- include "registry.claim" .Values.persistence | nindent 8 }}
-  {{- end }}
+        {{- include "registry.claim" $persistence | nindent 8 }}
   {{- end }}
   selector:
     matchLabels: {{ include "registry.selector" (list . "registry") }}
@@ -90,7 +95,7 @@ spec:
       containers:
         - name: registry
           {{- include "registry.container" . | nindent 10 }}
-          args: [serve, --config, /etc/elliptics-registry/config.yml{{ if not .Values.nodes }}, --remember, /var/lib/elliptics-registry-known/registry{{ end }}]
+          args: [serve, --config, /etc/elliptics-registry/config.yml{{ if $hasVolume }}, --remember, /var/lib/elliptics-registry-known/registry{{ end }}]
           {{- include "registry.env" . | nindent 10 }}
           ports:
             - {name: registry, containerPort: 5000}
@@ -120,14 +125,18 @@ spec:
             {{- include "registry.mounts" . | nindent 12 }}
             {{- if not .Values.nodes }}
             - {name: data, mountPath: /var/lib/elliptics-registry}
+            {{- end }}
+            {{- if $hasVolume }}
             - {name: known, mountPath: /var/lib/elliptics-registry-known}
             {{- end }}
       volumes:
         {{- include "registry.volumes" (list . (include "registry.files" .)) | nindent 8 }}
-        {{- if not .Values.nodes }}
+        {{- if $hasVolume }}
         - {name: known, emptyDir: {}} # survives a reboot, so that a missing local volume is detected
+        {{- else if not .Values.nodes }}
+        - {name: data, emptyDir: {}}
         {{- end }}
-        {{- with .Values.persistence.existingClaim }}
+        {{- with $persistence.existingClaim }}
         - name: data
           persistentVolumeClaim: {claimName: {{ . }}}
         {{- end }}

@@ -29,6 +29,7 @@ spec:
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
           resources: {{ toJson $scanner.resources }}
+          terminationMessagePolicy: FallbackToLogsOnError
           volumeMounts:
             - {name: token, mountPath: /etc/scanner, readOnly: true}
             - {name: tmp, mountPath: /tmp}

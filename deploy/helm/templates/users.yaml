@@ -5,11 +5,13 @@
 {{- $password := randAlphaNum 24 }}
 {{- $data = dict "password" (b64enc $password) "htpasswd" (htpasswd "admin" $password | b64enc) }}
 {{- end }}
-# Upgrades keep the password, and any users who were added.
+# Upgrades keep the password, and any users who were added. Like the volumes, the Secret also
+# survives "helm uninstall".
 apiVersion: v1
 kind: Secret
 metadata:
   name: {{ $name }}
   labels: {{ include "registry.labels" . }}
+  annotations: {helm.sh/resource-policy: keep}
 data: {{ toJson $data }}
 {{- end }}
