@@ -96,13 +96,8 @@ func TestNamesInUseAreExported(t *testing.T) {
 	// The documentation names all exported metrics.
 	guide, err := os.ReadFile("../../../docs/monitoring.md")
 	require.NoError(t, err)
-	groupsGuide, err := os.ReadFile("../../../docs/groups.md")
-	require.NoError(t, err)
-	guide = append(guide, groupsGuide...)
 	for _, n := range regexp.MustCompile(`(?m)^# TYPE elliptics_registry_([a-z_]+)`).FindAllStringSubmatch(exported, -1) {
-		short := regexp.MustCompile(`_(duration_seconds|complete|problems)$`).ReplaceAllString(n[1], "")
-		require.True(t, strings.Contains(string(guide), "`"+n[1]+"`") || strings.Contains(string(guide), "`"+short) || strings.Contains(string(guide), "`…"+n[1][len(short):]+"`"),
-			"neither docs/monitoring.md nor docs/groups.md names %s", n[1])
+		require.True(t, strings.Contains(string(guide), "`"+n[1]+"`"), "docs/monitoring.md does not name %s", n[1])
 	}
 }
 
