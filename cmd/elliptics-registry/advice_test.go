@@ -35,7 +35,7 @@ var (
 	commandStart = regexp.MustCompile("((?:[\"'`]|\\b(?:[Rr]un|see|with) )elliptics-registry |\\b[Rr]un [\"`])|\\b(?:[Rr]un|see|with|use) |[\"`]")
 	commandWord  = regexp.MustCompile(`^(?:--)?[A-Za-z][A-Za-z0-9-]*`)
 	// otherPrograms are named in messages and runbooks too.
-	otherPrograms = []string{"chown", "docker", "helm", "systemctl"}
+	otherPrograms = []string{"aws", "chown", "docker", "helm", "systemctl"}
 )
 
 // adviceIn returns the commands that a text names.
