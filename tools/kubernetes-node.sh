@@ -119,7 +119,7 @@ start_control_plane() {
   local token
   token=$(openssl rand -hex 16)
   echo "$token,admin,admin,system:masters" >tokens.csv
-  openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=node -addext "subjectAltName=IP:$address" -keyout key.pem -out cert.pem 2>/dev/null
+  openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=node -addext "subjectAltName=IP:$address,IP:${services%.*}.1" -keyout key.pem -out cert.pem 2>/dev/null
   cat >"$KUBECONFIG" <<END
 {apiVersion: v1, kind: Config, current-context: node, contexts: [{name: node, context: {cluster: node, user: admin}}],
  clusters: [{name: node, cluster: {server: "https://$address:6443", certificate-authority: $work/cert.pem}}],

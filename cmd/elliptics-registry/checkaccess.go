@@ -196,6 +196,9 @@ func permissions(s *config.Settings, user policy.User, repository string) (list 
 	if s.Policy.Access.HasScanners() { // Most registries have no scanner, so the row would be noise.
 		actions = append(actions, policy.Scan)
 	}
+	if s.Policy.Access.HasReporters() {
+		actions = append(actions, policy.Report)
+	}
 	for _, action := range actions {
 		_, allowed := permissionsOf(s).May(access.Identity{User: user}, repository, action)
 		list = append(list, permission{Action: action, Allowed: allowed, Rules: slices.Concat([]string{}, s.Policy.Access.Permits(user, repository, action))})

@@ -33,6 +33,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
@@ -155,6 +156,9 @@ func writeRandomHistory(t *testing.T, site *bucketSite, seed int) (questions []s
 		for step := range steps {
 			past.Add(-int64(stepLength))
 			h.step(pickFrom(h.rand, sameRepositories), step > steps/3)
+			if step%20 == 0 {
+				h.reportRunning(rand.New(rand.NewPCG(uint64(seed), uint64(step))))
+			}
 		}
 		h.issued = nil
 		h.changeTokens() // At least one token remains.
@@ -250,6 +254,15 @@ func (h *randomHistory) newImage(repository, by string) v1.Descriptor {
 	return h.put(repository, "", by, json.RawMessage(imagestest.Image(h.t, config, nil, layer)))
 }
 
+// reportRunning reports a list whose length varies enough to need confirmation.
+func (h *randomHistory) reportRunning(r *rand.Rand) {
+	report := running.Report{Environment: pickFrom(r, []string{"production", "staging"}), Reporter: "robot:k8s"}
+	for range 1 + r.IntN(4) {
+		report.Images = append(report.Images, running.Image{Repository: pickFrom(r, sameRepositories), Reference: pickFrom(r, sameTags)})
+	}
+	require.NoError(h.t, running.Replace(h.t.Context(), h.store, report))
+}
+
 func (h *randomHistory) changeTokens() {
 	if len(h.issued) > 0 && h.rand.IntN(3) == 0 {
 		_, _ = h.tokens.Revoke(h.t.Context(), pickFrom(h.rand, h.issued))
@@ -265,7 +278,7 @@ func (h *randomHistory) changeTokens() {
 // questions returns paths of the JSON API, and commands.
 func (h *randomHistory) questions() []string {
 	questions := map[string]bool{
-		"/ui/": true, "/ui/space": true, "/ui/refusals": true, "/ui/scans": true, "/ui/search?q=CVE-2026-1005": true,
+		"/ui/": true, "/ui/space": true, "/ui/refusals": true, "/ui/scans": true, "/ui/running": true, "/ui/search?q=CVE-2026-1005": true,
 		"garbage-collect --dry-run": true, "du --json": true, "token list --json": true, "mirror blocked --json": true,
 	}
 	for _, repository := range sameRepositories {

@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
@@ -28,6 +29,7 @@ type imageRemovalReport struct {
 	NeededBy  string        `json:"needed_by,omitempty"` // the tag or index that still uses the image
 	Tags      []string      `json:"tags"`                // removed tags
 	Until     *time.Time    `json:"until,omitempty"`     // when the image can no longer be restored
+	Running   []string      `json:"running,omitempty"`   // the environments that run what was removed
 }
 
 func rmCommand() *cobra.Command {
@@ -137,8 +139,26 @@ func removeImage(cmd *cobra.Command, store *images.Store, request images.RemoveI
 		if !flags.Quiet {
 			printImageRemoval(flags.Text(cmd.OutOrStdout()), report, request.Repository)
 		}
+		warnIfRunning(cmd, store, request.Repository, report)
 	}
 	return report, asProblem(explainFull(err))
+}
+
+// warnIfRunning warns if an environment runs what a removal has deleted, and sets r.Running.
+func warnIfRunning(cmd *cobra.Command, store *images.Store, repository string, r *imageRemovalReport) {
+	var removed digest.Digest
+	if r.Removed {
+		removed = r.Digest
+	}
+	list, err := running.Read(cmd.Context(), store)
+	if err == nil {
+		r.Running, err = list.Affected(cmd.Context(), repository, r.Tags, removed)
+	}
+	if err != nil {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: cannot check whether %s runs: %v\n", r.Reference, err)
+	} else if len(r.Running) > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s runs in %s; without it, its containers cannot start on another node\n", r.Reference, cli.Printable(firstFew(r.Running)))
+	}
 }
 
 func printImageRemoval(w io.Writer, r *imageRemovalReport, repository string) {

@@ -34,7 +34,7 @@ func scanCommand() *cobra.Command {
 		Short: "Scan a running registry's images with Trivy or Grype",
 		Long: `Scan the images of the registry at URL for vulnerabilities, and store the results in
 the registry. New images are scanned first. An image is scanned again daily while it
-was pushed or pulled in the last 30 days. The login needs the scan permission.
+runs, or was pushed or pulled in the last 30 days. The login needs the scan permission.
 
 Each image is downloaded to a temporary directory. The scanner's own environment
 variables, such as GRYPE_DB_CACHE_DIR, configure its database.

@@ -28,6 +28,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/importer"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/search"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
@@ -111,6 +112,10 @@ var jsonDocuments = map[string]struct {
 	"mirror blocked":                 {"mirror blocked", blockList{}},
 	"purge":                          {"purge --yes shop/app@DIGEST", purgeReport{}},
 	"repository rm":                  {"repository rm shop/old", removalReport{}},
+	"running confirm":                {"", running.Release{}}, // TestRunningImages runs these four
+	"running list":                   {"", running.EnvironmentList{}},
+	"running report":                 {"", running.Receipt{}},
+	"running rm":                     {"", running.Release{}},
 	"scan":                           {"", scanner.Outcome{}}, // the end-to-end tests run this command and the next
 	"search":                         {"", search.Results{}},
 	"status":                         {"", problem.Status{}}, // TestStatus runs it

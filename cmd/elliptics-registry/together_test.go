@@ -22,6 +22,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 )
 
 var (
@@ -91,6 +92,7 @@ type modelImage struct {
 	scanned    bool
 	vulnerable bool
 	deleted    bool // it can be undeleted
+	runs       bool // an environment lists its tag
 }
 
 func (m *modelImage) isImmutable() bool { return strings.HasPrefix(m.tag, "v") }
@@ -117,6 +119,7 @@ var worldSteps = []worldStep{
 	}},
 	{"delete", 3, func(w *world) { w.with(func(m *modelImage) bool { return !m.isImmutable() }, w.delete) }},
 	{"undelete", 3, (*world).undelete},
+	{"deploy", 2, func(w *world) { w.with((*modelImage).isNightly, w.deploy) }},
 	{"apply retention", 2, func(w *world) { w.hq.run(0, "garbage-collect") }},
 	{"collect all garbage", 1, (*world).collectNow},
 	{"push under a quota", 3, (*world).pushUnderQuota},
@@ -243,18 +246,28 @@ func (w *world) undelete() {
 	}
 }
 
-// noteExpired updates the model. Retention may delete any nightly builds except for the newest.
+// deploy reports an image as running in an environment of its own.
+func (w *world) deploy(m *modelImage) {
+	report := fmt.Sprintf(`{"environment": %q, "images": "%s/prod/app:%[1]s"}`, m.tag, w.hq.address)
+	receipt := decodeAs[running.Receipt](w.t, w.hq.must(http.StatusOK, "node", "POST", "/ui/running/report", "application/json", []byte(report)))
+	require.Empty(w.t, receipt.Missing)
+	m.runs = true
+}
+
+// noteExpired updates the model. Retention may delete any nightly builds except for the newest, and
+// those that run.
 func (w *world) noteExpired() {
 	nightly := slices.DeleteFunc(w.live(), func(m *modelImage) bool { return !m.isNightly() })
 	for _, m := range nightly[:max(0, len(nightly)-keptNightlies)] {
 		m.deleted = w.hq.pull("ci", m.tag) == http.StatusNotFound
+		require.False(w.t, m.deleted && m.runs, "retention has deleted the running image %s", m.tag)
 	}
 }
 
 func (w *world) collectNow() {
 	w.hq.run(0, "garbage-collect --now --include-expired")
 	w.noteExpired()
-	w.images = w.live()
+	w.images = slices.DeleteFunc(w.images, func(m *modelImage) bool { return m.deleted && !m.runs })
 }
 
 func (w *world) pushUnderQuota() {

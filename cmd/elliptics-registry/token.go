@@ -231,7 +231,7 @@ All registries accept the token immediately.` + cli.ExitHelp,
 	cmd.Flags().StringVar(&owner, "for", "", "owner of the token: robot:`NAME`, or a user of auth.htpasswd")
 	cmd.Flags().StringVar(&name, "name", "", "`name` that identifies the token, such as laptop")
 	cmd.Flags().StringSliceVar(&repositories, "repositories", nil, "restrict the token to repositories that match these `patterns`, such as 'shop/**'")
-	cmd.Flags().StringSliceVar(&actions, "actions", nil, "restrict the token to these `actions`: pull, push, delete, admin, scan")
+	cmd.Flags().StringSliceVar(&actions, "actions", nil, "restrict the token to these `actions`: pull, push, delete, admin, scan, report")
 	cmd.Flags().StringVar(&expires, "expires", "", "`duration` until the token expires, such as 90d (default: the maximum in policy.robots, or never)")
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print the token in JSON, with its secret")
 	return cmd

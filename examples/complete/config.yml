@@ -161,6 +161,7 @@ policy:
   #    push: [alice, "robot:shop-*"]   # includes pull
   #    delete: [alice]
   #    scan: ["robot:scanner"]         # may store scan results; includes pull
+  #    report: ["robot:production"]    # may report running images; includes pull
   #  - name: operators
   #    admin: [root]
   groups: {}              # for access, for example {leads: [alice, bob]}
@@ -190,6 +191,7 @@ policy:
   #  prefix: team         # total of team and all repositories below it; or repositories: ["team/*"] for each
   #  bytes: 100GiB
   #  tags: 1000
+  # Retention also deletes the images of running containers, unless they are reported: see docs/running.md.
   retention: []           # what to keep; the rest is deleted, and can be restored for storage.elliptics.keepdeleted:
   #- name: nightly
   #  repositories: ["ci/**"]

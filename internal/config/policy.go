@@ -121,7 +121,7 @@ func (k *rulesChecker) checkLocalUsers(c *Config) {
 		return
 	}
 	for i, t := range c.Policy.Access {
-		for _, client := range slices.Concat(t.Pull, t.Push, t.Delete, t.Admin, t.Scan) {
+		for _, client := range slices.Concat(t.Pull, t.Push, t.Delete, t.Admin, t.Scan, t.Report) {
 			if client != "anonymous" && client != "users" && !strings.Contains(client, ":") {
 				k.warn(fmt.Sprintf("policy.access[%d]", i), client+" cannot log in without auth.htpasswd, only robots with tokens can")
 				return
@@ -163,8 +163,8 @@ func (k *rulesChecker) access(c *Config) *policy.Access {
 	access := &policy.Access{Groups: p.Groups}
 	for i, t := range p.Access {
 		k.rule("access", i, t.Name, t.Repositories)
-		clients := map[string][]string{"pull": t.Pull, "push": t.Push, "delete": t.Delete, "admin": t.Admin, "scan": t.Scan}
-		switch needsRepositories := len(t.Pull)+len(t.Push)+len(t.Delete)+len(t.Scan) > 0; {
+		clients := map[string][]string{"pull": t.Pull, "push": t.Push, "delete": t.Delete, "admin": t.Admin, "scan": t.Scan, "report": t.Report}
+		switch needsRepositories := len(t.Pull)+len(t.Push)+len(t.Delete)+len(t.Scan)+len(t.Report) > 0; {
 		case needsRepositories:
 			k.needs("repositories", t.Repositories)
 			if len(t.Admin) > 0 && !slices.Contains(t.Repositories, "**") {
@@ -181,14 +181,13 @@ func (k *rulesChecker) access(c *Config) *policy.Access {
 		}
 		k.noEffect(!c.Storage.Delete.Enabled, "without storage.delete.enabled", k.at, "delete")
 		k.checkUserPatterns(t.Repositories, clients)
-		if slices.Contains(t.Admin, "anonymous") {
-			k.bad(k.at+"admin", "anonymous", "users who log in")
-		}
-		if slices.Contains(t.Scan, "anonymous") {
-			k.bad(k.at+"scan", "anonymous", "users who log in")
+		for _, key := range []string{"admin", "scan", "report"} {
+			if slices.Contains(clients[key], "anonymous") {
+				k.bad(k.at+key, "anonymous", "users who log in")
+			}
 		}
 		access.Rules = append(access.Rules, policy.AccessRule{
-			Name: t.Name, Repositories: t.Repositories, Pull: t.Pull, Push: t.Push, Delete: t.Delete, Admin: t.Admin, Scan: t.Scan,
+			Name: t.Name, Repositories: t.Repositories, Pull: t.Pull, Push: t.Push, Delete: t.Delete, Admin: t.Admin, Scan: t.Scan, Report: t.Report,
 		})
 	}
 	access.Robots = k.robots(p)

@@ -356,6 +356,7 @@ type Policy struct {
 		Delete       []string `is:"clients"`
 		Admin        []string `is:"clients"`
 		Scan         []string `is:"clients" json:",omitempty"`
+		Report       []string `is:"clients" json:",omitempty"`
 	}
 	Groups map[string][]string `is:"clients"`
 	Robots []struct {

@@ -20,7 +20,7 @@ import (
 //
 // A manifest without a holder is an orphan if it belonged to an index or an image that was deleted.
 // Garbage collection removes orphans. Other manifests stay until a user or a retention rule deletes
-// them.
+// them. Neither garbage collection nor retention deletes a running image; see package running.
 
 // HoldQuery asks what keeps an existing manifest.
 type HoldQuery struct {

@@ -41,6 +41,7 @@ type host struct {
 	tokens     *tokens.Store
 	authorizer *access.Authorizer  // nil if every client has full access
 	mirror     func() mirror.Stats // nil without a mirror
+	registries *mirror.Registries  // nil without a mirror section
 	cache      *mirrorcache.Cache  // nil without a mirror section
 	notifier   *webhook.Notifier   // nil without notification endpoints
 	followers  []*follow.Follower
@@ -180,6 +181,7 @@ func (h *host) openMirror(c *config.Config, parts hostParts, opened *backend.Sto
 	if err != nil {
 		return nil, fmt.Errorf("mirror.registries: %w", err)
 	}
+	h.registries = m
 	h.mirror, h.closers = m.Stats, append(h.closers, m.Close, h.cache.Start())
 	if options.ReadOnly(c) {
 		return m, nil

@@ -40,12 +40,13 @@ func (s *Server) newPages(parts hostParts) *web.Handler {
 		ReadRunning: func(ctx context.Context) (*running.List, error) { return running.Read(ctx, s.host.store) },
 		PublicPath:  logins.publicPath, SharedStorage: s.storage.Cluster != nil || s.storage.Node == nil,
 		Version: s.version, Cluster: s.cluster, Trust: s.host.pullRules.Trust, PullRules: s.host.pullRules, Logger: s.log,
-		Status: s.monitor.check, RecentStatus: s.monitor.recent,
+		Status: s.monitor.check, RecentStatus: s.monitor.recent, Running: s.runningOptions(parts),
 		Done: func(r *http.Request, done web.Change) {
 			record := access.Record{Action: done.Action, User: done.User, Repository: done.Repository, Digest: done.Digest, Denied: done.Denied != "", Reason: cmp.Or(done.Denied, done.Failure)}
 			if done.Tag != "" {
 				record.Tags = []string{done.Tag}
 			}
+			record.Environment = done.Environment
 			x := exchangeOf(r)
 			record.Client, record.Request = x.client, x.id
 			parts.audit.Write(record)
@@ -138,7 +139,8 @@ func (s *sessions) publicPath(r *http.Request) string {
 // Viewer returns the user who is requesting a page.
 func (s *sessions) Viewer(r *http.Request) *web.Viewer {
 	v := &web.Viewer{Why: cmp.Or(whyReadOnly(s.config), s.suspended()), DeletionDisabled: !s.config.Storage.Delete.Enabled}
-	if v.Why != "" {
+	readOnly := v.Why != ""
+	if readOnly {
 		v.Why = strings.ToUpper(v.Why[:1]) + v.Why[1:]
 	}
 	if s.authorizer == nil {
@@ -151,7 +153,7 @@ func (s *sessions) Viewer(r *http.Request) *web.Viewer {
 		_, v.Admin = s.authorizer.May(access.Identity{}, "", policy.Admin)
 		mayScan := isLocal(r) && !options.ReadOnly(s.config)
 		v.May = func(action, _ string) bool {
-			return (action != web.Delete || !v.DeletionDisabled) && (action != web.Scan || mayScan)
+			return (action != web.Delete || !v.DeletionDisabled) && (action != web.Scan || mayScan) && (action != web.Report || !readOnly)
 		}
 		return v
 	}
@@ -178,7 +180,7 @@ func (s *sessions) Viewer(r *http.Request) *web.Viewer {
 		exchangeOf(r).user = v.Name
 	}
 	v.May = func(action, repository string) bool {
-		if action == web.Delete && v.DeletionDisabled || action == web.Scan && options.ReadOnly(s.config) {
+		if action == web.Delete && v.DeletionDisabled || action == web.Scan && options.ReadOnly(s.config) || action == web.Report && readOnly {
 			return false
 		}
 		_, ok := s.authorizer.May(id, repository, policy.Action(action))

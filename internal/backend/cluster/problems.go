@@ -82,6 +82,9 @@ func (c *Cluster) Check(ctx context.Context, version string, starting bool) ([]p
 	return problems, machines
 }
 
+// IsAboutVersions reports whether a problem says that the members run different versions.
+func IsAboutVersions(p problem.Problem) bool { return p.Code == versionsProblem.Code }
+
 const upgradeAdvice = "Finish the upgrade, one machine at a time."
 
 // reportOf asks a member for its Report. If the request fails, the only problem says why.

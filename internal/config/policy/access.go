@@ -15,18 +15,21 @@ import (
 type Action string
 
 // These are the actions that rules can permit. Push includes Pull. Admin applies to the registry as
-// a whole, and permits neither pulls nor pushes. Scan permits writing scan results, and includes
-// Pull.
+// a whole, and permits neither pulls nor pushes. Scan permits writing scan results, and Report
+// permits reporting running images. Both include Pull.
 const (
 	Pull   Action = "pull"
 	Push   Action = "push"
 	Delete Action = "delete"
 	Admin  Action = "admin"
 	Scan   Action = "scan"
+	Report Action = "report"
 )
 
 // Includes reports whether the permission for action a implies the permission for action b.
-func (a Action) Includes(b Action) bool { return a == b || (a == Push || a == Scan) && b == Pull }
+func (a Action) Includes(b Action) bool {
+	return a == b || (a == Push || a == Scan || a == Report) && b == Pull
+}
 
 // User is a client to which rules apply. The zero value is an anonymous client.
 type User struct {
@@ -65,7 +68,7 @@ type AccessRule struct {
 	// Repositories may contain {user} as a component, which stands for the user's name.
 	Repositories       Patterns
 	Pull, Push, Delete []string
-	Scan               []string
+	Scan, Report       []string
 	Admin              []string // applies to the entire registry, regardless of Repositories
 }
 
@@ -109,12 +112,19 @@ func (a *Access) HasScanners() bool {
 	return a != nil && slices.ContainsFunc(a.Rules, func(r AccessRule) bool { return len(r.Scan) > 0 })
 }
 
+// HasReporters reports whether any rule permits Report.
+func (a *Access) HasReporters() bool {
+	return a != nil && slices.ContainsFunc(a.Rules, func(r AccessRule) bool { return len(r.Report) > 0 })
+}
+
 func (a *Access) permits(r *AccessRule, u User, repository string, action Action) bool {
 	switch action {
 	case Admin: // Anonymous clients are never admins, even through a group.
 		return u.Name != "" && !u.Delegated && a.names(r.Admin, u)
 	case Pull:
-		return (a.names(r.Pull, u) || a.names(r.Push, u)) && r.covers(repository, u.Name) || a.permits(r, u, repository, Scan)
+		return (a.names(r.Pull, u) || a.names(r.Push, u)) && r.covers(repository, u.Name) || a.permits(r, u, repository, Scan) || a.permits(r, u, repository, Report)
+	case Report: // An environment belongs to its reporter, who therefore needs a name.
+		return u.Name != "" && a.names(r.Report, u) && r.covers(repository, u.Name)
 	case Scan: // Anonymous clients never write scan results, even through a group.
 		return u.Name != "" && !u.Delegated && a.names(r.Scan, u) && r.covers(repository, u.Name)
 	case Push:

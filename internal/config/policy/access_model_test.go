@@ -70,6 +70,9 @@ func naive(a *Access, u User, repository string, action Action) bool {
 		if u.Name != "" && (action == Scan || action == Pull) {
 			clients = slices.Concat(clients, r.Scan)
 		}
+		if u.Name != "" && (action == Report || action == Pull) {
+			clients = slices.Concat(clients, r.Report)
+		}
 		if !listed(clients) {
 			continue
 		}
@@ -121,7 +124,7 @@ func FuzzAccess(f *testing.F) {
 		for range 1 + r.IntN(4) {
 			a.Rules = append(a.Rules, AccessRule{
 				Name: "r", Repositories: some(repositories...), Pull: some(clients...), Push: some(clients...), Delete: some(clients...), Admin: some(clients...),
-				Scan: some(clients...),
+				Scan: some(clients...), Report: some(clients...),
 			})
 		}
 		for range 50 {
@@ -130,7 +133,7 @@ func FuzzAccess(f *testing.F) {
 				u.Groups = []string{pick("kc:staff", "kc:x", "gh:staff", "leads", "all")}
 			}
 			repository := pick("a", "a/b", "a/b/c", "shop", "shop/app", "shop/app/x", "home/alice", "home/alice/x", "home/bob/x", "home/*", "home/shop/a", "alice/app", "bob/b")
-			for _, action := range []Action{Pull, Push, Delete, Admin, Scan, "other"} {
+			for _, action := range []Action{Pull, Push, Delete, Admin, Scan, Report, "other"} {
 				_, ok := a.Allows(u, repository, action)
 				require.Equal(t, naive(a, u, repository, action), ok, "%+v may %s %s: %+v", u, action, repository, a)
 				require.Equal(t, ok, len(a.Permits(u, repository, action)) > 0)

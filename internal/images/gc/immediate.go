@@ -151,12 +151,21 @@ func (r *collection) staysRestorable(ctx context.Context, repository string, d d
 
 // spared reports whether a manifest keeps its grace period although the run ignores grace periods.
 // This applies to manifests that a retention rule deleted: no user chose to delete them, so their
-// owner needs time to notice. It also applies to manifests that were deleted during the run.
+// owner needs time to notice. It also applies to running images, and to manifests that were deleted
+// during the run.
 func (r *collection) spared(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (bool, error) {
 	if r.deletedMeanwhile(rec) {
 		return true, nil
 	}
-	if !r.sparesExpired || !db.Restorable(rec) || !r.db.RestorableUntil(rec).After(r.now) {
+	if !db.Restorable(rec) || !r.db.RestorableUntil(rec).After(r.now) {
+		return false, nil
+	}
+	if r.immediate { // A purge spares nothing.
+		if runs, err := r.running.Protects(ctx, r.images, repository, d); err != nil || runs {
+			return runs, err
+		}
+	}
+	if !r.sparesExpired {
 		return false, nil
 	}
 	if db.Expired(rec) {

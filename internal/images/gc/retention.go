@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -127,6 +128,7 @@ type retainer struct {
 	now        time.Time
 	pulled     *store.List
 	tags       map[string]*candidate // the candidates, by tag name
+	running    running.Guard
 }
 
 // candidate is a tag that a retention rule applies to. It records the tag's state at the time when
@@ -263,10 +265,14 @@ func (r *retainer) renewed(ctx context.Context, tag string) (bool, error) {
 }
 
 // expire deletes expired tags together with their manifest. If anything else keeps the manifest, it
-// deletes only the tags. It reports only the tags that it has deleted.
+// deletes only the tags. It reports only the tags that it has deleted. A running image keeps all of
+// its tags.
 func (r *retainer) expire(ctx context.Context, d digest.Digest, tags []Expired) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
+	}
+	if runs, err := r.running.Protects(ctx, r.images, r.repository, d); err != nil || runs {
+		return err
 	}
 	expiring := make(map[string]bool, len(tags))
 	for _, e := range tags {
@@ -393,6 +399,13 @@ func (r *retainer) deleteUntagged(ctx context.Context) error {
 			return err
 		}
 		if since.IsZero() || r.now.Sub(since) < rule.Untagged {
+			continue
+		}
+		runs, err := r.running.Protects(ctx, r.images, r.repository, d)
+		if err != nil {
+			return err
+		}
+		if runs {
 			continue
 		}
 		deleted, err := r.deleteUnlessUsed(ctx, d, rec, db.RuleActor(rule.Name), nil)

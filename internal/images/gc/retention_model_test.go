@@ -44,6 +44,7 @@ type retentionHistory struct {
 	tags     map[string]modelTag
 	children map[digest.Digest]digest.Digest // the child of each index
 	pulled   map[digest.Digest]time.Time
+	running  *runningModel // nil if nothing is reported
 }
 
 type modelTag struct {
@@ -104,6 +105,7 @@ func (h *retentionHistory) push(name string, seed uint64) {
 		image = imagestest.PutImage(h.T, h.Store, "r", seed, name)
 	}
 	h.tags[name] = modelTag{image: image, seed: seed, pushed: h.Now}
+	h.running.pushed(name, image)
 }
 
 // step performs a random operation, and returns an error if a guarantee is violated.
@@ -160,7 +162,7 @@ func (h *retentionHistory) digestOf(name string) digest.Digest {
 // time.
 func (h *retentionHistory) keeps(name string, extra time.Duration) bool {
 	tag := h.tags[name]
-	if name == immutableTag || h.Now.Sub(tag.restored) < h.DB().Options().Grace {
+	if name == immutableTag || h.running.keeps(tag.image, extra > 0) || h.Now.Sub(tag.restored) < h.DB().Options().Grace {
 		return true
 	}
 	for _, rule := range h.rules {

@@ -241,7 +241,8 @@ func (r *collection) reportManifest(review db.Review) {
 }
 
 // manifestNeeded reports whether a manifest must be kept. The result later is true for an orphan
-// that may still get a holder, because a push is in progress or a deletion can be undone.
+// that may still get a holder, because a push is in progress or a deletion can be undone. It is also
+// true for an orphan that runs, so that the orphan is reviewed again after it has stopped.
 func (r *collection) manifestNeeded(ctx context.Context, review db.Review, rec *format.Record) (needed, later bool, err error) {
 	h, err := r.images.Holds(ctx, images.HoldQuery{Repository: review.Repository, Digest: review.Digest, Record: rec, Everywhere: true})
 	if err != nil || !h.Orphaned {
@@ -251,6 +252,9 @@ func (r *collection) manifestNeeded(ctx context.Context, review db.Review, rec *
 		if stays, err := r.staysRestorable(ctx, review.Repository, parent.Digest, parent.Record); err != nil || stays {
 			return false, true, err
 		}
+	}
+	if runs, err := r.running.Protects(ctx, r.images, review.Repository, review.Digest); err != nil || runs {
+		return false, true, err
 	}
 	spared := slices.ContainsFunc(h.OtherTags, func(t *db.Tag) bool { return r.sparedTag(t, review.Digest) })
 	return false, spared || r.withinGrace(rec.Mtime) || r.mayArrive(max(h.Announced, h.Repushed)), nil

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -91,6 +92,7 @@ type collection struct {
 	// removedManifests has the keys of the manifests that were reported as removed, if ignoresGrace
 	// is set.
 	removedManifests map[string]bool
+	running          running.Guard
 
 	// skips is nil unless the run continues after an unreadable record.
 	skips *store.Skips

@@ -37,7 +37,7 @@ type Options struct {
 
 // Cache keeps mirrored images within their space limit by least-recently-used (LRU) eviction. An
 // image is evicted with its signatures and with the layers that no other image needs. Pushed images
-// are never evicted.
+// and running images are never evicted.
 //
 // Any number of registries may run a Cache on the same storage. They share the mirror list
 // (db.MirroredList), and each adds an item to the list before fetching it. Of several registries
@@ -46,6 +46,7 @@ type Options struct {
 // The methods of a nil Cache do nothing.
 type Cache struct {
 	collector *gc.Collector
+	store     *images.Store
 	db        *db.DB
 	records   *store.Records
 	opt       *db.Options
@@ -64,7 +65,7 @@ type Cache struct {
 func New(s *images.Store, opt Options) *Cache {
 	d := s.DB()
 	return &Cache{
-		collector: gc.New(s, gc.Options{}), db: d, records: d.Records(), opt: d.Options(), limits: opt,
+		collector: gc.New(s, gc.Options{}), store: s, db: d, records: d.Records(), opt: d.Options(), limits: opt,
 		evicting: ctxlock.New(), pulls: make(map[string]format.Timestamp), pulled: make(chan struct{}, 1),
 	}
 }
@@ -90,7 +91,7 @@ func (p *Part) item() db.QuotaItem {
 var ErrNoSpace = errors.New("the mirror has no space for the image")
 
 // errSpaceUsed wraps ErrNoSpace. It is returned when the cache is full of recently pulled images.
-var errSpaceUsed = fmt.Errorf("%w: images pulled in the last few minutes use up mirror.space", ErrNoSpace)
+var errSpaceUsed = fmt.Errorf("%w: running images and images pulled in the last few minutes use up mirror.space", ErrNoSpace)
 
 // reserveTime limits how long a client waits for an eviction. After a timeout, the next client
 // benefits from the space that was freed.

@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirrorcache"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
@@ -365,6 +366,35 @@ func TestCacheKeeps(t *testing.T) {
 	for _, m := range w.pushed {
 		imagestest.RequireComplete(t, node.Store, "docker.io/a", m)
 	}
+}
+
+func TestCacheKeepsRunningImages(t *testing.T) {
+	w := &cacheModel{Registry: imagestest.NewRegistry(t, imagestest.NewMemStore(1)), keep: imagestest.Day, pulled: make(map[string]time.Time)}
+	w.restart(0)
+	node := w.nodes[0]
+	signed, index := upstreamImage(t, 1), upstreamImage(t, 4)
+	w.fetch(node, "docker.io/a", signed, "signed")
+	w.fetch(node, "docker.io/a", index, "index")
+	w.fetch(node, "docker.io/a", upstreamImage(t, 0), "unused")
+	runs := []running.Image{{Repository: "docker.io/a", Reference: "signed"}, {Repository: "docker.io/a", Reference: string(digest.FromBytes(index.child.manifest))}}
+	require.NoError(t, running.Replace(t.Context(), node.Store, running.Report{Environment: "production", Images: runs}))
+	w.Advance(30 * imagestest.Day)
+	require.NoError(t, node.cache.Enforce(t.Context()))
+	w.Advance(time.Hour)
+	_ = node.cache.Free(t.Context(), 1<<30) // The cache cannot free that much.
+	require.Equal(t, []string{"index", "signed"}, imagestest.TagsOf(t, node.Store, "docker.io/a"))
+	for _, m := range []*mirroredImage{signed, signed.signature, index.child} {
+		stored, err := node.Manifest(t.Context(), "docker.io/a", digest.FromBytes(m.manifest))
+		require.NoError(t, err)
+		imagestest.RequireComplete(t, node.Store, "docker.io/a", stored)
+	}
+
+	_, err := running.Remove(t.Context(), node.Store, "production")
+	require.NoError(t, err)
+	w.Advance(2 * imagestest.Day)
+	require.NoError(t, node.cache.Enforce(t.Context()))
+	_, err = node.Tag(t.Context(), "docker.io/a", "signed")
+	require.ErrorIs(t, err, images.ErrTagUnknown)
 }
 
 // When the disk is full, mirrored images are evicted immediately to free space.

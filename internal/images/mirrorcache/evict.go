@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -75,6 +76,8 @@ type eviction struct {
 	later  []format.ListEntry
 	images int
 	freed  int64
+
+	running running.Guard
 }
 
 // evict runs an eviction and returns the bytes that it dropped from the mirror list. c.evicting
@@ -129,7 +132,7 @@ func (e *eviction) readList(ctx context.Context) (err error) {
 }
 
 // consider evicts the image that a manifest belongs to. It keeps the image if another manifest of
-// the image was pulled more recently, or was pushed rather than mirrored.
+// the image was pulled more recently, runs, or was pushed rather than mirrored.
 func (e *eviction) consider(ctx context.Context, entry *format.ListEntry, t *db.QuotaItem) error {
 	if err := e.readList(ctx); err != nil { // read the list again, because clients keep pulling during a long pass
 		return err
@@ -154,10 +157,13 @@ func (e *eviction) consider(ctx context.Context, entry *format.ListEntry, t *db.
 		if other, ok := e.list.Get(item.Entry()); ok && !other.Dropped() {
 			last = max(last, other.Timestamp)
 		}
+		runs, err := e.running.Protects(ctx, e.store, t.Repository, p.digest)
 		switch {
+		case err != nil:
+			return err
 		case p.pushed && p.digest == t.Digest: // the manifest was pushed after it was mirrored
 			return e.unlist(ctx, t.Repository, p)
-		case p.pushed:
+		case p.pushed, runs:
 			last = e.records.Now()
 		}
 	}

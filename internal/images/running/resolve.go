@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/opencontainers/go-digest"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -28,27 +29,19 @@ func (l *List) resolve(ctx context.Context, repository string, selected func(ent
 			byReference[e.reference] = append(byReference[e.reference], e.environment)
 		}
 	}
+	references := slices.Collect(maps.Keys(byReference))
+	manifests := make([][]digest.Digest, len(references))
+	err := concurrently(ctx, len(references), func(ctx context.Context, i int) (err error) {
+		manifests[i], err = l.manifestsOf(ctx, repository, references[i])
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
 	result := make(map[digest.Digest][]string)
-	for reference, environments := range byReference {
-		d := digest.Digest(reference)
-		if !isDigest(reference) {
-			t, err := l.images.DB().ReadTag(ctx, repository, reference)
-			if err != nil {
-				return nil, err
-			}
-			d = lastDigest(t)
-		}
-		if d == "" {
-			continue
-		}
-		for _, next := range []relation{l.indexes, l.platforms} {
-			related, err := closure(ctx, repository, d, next)
-			if err != nil {
-				return nil, err
-			}
-			for _, r := range related {
-				result[r] = append(result[r], environments...)
-			}
+	for i, reference := range references {
+		for _, d := range manifests[i] {
+			result[d] = append(result[d], byReference[reference]...)
 		}
 	}
 	for d, environments := range result {
@@ -56,6 +49,40 @@ func (l *List) resolve(ctx context.Context, repository string, selected func(ent
 		result[d] = slices.Compact(environments)
 	}
 	return result, nil
+}
+
+// maxConcurrentReads limits how many images are looked up at the same time.
+const maxConcurrentReads = 16
+
+// concurrently calls f with each number below n, and returns the first error.
+func concurrently(ctx context.Context, n int, f func(ctx context.Context, i int) error) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(maxConcurrentReads)
+	for i := range n {
+		g.Go(func() error { return f(ctx, i) })
+	}
+	return g.Wait()
+}
+
+// manifestsOf returns the manifest of a tag or digest, with its indexes and its platforms.
+func (l *List) manifestsOf(ctx context.Context, repository, reference string) ([]digest.Digest, error) {
+	d := digest.Digest(reference)
+	if !isDigest(reference) {
+		t, err := l.images.DB().ReadTag(ctx, repository, reference)
+		if err != nil {
+			return nil, err
+		}
+		d = lastDigest(t)
+	}
+	if d == "" {
+		return nil, nil
+	}
+	above, err := closure(ctx, repository, d, l.indexes)
+	if err != nil {
+		return nil, err
+	}
+	below, err := closure(ctx, repository, d, l.platforms)
+	return append(above, below...), err
 }
 
 // lastDigest returns the manifest of a tag. For a deleted tag, it returns the manifest that

@@ -2,7 +2,9 @@ package running_test
 
 import (
 	"fmt"
+	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -132,7 +134,7 @@ func TestRefusedReportsChangeNothing(t *testing.T) {
 	require.ErrorIs(t, running.Replace(t.Context(), r.Store, other), running.ErrOtherReporter)
 	huge := reportOf("huge")
 	for i := range 200_000 {
-		huge.Images = append(huge.Images, running.Image{Repository: "a", Reference: fmt.Sprint(i)})
+		huge.Images = append(huge.Images, running.Image{Repository: "a", Reference: strconv.Itoa(i)})
 	}
 	require.ErrorIs(t, running.Replace(t.Context(), r.Store, huge), running.ErrFull)
 	require.Equal(t, before, r.list().Environments())
@@ -143,4 +145,24 @@ func TestRefusedReportsChangeNothing(t *testing.T) {
 	_, err = running.Remove(t.Context(), r.Store, "production")
 	require.ErrorIs(t, err, running.ErrUnknown)
 	require.NoError(t, running.Replace(t.Context(), r.Store, other))
+}
+
+func TestUnchangedReportTakesOneWrite(t *testing.T) {
+	r := newRegistry(t)
+	var names []string
+	for i := range 5000 {
+		names = append(names, fmt.Sprintf("app%d:%d", i%100, i))
+	}
+	r.report("production", names...)
+	var writes atomic.Int64
+	r.Groups.Count = func(op, _ string) {
+		if op != "read" {
+			writes.Add(1)
+		}
+	}
+	for range 10 {
+		r.Advance(time.Hour)
+		r.report("production", names...)
+	}
+	require.EqualValues(t, 10, writes.Load())
 }

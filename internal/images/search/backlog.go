@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"time"
-
-	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
 // Backlog describes the work that awaits the scanners.
@@ -26,12 +24,12 @@ func (x *Index) Backlog(ctx context.Context, visible func(repository string) boo
 	}
 	now := x.now()
 	earlier := now.Add(-delay)
-	err = x.eachImage(ctx, v, func(f found, pulled *store.List) {
+	err = x.eachImage(ctx, v, func(f found, used activity) {
 		m := f.manifest
 		if at := m.scan.attempted; at != 0 && at.Time().After(b.LastAttempt) {
 			b.LastAttempt = at.Time()
 		}
-		isDueAt := func(t time.Time) bool { return m.isDue(t, 0, pulled) || x.expiresSoon(f, t) }
+		isDueAt := func(t time.Time) bool { return m.isDue(t, 0, used) || x.expiresSoon(f, t) }
 		if !isDueAt(now) {
 			return
 		}

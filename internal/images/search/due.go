@@ -9,6 +9,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
@@ -43,8 +44,9 @@ type DueImage struct {
 // true. Images that were never scanned come first, starting with the newest. They are followed by
 // the images whose last attempt is oldest.
 //
-// A scanned image is due daily while it or its index was pushed or pulled in the last 30 days, or
-// while its scans fail. If maxAge is not zero, every image whose last attempt is older is also due.
+// A scanned image is due daily while it or its index runs, or was pushed or pulled in the last 30
+// days, and while its scans fail. If maxAge is not zero, every image whose last attempt is older is
+// also due.
 func (x *Index) Due(ctx context.Context, visible func(repository string) bool, maxAge time.Duration, limit int) (*DueImages, error) {
 	v, err := x.view(ctx, visible)
 	if err != nil {
@@ -52,8 +54,8 @@ func (x *Index) Due(ctx context.Context, visible func(repository string) bool, m
 	}
 	now := x.now()
 	var due []found
-	err = x.eachImage(ctx, v, func(f found, pulled *store.List) {
-		if f.manifest.isDue(now, maxAge, pulled) || x.expiresSoon(f, now) {
+	err = x.eachImage(ctx, v, func(f found, used activity) {
+		if f.manifest.isDue(now, maxAge, used) || x.expiresSoon(f, now) {
 			due = append(due, f)
 		}
 	})
@@ -70,8 +72,24 @@ func (x *Index) Due(ctx context.Context, visible func(repository string) bool, m
 	return result, nil
 }
 
-// eachImage calls f for each platform image in a view, with the list of pulls in its repository.
-func (x *Index) eachImage(ctx context.Context, v *view, f func(image found, pulled *store.List)) error {
+// activity says which images of a repository are in use.
+type activity struct {
+	repository string
+	pulled     *store.List
+	running    *running.List
+}
+
+// runs reports whether a manifest's digest or one of its tags is in a list of running images.
+func (a activity) runs(m *manifest) bool {
+	return a.running.Protects(a.repository, string(m.digest)) || slices.ContainsFunc(m.tags, func(t *tag) bool { return a.running.Protects(a.repository, t.name) })
+}
+
+// eachImage calls f for each platform image in a view, with the activity in its repository.
+func (x *Index) eachImage(ctx context.Context, v *view, f func(image found, used activity)) error {
+	environments, err := running.Read(ctx, x.images)
+	if err != nil {
+		return err
+	}
 	for batch := range slices.Chunk(v.repositories, listBatch) {
 		keys := make([]string, len(batch))
 		for i, r := range batch {
@@ -84,7 +102,7 @@ func (x *Index) eachImage(ctx context.Context, v *view, f func(image found, pull
 		for i, r := range batch {
 			for j := range r.manifests {
 				if m := &r.manifests[j]; m.isImage {
-					f(found{repository: r, manifest: m}, pulled[i])
+					f(found{repository: r, manifest: m}, activity{r.name, pulled[i], environments})
 				}
 			}
 		}
@@ -103,7 +121,7 @@ func (x *Index) expiresSoon(f found, now time.Time) bool {
 	return limit != 0 && waited > limit/2
 }
 
-func (m *manifest) isDue(now time.Time, maxAge time.Duration, pulled *store.List) bool {
+func (m *manifest) isDue(now time.Time, maxAge time.Duration, used activity) bool {
 	age := func(ts format.Timestamp) time.Duration { return now.Sub(ts.Time()) }
 	waited := age(m.scan.attempted)
 	switch {
@@ -116,8 +134,8 @@ func (m *manifest) isDue(now time.Time, maxAge time.Duration, pulled *store.List
 	}
 	// A client that has the image cached requests only the index.
 	isActive := func(m *manifest) bool {
-		last, _ := pulled.Get(db.PackDigest(m.digest))
+		last, _ := used.pulled.Get(db.PackDigest(m.digest))
 		return age(max(m.version, last.Timestamp)) < activePeriod || slices.ContainsFunc(m.tags, func(t *tag) bool { return age(t.version) < activePeriod })
 	}
-	return isActive(m) || slices.ContainsFunc(m.parents, isActive)
+	return isActive(m) || slices.ContainsFunc(m.parents, isActive) || used.runs(m) || slices.ContainsFunc(m.parents, used.runs)
 }

@@ -23,6 +23,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
@@ -321,6 +322,11 @@ func TestDue(t *testing.T) {
 
 	f.advance(31 * 24 * time.Hour)
 	require.Equal(t, []string{"failing"}, due(0))
+	runs := []running.Image{{Repository: "app", Reference: "1"}, {Repository: "app", Reference: string(idle.Digest)}}
+	require.NoError(t, running.Replace(t.Context(), f.images, running.Report{Environment: "production", Images: runs}))
+	require.Equal(t, []string{"idle", "listed", "failing"}, due(0))
+	_, err := running.Remove(t.Context(), f.images, "production")
+	require.NoError(t, err)
 	f.images.Pulled("app", pulled.Digest)
 	f.images.Pulled("app", index.Digest)
 	require.NoError(t, f.images.StorePulls(t.Context()))

@@ -47,6 +47,8 @@ type Record struct {
 	Rule       string        `json:"rule,omitempty"`       // the name of the rule in policy.access
 	Reason     string        `json:"reason,omitempty"`     // why the action was denied or failed
 	Request    string        `json:"request,omitempty"`    // request ID in the access log
+
+	Environment string `json:"environment,omitempty"` // the name of a list of running images
 }
 
 // Audit writes the audit log. A nil *Audit writes nothing.

@@ -14,6 +14,7 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 )
 
 // Deletion is the confirmation page for a deletion.
@@ -36,6 +37,8 @@ type DeletedEntry struct {
 	TagOnly bool `json:"tag_only,omitempty"`
 	// Refused is the reason why the tag or image cannot be deleted, or "".
 	Refused string `json:"refused,omitempty"`
+	// Running lists the environments that run the tag or image.
+	Running []string `json:"running,omitempty"`
 }
 
 // DeleteResult is the response to a deletion.
@@ -165,9 +168,22 @@ func (h *Handler) previewDeletion(r *request, scratch *images.Store, list []remo
 		}
 		v.Images = append(v.Images, entry)
 	}
-	for i := range v.Images { // A later entry may delete the tag that has kept an image.
-		if entry := &v.Images[i]; entry.Refused == "" {
-			entry.Stays = finalUsers[entry.Digest]
+	environments, err := running.Read(r.Context(), scratch)
+	if err != nil {
+		return err
+	}
+	for i := range v.Images {
+		entry := &v.Images[i]
+		if entry.Refused != "" {
+			continue
+		}
+		entry.Stays = finalUsers[entry.Digest] // A later entry may delete the tag that has kept an image.
+		deleted := entry.Digest
+		if entry.TagOnly || entry.Stays != "" {
+			deleted = ""
+		}
+		if entry.Running, err = environments.Affected(r.Context(), v.Repository, entry.Tags, deleted); err != nil {
+			return err
 		}
 	}
 	return nil

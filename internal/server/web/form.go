@@ -114,7 +114,7 @@ func (r *request) parseBody(accepted parameters) error {
 	body, err := io.ReadAll(r.Body)
 	switch {
 	case err != nil:
-		return badRequest("The request body is incomplete or larger than 1 MiB.")
+		return badRequest("The request body is incomplete or larger than %d MiB.", bodyLimit(r.Request)>>20)
 	case r.sentJSON():
 		r.PostForm, err = accepted.decodeJSON(credentials.ToUTF8(body))
 	case r.bodyType() == formType || len(body) == 0:

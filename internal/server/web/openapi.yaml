@@ -356,6 +356,62 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/RevokedToken"}}}
         default: {$ref: "#/components/responses/Error"}
 
+  /ui/running:
+    get:
+      operationId: listEnvironments
+      summary: List the environments that report running images
+      description: An administrator sees all environments, and a reporter sees its own.
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/EnvironmentList"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/running/report:
+    post:
+      operationId: reportRunningImages
+      summary: Replace the list of images that run in an environment
+      description: It requires the permission report. The body is limited to 8 MiB.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/ReportRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Receipt"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/running/confirm:
+    post:
+      operationId: confirmEnvironment
+      summary: Confirm that the unconfirmed images of an environment no longer run
+      description: It requires the permission admin.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/EnvironmentRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Release"}}}
+        default: {$ref: "#/components/responses/Error"}
+
+  /ui/running/remove:
+    post:
+      operationId: removeEnvironment
+      summary: Remove an environment, and end the protection of its images
+      description: It requires the permission admin.
+      requestBody:
+        required: true
+        content:
+          application/json: {schema: {$ref: "#/components/schemas/EnvironmentRequest"}}
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/Release"}}}
+        default: {$ref: "#/components/responses/Error"}
+
   /ui/cluster:
     get:
       operationId: getCluster
@@ -1371,6 +1427,63 @@ components:
         stays: {type: string, description: The tag or index that would keep the image.}
         tag_only: {type: boolean, description: "Whether the tag was selected with untag, so that its image stays."}
         refused: {type: string, description: Why it cannot be deleted.}
+        running: {type: array, items: {type: string}, description: The environments that run what would be deleted.}
+    ReportRequest:
+      type: object
+      additionalProperties: false
+      required: [environment, images]
+      properties:
+        environment: {type: string, minLength: 1, maxLength: 100, description: "Letters, digits, and the characters . _ : @ / -"}
+        images: {$ref: "#/components/schemas/Strings", description: "Up to 20,000 references, such as registry.example.com/shop/app:1.4."}
+        hosts: {$ref: "#/components/schemas/Strings", description: Up to 100 further host names of this registry.}
+    EnvironmentRequest:
+      type: object
+      additionalProperties: false
+      required: [environment]
+      properties:
+        environment: {type: string, minLength: 1, maxLength: 100}
+    Environment:
+      description: A named list of running images. Tags and digests are counted separately.
+      type: object
+      required: [name, reporter, reported, stale, images, unconfirmed, departed]
+      properties:
+        name: {type: string}
+        reporter: {type: string, description: The user who owns the list. It is empty without authentication.}
+        reported: {type: string, format: date-time}
+        stale: {type: boolean, description: Whether the last report is older than two days.}
+        images: {type: integer, description: The references in the last report.}
+        unconfirmed: {type: integer, description: The references that are kept until an administrator confirms the list.}
+        departed: {type: integer, description: The references that are kept for a rollback.}
+    EnvironmentList:
+      type: object
+      required: [environments]
+      properties:
+        environments: {type: array, items: {$ref: "#/components/schemas/Environment"}}
+    Receipt:
+      description: The outcome of a report.
+      type: object
+      required: [environment, others, other_hosts, denied, missing]
+      properties:
+        environment: {$ref: "#/components/schemas/Environment"}
+        others: {type: integer, description: The number of references of other registries.}
+        other_hosts: {type: array, items: {type: string}}
+        denied: {type: array, items: {type: string}, description: The references for which the reporter lacks the permission.}
+        missing: {type: array, items: {$ref: "#/components/schemas/MissingImage"}}
+        warning: {type: string, description: Why the images may not be protected.}
+    MissingImage:
+      description: A running image that this registry lacks.
+      type: object
+      required: [image]
+      properties:
+        image: {type: string}
+        deleted: {type: string, format: date-time}
+        until: {type: string, format: date-time, description: The end of the restore period. It is absent if that has passed.}
+    Release:
+      type: object
+      required: [environment, images]
+      properties:
+        environment: {type: string}
+        images: {type: integer, description: The number of affected tags and digests.}
     DeleteResult:
       description: The outcome of a deletion.
       type: object

@@ -72,6 +72,10 @@ func TestAPIRefusesWhatOpenAPIForbids(t *testing.T) {
 		"/ui/tokens/revoke": {`{"id": "one"}`},
 		"/ui/login":         {`{"name": "alice", "password": "secret"}`},
 		"/ui/logout":        {`{}`},
+
+		"/ui/running/report":  {`{"environment": "production", "images": ["r.test/team/app:1"], "hosts": ["r.test"]}`},
+		"/ui/running/confirm": {`{"environment": "production"}`},
+		"/ui/running/remove":  {`{"environment": "production"}`},
 	}
 	for path, operations := range newAPIClient(t).file.Paths {
 		operation, hasBody := operations["post"]

@@ -297,6 +297,10 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	}
 	c.images.Pulled("team/app", first.Digest)
 	require.Contains(t, c.call(200, "/ui/refusals", ""), "not signed by release")
+	c.call(200, "/ui/running/report", `{"environment": "007", "images": ["r.test/team/app:1", "r.test/team/app:0", "alpine"], "hosts": "r.test"}`)
+	require.Contains(t, c.call(200, "/ui/running", ""), `"name": "007"`)
+	c.call(200, "/ui/running/confirm", `{"environment": "007"}`)
+	c.call(200, "/ui/running/remove", `{"environment": "007"}`)
 	c.checkQueries()
 	c.checkRequiredQueries()
 	c.call(200, "/ui/undelete", fmt.Sprintf(`{"repository": "team/app", "tag": "latest", "version": %q, "now": %q}`, first.Digest, second.Digest))

@@ -129,8 +129,11 @@ func (r *request) readUpload() (upload scan.Upload, err error) {
 
 // bodyLimit returns the maximum size of a request's body in bytes.
 func bodyLimit(r *http.Request) int64 {
-	if r.Pattern == storeScanRoute {
+	switch r.Pattern {
+	case storeScanRoute:
 		return scan.MaxBytes
+	case reportRoute:
+		return maxReportBytes
 	}
 	return 1 << 20
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/search"
 )
 
@@ -19,6 +20,8 @@ var documentTypes = map[string]any{
 	"/ui/vulnerabilities": VulnerabilitiesPage{},
 	"/ui/refusals":        Refusals{},
 	"POST /ui/delete":     DeleteResult{}, "POST /ui/undelete": RestoreResult{}, "POST /ui/tokens/create": NewToken{}, "POST /ui/tokens/revoke": RevokedToken{}, "POST /ui/login": Session{},
+
+	"/ui/running": running.EnvironmentList{}, "POST /ui/running/report": running.Receipt{}, "POST /ui/running/confirm": running.Release{},
 }
 
 // For compatibility with scripts, no JSON field of a page is removed or changes its type.

@@ -13,6 +13,7 @@ const (
 	Push   = "push"
 	Delete = "delete"
 	Scan   = "scan"
+	Report = "report"
 )
 
 // Viewer is the user who requests a page.
@@ -23,7 +24,7 @@ type Viewer struct {
 	ByToken bool
 	// Users is true if the registry has authentication.
 	Users bool
-	// May reports whether the viewer may pull from, push to, delete from, or scan a repository.
+	// May reports whether the viewer may perform one of the actions in a repository.
 	May func(action, repository string) bool
 	// Admin is true if the viewer may see nodes, disks, and the total space.
 	Admin bool
@@ -45,6 +46,8 @@ func (v *Viewer) mayManage(owner string) bool {
 }
 
 func (v *Viewer) mayScan(repository string) bool { return v.May(Scan, repository) }
+
+func (v *Viewer) mayReport(repository string) bool { return v.May(Report, repository) }
 
 // mayDelete reports whether the viewer may delete images.
 func (v *Viewer) mayDelete(repository string) bool {

@@ -78,7 +78,8 @@ type Collector interface {
 	ApplyRetention(ctx context.Context, dry bool, found func(gc.Expired)) error
 }
 
-// Options configure a Handler. Images, Collector, Usage, Scans, Search, and Sessions are required.
+// Options configure a Handler. Images, Collector, Usage, Scans, Search, Sessions, and Running are
+// required.
 type Options struct {
 	Images    Images
 	Collector Collector
@@ -86,6 +87,7 @@ type Options struct {
 	Scans     *scans.Store
 	Search    *search.Index // Handler.Close closes it
 	Sessions  Sessions
+	Running   RunningOptions
 	// PublicPath returns the path before /ui/ in the browser's URL, such as "/registry", without a
 	// trailing slash. If it is nil, there is no such path.
 	PublicPath func(*http.Request) string
@@ -126,13 +128,15 @@ type Options struct {
 
 // Change is a deletion, a restore, or a scan result, for the audit log.
 type Change struct {
-	Action     string // "delete", "undelete", "purge", or "scan"
+	Action     string // such as "delete", "undelete", "purge", or "scan"
 	User       string
 	Repository string
 	Tag        string        // "" for none
 	Digest     digest.Digest // "" for a whole repository, or for a tag regardless of its digest
 	Denied     string        // the reason for the denial, or ""
 	Failure    string        // why a scan has no result, or ""
+	// Environment is the list of running images that the action concerns, or "".
+	Environment string
 }
 
 // pageTimeout bounds the work for one page.
@@ -200,6 +204,7 @@ func New(opt Options) *Handler {
 	h.page("GET /ui/scans", h.dueImages)
 	h.page(storeScanRoute, h.storeScan)
 	h.routes[storeScanRoute] = parameters{"report": {}, "failure": {}} // storeScan decodes its own body
+	h.addRunningRoutes()
 	h.page("GET /ui/deleted", h.deletedImages)
 	h.page("GET /ui/refusals", h.refusals)
 	h.page("GET /ui/space", h.spacePage)

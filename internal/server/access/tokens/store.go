@@ -157,7 +157,7 @@ func (t *Token) check(now time.Time) error {
 }
 
 // Actions are the possible values of Limits.Actions.
-var Actions = []policy.Action{policy.Pull, policy.Push, policy.Delete, policy.Admin, policy.Scan}
+var Actions = []policy.Action{policy.Pull, policy.Push, policy.Delete, policy.Admin, policy.Scan, policy.Report}
 
 // Create creates a token and returns it with its secret, which cannot be recovered later. It sets
 // the fields ID and Created. It fails with ErrInvalid if the requested token is invalid.

@@ -1,0 +1,233 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/dustin/go-humanize"
+	"github.com/spf13/cobra"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
+	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/workload"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+)
+
+func runningCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "running",
+		Short: "Tell a registry which images run, so that it keeps them",
+		Args:  cobra.NoArgs,
+	}
+	cmd.AddCommand(runningReportCommand(), runningListCommand(), runningConfirmCommand(), runningRemoveCommand())
+	return cmd
+}
+
+// runningFlags are the flags of all subcommands of "running".
+type runningFlags struct {
+	api  apiFlags
+	json bool
+}
+
+func (f *runningFlags) add(cmd *cobra.Command) {
+	f.api.add(cmd.Flags())
+	cmd.Flags().BoolVar(&f.json, "json", false, "print JSON instead of text")
+}
+
+// callRegistry sends one request to the registry at address, and prints the result.
+func callRegistry[T any](cmd *cobra.Command, f *runningFlags, address string, call func(*apiclient.Client) (T, error), printText func(io.Writer, T) error) error {
+	client, _, err := f.api.connect(cmd.Context(), address)
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	result, err := call(client)
+	switch status := apiclient.Status(err); {
+	case status == http.StatusNotFound && !strings.Contains(err.Error(), "environment"):
+		return fmt.Errorf("the registry does not know lists of running images; check the URL, and upgrade all of its machines (%w)", err)
+	case status == http.StatusBadRequest, status == http.StatusForbidden, status == http.StatusNotFound, status == http.StatusConflict:
+		return cli.UsageError{Err: err}
+	case err != nil:
+		return explainAPIError(err)
+	case f.json:
+		return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), result)
+	}
+	return printText(cli.PrintableLines(cmd.OutOrStdout()), result)
+}
+
+func runningReportCommand() *cobra.Command {
+	var flags runningFlags
+	var file string
+	var hosts []string
+	cmd := &cobra.Command{
+		Use:   "report URL ENVIRONMENT",
+		Short: "Replace the list of images that run in an environment",
+		Long: `Replace the list of images that run in an environment, such as a cluster or a host.
+Retention and the mirror keep these images until seven days after they have left the list.
+
+The standard input is Kubernetes objects in JSON, or one image reference on each line.
+Only the references are sent to the registry. The login needs the report permission.
+
+Exit status: 0 the list was stored, even if images are missing, 2 wrong usage, or the
+input or the login was refused, 3 the registry was unreachable or failed.`,
+		Example: `  kubectl get pods,deployments,statefulsets,daemonsets,cronjobs -A -o json |
+    elliptics-registry running report https://registry.example.com production`,
+		Args: cobra.ExactArgs(2),
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
+			if err := running.CheckName(args[1]); err != nil {
+				return cli.UsageError{Err: err}
+			}
+			return callRegistry(cmd, &flags, args[0], func(client *apiclient.Client) (*running.Receipt, error) {
+				list, err := readWorkloads(cmd, file)
+				if err != nil {
+					return nil, cli.UsageError{Err: err}
+				}
+				warnOfIgnored(cmd.ErrOrStderr(), "local image IDs, which name no repository", list.IDs)
+				warnOfIgnored(cmd.ErrOrStderr(), "invalid image references", list.Invalid)
+				return client.ReportRunning(cmd.Context(), args[1], list.References, hosts)
+			}, printReceipt)
+		}),
+	}
+	flags.add(cmd)
+	cmd.Flags().StringVar(&file, "file", "", "read this `file` instead of the standard input")
+	cmd.Flags().StringSliceVar(&hosts, "host", nil, "another host `name` under which the images name this registry; can be repeated")
+	return cmd
+}
+
+func readWorkloads(cmd *cobra.Command, file string) (*workload.List, error) {
+	in := cmd.InOrStdin()
+	if file != "" {
+		f, err := os.Open(file)
+		if err != nil {
+			return nil, fmt.Errorf("--file: %w", err)
+		}
+		defer f.Close()
+		in = f
+	} else if f, ok := in.(*os.File); ok && cli.IsTerminal(f) {
+		return nil, fmt.Errorf("there is no input; pipe the output of kubectl or docker into this command, or use --file %s", cli.SeeHelp(cmd))
+	}
+	return workload.Read(in)
+}
+
+// firstFew joins the first items of a list.
+func firstFew(items []string) string {
+	const shown = 5
+	if len(items) > shown {
+		return fmt.Sprintf("%s, and %d more", firstFew(items[:shown]), len(items)-shown)
+	}
+	return strings.Join(items, ", ")
+}
+
+func warnOfIgnored(w io.Writer, what string, items []string) {
+	if len(items) > 0 {
+		fmt.Fprintf(w, "warning: ignored %s: %s\n", what, cli.Printable(firstFew(items)))
+	}
+}
+
+func printReceipt(w io.Writer, r *running.Receipt) error {
+	e := r.Environment
+	fmt.Fprintf(w, "%s: %d tags and digests of this registry, and %d of other registries", e.Name, e.Images, r.Others)
+	if r.Others > 0 {
+		fmt.Fprintf(w, " (%s)", firstFew(r.OtherHosts))
+	}
+	fmt.Fprintln(w)
+	if len(r.Denied) > 0 {
+		fmt.Fprintf(w, "denied: the login lacks the report permission for %s\n", firstFew(r.Denied))
+	}
+	if e.Unconfirmed > 0 {
+		fmt.Fprintf(w, "unconfirmed: %d earlier tags and digests are kept until an administrator runs \"running confirm\"\n", e.Unconfirmed)
+	}
+	for _, m := range r.Missing {
+		switch {
+		case !m.Until.IsZero():
+			fmt.Fprintf(w, "missing: %s was deleted %s; \"undelete %[1]s\" works until %[3]s\n", m.Image, humanize.Time(m.Deleted), m.Until.Format(time.RFC3339))
+		case !m.Deleted.IsZero():
+			fmt.Fprintf(w, "missing: %s was deleted %s; push it again\n", m.Image, humanize.Time(m.Deleted))
+		default:
+			fmt.Fprintf(w, "missing: %s is not in this registry\n", m.Image)
+		}
+	}
+	if r.Warning != "" {
+		fmt.Fprintln(w, "warning:", r.Warning)
+	}
+	return nil
+}
+
+func runningListCommand() *cobra.Command {
+	var flags runningFlags
+	cmd := &cobra.Command{
+		Use:     "list URL",
+		Aliases: []string{"ls"},
+		Short:   "List the environments",
+		Long: `List the environments. An administrator sees all of them, and a reporter sees its own.
+
+The columns count tags and digests. RUNNING were in the last report. DEPARTED have left
+the list, and are kept for a rollback. UNCONFIRMED are kept until "running confirm".` + cli.ExitHelp,
+		Args: cobra.ExactArgs(1),
+		RunE: cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
+			return callRegistry(cmd, &flags, args[0], func(client *apiclient.Client) (*running.EnvironmentList, error) {
+				return client.Environments(cmd.Context())
+			}, printEnvironments)
+		}),
+	}
+	flags.add(cmd)
+	return cmd
+}
+
+func printEnvironments(w io.Writer, list *running.EnvironmentList) error {
+	rows := [][]string{{"ENVIRONMENT", "REPORTER", "REPORTED", "RUNNING", "DEPARTED", "UNCONFIRMED"}}
+	for _, e := range list.Environments {
+		reported := humanize.Time(e.Reported)
+		if e.Stale {
+			reported += " (stale)"
+		}
+		rows = append(rows, []string{e.Name, cmp.Or(e.Reporter, "-"), reported, strconv.Itoa(e.Images), strconv.Itoa(e.Departed), strconv.Itoa(e.Unconfirmed)})
+	}
+	return new(cli.DigestTable).Print(w, rows)
+}
+
+func runningConfirmCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:   "confirm URL ENVIRONMENT",
+		Short: "Confirm that an environment's list has shrunk",
+		Long: `Confirm that the images that an environment's reports omit no longer run. The registry
+asks for this when a list has shrunk by half, or its reporter has lost a permission. The
+images are kept for seven more days. The login needs the admin permission.` + cli.ExitHelp,
+	}
+	return withRelease(cmd, (*apiclient.Client).ConfirmEnvironment, "%s: %d tags and digests are kept for seven more days\n")
+}
+
+func runningRemoveCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use:     "rm URL ENVIRONMENT",
+		Aliases: []string{"remove", "delete"},
+		Short:   "Remove an environment",
+		Long: `Remove an environment. Its images lose their protection immediately, and any reporter
+can use its name again. The login needs the admin permission.` + cli.ExitHelp,
+	}
+	return withRelease(cmd, (*apiclient.Client).RemoveEnvironment, "removed %s, which protected %d tags and digests\n")
+}
+
+// withRelease completes a command that releases the images of an environment. The format of the
+// message takes the environment and the number of images.
+func withRelease(cmd *cobra.Command, release func(*apiclient.Client, context.Context, string) (*running.Release, error), message string) *cobra.Command {
+	var flags runningFlags
+	flags.add(cmd)
+	cmd.Args = cobra.ExactArgs(2)
+	cmd.RunE = cli.WithExitStatus(func(cmd *cobra.Command, args []string) error {
+		return callRegistry(cmd, &flags, args[0], func(client *apiclient.Client) (*running.Release, error) {
+			return release(client, cmd.Context(), args[1])
+		}, func(w io.Writer, r *running.Release) error {
+			_, err := fmt.Fprintf(w, message, r.Environment, r.Images)
+			return err
+		})
+	})
+	return cmd
+}

@@ -1,0 +1,165 @@
+package workload
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/go-json-experiment/json/jsontext"
+)
+
+// maxValue limits one JSON value that is skipped, and the containers of one object, in bytes.
+// Kubernetes itself limits an entire object to less.
+const maxValue = 8 << 20
+
+// parser finds containers at any depth of an object, so it needs no knowledge of the kinds of
+// workloads, and also understands custom resources that have a pod template.
+type parser struct {
+	*collector
+	in      *io.LimitedReader // limits the decoder's buffer
+	decoder *jsontext.Decoder
+
+	// These map the names of the current object's containers to their images.
+	specified, resolved map[string]Reference
+}
+
+// readJSON reads a sequence of objects, lists, or arrays of objects.
+func (c *collector) readJSON(in io.Reader) error {
+	p := &parser{collector: c, in: &io.LimitedReader{R: in, N: maxValue}, specified: make(map[string]Reference), resolved: make(map[string]Reference)}
+	p.decoder = jsontext.NewDecoder(p.in, jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
+	var err error
+	for err == nil {
+		err = p.item()
+	}
+	syntax, isSyntax := errors.AsType[*jsontext.SyntacticError](err)
+	switch {
+	case p.in.N == 0:
+		return fmt.Errorf(`the input has an object of more than %d MiB; give the output of "kubectl get -o json"`, maxValue>>20)
+	case errors.Is(err, io.ErrUnexpectedEOF):
+		return errors.New("the JSON input is incomplete; check whether kubectl has failed")
+	case isSyntax:
+		return fmt.Errorf(`the input is not valid JSON: %w at byte %d; give only the standard output of "kubectl get -o json"`, syntax.Err, syntax.ByteOffset)
+	case errors.Is(err, io.EOF):
+		return nil
+	}
+	return err
+}
+
+// item reads a Kubernetes object, or a list of them.
+func (p *parser) item() error {
+	p.in.N = maxValue
+	if p.decoder.PeekKind() == '[' {
+		return p.array(p.item)
+	}
+	err := p.object(func(name string) error {
+		if name == "items" {
+			return p.array(p.item)
+		}
+		return p.member(name)
+	})
+	if err != nil {
+		return err
+	}
+	// If a node has pulled an image under several names, the status may show any of them. So the
+	// digest also belongs to the repository in the specification.
+	for container, resolved := range p.resolved {
+		if r := p.specified[container]; r.Path != "" && !r.hasDigest() && resolved.hasDigest() {
+			r.Version = resolved.Version
+			p.references[r] = true
+		}
+	}
+	clear(p.specified)
+	clear(p.resolved)
+	return p.count()
+}
+
+// member reads the value of a member at any depth of an object.
+func (p *parser) member(name string) error {
+	switch name {
+	case "containers", "initContainers", "ephemeralContainers":
+		return p.array(func() error { return p.container("image", p.specified) })
+	case "containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses":
+		return p.array(func() error { return p.container("imageID", p.resolved) })
+	case "image": // an image volume
+		return p.container("reference", nil)
+	case "metadata", "conditions", "tolerations", "projected": // large, and without images
+		return p.skip()
+	}
+	if p.decoder.PeekKind() == '[' {
+		return p.array(func() error { return p.member("") })
+	}
+	return p.object(p.member)
+}
+
+// container reads an object whose member "key" is an image. It adds the image to byName unless that
+// is nil.
+func (p *parser) container(key string, byName map[string]Reference) error {
+	var container, image string
+	err := p.object(func(name string) (err error) {
+		switch {
+		case p.decoder.PeekKind() != '"':
+			err = p.skip()
+		case name == "name":
+			container, err = p.text()
+		case name == key:
+			image, err = p.text()
+		default:
+			err = p.skip()
+		}
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	// Docker's IDs begin with docker:// or docker-pullable://.
+	if _, rest, hasScheme := strings.Cut(image, "://"); hasScheme && key == "imageID" {
+		image = rest
+	}
+	if r := p.add(strings.TrimSpace(image)); byName != nil {
+		byName[container] = r
+	}
+	return p.count()
+}
+
+// object calls member for each member of an object. It skips a value of another type.
+func (p *parser) object(member func(name string) error) error {
+	return p.composite('{', '}', func() error {
+		name, err := p.text()
+		if err != nil {
+			return err
+		}
+		return member(name)
+	})
+}
+
+// array calls element for each element of an array. It skips a value of another type.
+func (p *parser) array(element func() error) error { return p.composite('[', ']', element) }
+
+func (p *parser) composite(begin, end jsontext.Kind, next func() error) error {
+	if p.decoder.PeekKind() != begin {
+		return p.skip()
+	}
+	_, err := p.decoder.ReadToken()
+	for err == nil && p.decoder.PeekKind() != end {
+		err = next()
+	}
+	if err == nil {
+		_, err = p.decoder.ReadToken()
+	}
+	return err
+}
+
+func (p *parser) text() (string, error) {
+	token, err := p.decoder.ReadToken()
+	if err != nil {
+		return "", err
+	}
+	return token.String(), nil
+}
+
+// skip skips a value. ReadValue is faster than SkipValue, which reads token by token.
+func (p *parser) skip() error {
+	_, err := p.decoder.ReadValue()
+	return err
+}

@@ -1,0 +1,168 @@
+// Package workload reads which images are in use from the output of kubectl or docker.
+package workload
+
+import (
+	"bufio"
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/distribution/reference"
+	"golang.org/x/text/encoding/unicode"
+	"golang.org/x/text/transform"
+)
+
+// These are the limits of the input.
+const (
+	// MaxReferences limits the number of different references.
+	MaxReferences = 20_000
+	// maxOccurrences limits the lines or containers, including repeated ones.
+	maxOccurrences = 2_000_000
+	// maxText limits a line or a reference, in bytes.
+	maxText = 1024
+	// maxInput limits the whole input, in bytes.
+	maxInput = 4 << 30
+)
+
+// Reference is a normalized reference to an image.
+type Reference struct {
+	Host, Path string // such as docker.io and library/alpine
+	// Version is a digest or a tag. If a text has both, runtimes ignore the tag.
+	Version string
+}
+
+// ParseReference parses a reference as a container runtime does.
+func ParseReference(text string) (Reference, error) {
+	if len(text) > maxText {
+		return Reference{}, fmt.Errorf("%.80q is longer than %d bytes", text, maxText)
+	}
+	named, err := reference.ParseDockerRef(text)
+	if err != nil {
+		return Reference{}, fmt.Errorf("%.80q is not an image reference", text)
+	}
+	r := Reference{Host: reference.Domain(named), Path: reference.Path(named)}
+	switch named := named.(type) {
+	case reference.Digested:
+		r.Version = named.Digest().String()
+	case reference.Tagged:
+		r.Version = named.Tag()
+	}
+	return r, nil
+}
+
+func (r Reference) hasDigest() bool { return strings.Contains(r.Version, ":") }
+
+func (r Reference) String() string {
+	if r.hasDigest() {
+		return r.Host + "/" + r.Path + "@" + r.Version
+	}
+	return r.Host + "/" + r.Path + ":" + r.Version
+}
+
+// List holds the different images of an input. Each field is sorted.
+type List struct {
+	References []string // see Reference.String
+	// IDs are local image IDs, which name neither a repository nor a manifest.
+	IDs []string
+	// Invalid are the images of Kubernetes objects that no runtime accepts. They do not invalidate
+	// the input, because one user's typo must not stop the reports of a whole cluster.
+	Invalid []string
+}
+
+// Read reads Kubernetes objects in JSON, or one reference on each line. The input may be in UTF-16
+// with a byte order mark. Read fails if the input is malformed, exceeds a limit, or has no valid
+// reference. Its memory does not depend on the length of the input.
+func Read(r io.Reader) (*List, error) {
+	limited := &io.LimitedReader{R: r, N: maxInput + 1}
+	in := bufio.NewReaderSize(limited, 64<<10)
+	if first, _ := in.Peek(1); len(first) > 0 && first[0] >= 0xef { // Decoding is slow, so do it only after a byte order mark.
+		in = bufio.NewReaderSize(transform.NewReader(in, unicode.BOMOverride(transform.Nop)), 64<<10)
+	}
+	c := &collector{parsed: make(map[string]Reference), references: make(map[Reference]bool), ids: make(map[string]bool), invalid: make(map[string]bool)}
+	read := c.readLines
+	start, _ := in.Peek(maxText)
+	if start = bytes.TrimSpace(start); len(start) > 0 && (start[0] == '{' || start[0] == '[') {
+		read = c.readJSON
+	}
+	switch err := read(in); {
+	case limited.N == 0:
+		return nil, fmt.Errorf("the input is larger than %d GiB; report each namespace as an environment", maxInput>>30)
+	case err != nil:
+		return nil, err
+	case len(c.references) == 0:
+		return nil, errors.New("the input names no image; check the command that produces it")
+	}
+	list := &List{IDs: slices.Sorted(maps.Keys(c.ids)), Invalid: slices.Sorted(maps.Keys(c.invalid))}
+	for r := range c.references {
+		list.References = append(list.References, r.String())
+	}
+	slices.Sort(list.References)
+	return list, nil
+}
+
+// collector collects the images of an input.
+type collector struct {
+	parsed       map[string]Reference // by text; the zero Reference for an ID or an invalid text
+	references   map[Reference]bool
+	ids, invalid map[string]bool
+	occurrences  int
+}
+
+// imageID matches a local image ID. "docker ps" abbreviates it to 12 digits.
+var imageID = regexp.MustCompile(`^(sha256:)?([0-9a-f]{12}|[0-9a-f]{64})$`)
+
+// add adds an image. It returns the zero Reference if the text is not a reference.
+func (c *collector) add(text string) Reference {
+	text = text[:min(len(text), maxText+1)]
+	r, known := c.parsed[text]
+	if known || text == "" {
+		return r
+	}
+	var err error
+	if imageID.MatchString(text) {
+		c.ids[text] = true
+	} else if r, err = ParseReference(text); err != nil {
+		c.invalid[text] = true
+	} else {
+		c.references[r] = true
+	}
+	c.parsed[text] = r
+	return r
+}
+
+// count counts a line or a container, and checks the limits.
+func (c *collector) count() error {
+	c.occurrences++
+	switch {
+	case c.occurrences > maxOccurrences:
+		return fmt.Errorf("the input has more than %d containers or lines; report each namespace as an environment", maxOccurrences)
+	case max(len(c.parsed), len(c.references)) > MaxReferences:
+		return fmt.Errorf("the input has more than %d different references; report each namespace as an environment", MaxReferences)
+	}
+	return nil
+}
+
+// readLines refuses any line that is not an image, because it may be an error message.
+func (c *collector) readLines(in io.Reader) error {
+	lines := bufio.NewScanner(in)
+	lines.Buffer(nil, maxText)
+	for lines.Scan() {
+		line := strings.TrimSpace(lines.Text())
+		c.add(line)
+		if err := c.count(); err != nil {
+			return err
+		}
+		if c.invalid[line] {
+			return fmt.Errorf(`line %d: %.80q is not an image reference; give one reference on each line, or the output of "kubectl get -o json"`, c.occurrences, line)
+		}
+	}
+	if errors.Is(lines.Err(), bufio.ErrTooLong) {
+		return fmt.Errorf("line %d is longer than %d bytes; give one reference on each line", c.occurrences+1, maxText)
+	}
+	return lines.Err()
+}

@@ -1,0 +1,139 @@
+package workload
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"testing"
+	"testing/iotest"
+
+	"github.com/stretchr/testify/require"
+	"golang.org/x/text/encoding/unicode"
+)
+
+var hash = strings.Repeat("0123456789abcdef", 4)
+
+func pod(image, id string) string {
+	return fmt.Sprintf(`{"spec": {"containers": [{"image": %q, "name": "a"}], "volumes": [{"configMap": {"items": [{"key": "k"}]}}]},
+		"status": {"containerStatuses": [{"image": "ignored", "imageID": %q, "name": "a"}]}}`, image, strings.ReplaceAll(id, "HASH", hash))
+}
+
+func TestRead(t *testing.T) {
+	const tag = "r.test/app:1"
+	pinned := "r.test/app@sha256:" + hash
+	for name, c := range map[string]struct {
+		input string
+		want  List
+	}{
+		"containerd and CRI-O": {pod(tag, "r.test/app@sha256:HASH"), List{References: []string{tag, pinned}}},
+		"Docker":               {pod(tag, "docker-pullable://r.test/app@sha256:HASH"), List{References: []string{tag, pinned}}},
+		"ID of Docker":         {pod(tag, "docker://sha256:HASH"), List{References: []string{tag}, IDs: []string{"sha256:" + hash}}},
+		"ID of CRI-O":          {pod(tag, "HASH"), List{References: []string{tag}, IDs: []string{hash}}},
+		"pending":              {pod("alpine", ""), List{References: []string{"docker.io/library/alpine:latest"}}},
+		"another name":         {pod(tag, "s.test/copy@sha256:HASH"), List{References: []string{tag, pinned, "s.test/copy@sha256:" + hash}}},
+		"tag and digest":       {pod(tag+"@sha256:"+hash, ""), List{References: []string{pinned}}},
+		"typo":                 {"[" + pod(tag, "") + "," + pod("r.test/App", "") + "]", List{References: []string{tag}, Invalid: []string{"r.test/App"}}},
+		"several commands":     {`{"items": []} {"items": [` + pod(tag, "") + "]}", List{References: []string{tag}}},
+		"image volume":         {`{"spec": {"volumes": [{"image": {"reference": "r.test/app:1"}}]}}`, List{References: []string{tag}}},
+		"custom resource":      {`{"spec": {"roles": [{"template": {"spec": {"initContainers": [{"image": "r.test/app:1"}]}}}]}}`, List{References: []string{tag}}},
+		"lines":                {"\n r.test/app:1 \r\n0123456789ab\nr.test/app:1", List{References: []string{tag}, IDs: []string{"0123456789ab"}}},
+	} {
+		for encoding, input := range encodings(t, c.input) {
+			got, err := Read(iotest.OneByteReader(strings.NewReader(input)))
+			require.NoError(t, err, "%s in %s", name, encoding)
+			require.Equal(t, c.want, *got, "%s in %s", name, encoding)
+		}
+	}
+}
+
+// encodings returns a text as different shells save it.
+func encodings(t *testing.T, text string) map[string]string {
+	windows := strings.ReplaceAll(text, "\n", "\r\n")
+	all := map[string]string{"UTF-8": text, "CRLF": windows, "UTF-8 with a BOM": "\ufeff" + windows}
+	for name, order := range map[string]unicode.Endianness{"UTF-16LE": unicode.LittleEndian, "UTF-16BE": unicode.BigEndian} {
+		encoded, err := unicode.UTF16(order, unicode.UseBOM).NewEncoder().String(windows)
+		require.NoError(t, err)
+		all[name] = encoded
+	}
+	return all
+}
+
+func TestMalformedInputIsRefused(t *testing.T) {
+	for input, message := range map[string]string{
+		"":                                     "names no image",
+		" \r\n":                                "names no image",
+		`{"items": [], "kind": "List"}`:        "names no image",
+		"0123456789ab":                         "names no image",
+		"alpine\nerror: forbidden\n":           "line 2",
+		"apiVersion: v1\nitems:":               "kubectl get -o json",
+		pod("a", "") + "\nError from server":   "not valid JSON",
+		`{"items": [` + pod("a", "") + `,]}`:   "not valid JSON",
+		"a\x00l\x00p\x00i\x00n\x00e\x00\n\x00": "line 1",
+	} {
+		_, err := Read(strings.NewReader(input))
+		require.ErrorContains(t, err, message, input)
+	}
+	complete := `{"items": [` + pod("a", "") + "," + pod("b", "") + "]}"
+	for n := 1; n < len(complete); n++ {
+		_, err := Read(strings.NewReader(complete[:n]))
+		require.ErrorContains(t, err, "incomplete", complete[:n])
+	}
+}
+
+// endless repeats the results of a function.
+type endless struct {
+	next    func(n int) string
+	n       int
+	pending string
+}
+
+func (e *endless) Read(p []byte) (int, error) {
+	if e.pending == "" {
+		e.n++
+		e.pending = e.next(e.n)
+	}
+	n := copy(p, e.pending)
+	e.pending = e.pending[n:]
+	return n, nil
+}
+
+func TestEndlessInputIsRefused(t *testing.T) {
+	repeat := func(text string) func(int) string { return func(int) string { return strings.Repeat(text, 1000) } }
+	for _, c := range []struct {
+		start, message string
+		next           func(int) string
+	}{
+		{"", "longer than 1024 bytes", repeat("a")},
+		{"", "2000000 containers or lines", repeat("alpine\n")},
+		{"", "20000 different references", func(n int) string { return fmt.Sprintln("alpine:" + fmt.Sprint(n)) }},
+		{"[", "20000 different references", func(n int) string { return pod(fmt.Sprint("Typo/A", n), "") + "," }},
+		{"[", "2000000 containers or lines", repeat("{},")},
+		{`{"a": "`, "more than 8 MiB", repeat("a")},
+		{`{"a": [`, "more than 8 MiB", repeat(`{"b": 1},`)},
+		{"{", "more than 8 MiB", repeat(" ")},
+		{"", "not valid JSON", repeat("[")},
+	} {
+		_, err := Read(io.MultiReader(strings.NewReader(c.start), &endless{next: c.next}))
+		require.ErrorContains(t, err, c.message)
+	}
+}
+
+// The server parses the references again, and must arrive at the same images.
+func FuzzRead(f *testing.F) {
+	for _, seed := range []string{pod("a:1", "docker-pullable://b@sha256:HASH"), `{"items": [{"containers": [1, null]}]}`, "a\r\n[::1]:5/b:1", "\xff\xfea\x00", "LOCALHOST/a"} {
+		f.Add(seed)
+	}
+	f.Fuzz(func(t *testing.T, input string) {
+		list, err := Read(strings.NewReader(input))
+		if err != nil {
+			require.NotContains(t, err.Error(), "\n")
+			return
+		}
+		require.NotEmpty(t, list.References)
+		for _, text := range list.References {
+			r, err := ParseReference(text)
+			require.NoError(t, err)
+			require.Equal(t, text, r.String())
+		}
+	})
+}

@@ -1,0 +1,144 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/pullrules"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
+)
+
+var (
+	runningStale       = problem.Define("running-list-stale", problem.Warning)
+	runningUnconfirmed = problem.Define("running-list-unconfirmed", problem.Warning)
+	runningDeleted     = problem.Define("running-image-deleted", problem.Critical)
+	runningRefused     = problem.Define("running-image-refused", problem.Warning)
+)
+
+// runningOptions configures the routes for reports of running images.
+func (s *Server) runningOptions(parts hostParts) web.RunningOptions {
+	opt := web.RunningOptions{Store: s.host.store, Hosts: slices.Concat(s.config.HTTP.TLS.LetsEncrypt.Hosts, s.settings.Storage.Hosts)}
+	if parts.url != nil {
+		opt.Hosts = append(opt.Hosts, parts.url.Host)
+	}
+	if s.host.registries != nil {
+		opt.Mirrored = s.host.mirroredRepository
+	}
+	if s.storage.Cluster != nil {
+		opt.MixedVersions = func(ctx context.Context) bool {
+			problems, _ := s.storage.Cluster.Check(ctx, s.version, false)
+			return slices.ContainsFunc(problems, cluster.IsAboutVersions)
+		}
+	}
+	return opt
+}
+
+// mirroredRepository implements web.RunningOptions.Mirrored.
+func (h *host) mirroredRepository(ctx context.Context, upstream, path string) string {
+	known := h.registries != nil
+	if known && upstream != "" {
+		ctx, known = h.registries.Namespace(ctx, upstream)
+	}
+	if !known {
+		return ""
+	}
+	name, _ := h.registries.Mirrored(h.registries.FullName(ctx, path)) // "" unless it is mirrored
+	return name
+}
+
+// runningProblems reports broken reporters, and running images that a node could not pull again.
+func (s *Server) runningProblems(ctx context.Context) (list []problem.Problem, err error) {
+	l, err := running.Read(ctx, s.host.store)
+	if err != nil || l.Empty() {
+		return nil, err
+	}
+	var stale, unconfirmed []string
+	for _, e := range l.Environments() {
+		if e.Stale {
+			stale = append(stale, fmt.Sprintf("%q for %s", e.Name, elapsed(e.Reported)))
+		}
+		if e.Unconfirmed > 0 {
+			unconfirmed = append(unconfirmed, fmt.Sprintf("%d in %q", e.Unconfirmed, e.Name))
+		}
+	}
+	if len(stale) > 0 {
+		list = append(list, runningStale.New("Environments have not been reported, so their newer images are unprotected: "+examples(stale),
+			`Repair the job that runs "running report". If an environment no longer exists, run "running rm URL ENVIRONMENT".`))
+	}
+	if len(unconfirmed) > 0 {
+		list = append(list, runningUnconfirmed.New(
+			"Tags and digests are still kept, because their list has shrunk by half, or its reporter has lost a permission: "+examples(unconfirmed),
+			`Check the input and the permissions of "running report". If the images no longer run, run "running confirm URL ENVIRONMENT".`))
+	}
+
+	// A pull fetches a mirrored image again, and pull rules do not refuse it.
+	pushed := slices.DeleteFunc(l.All(), func(i running.Image) bool { return s.host.mirroredRepository(ctx, "", i.Repository) != "" })
+	deleted, err := s.deletedRunningImages(ctx, pushed)
+	if err != nil {
+		return nil, err
+	}
+	if len(deleted) > 0 {
+		list = append(list, runningDeleted.New("Running images were deleted, so their containers cannot start on another node: "+examples(deleted),
+			`Run "undelete IMAGE" for each image before its restore period ends, or deploy another image and report again.`))
+	}
+	refused, err := s.refusedRunningImages(ctx, pushed)
+	if len(refused) > 0 {
+		list = append(list, runningRefused.New("Pull rules refuse running images, so their containers cannot start on another node: "+examples(refused),
+			`Run "check-access USER IMAGE" for the reason. Then sign or replace the image, or add an exception to the rule.`))
+	}
+	return list, err
+}
+
+// deletedRunningImages describes the images that are deleted, but can still be restored.
+func (s *Server) deletedRunningImages(ctx context.Context, list []running.Image) (deleted []string, err error) {
+	missing, err := running.FindMissing(ctx, s.host.store, list)
+	for _, m := range missing {
+		if !m.Until.IsZero() {
+			deleted = append(deleted, fmt.Sprintf("%s (restorable until %s)", m.Image, m.Until.Format(time.RFC3339)))
+		}
+	}
+	return deleted, err
+}
+
+// refusedRunningImages describes the images that a pull rule refuses to a client without an
+// exemption.
+func (s *Server) refusedRunningImages(ctx context.Context, list []running.Image) (refused []string, err error) {
+	rules := s.host.store.DB().Rules()
+	for _, image := range list {
+		if len(rules.PullRules(image.Repository)) == 0 {
+			continue
+		}
+		pull := pullrules.Pull{Repository: image.Repository}
+		if strings.Contains(image.Reference, ":") {
+			pull.Manifest, err = s.host.store.Manifest(ctx, image.Repository, digest.Digest(image.Reference))
+		} else {
+			pull.Tag = image.Reference
+			pull.Manifest, err = s.host.store.Tagged(ctx, image.Repository, image.Reference)
+		}
+		if errors.Is(err, images.ErrManifestUnknown) || errors.Is(err, images.ErrTagUnknown) {
+			continue
+		}
+		if err != nil {
+			return nil, err
+		}
+		violations := s.host.pullRules.Check(ctx, pull)
+		switch {
+		case len(violations) == 0:
+		case violations[0].Err != nil:
+			return nil, violations[0].Err
+		case violations[0].Blocks():
+			refused = append(refused, fmt.Sprintf("%s (rule %q)", image, violations[0].Rule))
+		}
+	}
+	return refused, nil
+}

@@ -1,0 +1,210 @@
+package web
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/formats/workload"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+)
+
+// This file has the routes for lists of running images. They have no HTML pages.
+
+// RunningOptions configure the routes for running images.
+type RunningOptions struct {
+	Store *images.Store
+	// Hosts lists this registry's names in the configuration.
+	Hosts []string
+	// Mirrored returns the repository that caches a repository of another registry, or "" if there
+	// is none. For the host "", the path is a name in this registry. It is nil without a mirror.
+	Mirrored func(ctx context.Context, host, path string) string
+	// MixedVersions reports whether the members of a cluster run different versions. It may be nil.
+	MixedVersions func(ctx context.Context) bool
+}
+
+const (
+	reportRoute = "POST /ui/running/report"
+	// maxReportBytes limits the body of a report.
+	maxReportBytes = 8 << 20
+	// maxHosts limits the names that a report gives for this registry.
+	maxHosts = 100
+)
+
+var (
+	reportParameters      = parameters{"environment": textField.required(), "images": listField.required(), "hosts": listField}
+	environmentParameters = parameters{"environment": textField.required()}
+)
+
+func (h *Handler) addRunningRoutes() {
+	h.page("GET /ui/running", onlyJSON(h.environments))
+	h.page(reportRoute, onlyJSON(h.report))
+	h.routes[reportRoute] = reportParameters // report parses its own body, after it has checked the login
+	h.action("/ui/running/confirm", environmentParameters, onlyJSON(h.release("running-confirm", running.Confirm)))
+	h.action("/ui/running/remove", environmentParameters, onlyJSON(h.release("running-remove", running.Remove)))
+}
+
+// onlyJSON refuses browsers and anonymous clients.
+func onlyJSON(serve func(*request) (any, error)) func(*request) (*page, error) {
+	return func(r *request) (*page, error) {
+		switch {
+		case !r.wantsJSON():
+			return nil, &Problem{http.StatusNotAcceptable, "This route is available only as JSON."}
+		case r.viewer.Users && r.viewer.Name == "":
+			return nil, &Problem{http.StatusUnauthorized, "This route requires a login."}
+		}
+		view, err := serve(r)
+		return &page{template: jsonOnly, view: view}, err
+	}
+}
+
+// environments lists all environments for an administrator, and a reporter's own for others.
+func (h *Handler) environments(r *request) (any, error) {
+	list, err := running.Read(r.Context(), h.opt.Running.Store)
+	if err != nil {
+		return nil, err
+	}
+	isHidden := func(e running.Environment) bool { return !r.viewer.Admin && e.Reporter != r.viewer.Name }
+	return &running.EnvironmentList{Environments: slices.DeleteFunc(list.Environments(), isHidden)}, nil
+}
+
+// report replaces the list of an environment.
+func (h *Handler) report(r *request) (any, error) {
+	if err := r.parseBody(reportParameters); err != nil {
+		return nil, err
+	}
+	name := r.PostForm.Get("environment")
+	if err := running.CheckName(name); err != nil {
+		return nil, badRequest("%v.", err)
+	}
+	receipt := &running.Receipt{OtherHosts: []string{}, Denied: []string{}, Missing: []running.Missing{}}
+	pushed, mirrored, err := h.sortReferences(r, receipt)
+	if err != nil {
+		return nil, err
+	}
+	report := running.Report{Environment: name, Reporter: r.viewer.Name, Images: slices.Concat(pushed, mirrored), Covers: r.viewer.mayReport}
+	change := Change{Action: Report, User: r.viewer.Name, Environment: name}
+	switch {
+	case len(report.Images) == 0 && len(receipt.Denied) > 0:
+		change.Denied = "no rule permits it"
+		h.opt.Done(r.Request, change)
+		return nil, &Problem{http.StatusForbidden, "A report requires the report permission for its repositories, and a registry that accepts changes."}
+	case len(report.Images) == 0:
+		return nil, badRequest("The report has no image of this registry, only of %.300s. If one of these hosts is this registry, add it with --host, or to hosts in the request.",
+			strings.Join(receipt.OtherHosts, ", "))
+	}
+
+	opt := &h.opt.Running
+	switch err := running.Replace(r.Context(), opt.Store, report); {
+	case errors.Is(err, running.ErrInvalid):
+		return nil, badRequest("The report was not stored: %v.", err)
+	case errors.Is(err, running.ErrOtherReporter), errors.Is(err, running.ErrFull):
+		return nil, &Problem{http.StatusConflict, fmt.Sprintf("The report was not stored: %v.", err)}
+	case err != nil:
+		return nil, err
+	}
+	h.opt.Done(r.Request, change)
+	list, err := running.Read(r.Context(), opt.Store)
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range list.Environments() {
+		if e.Name == name {
+			receipt.Environment = e
+		}
+	}
+	missing, err := running.FindMissing(r.Context(), opt.Store, pushed) // A pull fetches a mirrored image again.
+	if err != nil {
+		return nil, err
+	}
+	receipt.Missing = append(receipt.Missing, missing...)
+	if opt.MixedVersions != nil && opt.MixedVersions(r.Context()) {
+		receipt.Warning = "the machines of the registry run different versions, and an earlier version may delete running images; finish the upgrade"
+	}
+	return receipt, nil
+}
+
+// sortReferences returns the images of a report that belong to this registry, and on which the
+// viewer may report. It accounts for all other references in the receipt.
+func (h *Handler) sortReferences(r *request, receipt *running.Receipt) (pushed, mirrored []running.Image, err error) {
+	texts, opt := r.PostForm["images"], &h.opt.Running
+	if len(texts) > workload.MaxReferences || len(r.PostForm["hosts"]) > maxHosts {
+		return nil, nil, badRequest("A report is limited to %d images and %d hosts.", workload.MaxReferences, maxHosts)
+	}
+	own := make(map[string]bool)
+	for _, host := range slices.Concat(opt.Hosts, r.PostForm["hosts"], []string{r.Host}) {
+		own[withoutPort(host)] = true
+	}
+	seen := make(map[workload.Reference]bool)
+	for _, text := range texts {
+		reference, err := workload.ParseReference(text)
+		if err != nil {
+			return nil, nil, badRequest("The report was not stored: %v.", err)
+		}
+		if seen[reference] {
+			continue
+		}
+		seen[reference] = true
+		upstream, repository, list := reference.Host, "", &pushed
+		if own[withoutPort(reference.Host)] {
+			upstream, repository = "", reference.Path
+		}
+		if opt.Mirrored != nil {
+			if cached := opt.Mirrored(r.Context(), upstream, reference.Path); cached != "" {
+				repository, list = cached, &mirrored
+			}
+		}
+		switch image := (running.Image{Repository: repository, Reference: reference.Version}); {
+		case images.CheckRepository(repository) != nil:
+			receipt.Others++
+			receipt.OtherHosts = append(receipt.OtherHosts, reference.Host)
+		case r.viewer.mayReport(repository):
+			*list = append(*list, image)
+		default:
+			receipt.Denied = append(receipt.Denied, image.String())
+		}
+	}
+	slices.Sort(receipt.OtherHosts)
+	receipt.OtherHosts = slices.Compact(receipt.OtherHosts)
+	return pushed, mirrored, nil
+}
+
+// withoutPort normalizes a host. Ports are ignored, because a proxy or a Service may change them.
+func withoutPort(host string) string {
+	if name, _, err := net.SplitHostPort(host); err == nil {
+		host = name
+	}
+	return strings.ToLower(strings.Trim(host, "[]"))
+}
+
+// release returns the handler of an action that ends the protection of images.
+func (h *Handler) release(action string, apply func(context.Context, *images.Store, string) (int, error)) func(*request) (any, error) {
+	return func(r *request) (any, error) {
+		name := r.PostForm.Get("environment")
+		if err := running.CheckName(name); err != nil {
+			return nil, badRequest("%v.", err)
+		}
+		change := Change{Action: action, User: r.viewer.Name, Environment: name, Denied: r.viewer.Why}
+		if !r.viewer.Admin {
+			change.Denied = "This action requires the admin permission."
+		}
+		if change.Denied != "" {
+			h.opt.Done(r.Request, change)
+			return nil, &Problem{http.StatusForbidden, change.Denied}
+		}
+		n, err := apply(r.Context(), h.opt.Running.Store, name)
+		if errors.Is(err, running.ErrUnknown) {
+			return nil, notFound(fmt.Sprintf(`There is no environment %q. The command "running list" shows the names.`, name))
+		}
+		if err != nil {
+			return nil, err
+		}
+		h.opt.Done(r.Request, change)
+		return &running.Release{Environment: name, Images: n}, nil
+	}
+}
