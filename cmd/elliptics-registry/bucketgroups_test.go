@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
@@ -60,6 +61,27 @@ func TestGroupsRecoverIntoNewGroups(t *testing.T) {
 	site.json(0, "bucket sync", &status)
 	require.Empty(t, status.SupersededBranches)
 	site.run(0, "fsck")
+}
+
+// Groups that do not answer may be empty, so the registry must not begin to serve them.
+func TestUnreachableGroupsAreCheckedLater(t *testing.T) {
+	t.Parallel()
+	fake, groups := s3test.NewServer(t), ellipticstest.Start(t, 1, 2, 3)
+	original := newBucketSite(t, fake)
+	original.serve().image("shop/app", "1.0", "anna", "the app", nil)
+	original.stop()
+
+	site := newGroupsSite(t, fake, groups, "")
+	groups.Stop(0)
+	groups.Stop(1)
+	client, started := site.startInBackground()
+	require.Eventually(t, func() bool {
+		_, body := client.request("GET", "/readyz")
+		return strings.Contains(body, "waits for its Elliptics groups")
+	}, waitTimeout, 100*time.Millisecond)
+	groups.Restart(0)
+	groups.Restart(1)
+	require.ErrorContains(t, <-started, "already holds a backup")
 }
 
 func TestGroupsDoNotServeAnUnfinishedRestore(t *testing.T) {

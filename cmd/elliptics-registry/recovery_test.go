@@ -104,6 +104,25 @@ func TestEmptyRegistryWaitsForItsBucket(t *testing.T) {
 	unused.awaitPushStatus(http.StatusAccepted)
 }
 
+// The start with the mistyped prefix has begun a backup, but the registry is still empty.
+func TestEmptyRegistryWithCorrectedPrefix(t *testing.T) {
+	t.Parallel()
+	fake := s3test.NewServer(t)
+	old := newBucketSite(t, fake)
+	app := old.serve().image("shop/app", "1.0", "anna", "the app", nil)
+	old.stop()
+
+	site := newRecoveringSite(t, fake)
+	site.configure("/production", "/prod")
+	site.serve()
+	site.stop()
+	site.configure("/prod", "/production")
+	require.ErrorContains(t, site.start(), "start again with empty storage")
+	require.NoError(t, os.RemoveAll(filepath.Join(site.dir, "data")))
+	site.serve()
+	site.requireImage("shop/app:1.0", app, "the app")
+}
+
 func TestRecoveryReportsWhatIsMissing(t *testing.T) {
 	t.Parallel()
 	fake := s3test.NewServer(t)

@@ -10,6 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 )
 
 // ErrUnfinished means that a restore into the store was interrupted, so that images are missing.
@@ -35,9 +36,9 @@ func IsNew(ctx context.Context, store *images.Store) (bool, error) {
 // ErrUsed means that a registry is empty, but that its bucket holds a backup.
 var ErrUsed = errors.New("this registry is empty, but its bucket holds a backup")
 
-// CheckUnused returns an error if a store must not be served. It fails with ErrUnfinished, with
-// ErrUsed, or with s3.ErrUnavailable if the store is empty and the bucket does not answer. The
-// bucket may be nil.
+// CheckUnused returns an error if a store must not be served. It fails with ErrUnfinished, ErrUsed,
+// or ErrForeign, or with s3.ErrUnavailable if the store is empty and the bucket does not answer.
+// The bucket may be nil.
 func CheckUnused(ctx context.Context, store *images.Store, b *layout.Bucket) error {
 	saved, err := state.Load(ctx, store)
 	if err == nil && saved.Value.Restore != nil {
@@ -45,6 +46,9 @@ func CheckUnused(ctx context.Context, store *images.Store, b *layout.Bucket) err
 	}
 	if err != nil || b == nil {
 		return err
+	}
+	if s := &saved.Value; s.ID != "" && s.URL != b.String() {
+		return checkChangedURL(ctx, store, b, s)
 	}
 	if isNew, err := IsNew(ctx, store); err != nil || !isNew {
 		return err
@@ -57,6 +61,23 @@ func CheckUnused(ctx context.Context, store *images.Store, b *layout.Bucket) err
 		return err
 	}
 	return ErrUsed
+}
+
+// checkChangedURL refuses a store without repositories whose URL now leads to another registry's
+// backup, as after the correction of a mistyped prefix. Such a store cannot be filled, because its
+// records would take precedence over the older ones in the backup.
+func checkChangedURL(ctx context.Context, store *images.Store, b *layout.Bucket, s *state.State) error {
+	if names, _, err := store.Repositories(ctx, "", 1); err != nil || len(names) > 0 {
+		return err
+	}
+	_, _, err := identify(ctx, b, s)
+	switch {
+	case errors.Is(err, ErrForeign):
+		return fmt.Errorf("this registry is empty and has used %s, but %s %w; to recover that backup, start again with empty storage", s.URL, b, ErrForeign)
+	case errors.Is(err, s3.ErrUnavailable):
+		return err
+	}
+	return nil // The status shows any other obstacle.
 }
 
 // Restoring returns the mark of an unfinished restore, or nil for a new store. It fails with

@@ -40,6 +40,9 @@ const waitsForBucket = "the registry is empty, and waits for its bucket"
 // errNoQuorum means that the local records of a member are empty, but may be out of date.
 var errNoQuorum = errors.New("this machine is empty, and cannot reach a quorum")
 
+// errNoGroups means that too few Elliptics groups have answered to tell whether they are empty.
+var errNoGroups = errors.New("cannot check whether the groups are empty")
+
 // checkOpened returns when the open storage may be served. The bucket may be nil.
 func (s *Server) checkOpened(ctx context.Context, b *layout.Bucket) error {
 	if s.storage.Node != nil && s.storage.Cluster == nil {
@@ -57,15 +60,20 @@ func (s *Server) checkOpened(ctx context.Context, b *layout.Bucket) error {
 	return s.awaitStore(ctx, s.storage, func(store *images.Store) error {
 		var stale kv.StaleReads
 		err := bucket.CheckUnused(kv.WithStaleReads(ctx, &stale), store, b)
+		isRefused := errors.Is(err, bucket.ErrUsed) || errors.Is(err, bucket.ErrForeign)
 		switch {
-		case errors.Is(err, bucket.ErrUsed) && stale.Used() != nil:
+		case isRefused && stale.Used() != nil:
 			return errNoQuorum
 		case errors.Is(err, bucket.ErrUsed):
 			return usedBucketError(b, remedy)
-		case errors.Is(err, s3.ErrUnavailable), errors.Is(err, bucket.ErrUnfinished), ctx.Err() != nil:
+		case isRefused, errors.Is(err, s3.ErrUnavailable), errors.Is(err, bucket.ErrUnfinished), ctx.Err() != nil:
 			return err
+		case images.IsUnavailable(err) && s.storage.Cluster == nil:
+			return fmt.Errorf("%w: %w", errNoGroups, err)
 		}
-		return nil // Unreachable storage must not prevent a start.
+		// A member that cannot read its records must start, so that it can be repaired. The other
+		// members run this check too.
+		return nil
 	})
 }
 
@@ -135,6 +143,8 @@ func waitReason(err error) string {
 		return "the recovery waits until the previous registry has stopped writing to the bucket"
 	case errors.Is(err, errNoQuorum):
 		return "the registry waits for other machines of its cluster"
+	case errors.Is(err, errNoGroups):
+		return "the registry waits for its Elliptics groups"
 	}
 	return ""
 }
