@@ -49,10 +49,11 @@
 // # Branches
 //
 // A copied or rolled-back data directory makes two registries believe that they own a branch. Each
-// reserves the name of a snapshot in its own records before writing it (state.go), and lists the
+// reserves the name of a snapshot in its own records before writing it (package state), and lists the
 // snapshots afterwards. A registry that finds a name that it did not reserve continues on a new
 // branch. While several branches are open, nothing expires or is deleted. A registry whose branch
-// is superseded becomes read-only. The chain of the open branch expires as one history.
+// is superseded becomes read-only, and protects its evicted blobs with one last snapshot
+// (superseded.go). The chain of the open branch expires as one history.
 //
 // # Eviction
 //

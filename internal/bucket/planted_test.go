@@ -57,6 +57,8 @@ var plantedBugs = []struct{ name, file, old, new string }{
 		"p.history)\n\tif err := p.save(ctx); err != nil", "OLD && (!BUG || err == errStateChanged)"},
 	{"a copy continues the same branch", "publisher.go", "case s.IsShared(h):", "case !BUG && s.IsShared(h):"},
 	{"a superseded registry continues", "publisher.go", "by := s.Successor(h)", `OLD; if BUG { by = "" }`},
+	{"a superseded registry does not protect its evicted blobs", "superseded.go", "!s.Evicts", "BUG || OLD"},
+	{"a superseded registry undoes a drop", "superseded.go", "s.EvictedProtected = true", "s.EvictedProtected = !BUG"},
 	{"an unrelated registry may write", "identity.go", `case id != "" && len(h.Entries) > 0:`, `case !BUG && id != "" && len(h.Entries) > 0:`},
 	{"a drill may write", "status.go", "case s.Drill:", "case s.Drill && !BUG:"},
 	{"a tag is not read again after its list entry", "catalog/repository.go", "if !e.Dropped() && (rec == nil ||", "if !BUG && !e.Dropped() && (rec == nil ||"},

@@ -1,6 +1,7 @@
 package bucket
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -284,7 +285,7 @@ func (p *publisher) observe(ctx context.Context) error {
 		s.SupersededBy = by
 	case by != "":
 		p.forget()
-		return errSuperseded
+		return cmp.Or(p.protectEvicted(ctx), errSuperseded)
 	case s.IsShared(h):
 		p.opt.Logger.Warn("another copy of this registry has written to the bucket; continuing on a new branch", "branch", s.Branch)
 		s.StartBranch(newBranch(p.bucket), h)

@@ -52,6 +52,10 @@ var races = []struct {
 	{"recovery with a lost part", func(c scenario) { c.recoverDamaged("indexes/") }},
 	{"recoveries after unfinished uploads", scenario.recoverTwice},
 	{"restore after a crashed recovery", scenario.restoreAfterCrash},
+	{"recovery on a disk that an earlier load has filled", scenario.recoverOnFullDisk},
+	{"takeover from a registry that evicts", scenario.takeOverFromEvicting},
+	{"drop after a takeover", scenario.dropAfterTakeover},
+	{"purge after a late claim", scenario.purgeAfterLateClaim},
 }
 
 // syncImage pushes and syncs the first image, and returns it with its layer.

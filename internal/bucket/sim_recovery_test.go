@@ -30,6 +30,7 @@ type simRecovery struct {
 	before func(request string) error
 	// crashAt is the number of the write to the disk at which the next attempt is killed, or 0.
 	crashAt int64
+	room    func() int64 // see restore.Options.Room
 }
 
 func (s *sim) newRecovery(local int64) *simRecovery {
@@ -114,7 +115,7 @@ func (rec *simRecovery) newRestore(choice restore.Choice) (context.Context, *res
 	}
 	b := layout.New(loaderClient{client, rec.checker})
 	b.Parallel, b.NewID = 1, rec.newID
-	opt := restore.Options{Choice: choice, Claim: true, Erase: rec.erase(disk), TempDir: rec.dir}
+	opt := restore.Options{Choice: choice, Claim: true, Erase: rec.erase(disk), Room: rec.room, TempDir: rec.dir}
 	if rec.local > 0 {
 		opt.CopyUpTo = simMaxResident
 	}

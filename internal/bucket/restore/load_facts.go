@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -25,11 +26,17 @@ func (s *Source) newest() layout.Name {
 	return cmp.Or(s.history.Newest(), s.newestOf(s.Snapshot.Branch))
 }
 
-// readPurges finds the content that must not return. It ignores the markers of an earlier snapshot
-// than the restored one, because that content may have been pushed again on purpose.
+// follows reports whether another snapshot leads to the chosen one. Sequence numbers alone do not
+// order the snapshots of different branches.
+func (s *Source) follows(other layout.Name) bool {
+	return other != s.Snapshot && slices.ContainsFunc(s.history.Chain(s.Snapshot), func(e layout.Entry) bool { return e.Name == other })
+}
+
+// readPurges finds the content that must not return. It ignores the markers of a snapshot that
+// leads to the restored one, because that content may have been pushed again on purpose.
 func (l *loader) readPurges(ctx context.Context) error {
 	h, err := l.facts.find(ctx, kinds.Purges)
-	if err != nil || h == nil || h.Sequence < l.source.Snapshot.Sequence {
+	if err != nil || h == nil || l.source.follows(h.Name) {
 		return err
 	}
 	facts := l.facts

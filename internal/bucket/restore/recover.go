@@ -48,13 +48,14 @@ func (r *Restore) Recover(ctx context.Context) (_ *Report, err error) {
 	if err := r.checkIntact(ctx, source); err != nil {
 		return nil, err
 	}
-	if err := r.checkRoom(source); err != nil {
-		return nil, err
-	}
 	if begun != nil {
 		if err := r.backup.EraseRestore(ctx, r.opt.Erase); err != nil {
 			return nil, err
 		}
+	}
+	// The earlier load may have taken up most of the room.
+	if err := r.checkRoom(source); err != nil {
+		return nil, err
 	}
 	leave := r.leaveLarge(source)
 	if r.opt.Claim {

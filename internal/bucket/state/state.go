@@ -40,6 +40,9 @@ type State struct {
 	Origin layout.Name `json:"origin,omitzero"`
 	// SupersededBy is the branch of another registry that has claimed the bucket.
 	SupersededBy string `json:"superseded_by,omitempty"`
+	// EvictedProtected is set once the superseded registry has written the snapshot that keeps its
+	// evicted blobs in the bucket. It prevents a second such snapshot from undoing a drop.
+	EvictedProtected bool `json:"evicted_protected,omitempty"`
 	// Reserved holds the last names that this registry has reserved on its branch, oldest first.
 	Reserved  []layout.Name `json:"reserved,omitempty"`
 	Sequence  uint64        `json:"sequence,omitempty"`
@@ -106,6 +109,7 @@ func (s *State) StartBranch(branch string, h *layout.History) {
 	}
 	s.Branch = branch
 	s.SupersededBy = ""
+	s.EvictedProtected = false
 	s.Sequence = max(s.Sequence, h.LastSequence())
 	s.Reserved = nil
 	s.Synced = Checkpoint{}
