@@ -318,9 +318,14 @@ func (s *bucketSite) answers(questions []string) map[string]string {
 			repository, d, _ := strings.Cut(name, "@")
 			answer = fmt.Sprint(opened.CheckNotPurged(s.t.Context(), repository, digest.Digest(d)))
 		} else if strings.HasPrefix(question, "/") {
-			resp, body := askStoreAs(s.t, "s3cr3t", http.MethodGet, s.base+question, "", "Accept", "application/json")
-			require.Contains(s.t, []int{http.StatusOK, http.StatusNotFound}, resp.StatusCode, "%s: %s", question, body)
-			answer = string(body)
+			for range 100 { // On a busy machine, a page omits the sizes that are not computed yet.
+				resp, body := askStoreAs(s.t, "s3cr3t", http.MethodGet, s.base+question, "", "Accept", "application/json")
+				require.Contains(s.t, []int{http.StatusOK, http.StatusNotFound}, resp.StatusCode, "%s: %s", question, body)
+				answer = string(body)
+				if !strings.Contains(answer, `"incomplete": true`) {
+					break
+				}
+			}
 		} else {
 			r := runIn(s.t, s.dir, strings.Fields(question)...)
 			require.True(s.t, r.out != "" || strings.HasPrefix(question, "history"), "%s: %s", question, r.errOut)
