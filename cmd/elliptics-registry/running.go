@@ -133,7 +133,7 @@ func warnOfIgnored(w io.Writer, what string, items []string) {
 
 func printReceipt(w io.Writer, r *running.Receipt) error {
 	e := r.Environment
-	fmt.Fprintf(w, "%s: %d tags and digests of this registry, and %d of other registries", e.Name, e.Images, r.Others)
+	fmt.Fprintf(w, "%s: %s of this registry, and %d of other registries", e.Name, cli.Plural(e.Images, "reference"), r.Others)
 	if r.Others > 0 {
 		fmt.Fprintf(w, " (%s)", firstFew(r.OtherHosts))
 	}
@@ -142,7 +142,7 @@ func printReceipt(w io.Writer, r *running.Receipt) error {
 		fmt.Fprintf(w, "denied: the login lacks the report permission for %s\n", firstFew(r.Denied))
 	}
 	if e.Unconfirmed > 0 {
-		fmt.Fprintf(w, "unconfirmed: %d earlier tags and digests are kept until an administrator runs \"running confirm\"\n", e.Unconfirmed)
+		fmt.Fprintf(w, "unconfirmed: keeping %s until an administrator runs \"running confirm\"\n", cli.Plural(e.Unconfirmed, "earlier reference"))
 	}
 	for _, m := range r.Missing {
 		switch {
@@ -201,7 +201,7 @@ func runningConfirmCommand() *cobra.Command {
 asks for this when a list has shrunk by half, or its reporter has lost a permission. The
 images are kept for seven more days. The login needs the admin permission.` + cli.ExitHelp,
 	}
-	return withRelease(cmd, (*apiclient.Client).ConfirmEnvironment, "%s: %d tags and digests are kept for seven more days\n")
+	return withRelease(cmd, (*apiclient.Client).ConfirmEnvironment, "%s: keeping %s for seven more days\n")
 }
 
 func runningRemoveCommand() *cobra.Command {
@@ -212,11 +212,11 @@ func runningRemoveCommand() *cobra.Command {
 		Long: `Remove an environment. Its images lose their protection immediately, and any reporter
 can use its name again. The login needs the admin permission.` + cli.ExitHelp,
 	}
-	return withRelease(cmd, (*apiclient.Client).RemoveEnvironment, "removed %s, which protected %d tags and digests\n")
+	return withRelease(cmd, (*apiclient.Client).RemoveEnvironment, "removed %s, which protected %s\n")
 }
 
 // withRelease completes a command that releases the images of an environment. The format of the
-// message takes the environment and the number of images.
+// message takes the environment and the number of references in words.
 func withRelease(cmd *cobra.Command, release func(*apiclient.Client, context.Context, string) (*running.Release, error), message string) *cobra.Command {
 	var flags runningFlags
 	flags.add(cmd)
@@ -225,7 +225,7 @@ func withRelease(cmd *cobra.Command, release func(*apiclient.Client, context.Con
 		return callRegistry(cmd, &flags, args[0], func(client *apiclient.Client) (*running.Release, error) {
 			return release(client, cmd.Context(), args[1])
 		}, func(w io.Writer, r *running.Release) error {
-			_, err := fmt.Fprintf(w, message, r.Environment, r.Images)
+			_, err := fmt.Fprintf(w, message, r.Environment, cli.Plural(r.Images, "reference"))
 			return err
 		})
 	})

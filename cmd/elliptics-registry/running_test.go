@@ -109,7 +109,7 @@ func TestRunningImages(t *testing.T) {
 	s.push("4")
 	all := fmt.Sprintf("registry.test:443/prod/app:1\nalias.test/prod/app@%s\n%s/prod/app:typo\n", second, s.address) +
 		"alpine\nregistry.test/docker.io/alpine\nacme/tool\nquay.io/a/b:1\nregistry.test/secret/app:1\n0123456789ab\n"
-	require.Equal(t, `production: 4 tags and digests of this registry, and 2 of other registries (docker.io, quay.io)
+	require.Equal(t, `production: 4 references of this registry, and 2 of other registries (docker.io, quay.io)
 denied: the login lacks the report permission for secret/app:1
 missing: prod/app:typo is not in this registry
 warning: ignored local image IDs, which name no repository: 0123456789ab
@@ -140,10 +140,10 @@ warning: ignored local image IDs, which name no repository: 0123456789ab
 		s.run(0, "undelete prod/app:1")
 	})
 
-	require.Contains(t, s.report(0, "k8s", "registry.test/prod/app:1"), "unconfirmed: 3 ")
+	require.Contains(t, s.report(0, "k8s", "registry.test/prod/app:1"), "unconfirmed: keeping 3 ")
 	status.Rehearse(t, "running-list-unconfirmed", func(problem.Problem) {
 		s.running(cli.StatusUsage, "k8s", "confirm", "production")
-		require.Contains(t, s.running(0, "root", "confirm", "production"), "3 tags and digests are kept for seven more days")
+		require.Contains(t, s.running(0, "root", "confirm", "production"), "keeping 3 references for seven more days")
 	})
 
 	const rule = `  pull: [{name: signed, repositories: ["prod/**"], signers: [release], mode: enforce, exempt: [ci], exceptions: [%s]}]`

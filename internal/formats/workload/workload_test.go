@@ -3,6 +3,7 @@ package workload
 import (
 	"fmt"
 	"io"
+	"os"
 	"strings"
 	"testing"
 	"testing/iotest"
@@ -43,6 +44,20 @@ func TestRead(t *testing.T) {
 			require.NoError(t, err, "%s in %s", name, encoding)
 			require.Equal(t, c.want, *got, "%s in %s", name, encoding)
 		}
+	}
+}
+
+// The file has a pod, a Deployment without replicas, and a suspended CronJob, as kubectl 1.34 has
+// printed them on a node with containerd.
+func TestOutputOfKubectl(t *testing.T) {
+	output, err := os.ReadFile("testdata/kubectl.json")
+	require.NoError(t, err)
+	const app = "10.200.0.1:30500/app"
+	want := []string{app + ":scaled-down", app + ":serving", app + ":suspended", app + "@sha256:3016dc35a978f681159616f0c5f2e456c9aecf0ee6cf5692a9c9198d7f5a7c99"}
+	for encoding, input := range encodings(t, string(output)) {
+		got, err := Read(strings.NewReader(input))
+		require.NoError(t, err, encoding)
+		require.Equal(t, List{References: want}, *got, encoding)
 	}
 }
 
