@@ -27,6 +27,6 @@ shot() {
 		--host-resolver-rules='MAP * ~NOTFOUND, EXCLUDE 127.0.0.1' --user-data-dir="$work/profile" \
 		--window-size="1280,$2" --screenshot="docs/images/$1.png" "http://$address/ui/$3"
 }
-shot repositories 620 ''
-shot image 960 image/shop/checkout:latest
+shot repositories 700 ''
+shot image 930 image/shop/checkout:latest
 shot deleted 470 deleted
