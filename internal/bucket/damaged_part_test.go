@@ -83,3 +83,16 @@ func TestDamagedPulls(t *testing.T) {
 	require.True(t, strings.HasSuffix(report.Problems[0].Reason, "so the pulls in it are left out"), report.Problems)
 	require.NotZero(t, c.lastPull(c.openStore(disk.MemStore), c.images[1]))
 }
+
+// An earlier snapshot may have tokens that were revoked, and lack purges.
+func TestGoingBackReportsADamagedNewestSnapshot(t *testing.T) {
+	c := newScenario(t)
+	c.syncImage()
+	earlier := c.history().Newest()
+	c.pushAll()
+	c.damageObject(c.history().Newest().Key(), damageKinds["truncated"])
+
+	_, report := c.restoreInto(restore.Options{Choice: restore.Choice{Snapshot: earlier.String()}})
+	require.Len(t, report.Problems, 1)
+	require.Contains(t, report.Problems[0].Reason, "may be outdated")
+}

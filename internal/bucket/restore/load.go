@@ -77,6 +77,9 @@ func (l *loader) run(ctx context.Context) (_ *importer.Report, err error) {
 		l.report.Complete = err == nil
 		l.report.Sort()
 	}()
+	if err := l.checkNewest(ctx); err != nil {
+		return &l.report, err
+	}
 	if err := l.readPurges(ctx); err != nil {
 		return &l.report, err
 	}

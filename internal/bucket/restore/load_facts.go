@@ -26,6 +26,16 @@ func (s *Source) newest() layout.Name {
 	return cmp.Or(s.history.Newest(), s.newestOf(s.Snapshot.Branch))
 }
 
+// checkNewest reports a problem if the decisions about security cannot come from the newest
+// snapshot.
+func (l *loader) checkNewest(ctx context.Context) error {
+	snapshot, err := l.facts.readSnapshot(ctx, l.facts.newest)
+	if err == nil && snapshot == nil {
+		l.problem(images.Problem{Reason: fmt.Sprintf("the newest snapshot %s is unreadable, so the purges, blocks, and tokens may be outdated", l.facts.newest)})
+	}
+	return err
+}
+
 // follows reports whether another snapshot leads to the chosen one. Sequence numbers alone do not
 // order the snapshots of different branches.
 func (s *Source) follows(other layout.Name) bool {
