@@ -92,6 +92,7 @@ var libraries = map[string][]string{
 	"internal/server/api":                 {"github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "golang.org/x/sync"},
 	"internal/images":                     {"github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "golang.org/x/sync"},
 	"internal/images/db":                  {"github.com/dustin/go-humanize", "github.com/go-json-experiment/json", "github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "golang.org/x/sync"},
+	"internal/images/delay":               {"github.com/opencontainers/go-digest"},
 	"internal/images/follow":              {"github.com/opencontainers/go-digest", "golang.org/x/sync"},
 	"internal/images/gc":                  {"github.com/opencontainers/go-digest", "golang.org/x/sync", "golang.org/x/time"},
 	"internal/images/running":             {"github.com/opencontainers/go-digest", "golang.org/x/sync"},

@@ -33,10 +33,11 @@ type pulledImage struct {
 func mirrorCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "mirror",
-		Short: "Fetch images of other registries in advance, or block them",
+		Short: "Fetch images of other registries in advance, block them, or release them",
 		Args:  cobra.NoArgs,
 	}
-	cmd.AddCommand(mirrorPullCommand(), mirrorCheckCommand(), mirrorBlockCommand(), mirrorUnblockCommand(), mirrorBlockedCommand())
+	cmd.AddCommand(mirrorPullCommand(), mirrorCheckCommand(), mirrorBlockCommand(), mirrorUnblockCommand(), mirrorBlockedCommand(),
+		mirrorWaitingCommand(), mirrorReleaseCommand())
 	return cmd
 }
 

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
@@ -125,4 +126,48 @@ func TestMirror(t *testing.T) {
 		require.Equal(t, c.status, r.status, c.args)
 		require.Contains(t, r.message(t), c.want, c.args)
 	}
+}
+
+func TestMirrorRelease(t *testing.T) {
+	var hub *pusher
+	address := upstream(t, func(p *pusher) { hub = p })
+	dir := serving(t, func(*pusher) {})
+	file, audit := filepath.Join(dir, "registry.yml"), filepath.Join(dir, "audit.log")
+	text, err := os.ReadFile(file)
+	require.NoError(t, err)
+	text = bytes.Replace(text, []byte("log: {"), []byte("log: {audit: "+audit+", "), 1)
+	configure := func(delay string) {
+		require.NoError(t, os.WriteFile(file, fmt.Appendf(nil, "%s\nmirror: {registries: [{name: docker.io, url: '%s', delay: %s}]}\n", text, address, delay), 0o600))
+	}
+	run := func(status int, args string) string {
+		t.Helper()
+		r := runIn(t, dir, strings.Fields(args)...)
+		require.Equal(t, status, r.status, "%s: %s%s", args, r.out, r.errOut)
+		return r.out + r.errOut
+	}
+	configure("0s")
+	require.Contains(t, run(cli.StatusUsage, "mirror waiting"), "set delay in an entry of mirror.registries")
+
+	configure("3d")
+	first := string(hub.image("library/app", "1", "", "the app", nil).Digest)
+	require.Contains(t, run(cli.StatusProblems, "mirror release docker.io/app:1"), "no such image waits")
+	require.JSONEq(t, `{"images": []}`, run(0, "mirror waiting --json"))
+	require.Contains(t, run(0, "mirror pull docker.io/app:1"), first)
+	fix := string(hub.image("library/app", "1", "", "the fix", nil).Digest)
+	require.Contains(t, run(0, "mirror pull docker.io/app:1"), first)
+	require.Regexp(t, `^TAG +SERVED +WAITING +UNTIL\ndocker.io/library/app:1 .*`+first[7:19]+`.*`+fix[7:19]+`.*Z\n$`, run(0, "mirror waiting"))
+	var list waitingList
+	require.NoError(t, json.Unmarshal([]byte(run(0, "mirror waiting --json")), &list))
+	require.Equal(t, 72*time.Hour, list.Images[0].Until.Sub(list.Images[0].Since))
+
+	require.Contains(t, run(cli.StatusUsage, "mirror release docker.io/app"), "name the tag")
+	require.Contains(t, run(cli.StatusUsage, "mirror release shop/app:1"), "is not mirrored")
+	require.Contains(t, run(0, "mirror release docker.io/app:1"), "docker.io/library/app:1 now serves "+fix+"\n")
+	require.Contains(t, run(0, "mirror release --json docker.io/app:1@"+fix), fix)
+	require.Contains(t, run(0, "ls --json docker.io/library/app"), fix)
+	require.JSONEq(t, `{"images": []}`, run(0, "mirror waiting --json"))
+	run(0, "fsck")
+	lines, err := os.ReadFile(audit)
+	require.NoError(t, err)
+	require.Regexp(t, `"action":"mirror release",.*`+fix, string(lines))
 }

@@ -31,6 +31,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
@@ -47,6 +48,7 @@ var sameSeeds = flag.Int("same.seeds", 2, "the number of seeds of TestRestoredRe
 // sameRules has each kind of rule that decides by what a registry remembers.
 const sameRules = `
 auth: {htpasswd: {realm: test, path: DIR/htpasswd}}
+mirror: {registries: [{name: docker.io, url: "http://127.0.0.1:1", delay: 3d}]}
 policy:
   access: [{name: all, repositories: ["**"], push: [anna], delete: [anna], scan: [anna], pull: [anonymous]}, {name: admin, admin: [anna]}]
   immutable: [{name: releases, repositories: ["prod/**"], tags: ["v*"]}]
@@ -79,6 +81,7 @@ func TestRestoredRegistryIsTheSame(t *testing.T) {
 				require.Contains(t, parts, kind, "the random history must use every kind of facts")
 			}
 			want := original.answers(questions)
+			require.Contains(t, want["/ui/waiting"], "docker.io/library/debian")
 			requireKnownKinds(t, original)
 			original.stop()
 
@@ -162,6 +165,8 @@ func writeRandomHistory(t *testing.T, site *bucketSite, seed int) (questions []s
 		}
 		h.issued = nil
 		h.changeTokens() // At least one token remains.
+		h.moveUpstreamTag("latest")
+		h.moveUpstreamTag("latest") // At least one image waits.
 		leak := h.image("prod/app", "leak", "anna", "a password", nil)
 		h.pushed["prod/app"] = append(h.pushed["prod/app"], leak)
 		_, err = gc.New(s, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "prod/app", Digest: leak.Digest, By: images.ByPurge})
@@ -230,6 +235,8 @@ func (h *randomHistory) step(repository string, scanning bool) {
 		_ = h.store.DeleteManifest(ctx, repository, image.Digest, by)
 	case n < 17:
 		_, _ = gc.New(h.store, gc.Options{}).Purge(ctx, gc.Purge{Repository: repository, Digest: image.Digest, By: images.ByPurge})
+	case n < 19:
+		h.moveUpstreamTag(tag)
 	case n < 20:
 		require.NoError(h.t, h.store.MarkPulled(ctx, repository, image.Digest))
 	case n < 21:
@@ -263,6 +270,18 @@ func (h *randomHistory) reportRunning(r *rand.Rand) {
 	require.NoError(h.t, running.Replace(h.t.Context(), h.store, report))
 }
 
+// moveUpstreamTag lets the mirror see a delayed tag with a new digest.
+func (h *randomHistory) moveUpstreamTag(tag string) {
+	h.serial++
+	delayed := delay.NewStore(h.store.DB().Records())
+	old, err := delayed.Read(h.t.Context(), "docker.io/library/debian", tag)
+	require.NoError(h.t, err)
+	require.NoError(h.t, delayed.Write(h.t.Context(), old, old.Next(delay.Observation{
+		Time: h.store.DB().Options().Now(), Digest: digest.FromString(fmt.Sprint(h.serial)),
+		IsBlocked: func(digest.Digest) bool { return false }, Check: func(digest.Digest) delay.Availability { return delay.Present },
+	}, 72*time.Hour)))
+}
+
 func (h *randomHistory) changeTokens() {
 	if len(h.issued) > 0 && h.rand.IntN(3) == 0 {
 		_, _ = h.tokens.Revoke(h.t.Context(), pickFrom(h.rand, h.issued))
@@ -280,6 +299,7 @@ func (h *randomHistory) questions() []string {
 	questions := map[string]bool{
 		"/ui/": true, "/ui/space": true, "/ui/refusals": true, "/ui/scans": true, "/ui/running": true, "/ui/search?q=CVE-2026-1005": true,
 		"garbage-collect --dry-run": true, "du --json": true, "token list --json": true, "mirror blocked --json": true,
+		"mirror waiting --json": true, "/ui/waiting": true,
 	}
 	for _, repository := range sameRepositories {
 		questions["/ui/repository/"+repository] = true

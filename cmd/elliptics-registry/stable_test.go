@@ -108,6 +108,8 @@ var jsonDocuments = map[string]struct {
 	"follow resume":                  {"", followChangeReport{}},
 	"follow status":                  {"", followStatusReport{}},
 	"mirror pull":                    {"", mirrorPullReport{}},
+	"mirror release":                 {"", releaseReport{}},
+	"mirror waiting":                 {"", waitingList{}},
 	"mirror unblock":                 {"", blockEntry{}},
 	"mirror blocked":                 {"mirror blocked", blockList{}},
 	"purge":                          {"purge --yes shop/app@DIGEST", purgeReport{}},

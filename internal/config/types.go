@@ -3,6 +3,7 @@ package config
 import (
 	"cmp"
 	"net/http"
+	"slices"
 	"time"
 )
 
@@ -293,8 +294,14 @@ type MirroredRegistry struct {
 	// registry requires a login for them.
 	Private         []string       `is:"repositories"`
 	Check           *time.Duration // see Proxy.CheckInterval
-	Keep            time.Duration  `is:"age"` // retention after the last pull; 0 means as long as there is space
+	Keep            time.Duration  `is:"age"`                  // retention after the last pull; 0 means as long as there is space
+	Delay           time.Duration  `is:"age" json:",omitzero"` // how long a moved tag keeps its previous image
 	FollowDeletions bool
+}
+
+// HasDelay reports whether any upstream registry delays its tags.
+func (m *Mirror) HasDelay() bool {
+	return slices.ContainsFunc(m.Registries, func(r MirroredRegistry) bool { return r.Delay > 0 })
 }
 
 // Address returns URL or its default.

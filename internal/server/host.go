@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/upgrade"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
@@ -43,13 +44,15 @@ type host struct {
 	mirror     func() mirror.Stats // nil without a mirror
 	registries *mirror.Registries  // nil without a mirror section
 	cache      *mirrorcache.Cache  // nil without a mirror section
-	notifier   *webhook.Notifier   // nil without notification endpoints
-	followers  []*follow.Follower
-	backup     *bucket.Backup // nil without a bucket
-	drill      string         // without a bucket, the reason why a restored copy is read-only
-	audit      *access.Audit
-	event      func(method string, e api.Event) // called for each pull and change; set before requests arrive
-	closers    []func()
+	// waiting lists the images that the mirror delays. It is nil without a delay.
+	waiting   func(ctx context.Context, repository string) ([]delay.Image, error)
+	notifier  *webhook.Notifier // nil without notification endpoints
+	followers []*follow.Follower
+	backup    *bucket.Backup // nil without a bucket
+	drill     string         // without a bucket, the reason why a restored copy is read-only
+	audit     *access.Audit
+	event     func(method string, e api.Event) // called for each pull and change; set before requests arrive
+	closers   []func()
 }
 
 // hostParts are the parts of a host that need no storage.
@@ -183,9 +186,13 @@ func (h *host) openMirror(c *config.Config, parts hostParts, opened *backend.Sto
 	}
 	h.registries = m
 	h.mirror, h.closers = m.Stats, append(h.closers, m.Close, h.cache.Start())
+	if c.Mirror.HasDelay() {
+		h.waiting = m.Waiting
+	}
 	if options.ReadOnly(c) {
 		return m, nil
 	}
+	m.Poll()
 	if err := m.Prefetch(parts.prefetched); err != nil {
 		return nil, fmt.Errorf("mirror.images: %w", err)
 	}

@@ -25,6 +25,7 @@ var table = []*Kind{
 
 	Purges,
 	Blocks,
+	{Keys: []string{db.DelayedList}, Treatment: AsFacts, Name: "delayed-tags", Codec: copyLists(once), FromNewest: true},
 	{Keys: []string{"token-revocations:"}, Treatment: AsFacts, Name: "token-revocations", Codec: copyLists(once), FromNewest: true},
 	Tokens,
 	{Keys: []string{"token-uses:"}, Treatment: AsFacts, Name: "token-uses", Codec: copyLists(once), Hourly: true},

@@ -128,6 +128,10 @@ const AttrLegacyUpstream = "former"
 // BlocksList is the key of the list of blocked upstream images.
 const BlocksList = "blocks:"
 
+// DelayedList is the key of the list of the digests that delayed tags of a mirror serve or wait
+// for. Package delay defines its entries.
+const DelayedList = "delayed:"
+
 // PulledList returns the key of the list that records when each manifest of a repository was last
 // pulled. See PulledPrecision.
 func PulledList(repo string) string { return "pulled:" + repo }

@@ -30,6 +30,9 @@ func (s cache) name(repository string) string {
 	return s.origin + "/" + repository
 }
 
+// upstreamName is the inverse of name.
+func (s cache) upstreamName(name string) string { return strings.TrimPrefix(name, s.origin+"/") }
+
 // isPushed reports whether a manifest was pushed to this registry, rather than fetched from
 // upstream. The mirror never replaces or deletes a pushed manifest because of a change upstream.
 func (s cache) isPushed(m *images.Manifest) bool { return s.origin != "" && m.Origin != s.origin }

@@ -8,6 +8,9 @@
 // Content that is requested by digest is served from the cache without contacting upstream, unless
 // upstream has refused other images of the repository.
 //
+// With Options.Delay, package delay chooses the digest that a tag should point to (delayed.go).
+// Waiting images are polled (poll.go), and can be listed and released (waiting.go).
+//
 // A missing blob is downloaded once for all clients, into an upload of this registry (download.go).
 // Clients read the upload while it grows (reader.go), so a slow client does not delay other
 // clients, and a broken download can be resumed. The last part is withheld until the digest is

@@ -21,6 +21,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/expiring"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirrorcache"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
 )
@@ -50,6 +51,9 @@ type Options struct {
 	// CheckInterval is how long a cached tag is served before it is compared with upstream again.
 	// If it is 0, every request compares the tag.
 	CheckInterval time.Duration
+	// Delay is how long a tag keeps its digest after it has moved upstream; see package delay. The
+	// default is 0. A delay requires Name.
+	Delay time.Duration
 	// FollowDeletions deletes a tag when upstream no longer has it. Otherwise the tag stays until
 	// it is evicted.
 	FollowDeletions bool
@@ -84,6 +88,8 @@ type Mirror struct {
 	up        *upstream
 	anonymous *remote.Endpoint // a client of the same upstream without credentials; nil unless Options.Private applies
 	counters  counters
+	delayed   *delay.Store // nil without Options.Delay
+	started   time.Time    // set only with Options.Delay
 
 	readSlots                                   *semaphore.Weighted
 	downloadSlots                               *semaphore.Weighted
@@ -141,6 +147,10 @@ func New(store *images.Store, opt Options) (*Mirror, error) {
 		if m.anonymous, err = remote.NewEndpoint(endpoint); err != nil {
 			return nil, err
 		}
+	}
+	if opt.Delay > 0 && store != nil { // Without a store, a Mirror only resolves names.
+		m.delayed = delay.NewStore(store.DB().Records())
+		m.started = store.DB().Records().Now().Time()
 	}
 	m.attachments.m = m
 	m.ctx, m.stop = context.WithCancel(context.Background())

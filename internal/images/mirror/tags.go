@@ -155,11 +155,10 @@ func (m *Mirror) latest(ctx context.Context, repository, tag string, cached *ima
 		if err := m.checkPublic(ctx, repository, images.ErrManifestUnknown); err != nil {
 			return resolved{}, err
 		}
-		now, err := m.fetch(ctx, repository, tag, tag)
+		now, err := m.fetchTag(ctx, repository, tag)
 		if err != nil {
 			return resolved{}, err
 		}
-		m.attachments.add(repository, now.Digest)
 		return m.confirm(key, now), nil
 	}
 	now, err := m.revalidate(ctx, repository, tag, cached)
@@ -187,9 +186,28 @@ func (m *Mirror) latest(ctx context.Context, repository, tag string, cached *ima
 	return resolved{}, err
 }
 
-// revalidate returns the manifest that a cached tag points to upstream. If that manifest is new,
+// fetchTag fetches and stores a tag that is not cached.
+func (m *Mirror) fetchTag(ctx context.Context, repository, tag string) (*images.Manifest, error) {
+	if m.isDelayed(tag) {
+		now, err := m.delayedManifest(ctx, repository, tag, nil)
+		if err != nil {
+			return nil, err
+		}
+		return m.storeManifest(ctx, repository, now, nil, tag), nil
+	}
+	now, err := m.fetch(ctx, repository, tag, tag)
+	if err == nil {
+		m.attachments.add(repository, now.Digest)
+	}
+	return now, err
+}
+
+// revalidate returns the manifest that a cached tag should point to. If that manifest is new,
 // revalidate stores it, but does not move the stored tag.
 func (m *Mirror) revalidate(ctx context.Context, repository, tag string, have *images.Manifest) (*images.Manifest, error) {
+	if m.isDelayed(tag) {
+		return m.delayedManifest(ctx, repository, tag, have)
+	}
 	d, err := m.up.Resolve(ctx, repository, tag) // A HEAD request does not count towards pull limits.
 	if err != nil {
 		return nil, err

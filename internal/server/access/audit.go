@@ -21,6 +21,7 @@ const (
 	ActionPurge       = "purge"
 	ActionBlock       = "mirror block"
 	ActionUnblock     = "mirror unblock"
+	ActionRelease     = "mirror release"
 	ActionLogin       = "login"
 	ActionTokenCreate = "token create"
 	ActionTokenRevoke = "token revoke"

@@ -277,6 +277,17 @@ paths:
           content: {application/json: {schema: {$ref: "#/components/schemas/Refusals"}}}
         default: {$ref: "#/components/responses/Error"}
 
+  /ui/waiting:
+    get:
+      operationId: listWaitingImages
+      summary: List the images that delayed tags of the mirror do not serve yet
+      description: The status is 404 if no upstream registry has a delay.
+      responses:
+        "200":
+          description: Success.
+          content: {application/json: {schema: {$ref: "#/components/schemas/WaitingImages"}}}
+        default: {$ref: "#/components/responses/Error"}
+
   /ui/undelete:
     get:
       operationId: previewMove
@@ -756,6 +767,24 @@ components:
         pulled: {type: string, format: date-time, description: "The last pull, refused or not. It may be recorded up to a day too early."}
         violations: {type: array, items: {$ref: "#/components/schemas/Violation"}}
         environments: {type: array, items: {type: string}, description: "The environments in which the image runs."}
+    WaitingImages:
+      description: The waiting images in the repositories that the client may pull. Those of a tag are adjacent, the oldest first.
+      type: object
+      required: [images]
+      properties:
+        images: {type: array, items: {$ref: "#/components/schemas/WaitingImage"}}
+        notices: {type: array, items: {type: string}}
+    WaitingImage:
+      description: An image to which a delayed tag has moved upstream.
+      type: object
+      required: [repository, tag, digest, served, since, until]
+      properties:
+        repository: {type: string}
+        tag: {type: string}
+        digest: {type: string}
+        served: {type: string, description: The digest that clients get meanwhile.}
+        since: {type: string, format: date-time, description: When this registry first saw the tag with this digest.}
+        until: {type: string, format: date-time, description: When the delay ends. The image waits longer if upstream cannot confirm it then.}
     Violation:
       description: A reason why an image does not satisfy a pull rule, for a client that is not exempt.
       type: object

@@ -29,6 +29,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/stabletest"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/pullrules"
 )
 
@@ -249,6 +250,9 @@ func (c *apiClient) checkQueries() {
 func TestResponsesMatchOpenAPI(t *testing.T) {
 	c := newAPIClient(t, func(o *Options) {
 		o.Tokens = new(clerk)
+		o.Waiting = func(context.Context, string) ([]delay.Image, error) {
+			return []delay.Image{{Repository: "docker.io/library/alpine", Tag: "3", Since: time.Now(), Until: time.Now()}}, nil
+		}
 		o.PullRules = pullrules.New(o.Images.(*images.Store), pullrules.Options{})
 		o.PullRules.Configure(&policy.Rules{Pull: []policy.PullRule{{Name: "signed", Repositories: policy.Patterns{"team/app"}, Signers: []string{"release"}}}}, nil)
 		o.Status = func(context.Context) problem.Status {
@@ -301,6 +305,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	require.Contains(t, c.call(200, "/ui/running", ""), `"name": "007"`)
 	c.call(200, "/ui/running/confirm", `{"environment": "007"}`)
 	c.call(200, "/ui/running/remove", `{"environment": "007"}`)
+	c.call(200, "/ui/waiting", "")
 	c.checkQueries()
 	c.checkRequiredQueries()
 	c.call(200, "/ui/undelete", fmt.Sprintf(`{"repository": "team/app", "tag": "latest", "version": %q, "now": %q}`, first.Digest, second.Digest))

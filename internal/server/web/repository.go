@@ -37,6 +37,8 @@ type RepositoryPage struct {
 	Command    string `json:"command,omitempty"`
 	// Description is the description of the image in Command.
 	Description string `json:"description,omitempty"`
+	// Waiting is shown only in the browser, because scripts have /ui/waiting.
+	Waiting WaitingImages `json:"-"`
 }
 
 // TagLine is a tag in a list.
@@ -128,6 +130,9 @@ func (h *Handler) repository(r *request) (*page, error) {
 			config, _ := h.readConfig(r.Context(), name, t.image)
 			v.Description = cmp.Or(t.parsed.Annotations[v1.AnnotationDescription], t.image.Annotations[v1.AnnotationDescription], config.Config.Labels[v1.AnnotationDescription])
 		}
+	}
+	if v.Waiting, err = h.waitingIn(r, name); err != nil {
+		return nil, err
 	}
 	v.Paging = pages(r.URL.Query(), from, len(tags), pageSize)
 	return &page{Title: name, Section: "repositories", template: "repository.html", view: v}, nil

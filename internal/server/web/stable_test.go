@@ -19,6 +19,7 @@ var documentTypes = map[string]any{
 	"/ui/status":          problem.Status{},
 	"/ui/vulnerabilities": VulnerabilitiesPage{},
 	"/ui/refusals":        Refusals{},
+	"/ui/waiting":         WaitingImages{},
 	"POST /ui/delete":     DeleteResult{}, "POST /ui/undelete": RestoreResult{}, "POST /ui/tokens/create": NewToken{}, "POST /ui/tokens/revoke": RevokedToken{}, "POST /ui/login": Session{},
 
 	"/ui/running": running.EnvironmentList{}, "POST /ui/running/report": running.Receipt{}, "POST /ui/running/confirm": running.Release{},

@@ -28,6 +28,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirrorcache"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/pullrules"
@@ -104,6 +105,9 @@ type Options struct {
 	Bucket func() bucket.Status
 	// Cache returns the usage of the mirror cache. It is nil without a mirror.
 	Cache func() mirrorcache.Stats
+	// Waiting lists the images that the mirror delays in a repository, or in all repositories if it
+	// is "". Waiting is nil if the mirror has no delay.
+	Waiting func(ctx context.Context, repository string) ([]delay.Image, error)
 	// Trust returns the keys and CAs that currently verify signatures. By default, there are none.
 	Trust func() *signature.TrustStore
 	// PullRules may be nil if the registry has no pull rules.
@@ -207,6 +211,7 @@ func New(opt Options) *Handler {
 	h.addRunningRoutes()
 	h.page("GET /ui/deleted", h.deletedImages)
 	h.page("GET /ui/refusals", h.refusals)
+	h.page("GET /ui/waiting", h.waiting)
 	h.page("GET /ui/space", h.spacePage)
 	h.page("GET /ui/free", h.confirmFree)
 	h.action("/ui/free", parameters{"repository": listField}, h.free)
@@ -432,6 +437,7 @@ type frame struct {
 	Note      note            // the message about the last change
 	PullRules bool            // the registry has pull rules
 	Scans     bool            // the registry has scans
+	Delays    bool            // the mirror delays tags
 	Assets    string          // see assetsVersion
 }
 
@@ -439,7 +445,7 @@ func (h *Handler) frame(r *request, p *page) *frame {
 	f := &frame{
 		page: p, View: p.view, Base: h.Base(r.Request), Host: h.host(r.Request), Version: h.opt.Version,
 		Viewer: r.viewer, Path: h.opt.PublicPath(r.Request) + r.URL.RequestURI(), SignIn: h.canSignIn(r), Assets: assetsVersion(),
-		PullRules: h.hasPullRules(), Scans: h.seenScans.Load(),
+		PullRules: h.hasPullRules(), Scans: h.seenScans.Load(), Delays: h.opt.Waiting != nil,
 	}
 	f.Note = h.note(r.Context(), r.URL.Query())
 	switch {

@@ -1,0 +1,162 @@
+package delay
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// Store keeps the states of tags in db.DelayedList, and is safe for concurrent use.
+//
+// Each digest of a tag is one entry, named REPOSITORY:TAG@DIGEST. The Size of a candidate's entry
+// is Candidate.Since in nanoseconds since 1970. Served digests have the Size 0, and are ordered by
+// their timestamps. A change writes only the entries that differ, with the timestamp of the read on
+// which it is based. Registries therefore need no lock: a slow comparison cannot undo a later
+// decision.
+type Store struct {
+	records *store.Records
+	last    atomic.Pointer[store.List] // the result of the last successful read
+}
+
+// NewStore returns a Store. It does no I/O.
+func NewStore(records *store.Records) *Store { return &Store{records: records} }
+
+// Stored is the state of a tag, as read from a Store.
+type Stored struct {
+	Tag
+	Repository, Name string
+	Moved            time.Time // when Current last changed
+	// Damaged means that the list is corrupted, so an empty state does not prove that the tag is
+	// new.
+	Damaged bool
+
+	read format.Timestamp
+}
+
+// Read returns the state of a tag. If the storage fails, Read returns the error together with the
+// last state that this Store has seen, which may be empty.
+func (s *Store) Read(ctx context.Context, repository, tag string) (Stored, error) {
+	list, err := s.list(ctx)
+	found := Stored{Repository: repository, Name: tag}
+	if all := decode(list, repository+":"+tag+"@"); len(all) > 0 {
+		found = all[0]
+	}
+	found.Damaged = list.Damaged()
+	found.read = s.records.Now()
+	return found, err
+}
+
+// Waiting returns the tags that have candidates, and whose REPOSITORY:TAG begins with prefix.
+func (s *Store) Waiting(ctx context.Context, prefix string) ([]Stored, error) {
+	list, err := s.list(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(decode(list, prefix), func(t Stored) bool { return len(t.Waiting) == 0 }), nil
+}
+
+func (s *Store) list(ctx context.Context) (*store.List, error) {
+	list, err := s.records.List(ctx, db.DelayedList)
+	if err != nil {
+		return s.last.Load(), err
+	}
+	s.last.Store(list)
+	return list, nil
+}
+
+// Write replaces a state that Read has returned. Apart from its current digest, the next state must
+// have no new served digest.
+func (s *Store) Write(ctx context.Context, old Stored, next Tag) error {
+	name := func(d digest.Digest) string { return images.Name(old.Repository, old.Name, d) }
+	var entries []format.ListEntry
+	if next.Current() != old.Current() {
+		entries = append(entries, format.Add(name(next.Current()), old.read))
+	}
+	for _, c := range next.Waiting {
+		if old.Position(c.Digest) < 0 {
+			e := format.Add(name(c.Digest), old.read)
+			e.Size = uint64(max(c.Since.UnixNano(), 1))
+			entries = append(entries, e)
+		}
+	}
+	kept := next.digests()
+	for _, d := range old.digests() {
+		if !slices.Contains(kept, d) {
+			entries = append(entries, format.Drop(name(d), old.read))
+		}
+	}
+	if len(entries) == 0 {
+		return nil
+	}
+	if err := s.records.Append(ctx, db.DelayedList, entries...); err != nil {
+		return err
+	}
+	_, _ = s.list(ctx) // This only refreshes the state that Read returns during a failure.
+	return nil
+}
+
+func (t Tag) digests() []digest.Digest {
+	all := slices.Clone(t.Served)
+	for _, c := range t.Waiting {
+		all = append(all, c.Digest)
+	}
+	return all
+}
+
+// decode returns the states of the tags whose entries begin with prefix. It skips invalid names,
+// because a restore copies entries from the bucket unchecked.
+func decode(list *store.List, prefix string) (tags []Stored) {
+	entries := entriesWith(list, prefix)
+	slices.SortStableFunc(entries, func(a, b format.ListEntry) int {
+		tagA, _, _ := strings.Cut(a.Name, "@")
+		tagB, _, _ := strings.Cut(b.Name, "@")
+		return cmp.Or(cmp.Compare(tagA, tagB), cmp.Compare(a.Size, b.Size), cmp.Compare(a.Timestamp, b.Timestamp))
+	})
+	for _, e := range entries {
+		name, hash, _ := strings.Cut(e.Name, "@")
+		repository, tag, _ := strings.Cut(name, ":")
+		d := digest.Digest(hash)
+		if images.CheckRepository(repository) != nil || images.CheckTag(tag) != nil || images.CheckDigest(d) != nil {
+			continue
+		}
+		if n := len(tags); n == 0 || tags[n-1].Repository != repository || tags[n-1].Name != tag {
+			tags = append(tags, Stored{Repository: repository, Name: tag})
+		}
+		t := &tags[len(tags)-1]
+		if e.Size == 0 {
+			t.Served = append(t.Served, d)
+			t.Moved = e.Timestamp.Time()
+		} else {
+			t.Waiting = append(t.Waiting, Candidate{d, time.Unix(0, int64(e.Size))})
+		}
+	}
+	return tags
+}
+
+// entriesWith returns the entries whose names begin with prefix.
+func entriesWith(list *store.List, prefix string) (entries []format.ListEntry) {
+	const pageSize = 16
+	for after := prefix; ; {
+		page, more := list.Page(after, pageSize, nil)
+		for _, e := range page {
+			if !strings.HasPrefix(e.Name, prefix) {
+				return entries
+			}
+			entries = append(entries, e)
+			after = e.Name
+		}
+		if !more {
+			return entries
+		}
+	}
+}

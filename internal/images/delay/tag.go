@@ -1,0 +1,135 @@
+// Package delay decides which digest a mirror serves for a tag that has moved upstream. A hijacked
+// tag is usually restored within hours, so the mirror follows a move only after a delay.
+//
+// The decision is a pure function (Tag.Next). Its state is stored apart from the cached images
+// (Store), so that it survives their eviction, and is part of the backup.
+package delay
+
+import (
+	"slices"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+)
+
+const (
+	// maxServed limits how many served digests a tag remembers.
+	maxServed = 10
+	// maxWaiting limits the candidates of a tag. Beyond the limit, a new candidate replaces the
+	// newest one, so that the older ones still mature.
+	maxWaiting = 100
+)
+
+// Tag is the state of a delayed tag. The zero value is a tag that has never been served. Methods
+// return a new state, and do not modify the receiver's slices.
+type Tag struct {
+	// Served lists the digests that were served, the current one last. It omits those that
+	// upstream has taken back, so a second hijack with the same image waits again.
+	Served []digest.Digest
+	// Waiting lists the digests that the tag has pointed to since, the oldest first.
+	Waiting []Candidate
+}
+
+// Candidate is a digest that waits for the delay to pass.
+type Candidate struct {
+	Digest digest.Digest
+	Since  time.Time // when this registry first saw the tag with this digest
+}
+
+// Availability says whether upstream still has an image.
+type Availability int
+
+const (
+	Unknown Availability = iota // upstream has failed, or refuses the image
+	Present
+	Deleted
+)
+
+// Observation is the result of a comparison of a tag with upstream.
+type Observation struct {
+	Time time.Time
+	// Digest is the tag's value upstream. It is empty if the tag is deleted or upstream has failed.
+	Digest     digest.Digest
+	TagDeleted bool
+	// IsBlocked reports whether an operator has blocked a digest.
+	IsBlocked func(digest.Digest) bool
+	// Check is called only for candidates that are due.
+	Check func(digest.Digest) Availability
+}
+
+// Current returns the digest to serve, or "" if there is none.
+func (t Tag) Current() digest.Digest {
+	if len(t.Served) == 0 {
+		return ""
+	}
+	return t.Served[len(t.Served)-1]
+}
+
+// Next returns the state after an observation.
+func (t Tag) Next(o Observation, delay time.Duration) Tag {
+	t = t.observe(o)
+	t.Waiting = slices.DeleteFunc(slices.Clone(t.Waiting), func(c Candidate) bool { return o.IsBlocked(c.Digest) })
+	if o.Digest == "" {
+		return t // Upstream may have taken the candidates back.
+	}
+	hasUsableImage := t.Current() != "" && !o.IsBlocked(t.Current())
+	for i := len(t.Waiting) - 1; i >= 0; i-- {
+		c := t.Waiting[i]
+		if hasUsableImage && o.Time.Sub(c.Since) < delay {
+			continue
+		}
+		availability := Present
+		if c.Digest != o.Digest {
+			availability = o.Check(c.Digest)
+		}
+		switch availability {
+		case Present:
+			return t.Serve(c.Digest)
+		case Deleted:
+			t.Waiting = slices.Delete(t.Waiting, i, i+1)
+		}
+	}
+	return t
+}
+
+// observe records the tag's value upstream. A return to a known digest takes back all later ones.
+func (t Tag) observe(o Observation) Tag {
+	position := t.Position(o.Digest)
+	switch {
+	case o.TagDeleted:
+		t.Waiting = nil
+	case o.Digest == "":
+	case slices.Contains(t.Served, o.Digest):
+		t.Waiting = nil
+		if !o.IsBlocked(o.Digest) {
+			t = t.Serve(o.Digest)
+		}
+	case position >= 0:
+		t.Waiting = t.Waiting[:position+1]
+	default:
+		kept := t.Waiting[:min(len(t.Waiting), maxWaiting-1)]
+		t.Waiting = append(slices.Clone(kept), Candidate{o.Digest, o.Time})
+	}
+	return t
+}
+
+// Serve returns the state in which a digest is served. Only the candidates that appeared after that
+// digest keep waiting.
+func (t Tag) Serve(d digest.Digest) Tag {
+	var next Tag
+	if i := t.Position(d); i >= 0 {
+		next.Waiting = t.Waiting[i+1:]
+	}
+	if i := slices.Index(t.Served, d); i >= 0 {
+		next.Served = t.Served[:i+1]
+	} else {
+		kept := t.Served[max(0, len(t.Served)+1-maxServed):]
+		next.Served = append(slices.Clone(kept), d)
+	}
+	return next
+}
+
+// Position returns the index of a digest in Waiting, or -1.
+func (t Tag) Position(d digest.Digest) int {
+	return slices.IndexFunc(t.Waiting, func(c Candidate) bool { return c.Digest == d })
+}

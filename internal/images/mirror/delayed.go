@@ -1,0 +1,202 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/delay"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
+)
+
+// isDelayed reports whether Options.Delay applies to a tag. Signatures must stay current.
+func (m *Mirror) isDelayed(tag string) bool { return m.opt.Delay > 0 && images.AttachedTo(tag) == "" }
+
+// delayedManifest returns the manifest that a delayed tag should point to. It replaces revalidate,
+// and has the same errors. If the tag is not cached, cached is nil.
+func (m *Mirror) delayedManifest(ctx context.Context, repository, tag string, cached *images.Manifest) (*images.Manifest, error) {
+	now, err := m.advance(ctx, repository, tag)
+	served := now.Current()
+	if err != nil {
+		m.opt.Logger.Warn("cannot use the state of a delayed tag, so the tag does not move", "repository", repository, "tag", tag, "error", err)
+		if cached != nil {
+			return m.countCached(cached, true), nil
+		}
+		if served == "" {
+			return nil, err
+		}
+	}
+	if err := m.checkServed(ctx, repository, tag, now); err != nil {
+		return nil, err
+	}
+	if cached != nil && cached.Digest == served {
+		return m.countCached(cached, false), nil
+	}
+	manifest, err := m.Manifest(ctx, repository, served)
+	switch {
+	case err == nil:
+		m.attachments.add(repository, served)
+	case !errors.Is(err, images.ErrManifestUnknown):
+	case cached != nil:
+		err = &remote.Error{Upstream: m.up.URL.Host, Status: http.StatusNotFound, Err: fmt.Errorf("it no longer has %s", served)}
+	default:
+		// Moving on would let an attacker end the delay by deleting the previous image.
+		err = delayRefusal(m.cache.name(repository)+":"+tag, "the upstream registry has deleted its previous image")
+		m.opt.Logger.Warn("cannot serve a delayed tag", "error", err) // containerd does not show the response.
+	}
+	return manifest, err
+}
+
+func delayRefusal(image, reason string) error {
+	return &images.PolicyError{Rule: "mirror delay", Message: fmt.Sprintf("%s is delayed, and %s (to allow its current image: mirror release %[1]s)", image, reason)}
+}
+
+// checkServed returns an error unless the mirror may look up the digest that a delayed tag serves.
+func (m *Mirror) checkServed(ctx context.Context, repository, tag string, now advanced) error {
+	served := now.Current()
+	var failed *remote.Error
+	isRefused := errors.As(now.upstreamErr, &failed) && failed.Refusal != ""
+	switch {
+	case now.upstreamErr != nil && (!isRefused || served == ""):
+		return now.upstreamErr
+	case served == "": // Only a block keeps a new tag from being served.
+		return m.checkBlocked(ctx, repository, tag, now.upstream)
+	case served == now.upstream:
+		return nil
+	}
+	// Upstream's verdict on the tag concerns another image, so ask about the served one.
+	_, err := m.resolve(ctx, repository, string(served))
+	if err != nil && isRefused {
+		return now.upstreamErr
+	}
+	if errors.As(err, &failed) && failed.Refusal != "" {
+		return err
+	}
+	return nil
+}
+
+// advanced is the state of a delayed tag after a comparison with upstream.
+type advanced struct {
+	delay.Tag
+	upstream    digest.Digest // the tag's value upstream
+	upstreamErr error         // why upstream is empty
+	checkErr    error         // why a candidate that is due could not be checked
+}
+
+// advance compares a delayed tag with upstream, and stores its next state. The error is a failure
+// of the storage. The result then has the last known state, which may be empty.
+func (m *Mirror) advance(ctx context.Context, repository, tag string) (now advanced, err error) {
+	old, err := m.readDelayed(ctx, repository, tag)
+	now.Tag = old.Tag
+	if err != nil {
+		return now, err
+	}
+	if old.Current() == "" && old.Damaged {
+		return now, delayRefusal(old.Repository+":"+tag, `the list of delayed tags is damaged, and may have lost this tag; run "scrub"`)
+	}
+	now.upstream, now.upstreamErr = m.resolve(ctx, repository, tag)
+	next := old.Next(delay.Observation{
+		Time: m.DB().Options().Now(), Digest: now.upstream, TagDeleted: isDeletion(now.upstreamErr),
+		IsBlocked: func(d digest.Digest) bool { return m.blocked(ctx, repository, tag, d) != nil },
+		Check: func(d digest.Digest) delay.Availability {
+			_, err := m.resolve(ctx, repository, string(d))
+			switch {
+			case err == nil:
+				return delay.Present
+			case isDeletion(err):
+				return delay.Deleted
+			}
+			now.checkErr = err
+			return delay.Unknown
+		},
+	}, m.opt.Delay)
+	if err := m.writeDelayed(ctx, old, next); err != nil {
+		return now, err
+	}
+	now.Tag = next
+	return now, nil
+}
+
+func isDeletion(err error) bool {
+	return errors.Is(err, remote.ErrNotFound) && !errors.Is(err, remote.ErrProxyNotFound)
+}
+
+// resolve returns the digest of a tag or a manifest upstream. It stores nothing, so that a waiting
+// image stays out of the cache.
+func (m *Mirror) resolve(ctx context.Context, repository, reference string) (digest.Digest, error) {
+	d, err := m.up.Resolve(ctx, repository, reference)
+	if err != nil || d != "" {
+		return d, err
+	}
+	if err := m.readSlots.Acquire(ctx, 1); err != nil {
+		return "", m.up.Failed(err)
+	}
+	defer m.readSlots.Release(1)
+	got, err := m.up.Manifest(ctx, repository, reference, m.opt.MaxManifest)
+	if err != nil {
+		m.noteRefusal(repository, err)
+		return "", err
+	}
+	return got.Digest, nil
+}
+
+// readDelayed returns the state of a delayed tag. If the tag was cached while the delay was off,
+// its cached digest becomes the served one.
+func (m *Mirror) readDelayed(ctx context.Context, repository, tag string) (delay.Stored, error) {
+	name := m.cache.name(repository)
+	stored, err := m.delayed.Read(ctx, name, tag)
+	if err != nil || stored.Moved.After(m.started) {
+		return stored, err
+	}
+	cached, err := m.Tag(ctx, name, tag)
+	if errors.Is(err, images.ErrTagUnknown) {
+		return stored, nil
+	}
+	if err != nil {
+		return stored, err
+	}
+	movedUndelayed := cached.Set.After(stored.Moved) && cached.Set.Before(m.started) && cached.Digest != stored.Current()
+	if stored.Current() != "" && !movedUndelayed {
+		return stored, nil
+	}
+	if manifest, err := m.cache.manifest(ctx, repository, cached.Digest); err != nil || m.cache.isPushed(manifest) {
+		return stored, err
+	}
+	adopted := stored.Serve(cached.Digest)
+	if err := m.writeDelayed(ctx, stored, adopted); err != nil || m.opt.ReadOnly {
+		stored.Tag = adopted
+		return stored, err
+	}
+	return m.delayed.Read(ctx, name, tag)
+}
+
+// writeDelayed stores the next state of a delayed tag, and logs the changes.
+func (m *Mirror) writeDelayed(ctx context.Context, old delay.Stored, next delay.Tag) error {
+	if m.opt.ReadOnly {
+		return nil
+	}
+	if err := m.delayed.Write(ctx, old, next); err != nil {
+		return err
+	}
+	log := func(message string, d digest.Digest) {
+		m.opt.Logger.Info(message, "repository", old.Repository, "tag", old.Name, "digest", d)
+	}
+	for _, c := range old.Waiting {
+		if next.Position(c.Digest) < 0 && c.Digest != next.Current() {
+			log("an image no longer waits, and will not be served", c.Digest)
+		}
+	}
+	for _, c := range next.Waiting {
+		if old.Position(c.Digest) < 0 {
+			log("a tag has moved upstream; its new image waits", c.Digest)
+		}
+	}
+	if old.Current() != "" && next.Current() != old.Current() {
+		log("a delayed tag has moved", next.Current())
+	}
+	return nil
+}

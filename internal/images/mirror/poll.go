@@ -1,0 +1,131 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
+)
+
+const (
+	// maxPollInterval is how often waiting tags are compared with upstream, unless the delay is
+	// short.
+	maxPollInterval = 10 * time.Minute
+	// toleratedPolls is how many consecutive rounds may fail before the task counts as failing. A
+	// short outage only makes images wait a little longer.
+	toleratedPolls = 6
+)
+
+// Poll advances the waiting tags in the background, until Close is called. Every registry on a
+// storage may poll, because the state of a delayed tag needs no lock.
+func (r *Registries) Poll() {
+	for _, m := range r.mirrors {
+		if m.opt.Delay > 0 {
+			m.background(m.poll)
+		}
+	}
+}
+
+func (m *mirrored) poll(ctx context.Context) {
+	task := m.DB().Records().Tasks().TaskFor("mirror-delay", m.opt.Name)
+	interval := min(max(m.opt.Delay/10, time.Second), maxPollInterval)
+	adopted, failures := false, 0
+	for {
+		var err error
+		if !adopted {
+			err = m.adoptCachedTags(ctx)
+			adopted = err == nil
+		}
+		err = errors.Join(err, m.pollWaiting(ctx))
+		failures++
+		if err == nil {
+			failures = 0
+		}
+		if err == nil || failures > toleratedPolls {
+			task.Report(ctx, err)
+		}
+		if sleep.For(ctx, interval) != nil {
+			return
+		}
+	}
+}
+
+// adoptCachedTags remembers the tags that were cached while the delay was off, before an eviction
+// can make them look new.
+func (m *mirrored) adoptCachedTags(ctx context.Context) error {
+	prefix := m.opt.Name + "/"
+	names, _, err := m.Repositories(ctx, prefix, math.MaxInt)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if !strings.HasPrefix(name, prefix) {
+			break
+		}
+		tags, err := m.TagList(ctx, name)
+		if err != nil && !errors.Is(err, images.ErrNameUnknown) {
+			return err
+		}
+		for _, tag := range tags {
+			if !m.isDelayed(tag.Name) {
+				continue
+			}
+			if _, err := m.readDelayed(ctx, m.cache.upstreamName(name), tag.Name); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// pollWaiting compares each waiting tag with upstream, and returns the last error.
+func (m *mirrored) pollWaiting(ctx context.Context) error {
+	tags, failure := m.delayed.Waiting(ctx, m.opt.Name+"/")
+	for _, t := range tags {
+		repository := m.cache.upstreamName(t.Repository)
+		if !m.has(repository) {
+			continue
+		}
+		err := m.pollTag(ctx, repository, t.Name)
+		if err != nil {
+			failure = fmt.Errorf("the waiting images of %s:%s cannot advance: %w", t.Repository, t.Name, err)
+		}
+		var failed *remote.Error
+		if ctx.Err() != nil || errors.As(err, &failed) && failed.IsUnavailable() {
+			break
+		}
+	}
+	return failure
+}
+
+func (m *Mirror) pollTag(ctx context.Context, repository, tag string) error {
+	comparing, cancel := context.WithTimeout(ctx, newTagTimeout)
+	defer cancel()
+	now, err := m.advance(comparing, repository, tag)
+	if err != nil || isDeletion(now.upstreamErr) {
+		return err
+	}
+	if err := errors.Join(now.upstreamErr, now.checkErr); err != nil {
+		return err
+	}
+	// Download the new image only if the previous one was used. Otherwise, a tag that moves daily
+	// would fill the cache forever. The next pull moves the cached tag in any case.
+	cached, err := m.cache.tagged(comparing, repository, tag)
+	if errors.Is(err, images.ErrManifestUnknown) {
+		return nil
+	}
+	if err != nil || cached.Digest == now.Current() || m.cache.isPushed(cached) {
+		return err
+	}
+	pulled, err := m.LastPull(comparing, m.cache.name(repository), cached.Digest)
+	if err != nil || pulled.IsZero() {
+		return err
+	}
+	return m.catchUp(ctx, repository, tag)
+}

@@ -1,0 +1,124 @@
+package mirror
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/delay"
+)
+
+// Waiting lists the images that wait in a repository, or in all repositories if it is "". The
+// images of a tag are adjacent, the oldest first.
+func (r *Registries) Waiting(ctx context.Context, repository string) ([]delay.Image, error) {
+	list := []delay.Image{}
+	for _, m := range r.mirrors {
+		prefix := m.opt.Name + "/"
+		if m.opt.Delay == 0 || repository != "" && !strings.HasPrefix(repository, prefix) {
+			continue
+		}
+		if repository != "" {
+			prefix = repository + ":"
+		}
+		tags, err := m.delayed.Waiting(ctx, prefix)
+		if err != nil {
+			return nil, err
+		}
+		for _, t := range tags {
+			if !m.has(m.cache.upstreamName(t.Repository)) {
+				continue
+			}
+			for _, c := range t.Waiting {
+				since := c.Since.UTC().Truncate(time.Second)
+				list = append(list, delay.Image{Repository: t.Repository, Tag: t.Name, Digest: c.Digest, Served: t.Current(), Since: since, Until: since.Add(m.opt.Delay)})
+			}
+		}
+	}
+	return list, nil
+}
+
+// ErrNotWaiting means that there is no image to release.
+var ErrNotWaiting = errors.New("no such image waits; \"mirror waiting\" lists the waiting images")
+
+// Release ends the delay of a tag's waiting image, and moves the cached tag. Without a digest, it
+// releases the image that the tag points to upstream. It returns the released digest, even if the
+// image then cannot be downloaded.
+func (r *Registries) Release(ctx context.Context, image Image) (digest.Digest, error) {
+	if _, err := r.Mirrored(image.Repository); err != nil {
+		return "", err
+	}
+	m, repository := r.find(ctx, image.Repository)
+	repository = m.up.Name(repository)
+	switch {
+	case !m.isDelayed(image.Tag):
+		return "", ErrNotWaiting
+	case m.opt.ReadOnly:
+		return "", errors.New("the registry is read-only")
+	}
+	d, err := m.release(ctx, repository, image.Tag, image.Digest)
+	if err != nil {
+		return "", err
+	}
+	return d, m.catchUp(ctx, repository, image.Tag)
+}
+
+func (m *Mirror) release(ctx context.Context, repository, tag string, d digest.Digest) (digest.Digest, error) {
+	ctx, cancel := context.WithTimeout(ctx, newTagTimeout)
+	defer cancel()
+	if err := m.blocked(ctx, repository, tag, d); err != nil {
+		return "", err
+	}
+	old, err := m.readDelayed(ctx, repository, tag)
+	if err != nil {
+		return "", err
+	}
+	if old.Current() == "" {
+		if !old.Damaged || d != "" {
+			return "", ErrNotWaiting
+		}
+		// The tag's state may be lost, so only an operator can accept the tag as new.
+		if d, err = m.resolve(ctx, repository, tag); err != nil {
+			return "", err
+		}
+		return d, m.writeDelayed(ctx, old, old.Serve(d))
+	}
+	// No client may have pulled the tag since it moved, or upstream may have taken the image back.
+	now, err := m.advance(ctx, repository, tag)
+	if err := errors.Join(err, now.upstreamErr); err != nil {
+		return "", err
+	}
+	stored, err := m.readDelayed(ctx, repository, tag)
+	if err != nil {
+		return "", err
+	}
+	if d == "" {
+		d = now.upstream
+	}
+	if d == stored.Current() {
+		return d, nil
+	}
+	if err := m.blocked(ctx, repository, tag, d); err != nil {
+		return "", err
+	}
+	if stored.Position(d) < 0 {
+		return "", ErrNotWaiting
+	}
+	if _, err := m.resolve(ctx, repository, string(d)); err != nil {
+		return "", fmt.Errorf("cannot confirm that the upstream registry still has %s: %w", d, err)
+	}
+	return d, m.writeDelayed(ctx, stored, stored.Serve(d))
+}
+
+// catchUp moves a cached tag to the digest that it should serve, and waits for the download.
+func (m *Mirror) catchUp(ctx context.Context, repository, tag string) error {
+	m.up.backoffs.Remove(repository + ":" + tag)
+	now, err := m.newest(ctx, repository, Image{Tag: tag})
+	if err != nil {
+		return err
+	}
+	return now.update.wait(ctx)
+}

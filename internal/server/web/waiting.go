@@ -1,0 +1,38 @@
+package web
+
+import (
+	"slices"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/delay"
+)
+
+// WaitingImages lists the images that delayed tags of the mirror do not serve yet.
+type WaitingImages struct {
+	Images  []delay.Image `json:"images"`
+	Notices Notices       `json:"notices,omitempty"`
+}
+
+func (h *Handler) waiting(r *request) (*page, error) {
+	if h.opt.Waiting == nil {
+		return nil, notFound("This registry delays no tags. The setting delay in mirror.registries does that.")
+	}
+	v, err := h.waitingIn(r, "")
+	if err != nil {
+		return nil, err
+	}
+	return &page{Title: "Waiting", Section: "waiting", template: "waiting.html", view: v}, nil
+}
+
+// waitingIn returns the waiting images that the viewer may see in a repository, or in all
+// repositories if it is "".
+func (h *Handler) waitingIn(r *request, repository string) (v WaitingImages, err error) {
+	if h.opt.Waiting == nil {
+		return v, nil
+	}
+	v.Images, err = h.opt.Waiting(r.Context(), repository)
+	v.Images = slices.DeleteFunc(v.Images, func(i delay.Image) bool { return !r.viewer.mayPull(i.Repository) })
+	if !r.wantsJSON() {
+		v.Images = firstRows(v.Images, maxRows, "waiting images", &v.Notices)
+	}
+	return v, err
+}
