@@ -83,7 +83,7 @@ func TestExport(t *testing.T) {
 
 	for args, want := range map[string]string{
 		"export":           "wrong number of arguments",
-		"export " + backup: "is not empty; name a new directory, or make a new snapshot",
+		"export " + backup: "is not empty; name a new directory, or create a dated export",
 		"export " + filepath.Join(dir, "registry.yml"): "registry.yml is not a directory",
 		"export x --keep 3":                            "--keep is for dated exports",
 		"export x Shop":                                "invalid repository name",
