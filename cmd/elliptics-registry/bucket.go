@@ -115,7 +115,7 @@ func (t *bucketTool) backup() (*bucket.Backup, error) {
 	evict.Attach(t.store, b, nil)
 	return bucket.New(t.store, b, bucket.Options{
 		KeepInPlace: true,
-		Tokens:      tokens.New(t.store.DB().Records(), tokens.Options{}).Save, Exclusive: t.isAlone(), Logger: slog.Default(),
+		Tokens:      tokens.New(t.storage.Store(), tokens.Options{}).Save, Exclusive: t.isAlone(), Logger: slog.Default(),
 	}), nil
 }
 

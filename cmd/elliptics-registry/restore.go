@@ -130,7 +130,7 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 		}
 	}
 	if f.tokens {
-		f.options.Tokens = tokens.New(t.store.DB().Records(), tokens.Options{}).Restore
+		f.options.Tokens = tokens.New(t.storage.Store(), tokens.Options{}).Restore
 	}
 	report, err := runRestore(t, restore.New(t.store, b, f.options))
 	if report == nil {

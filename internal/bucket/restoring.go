@@ -9,7 +9,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 )
 
@@ -29,8 +28,7 @@ func IsNew(ctx context.Context, store *images.Store) (bool, error) {
 	if err != nil || saved.Value.ID != "" {
 		return false, err
 	}
-	repositories, err := store.DB().Records().List(ctx, db.CatalogList)
-	return repositories.Empty(), err
+	return store.IsUnused(ctx)
 }
 
 // ErrUsed means that a registry is empty, but that its bucket holds a backup.

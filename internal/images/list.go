@@ -43,6 +43,13 @@ func (s *Store) Repositories(ctx context.Context, after string, n int) (page []s
 	return page, more, nil
 }
 
+// IsUnused reports whether the list of repositories has no entry, not even that of a deleted
+// repository.
+func (s *Store) IsUnused(ctx context.Context) (bool, error) {
+	list, err := s.records.List(ctx, db.CatalogList)
+	return list.Empty(), err
+}
+
 // Referrers returns one page of up to n manifests whose subject is d. The page starts after the
 // given digest. If artifactType is not "", only manifests of that type are returned. The list is
 // empty for an unknown subject or repository. Each descriptor costs one read.

@@ -82,6 +82,16 @@ func (l *Loader) AddEntry(ctx context.Context, list string, e format.ListEntry) 
 	return l.add(ctx, func(b *batch) { b.append(list, e) })
 }
 
+// AddPull records that a manifest was pulled at a time, which must come from Timestamp.
+func (l *Loader) AddPull(ctx context.Context, repository string, d digest.Digest, at format.Timestamp) error {
+	return l.AddEntry(ctx, db.PulledList(repository), format.Add(db.PackDigest(d), at))
+}
+
+// AddDeletedTagName lists the name of a tag as deleted, without adding a record for it.
+func (l *Loader) AddDeletedTagName(ctx context.Context, repository, tag string) error {
+	return l.AddEntry(ctx, db.TagsList(repository), format.Drop(tag, l.Timestamp(0)))
+}
+
 // Flush writes everything that was added by the calls that have returned.
 func (l *Loader) Flush(ctx context.Context) error {
 	return l.sendIf(ctx, func(*batch) bool { return true })

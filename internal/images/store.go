@@ -2,11 +2,14 @@ package images
 
 import (
 	"context"
+	"log/slog"
 	"sync/atomic"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/memo"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -63,9 +66,22 @@ func New(records *store.Records, opt Options) (*Store, error) {
 	return s, nil
 }
 
-// DB returns the underlying database. Other packages may read it, and keep records of their own in
-// it. Outside this package and its subpackages, change images only through the methods of Store.
+// DB returns the underlying database. Only the packages below this one, and tests, may call it, as
+// architecture_test.go enforces. Other packages get a method for what they need, or receive the
+// store.Records if they have records of their own.
 func (s *Store) DB() *db.DB { return s.db }
+
+// Now returns the time according to Options.Now.
+func (s *Store) Now() time.Time { return s.opt.Now() }
+
+// Logger returns Options.Logger, which is never nil.
+func (s *Store) Logger() *slog.Logger { return s.opt.Logger }
+
+// Tasks returns the runner to which background work reports.
+func (s *Store) Tasks() *task.Runner { return s.records.Tasks() }
+
+// Rules returns the current policies.
+func (s *Store) Rules() *policy.Rules { return s.db.Rules() }
 
 // SetRules replaces the policies for subsequent operations. Registries on the same storage should
 // have the same rules: each registry enforces only its own rules.

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // SaveToolState stores a small value for a tool, such as its progress. The last writer wins.
@@ -15,9 +16,52 @@ func (s *Store) SaveToolState(ctx context.Context, name string, content []byte) 
 
 // LoadToolState returns the value that SaveToolState stored, or nil.
 func (s *Store) LoadToolState(ctx context.Context, name string) ([]byte, error) {
-	rec, err := s.records.Read(ctx, db.ToolStateKey(name))
-	if err != nil || !db.Visible(rec) {
-		return nil, err
+	state, err := s.ReadToolState(ctx, name)
+	return state.Content(), err
+}
+
+// ToolState is one version of a tool's value.
+type ToolState struct {
+	name   string
+	record *format.Record // nil if the value has never existed
+}
+
+// Exists reports whether there is a value.
+func (t ToolState) Exists() bool { return db.Visible(t.record) }
+
+// Content returns the value, or nil if there is none.
+func (t ToolState) Content() []byte {
+	if !t.Exists() {
+		return nil
 	}
-	return rec.Inline, nil
+	return t.record.Inline
+}
+
+// Timestamp identifies the version. It is 0 if the value has never existed.
+func (t ToolState) Timestamp() format.Timestamp {
+	if t.record == nil {
+		return 0
+	}
+	return t.record.Timestamp
+}
+
+// ReadToolState returns the current version of a tool's value.
+func (s *Store) ReadToolState(ctx context.Context, name string) (ToolState, error) {
+	rec, err := s.records.Read(ctx, db.ToolStateKey(name))
+	if err != nil {
+		return ToolState{name: name}, err
+	}
+	return ToolState{name, rec}, nil
+}
+
+// ReplaceToolState stores the version that follows old, even if the disk is full. It fails with
+// kv.ErrStale if old is no longer current.
+func (s *Store) ReplaceToolState(ctx context.Context, old ToolState, content []byte) (ToolState, error) {
+	ctx, cancel := s.db.DetachFreeing(ctx)
+	defer cancel()
+	next := &format.Record{State: format.StateLive, Timestamp: old.Timestamp().Next(), Mtime: s.records.Now(), Name: db.ToolStateKey(old.name), Inline: content}
+	if err := s.records.Replace(ctx, next, old.record); err != nil {
+		return old, err
+	}
+	return ToolState{old.name, next}, nil
 }

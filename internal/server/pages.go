@@ -64,7 +64,7 @@ func (s *Server) newPages(parts hostParts) *web.Handler {
 		opt.Cache = s.host.cache.Stats
 	}
 	if s.host.authorizer != nil {
-		opt.Tokens = &tokenPage{store: s.host.tokens, passwords: parts.logins.passwords, audit: parts.audit, rules: s.host.store.DB().Rules}
+		opt.Tokens = &tokenPage{store: s.host.tokens, passwords: parts.logins.passwords, audit: parts.audit, rules: s.host.store.Rules}
 	}
 	if parts.url != nil {
 		opt.Host = parts.url.Host

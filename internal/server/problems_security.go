@@ -58,7 +58,7 @@ func (s *Server) scanProblems(ctx context.Context) ([]problem.Problem, error) {
 	if err != nil || began.IsZero() {
 		return nil, err
 	}
-	rules := s.host.store.DB().Rules()
+	rules := s.host.store.Rules()
 	hasScanner := func(repository string) bool {
 		return rules.Access == nil || slices.ContainsFunc(rules.Access.Rules, func(r policy.AccessRule) bool {
 			return len(r.Scan) > 0 && r.Repositories.Match(repository)

@@ -19,6 +19,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -57,7 +58,7 @@ func (s *Server) checkOpened(ctx context.Context, b *layout.Bucket) error {
 	if s.storage.Cluster == nil {
 		remedy = fmt.Sprintf(`run "restore %s --claim --tokens" with this configuration`, b)
 	}
-	return s.awaitStore(ctx, s.storage, func(store *images.Store) error {
+	return s.awaitStore(ctx, s.storage, func(_ *store.Records, store *images.Store) error {
 		var stale kv.StaleReads
 		err := bucket.CheckUnused(kv.WithStaleReads(ctx, &stale), store, b)
 		isRefused := errors.Is(err, bucket.ErrUsed) || errors.Is(err, bucket.ErrForeign)
@@ -81,8 +82,8 @@ func (s *Server) checkOpened(ctx context.Context, b *layout.Bucket) error {
 // machine may begin a new cluster. With bucket.restore, it fills an empty directory. The bucket may
 // be nil.
 func (s *Server) prepare(ctx context.Context, storage *backend.Storage, b *layout.Bucket) error {
-	return s.awaitStore(ctx, storage, func(store *images.Store) error {
-		if upgrade.Check(ctx, store.DB().Records()) != nil {
+	return s.awaitStore(ctx, storage, func(records *store.Records, store *images.Store) error {
+		if upgrade.Check(ctx, records) != nil {
 			return nil // The store is not empty, and newHost reports the error.
 		}
 		// Only an empty registry contacts the bucket, which can take a minute to fail.
@@ -93,7 +94,7 @@ func (s *Server) prepare(ctx context.Context, storage *backend.Storage, b *layou
 		err := bucket.CheckUnused(ctx, store, b)
 		slow.Stop()
 		if s.config.Bucket.Restore && (errors.Is(err, bucket.ErrUsed) || errors.Is(err, bucket.ErrUnfinished)) {
-			return s.recoverFrom(ctx, b, storage, store)
+			return s.recoverFrom(ctx, b, storage, records, store)
 		}
 		if errors.Is(err, bucket.ErrUsed) {
 			return usedBucketError(b, fmt.Sprintf(`add --restore (bucket.restore), or run "restore %s --claim --tokens" on this data directory`, b))
@@ -110,7 +111,7 @@ func usedBucketError(b *layout.Bucket, remedy string) error {
 }
 
 // awaitStore repeats an attempt for as long as it fails for a reason that can pass by itself.
-func (s *Server) awaitStore(ctx context.Context, storage *backend.Storage, attempt func(*images.Store) error) error {
+func (s *Server) awaitStore(ctx context.Context, storage *backend.Storage, attempt func(*store.Records, *images.Store) error) error {
 	var logged string
 	for pause := time.Second; ; pause = min(2*pause, maxStartPause) {
 		err := s.withOwnStore(storage, attempt)
@@ -151,7 +152,7 @@ func waitReason(err error) string {
 
 // withOwnStore calls f with a store that has no caches yet. It has no policies either, because they
 // must not refuse images that they once accepted.
-func (s *Server) withOwnStore(storage *backend.Storage, f func(*images.Store) error) (err error) {
+func (s *Server) withOwnStore(storage *backend.Storage, f func(*store.Records, *images.Store) error) (err error) {
 	opt, err := options.Images(s.settings, s.log)
 	if err != nil {
 		return err
@@ -167,14 +168,14 @@ func (s *Server) withOwnStore(storage *backend.Storage, f func(*images.Store) er
 	if err != nil {
 		return err
 	}
-	return f(store)
+	return f(records, store)
 }
 
 // recoverFrom makes one attempt to fill a store from its bucket.
-func (s *Server) recoverFrom(ctx context.Context, b *layout.Bucket, storage *backend.Storage, store *images.Store) error {
+func (s *Server) recoverFrom(ctx context.Context, b *layout.Bucket, storage *backend.Storage, records *store.Records, store *images.Store) error {
 	opt := restore.Options{
 		Claim: !options.ReadOnly(s.config), Jobs: restore.DefaultJobs, Room: storage.Free, Erase: storage.Erase,
-		Tokens: tokens.New(store.DB().Records(), tokens.Options{}).Restore, TempDir: s.settings.Storage.Embedded,
+		Tokens: tokens.New(records, tokens.Options{}).Restore, TempDir: s.settings.Storage.Embedded,
 	}
 	if s.config.Bucket.Local > 0 {
 		opt.CopyUpTo = evict.MaxResident

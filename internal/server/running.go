@@ -113,7 +113,7 @@ func (s *Server) deletedRunningImages(ctx context.Context, list []running.Image)
 // refusedRunningImages describes the images that a pull rule refuses to a client without an
 // exemption.
 func (s *Server) refusedRunningImages(ctx context.Context, list []running.Image) (refused []string, err error) {
-	rules := s.host.store.DB().Rules()
+	rules := s.host.store.Rules()
 	for _, image := range list {
 		if len(rules.PullRules(image.Repository)) == 0 {
 			continue

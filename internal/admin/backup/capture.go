@@ -79,7 +79,7 @@ func (ex *Exporter) retry(ctx context.Context, try func() error) error {
 	return transfer.Retry(ctx, transfer.FirstPause, func(err error) bool { return !images.IsUnavailable(err) }, func() error {
 		err := try()
 		if images.IsUnavailable(err) && ctx.Err() == nil {
-			ex.warned.Do(func() { ex.store.DB().Options().Logger.Warn("cannot read; retrying for about a minute", "error", err) })
+			ex.warned.Do(func() { ex.store.Logger().Warn("cannot read; retrying for about a minute", "error", err) })
 		}
 		return err
 	})

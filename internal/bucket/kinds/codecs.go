@@ -85,7 +85,7 @@ var followedCodec = Codec{
 		o.Promoted = f.Promoted
 		o.Since = f.Since
 		if f.Since.IsZero() {
-			o.Since = store.DB().Options().Now()
+			o.Since = store.Now()
 		}
 		if _, err := store.Recheck(ctx, f.Repository); err != nil {
 			return err

@@ -302,7 +302,7 @@ func (r *repositoryLoad) loadTags(ctx context.Context) error {
 		case len(line.Deleted) > 0 && line.Deleted[0].Digest == "":
 			err = r.target.AddTag(ctx, t.name, line.Deleted, line.TagTimes, isLoaded)
 		case pins[t.name] != "": // The next backup finds a pin only through the tag list.
-			err = r.records.AddEntry(ctx, db.TagsList(r.name), format.Drop(t.name, r.records.Timestamp(0)))
+			err = r.records.AddDeletedTagName(ctx, r.name, t.name)
 		}
 		if err != nil {
 			return err

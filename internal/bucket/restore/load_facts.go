@@ -12,9 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/kinds"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
-	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // maxPullsAge is the age beyond which the pulls of a snapshot no longer show what is in use.
@@ -88,7 +86,7 @@ func (l *loader) loadFacts(ctx context.Context) error {
 			return err
 		}
 		if k == kinds.Pulls {
-			knowsPulls = intact && l.records.Store().DB().Options().Now().Sub(h.Time) <= maxPullsAge
+			knowsPulls = intact && l.records.Store().Now().Sub(h.Time) <= maxPullsAge
 		}
 	}
 	if len(lacking) > 0 {
@@ -142,7 +140,7 @@ func (l *loader) markAllPulled(ctx context.Context) error {
 			if images.CheckRepository(name) != nil || images.CheckDigest(m.digest) != nil {
 				continue // The manifest was refused.
 			}
-			if err := l.records.AddEntry(ctx, db.PulledList(name), format.Add(db.PackDigest(m.digest), now)); err != nil {
+			if err := l.records.AddPull(ctx, name, m.digest, now); err != nil {
 				return err
 			}
 		}

@@ -116,10 +116,10 @@ func (f *Follower) owns(repository string) bool {
 // Close closes the connections to the source.
 func (f *Follower) Close() { f.source.Close() }
 
-func (f *Follower) now() time.Time { return f.store.DB().Options().Now() }
+func (f *Follower) now() time.Time { return f.store.Now() }
 
 func (f *Follower) task() *task.Task {
-	return f.store.DB().Records().Tasks().TaskFor("follow", f.opt.Name)
+	return f.store.Tasks().TaskFor("follow", f.opt.Name)
 }
 
 // Status returns the last known status, without any I/O. It also works if another process has the

@@ -340,7 +340,7 @@ func (f *Follower) noteLocalChanges(ctx context.Context, offered map[string]imag
 }
 
 func (f *Follower) hasRetention(repository string) bool {
-	return len(f.store.DB().Rules().Retained(repository)) > 0
+	return len(f.store.Rules().Retained(repository)) > 0
 }
 
 // noteSourceID adds a new ID of the source to Owner.Via of a repository that the source no longer

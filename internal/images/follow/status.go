@@ -202,5 +202,5 @@ func readStatus(ctx context.Context, store *images.Store, source string) (stored
 func ReadStatus(ctx context.Context, store *images.Store, source string, settings Settings) (Status, error) {
 	s, _, err := readStatus(ctx, store, source)
 	s.otherSettings = s.Holder != "" && s.Settings != settings.digest()
-	return s.at(store.DB().Options().Now()), err
+	return s.at(store.Now()), err
 }

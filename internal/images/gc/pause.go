@@ -14,7 +14,7 @@ const retentionPause = 24 * time.Hour
 // PauseRetention keeps the retention rules from deleting anything for a day, and returns the end of
 // that pause. Dry runs ignore the pause, so that an operator can see what the rules will delete.
 func PauseRetention(ctx context.Context, s *images.Store) (until time.Time, err error) {
-	return s.DB().Options().Now().Add(retentionPause), s.DB().Records().Save(ctx, db.RetentionPauseKey, nil)
+	return s.Now().Add(retentionPause), s.DB().Records().Save(ctx, db.RetentionPauseKey, nil)
 }
 
 // retainUnlessPaused is like retainEverywhere, but obeys PauseRetention.

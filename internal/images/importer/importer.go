@@ -269,7 +269,7 @@ func (im *Importer) repository(ctx context.Context, from string) error {
 // noteUnscanned warns if a severity rule accepts the imported images, whatever the source knew
 // about them. An import copies no findings, and the rule takes effect only with the first scan.
 func (r *repositoryImport) noteUnscanned(ctx context.Context) error {
-	for _, rule := range r.target.DB().Rules().PullRules(r.name) {
+	for _, rule := range r.target.Rules().PullRules(r.name) {
 		if !rule.LimitsSeverity() || r.copy.Counts().Manifests == 0 {
 			continue
 		}
@@ -370,7 +370,7 @@ func (r *repositoryImport) setTags(ctx context.Context) error {
 		}
 	}
 	early := max(0, len(ordinary)-tagsInOrder)
-	began := r.target.DB().Options().Now()
+	began := r.target.Now()
 	for i := range ordinary[:early] {
 		ordinary[i].pushed = began.Add(time.Duration(i - early))
 	}
