@@ -15,9 +15,9 @@ import (
 	"github.com/opencontainers/go-digest"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/kinds"
-	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -125,7 +125,7 @@ func (c *Catalog) Scan(ctx context.Context) error {
 func (c *Catalog) Problems() []images.Problem { return c.problems }
 
 // setLine makes an item represent a line.
-func (c *Catalog) setLine(it *item, repository string, l layout.Line) (err error) {
+func (c *Catalog) setLine(it *item, repository string, l statefile.Line) (err error) {
 	if it.line, err = l.Encode(); err != nil {
 		return err
 	}

@@ -6,16 +6,16 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // describe returns the line of a manifest, and the stated sizes of the line's blobs. The line is
 // nil if the manifest is mirrored or has no content. It fails with ErrLost if the manifest is
 // damaged.
-func (c *Catalog) describe(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (*layout.Manifest, []int64, error) {
+func (c *Catalog) describe(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (*statefile.Manifest, []int64, error) {
 	if isMirrored(d, rec) {
 		return nil, nil, nil
 	}
@@ -37,7 +37,7 @@ func (c *Catalog) describe(ctx context.Context, repository string, d digest.Dige
 	if err != nil || d.Algorithm().FromBytes(content) != d {
 		return nil, nil, ErrLost
 	}
-	line := &layout.Manifest{Repository: repository, Digest: d, MediaType: m.MediaType, ManifestTimes: images.ManifestTimesOf(m, rec)}
+	line := &statefile.Manifest{Repository: repository, Digest: d, MediaType: m.MediaType, ManifestTimes: images.ManifestTimesOf(m, rec)}
 	line.SetContent(content)
 	var sizes []int64
 	for _, ref := range references {

@@ -11,7 +11,6 @@ import (
 	"slices"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/kinds"
-	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
@@ -19,7 +18,7 @@ import (
 
 // Part is a share of the catalog's entries. It is valid until the next scan.
 type Part struct {
-	Kind string // see layout.Part
+	Kind string // the name of a kind of facts, or "" for manifests and tags
 	// Fingerprint is the same for two parts only if they have the same lines.
 	Fingerprint string
 	entries     []entry
@@ -43,7 +42,7 @@ func (c *Catalog) Parts() []Part {
 	return parts
 }
 
-// Kinds returns the value for layout.Snapshot.Kinds.
+// Kinds returns the names of the kinds of facts that the catalog holds.
 func (c *Catalog) Kinds() []string { return kinds.Names() }
 
 // divideByAge orders the manifests and tags by their times, so that new ones share a part. Hashing
@@ -176,7 +175,7 @@ func (c *Catalog) manifestLine(ctx context.Context, e entry) ([]byte, error) {
 		m.ManifestTimes = *e.times
 	}
 	again := item{name: e.name}
-	if err := c.setLine(&again, e.repository, layout.Line{Manifest: m}); err != nil || again.sum == e.sum {
+	if err := c.setLine(&again, e.repository, statefile.Line{Manifest: m}); err != nil || again.sum == e.sum {
 		return again.line, err
 	}
 	return nil, ErrChanged

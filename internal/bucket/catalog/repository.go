@@ -10,7 +10,6 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
@@ -148,7 +147,7 @@ func (s *repositoryScan) readTag(ctx context.Context, e *format.ListEntry) (*ite
 	if line.States != nil || line.Deleted != nil {
 		it.changed = tag.Set.Unix()
 	}
-	return it, s.setLine(it, s.next.name, layout.Line{Tag: line})
+	return it, s.setLine(it, s.next.name, statefile.Line{Tag: line})
 }
 
 // historyOfDeleted returns the states of a deleted tag if one of them points to a pushed image that
@@ -188,7 +187,7 @@ func (s *repositoryScan) addManifest(ctx context.Context, e *format.ListEntry) e
 func (s *repositoryScan) readManifest(ctx context.Context, d digest.Digest, e *format.ListEntry) (*item, error) {
 	it := &item{name: db.PackDigest(d)}
 	rec, err := s.store.DB().Records().Read(ctx, db.ManifestKey(s.next.name, d))
-	var line *layout.Manifest
+	var line *statefile.Manifest
 	var sizes []int64
 	if err == nil && (e == nil || !db.Restorable(rec)) {
 		line, sizes, err = s.describe(ctx, s.next.name, d, rec)
@@ -216,7 +215,7 @@ func (s *repositoryScan) readManifest(ctx context.Context, d digest.Digest, e *f
 			return nil, err
 		}
 	}
-	err = s.setLine(it, s.next.name, layout.Line{Manifest: line})
+	err = s.setLine(it, s.next.name, statefile.Line{Manifest: line})
 	times := line.ManifestTimes
 	it.times = &times
 	it.changed = times.Pushed.Unix()

@@ -22,12 +22,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
+// MaxResident is the size in bytes up to which a blob is never evicted, so that signatures and
+// configurations do not depend on the bucket.
+const MaxResident = 1 << 20
+
 // checkTimeout limits how long a push waits for the check of the branch.
 const checkTimeout = 5 * time.Second
 
 // Objects lets a process read evicted blobs. It implements images.Bucket.
 type Objects struct {
 	*usage
+	store   *images.Store
 	bucket  *layout.Bucket
 	cache   *blobcache.Cache
 	checked atomic.Value // the branch that this process has found to be its own
@@ -40,7 +45,7 @@ func Attach(store *images.Store, b *layout.Bucket, cache *blobcache.Cache) *Obje
 	if cache == nil {
 		cache = blobcache.None()
 	}
-	o := &Objects{usage: newUsage(store), bucket: b, cache: cache}
+	o := &Objects{usage: newUsage(store, MaxResident), store: store, bucket: b, cache: cache}
 	store.SetBucket(o)
 	return o
 }
@@ -155,7 +160,7 @@ func (o object) replaceOrQuarantine(ctx context.Context, damaged bool) (quaranti
 	if !quarantined {
 		return false, err
 	}
-	o.log.Error("an evicted blob is quarantined, because its object is missing or damaged; copy the object back and run \"bucket sync\", or push its image again", "object", o.key())
+	o.store.Logger().Error("an evicted blob is quarantined, because its object is missing or damaged; copy the object back and run \"bucket sync\", or push its image again", "object", o.key())
 	_, syncErr := state.RequestSync(ctx, o.store) // The backup still counts on the object.
 	// While blobs are lost, frequent surveys look for objects that have reappeared.
 	_, err = surveyRecord.Update(ctx, o.store, func(s *survey) error { s.Lost++; return nil })

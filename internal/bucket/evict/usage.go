@@ -2,7 +2,6 @@ package evict
 
 import (
 	"context"
-	"log/slog"
 	"slices"
 	"sync"
 	"time"
@@ -21,10 +20,6 @@ import (
 // corrects.
 const residentList = "resident:"
 
-// MaxResident is the size in bytes up to which a blob is never evicted, so that signatures and
-// configurations do not depend on the bucket.
-const MaxResident = 1 << 20
-
 const (
 	// usagePrecision is how often one process records the use of one blob.
 	usagePrecision = time.Minute
@@ -34,8 +29,6 @@ const (
 // usage records the pushes and pulls of one process in residentList.
 type usage struct {
 	store     *images.Store
-	log       *slog.Logger
-	now       func() time.Time
 	timestamp func() format.Timestamp
 	// RecordUseNow replaces these two fields.
 	maxResident int64
@@ -49,10 +42,11 @@ type usage struct {
 	writing bool
 }
 
-func newUsage(store *images.Store) *usage {
-	records, opt := store.DB().Records(), store.DB().Options()
+// newUsage returns a disabled recorder for blobs of more than maxResident bytes.
+func newUsage(store *images.Store, maxResident int64) *usage {
+	records := store.DB().Records()
 	return &usage{
-		store: store, log: opt.Logger, now: opt.Now, timestamp: records.Now, maxResident: MaxResident, recent: make(map[digest.Digest]bool),
+		store: store, timestamp: records.Now, maxResident: maxResident, recent: make(map[digest.Digest]bool),
 		background: func(f func(context.Context)) { records.Background(records.Options().Timeout, f) },
 	}
 }
@@ -83,7 +77,7 @@ func (u *usage) Used(d digest.Digest, size int64, pushed bool) {
 func (u *usage) enqueue(d digest.Digest, size int64, pushed bool) (start bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if now := u.now(); now.Sub(u.since).Abs() > usagePrecision || len(u.recent) == maxRecentUses {
+	if now := u.store.Now(); now.Sub(u.since).Abs() > usagePrecision || len(u.recent) == maxRecentUses {
 		u.since = now
 		clear(u.recent)
 	}
@@ -97,6 +91,7 @@ func (u *usage) enqueue(d digest.Digest, size int64, pushed bool) (start bool) {
 	return start
 }
 
+// residentEntry returns the entry of a blob with a size in bytes.
 func residentEntry(d digest.Digest, size int64, used format.Timestamp) format.ListEntry {
 	e := format.Add(db.PackDigest(d), used)
 	e.Size = uint64(size)
@@ -114,15 +109,17 @@ func (u *usage) write(ctx context.Context) {
 			return
 		}
 		if err := appendResident(ctx, u.store, entries); err != nil {
-			u.log.Debug("cannot record the use of blobs", "error", err)
+			u.store.Logger().Debug("cannot record the use of blobs", "error", err)
 		}
 	}
 }
 
+// listResident reads the list. The names are results of db.PackDigest.
 func listResident(ctx context.Context, from *images.Store) (*store.List, error) {
 	return from.DB().Records().List(ctx, residentList)
 }
 
+// appendResident adds or drops entries, even if the disk is full. It reorders the slice.
 func appendResident(ctx context.Context, store *images.Store, entries []format.ListEntry) error {
 	slices.SortFunc(entries, func(a, b format.ListEntry) int { return b.Timestamp.Time().Compare(a.Timestamp.Time()) }) // as Append requires
 	for batch := range slices.Chunk(entries, db.MaxAppendEntries) {
