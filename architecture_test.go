@@ -123,6 +123,8 @@ var libraries = map[string][]string{
 	"internal/admin/backup":               {"github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "golang.org/x/sync", "golang.org/x/sys"},
 	"internal/images/transfer":            {"github.com/cenkalti/backoff/v5", "github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "golang.org/x/sync"},
 	"internal/images/importer":            {"github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec", "golang.org/x/sync"},
+	"internal/images/catalog":             {"github.com/opencontainers/go-digest"},
+	"internal/images/resident":            {"github.com/opencontainers/go-digest"},
 	"internal/images/statefile":           {"github.com/opencontainers/go-digest"},
 	"internal/formats/ocilayout":          {"github.com/distribution/reference", "github.com/opencontainers/go-digest", "github.com/opencontainers/image-spec"},
 	"internal/distribution/distfs":        {"github.com/opencontainers/go-digest", "golang.org/x/sync"},
@@ -137,7 +139,6 @@ var libraries = map[string][]string{
 
 	"internal/bucket":           {"github.com/opencontainers/go-digest", "golang.org/x/sync"},
 	"internal/bucket/blobcache": {"github.com/opencontainers/go-digest", "golang.org/x/sync"},
-	"internal/bucket/catalog":   {"github.com/opencontainers/go-digest"},
 	"internal/bucket/evict":     {"github.com/opencontainers/go-digest"},
 	"internal/bucket/layout":    {"github.com/klauspost/compress", "github.com/opencontainers/go-digest", "golang.org/x/sync"},
 	"internal/bucket/restore":   {"github.com/dustin/go-humanize", "github.com/opencontainers/go-digest", "golang.org/x/sync"},

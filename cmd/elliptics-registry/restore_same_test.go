@@ -24,7 +24,6 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket"
-	"github.com/elliptics-registry/elliptics-registry/internal/bucket/kinds"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
@@ -34,6 +33,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
@@ -371,6 +371,6 @@ func requireKnownKinds(t *testing.T, site *bucketSite) {
 	for _, info := range all {
 		name, err := store.Identify(t.Context(), groups.Store, groups.IDs[0], info)
 		require.NoError(t, err)
-		require.NotNil(t, kinds.Of(name.Key), "add %q to internal/bucket/kinds/table.go", name.Key)
+		require.NotNil(t, kinds.Of(name.Key), "add %q to internal/images/kinds/table.go", name.Key)
 	}
 }

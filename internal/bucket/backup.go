@@ -10,10 +10,10 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
-	"github.com/elliptics-registry/elliptics-registry/internal/bucket/catalog"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/catalog"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/lease"
 )
 

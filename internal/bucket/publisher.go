@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/bucket/catalog"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/evict"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/catalog"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 

@@ -13,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/resident"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -137,12 +138,12 @@ func (e *Evictor) surveyInterval(last survey, shortage int64) time.Duration {
 
 // evictExcess evicts the least recently used blobs among those that the backup has.
 func (e *Evictor) evictExcess(ctx context.Context, shortage int64) error {
-	resident, err := listResident(ctx, e.store)
+	onDisk, err := resident.List(ctx, e.store)
 	if err != nil {
 		return err
 	}
 	excess := -e.opt.Local
-	for entry := range resident.All() {
+	for entry := range onDisk.All() {
 		excess += int64(entry.Size)
 	}
 	if excess <= 0 && shortage <= 0 {
@@ -151,7 +152,7 @@ func (e *Evictor) evictExcess(ctx context.Context, shortage int64) error {
 	}
 	var chosen []format.ListEntry
 	needsRound := false
-	for _, entry := range slices.Backward(slices.Collect(resident.ByAge())) {
+	for _, entry := range slices.Backward(slices.Collect(onDisk.ByAge())) {
 		if excess <= 0 && shortage <= 0 {
 			break
 		}
@@ -246,7 +247,7 @@ func (e *Evictor) evict(ctx context.Context, entries []format.ListEntry) error {
 			return nil
 		})
 	}
-	return errors.Join(failed, err, appendResident(ctx, e.store, dropped))
+	return errors.Join(failed, err, resident.Append(ctx, e.store, dropped))
 }
 
 // currentCondemnations lists the sweeps, and returns the condemned keys.

@@ -16,6 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/resident"
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -31,7 +32,7 @@ const checkTimeout = 5 * time.Second
 
 // Objects lets a process read evicted blobs. It implements images.Bucket.
 type Objects struct {
-	*usage
+	*resident.Recorder
 	store   *images.Store
 	bucket  *layout.Bucket
 	cache   *blobcache.Cache
@@ -45,7 +46,7 @@ func Attach(store *images.Store, b *layout.Bucket, cache *blobcache.Cache) *Obje
 	if cache == nil {
 		cache = blobcache.None()
 	}
-	o := &Objects{usage: newUsage(store, MaxResident), store: store, bucket: b, cache: cache}
+	o := &Objects{Recorder: resident.NewRecorder(store, MaxResident), store: store, bucket: b, cache: cache}
 	store.SetBucket(o)
 	return o
 }

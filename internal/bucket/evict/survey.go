@@ -11,6 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/resident"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -41,10 +42,10 @@ func (s *survey) add(rec *format.Record) {
 	s.Bytes += rec.Size()
 }
 
-// survey compares the evicted blobs with the objects that the bucket has, and corrects
-// residentList. It then copies the blobs that belong on the disk back to it.
+// survey compares the evicted blobs with the objects that the bucket has, and corrects the list of
+// resident blobs. It then copies the blobs that belong on the disk back to it.
 func (e *Evictor) survey(ctx context.Context, branch string, has func(d digest.Digest, size int64) bool) error {
-	resident, err := listResident(ctx, e.store)
+	onDisk, err := resident.List(ctx, e.store)
 	if err != nil {
 		return err
 	}
@@ -69,9 +70,9 @@ func (e *Evictor) survey(ctx context.Context, branch string, has func(d digest.D
 		case rec.State == format.StateLive && rec.Size() > e.opt.MaxResident:
 			name := db.PackDigest(d)
 			isResident[name] = true
-			if !resident.Has(name) {
-				old, _ := resident.Get(name)
-				corrections = append(corrections, residentEntry(d, rec.Size(), max(rec.Mtime, old.Timestamp.Next())))
+			if !onDisk.Has(name) {
+				old, _ := onDisk.Get(name)
+				corrections = append(corrections, resident.Entry(d, rec.Size(), max(rec.Mtime, old.Timestamp.Next())))
 			}
 		}
 		return nil
@@ -79,12 +80,12 @@ func (e *Evictor) survey(ctx context.Context, branch string, has func(d digest.D
 	if err != nil {
 		return err
 	}
-	for entry := range resident.All() {
+	for entry := range onDisk.All() {
 		if !isResident[entry.Name] {
 			corrections = append(corrections, format.Drop(entry.Name, entry.Timestamp))
 		}
 	}
-	if err := appendResident(ctx, e.store, corrections); err != nil {
+	if err := resident.Append(ctx, e.store, corrections); err != nil {
 		return err
 	}
 	slices.Sort(doubtful)

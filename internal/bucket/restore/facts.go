@@ -7,9 +7,9 @@ import (
 	"io"
 	"slices"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/bucket/kinds"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 )
 

@@ -9,10 +9,10 @@ import (
 	"sync"
 	"time"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/bucket/kinds"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
 )
 
 // maxPullsAge is the age beyond which the pulls of a snapshot no longer show what is in use.

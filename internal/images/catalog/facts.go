@@ -3,7 +3,7 @@ package catalog
 import (
 	"context"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/bucket/kinds"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 )
 

@@ -1,4 +1,5 @@
-package evict
+// Package resident keeps the list from which eviction chooses the least recently used blobs.
+package resident
 
 import (
 	"context"
@@ -26,8 +27,8 @@ const (
 	maxRecentUses  = 50_000
 )
 
-// usage records the pushes and pulls of one process in residentList.
-type usage struct {
+// Recorder records the pushes and pulls of one process in residentList.
+type Recorder struct {
 	store     *images.Store
 	timestamp func() format.Timestamp
 	// RecordUseNow replaces these two fields.
@@ -42,85 +43,85 @@ type usage struct {
 	writing bool
 }
 
-// newUsage returns a disabled recorder for blobs of more than maxResident bytes.
-func newUsage(store *images.Store, maxResident int64) *usage {
+// NewRecorder returns a disabled recorder for blobs of more than maxResident bytes.
+func NewRecorder(store *images.Store, maxResident int64) *Recorder {
 	records := store.DB().Records()
-	return &usage{
+	return &Recorder{
 		store: store, timestamp: records.Now, maxResident: maxResident, recent: make(map[digest.Digest]bool),
 		background: func(f func(context.Context)) { records.Background(records.Options().Timeout, f) },
 	}
 }
 
 // RecordUse makes the process record its pushes and pulls, which eviction needs.
-func (u *usage) RecordUse() {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	u.enabled = true
+func (r *Recorder) RecordUse() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.enabled = true
 }
 
 // RecordUseNow is the variant of RecordUse for simulations. It records blobs above the given size
 // in bytes, and writes each use before Used returns.
-func (u *usage) RecordUseNow(maxResident int64) {
-	u.RecordUse()
-	u.maxResident = maxResident
-	u.background = func(f func(context.Context)) { f(context.Background()) }
+func (r *Recorder) RecordUseNow(maxResident int64) {
+	r.RecordUse()
+	r.maxResident = maxResident
+	r.background = func(f func(context.Context)) { f(context.Background()) }
 }
 
 // Used implements images.Bucket.
-func (u *usage) Used(d digest.Digest, size int64, pushed bool) {
-	if size > u.maxResident && u.enqueue(d, size, pushed) {
-		u.background(u.write)
+func (r *Recorder) Used(d digest.Digest, size int64, pushed bool) {
+	if size > r.maxResident && r.enqueue(d, size, pushed) {
+		r.background(r.write)
 	}
 }
 
 // enqueue reports whether the caller must start writing the queue.
-func (u *usage) enqueue(d digest.Digest, size int64, pushed bool) (start bool) {
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	if now := u.store.Now(); now.Sub(u.since).Abs() > usagePrecision || len(u.recent) == maxRecentUses {
-		u.since = now
-		clear(u.recent)
+func (r *Recorder) enqueue(d digest.Digest, size int64, pushed bool) (start bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if now := r.store.Now(); now.Sub(r.since).Abs() > usagePrecision || len(r.recent) == maxRecentUses {
+		r.since = now
+		clear(r.recent)
 	}
-	if !u.enabled || u.recent[d] && !pushed || len(u.queue) == maxRecentUses {
+	if !r.enabled || r.recent[d] && !pushed || len(r.queue) == maxRecentUses {
 		return false
 	}
-	u.recent[d] = true
-	u.queue = append(u.queue, residentEntry(d, size, u.timestamp()))
-	start = !u.writing
-	u.writing = true
+	r.recent[d] = true
+	r.queue = append(r.queue, Entry(d, size, r.timestamp()))
+	start = !r.writing
+	r.writing = true
 	return start
 }
 
-// residentEntry returns the entry of a blob with a size in bytes.
-func residentEntry(d digest.Digest, size int64, used format.Timestamp) format.ListEntry {
+// Entry returns the entry of a blob with a size in bytes.
+func Entry(d digest.Digest, size int64, used format.Timestamp) format.ListEntry {
 	e := format.Add(db.PackDigest(d), used)
 	e.Size = uint64(size)
 	return e
 }
 
-func (u *usage) write(ctx context.Context) {
+func (r *Recorder) write(ctx context.Context) {
 	for {
-		u.mu.Lock()
-		entries := u.queue
-		u.queue = nil
-		u.writing = len(entries) > 0
-		u.mu.Unlock()
+		r.mu.Lock()
+		entries := r.queue
+		r.queue = nil
+		r.writing = len(entries) > 0
+		r.mu.Unlock()
 		if len(entries) == 0 {
 			return
 		}
-		if err := appendResident(ctx, u.store, entries); err != nil {
-			u.store.Logger().Debug("cannot record the use of blobs", "error", err)
+		if err := Append(ctx, r.store, entries); err != nil {
+			r.store.Logger().Debug("cannot record the use of blobs", "error", err)
 		}
 	}
 }
 
-// listResident reads the list. The names are results of db.PackDigest.
-func listResident(ctx context.Context, from *images.Store) (*store.List, error) {
+// List reads the list. The names are results of db.PackDigest.
+func List(ctx context.Context, from *images.Store) (*store.List, error) {
 	return from.DB().Records().List(ctx, residentList)
 }
 
-// appendResident adds or drops entries, even if the disk is full. It reorders the slice.
-func appendResident(ctx context.Context, store *images.Store, entries []format.ListEntry) error {
+// Append adds or drops entries, even if the disk is full. It reorders the slice.
+func Append(ctx context.Context, store *images.Store, entries []format.ListEntry) error {
 	slices.SortFunc(entries, func(a, b format.ListEntry) int { return b.Timestamp.Time().Compare(a.Timestamp.Time()) }) // as Append requires
 	for batch := range slices.Chunk(entries, db.MaxAppendEntries) {
 		if err := store.DB().Records().Append(kv.UseReserve(ctx), residentList, batch...); err != nil {

@@ -10,9 +10,9 @@ import (
 	"math/bits"
 	"slices"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/bucket/kinds"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 )
 
