@@ -310,6 +310,29 @@ func TestOnlyTestsTurnOffSafeguards(t *testing.T) {
 	})
 }
 
+// Package images and the packages below it own the records of images. Other packages would depend
+// on the layout of those records, and could change them without following the protocol.
+func TestOnlyImagesUseTheDatabase(t *testing.T) {
+	allowed := 0
+	sources(t, func(dir, _ string, set *token.FileSet, parsed *ast.File) {
+		for n := range ast.Preorder(parsed) {
+			call, ok := n.(*ast.CallExpr)
+			if !ok {
+				continue
+			}
+			if s, ok := call.Fun.(*ast.SelectorExpr); !ok || s.Sel.Name != "DB" {
+				continue
+			}
+			if strings.HasPrefix(dir+"/", "internal/images/") {
+				allowed++
+			} else {
+				t.Errorf("%s: only packages below internal/images may call Store.DB; give images.Store a method for this", set.Position(n.Pos()))
+			}
+		}
+	})
+	require.NotZero(t, allowed, "this test no longer recognizes the calls")
+}
+
 // Libraries receive a logger as a parameter. Only main packages use the global logger.
 func TestLoggersAreGiven(t *testing.T) {
 	global := []string{"Default", "SetDefault", "Debug", "Info", "Warn", "Error", "Log", "DebugContext", "InfoContext", "WarnContext", "ErrorContext"}
