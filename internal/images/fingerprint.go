@@ -8,28 +8,133 @@ import (
 	"slices"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/memo"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// fingerprint condenses the lists of a repository's manifests and tags.
+// Fingerprinter tells which repositories have changed: a caller keeps the fingerprint of what it
+// has read, and reads a repository again when its fingerprint differs. The summary for followers,
+// the search index, and the backup all work in this way. A Fingerprinter is safe for concurrent
+// use.
+//
+// A fingerprint is a hash of the repository's lists. A push changes it before writing the records,
+// so a caller must not keep a fingerprint while db.Pending is true for any entry.
+type Fingerprinter struct {
+	store *Store
+	lists []func(repository string) string // return the names of the lists
+	cache memo.Cache[string, cachedFingerprint]
+}
+
+// maxFingerprints limits the memory of a Fingerprinter to about 35 MiB.
+const maxFingerprints = 200_000
+
+// cachedFingerprint is valid while the lists have the given revisions; see kv.Watcher.
+type cachedFingerprint struct {
+	fingerprint
+	revisions []uint64
+}
+
+// NewFingerprinter returns a Fingerprinter for the list of manifests, the list of tags, and any
+// further lists of each repository, in that order.
+func (s *Store) NewFingerprinter(further ...func(repository string) string) *Fingerprinter {
+	f := &Fingerprinter{store: s, lists: append([]func(string) string{db.ManifestsList, db.TagsList}, further...)}
+	f.cache.Capacity = maxFingerprints
+	return f
+}
+
+// Fingerprints returns the names, fingerprints, and ages of the given repositories, in the same
+// order. It reads only the lists that may have changed since their fingerprint was cached.
+func (f *Fingerprinter) Fingerprints(ctx context.Context, repositories []string) ([]RepositorySummary, error) {
+	summaries := make([]RepositorySummary, 0, len(repositories))
+	for batch := range slices.Chunk(repositories, announceBatch/len(f.lists)) {
+		current, err := f.current(ctx, batch)
+		if err != nil {
+			return nil, err
+		}
+		for _, name := range batch {
+			age := max(0, f.store.Now().Sub(current[name].newest.Time()))
+			summaries = append(summaries, RepositorySummary{Name: name, Fingerprint: current[name].String(), Age: int64(age / time.Second)})
+		}
+	}
+	return summaries, nil
+}
+
+// current returns the fingerprints of one batch of repositories, by name.
+func (f *Fingerprinter) current(ctx context.Context, repositories []string) (map[string]cachedFingerprint, error) {
+	// Get the revisions before the lists, so that a change in between invalidates the cached
+	// fingerprint.
+	all, err := f.store.records.Revisions(ctx, f.keys(repositories)...)
+	if err != nil {
+		return nil, err
+	}
+	current := make(map[string]cachedFingerprint, len(repositories))
+	var stale []string
+	for i, name := range repositories {
+		revisions := all[i*len(f.lists):][:len(f.lists)]
+		cached, _ := f.cache.Get(name)
+		if !slices.Equal(cached.revisions, revisions) {
+			cached = cachedFingerprint{revisions: slices.Clone(revisions)}
+			stale = append(stale, name)
+		}
+		current[name] = cached
+	}
+	lists, err := f.Lists(ctx, stale)
+	if err != nil {
+		return nil, err
+	}
+	for i, name := range stale {
+		current[name] = cachedFingerprint{fingerprintOf(lists[i]), current[name].revisions}
+		f.remember(name, current[name])
+	}
+	return current, nil
+}
+
+func (f *Fingerprinter) remember(repository string, c cachedFingerprint) {
+	if slices.Contains(c.revisions, 0) { // 0 would not reveal a change.
+		return
+	}
+	weight := 1
+	if _, replaces := f.cache.Get(repository); replaces {
+		weight = 0
+	}
+	f.cache.Put(repository, c, weight)
+}
+
+// Lists reads the lists of each of the given repositories, with one request.
+func (f *Fingerprinter) Lists(ctx context.Context, repositories []string) ([][]*store.List, error) {
+	all, err := f.store.records.ListAll(ctx, f.keys(repositories)...)
+	return slices.Collect(slices.Chunk(all, len(f.lists))), err
+}
+
+func (f *Fingerprinter) keys(repositories []string) (keys []string) {
+	for _, name := range repositories {
+		for _, list := range f.lists {
+			keys = append(keys, list(name))
+		}
+	}
+	return keys
+}
+
+// Fingerprint returns the fingerprint of a repository with the given lists, which are in the order
+// of NewFingerprinter.
+func Fingerprint(lists ...*store.List) string { return fingerprintOf(lists).String() }
+
+// fingerprint condenses the lists of a repository.
 type fingerprint struct {
 	hash   [16]byte
 	newest format.Timestamp // when the newest entry was added
 }
 
-// Fingerprint returns the RepositorySummary.Fingerprint of a repository with the given lists.
-func Fingerprint(manifests, tags *store.List) string {
-	f := fingerprintOf(manifests, tags)
-	return hex.EncodeToString(f.hash[:])
-}
+func (f fingerprint) String() string { return hex.EncodeToString(f.hash[:]) }
 
-func fingerprintOf(manifests, tags *store.List) fingerprint {
+func fingerprintOf(lists []*store.List) fingerprint {
 	hash := sha256.New()
+	tags := lists[1]
 	var b []byte
 	var newest format.Timestamp
-	for _, l := range []*store.List{manifests, tags} {
+	for _, l := range lists {
 		for e := range l.All() {
 			b = e.Append(b[:0])
 			hash.Write(b)
@@ -41,60 +146,4 @@ func fingerprintOf(manifests, tags *store.List) fingerprint {
 		hash.Write(binary.AppendUvarint(b[:0], uint64(l.Len())))
 	}
 	return fingerprint{[16]byte(hash.Sum(nil)), newest}
-}
-
-func (r *RepositorySummary) setFingerprint(f fingerprint, now time.Time) {
-	r.Fingerprint, r.Age = hex.EncodeToString(f.hash[:]), int64(max(0, now.Sub(f.newest.Time())/time.Second))
-}
-
-// describe sets the fingerprints and the ages of repositories. It reads only the lists that may
-// have changed since their fingerprint was cached.
-func (s *Store) describe(ctx context.Context, repositories []RepositorySummary) error {
-	keys := make([]string, 0, 2*len(repositories))
-	for _, r := range repositories {
-		keys = append(keys, db.ManifestsList(r.Name), db.TagsList(r.Name))
-	}
-	// Get the revisions before the lists, so that a change in between invalidates the cached
-	// fingerprint.
-	revisions, err := s.records.Revisions(ctx, keys...)
-	if err != nil {
-		return err
-	}
-	var stale []int
-	var staleKeys []string
-	for i, r := range repositories {
-		if cached, ok := s.fingerprints.Get(r.Name); ok && cached.revisions == listRevisions(revisions[2*i:]) {
-			repositories[i].setFingerprint(cached.fingerprint, s.opt.Now())
-		} else {
-			stale, staleKeys = append(stale, i), append(staleKeys, keys[2*i:2*i+2]...)
-		}
-	}
-	lists, err := s.records.ListAll(ctx, staleKeys...)
-	if err != nil {
-		return err
-	}
-	for j, i := range stale {
-		f := fingerprintOf(lists[2*j], lists[2*j+1])
-		if current := listRevisions(revisions[2*i:]); !slices.Contains(current[:], 0) { // 0 would not reveal a change
-			weight := 1
-			if _, replaces := s.fingerprints.Get(repositories[i].Name); replaces {
-				weight = 0
-			}
-			s.fingerprints.Put(repositories[i].Name, cachedFingerprint{f, current}, weight)
-		}
-		repositories[i].setFingerprint(f, s.opt.Now())
-	}
-	return nil
-}
-
-// listRevisions holds the revisions of a repository's lists of manifests and tags; see kv.Watcher.
-type listRevisions [2]uint64
-
-// maxFingerprints limits the memory of Store.fingerprints to about 30 MiB.
-const maxFingerprints = 200_000
-
-// cachedFingerprint is valid while the lists have the given revisions.
-type cachedFingerprint struct {
-	fingerprint
-	revisions listRevisions
 }

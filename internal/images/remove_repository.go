@@ -357,7 +357,7 @@ func (r *remover) removeLeftoverTag(ctx context.Context, e format.ListEntry) err
 		}
 		return r.Untag(ctx, r.Repository, t, db.TagChange{By: r.By}, t.Record.Timestamp.Step(db.StepUntagged))
 	}
-	if r.db.MayArrive(db.Announced(&e)) && (t.Record == nil || t.Record.Timestamp < e.Timestamp) {
+	if r.db.MayArrive(db.Announced(&e)) && db.Pending(&e, t.Record) {
 		return nil
 	}
 	return r.db.RemoveTagName(ctx, r.Repository, e)

@@ -8,7 +8,6 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
-	"github.com/elliptics-registry/elliptics-registry/internal/base/memo"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -51,7 +50,7 @@ type Store struct {
 	links       directCache[bool]             // links that were seen to exist, by link key
 	catalogued  directCache[format.Timestamp] // manifest versions that keep their repository in the catalog, by manifest key
 
-	fingerprints memo.Cache[string, cachedFingerprint]
+	fingerprinter *Fingerprinter
 }
 
 // New returns a Store on top of records, which must stay open while the Store is in use. It does no
@@ -62,7 +61,7 @@ func New(records *store.Records, opt Options) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{db: d, opt: d.Options(), records: records}
-	s.fingerprints.Capacity = maxFingerprints
+	s.fingerprinter = s.NewFingerprinter()
 	return s, nil
 }
 

@@ -106,16 +106,7 @@ func (s *Store) NewProbe(ctx context.Context) (string, error) {
 
 // Fingerprints returns the names and fingerprints of the given repositories, in the same order.
 func (s *Store) Fingerprints(ctx context.Context, repositories []string) ([]RepositorySummary, error) {
-	list := make([]RepositorySummary, len(repositories))
-	for i, name := range repositories {
-		list[i].Name = name
-	}
-	for batch := range slices.Chunk(list, announceBatch/2) {
-		if err := s.describe(ctx, batch); err != nil {
-			return nil, err
-		}
-	}
-	return list, nil
+	return s.fingerprinter.Fingerprints(ctx, repositories)
 }
 
 // Inventory returns the tags and referrers of a repository. It fails with ErrNameUnknown if the

@@ -3,10 +3,10 @@ package catalog
 import (
 	"context"
 	"crypto/sha256"
+	"math"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
-	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
@@ -15,11 +15,10 @@ import (
 // before a scan can see its tag. The function tokens is as in Options.
 func Fingerprint(ctx context.Context, store *images.Store, tokens func(context.Context, func(stored []byte) error) error) (string, error) {
 	ctx = kv.AsOf(ctx, time.Now())
-	list, err := store.DB().Records().List(ctx, db.CatalogList)
+	names, _, err := store.Repositories(ctx, "", math.MaxInt)
 	if err != nil {
 		return "", err
 	}
-	names, _ := list.Names("", list.Len())
 	repositories, err := store.Fingerprints(ctx, names)
 	if err != nil {
 		return "", err

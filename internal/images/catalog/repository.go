@@ -36,10 +36,10 @@ func find(items []*item, name string) *item {
 
 var stampSeed = maphash.MakeSeed()
 
-// stamp returns the stamp for an item with the list entry e and the record rec, which may be nil. A
-// push writes the entry before the record. Until the record has arrived, the stamp is 0.
+// stamp returns the stamp for an item with the list entry e and the record rec, which may be nil. It
+// is 0 until the record has arrived.
 func stamp(e *format.ListEntry, rec *format.Record) uint64 {
-	if !e.Dropped() && (rec == nil || rec.Timestamp < e.Timestamp) {
+	if db.Pending(e, rec) {
 		return 0
 	}
 	return hashEntry(e)

@@ -107,6 +107,13 @@ func Announced(e *format.ListEntry) format.Timestamp {
 	return max(e.Timestamp, format.Timestamp(e.Size))
 }
 
+// Pending reports whether the push that wrote a list entry has not written its record yet. rec is
+// the record that the entry names, or nil if there is none. The record's arrival changes no list,
+// so a reader must read it again. After a failed push, the entry stays pending.
+func Pending(e *format.ListEntry, rec *format.Record) bool {
+	return !e.Dropped() && (rec == nil || rec.Timestamp < e.Timestamp)
+}
+
 // TagSet returns the time at which a tag was set, given its entry in the tag list. An undelete does
 // not change that time.
 func TagSet(e format.ListEntry) time.Time {

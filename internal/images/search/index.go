@@ -3,7 +3,6 @@ package search
 import (
 	"cmp"
 	"context"
-	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -38,9 +37,9 @@ type Index struct {
 	opt     Options
 	images  *images.Store
 	scans   *scans.Store
+	changes *images.Fingerprinter
 	records *store.Records
 	now     func() time.Time
-	log     *slog.Logger
 
 	ctx  context.Context // ends when the Index is closed
 	stop context.CancelFunc
@@ -54,17 +53,16 @@ type Index struct {
 	running, next chan struct{} // closed when the running or the requested update ends; nil if there is none
 }
 
-// entry is an indexed repository with the state of its lists.
+// entry is an indexed repository.
 type entry struct {
 	*repository
-	revisions [listsPerRepository]uint64 // see kv.Watcher
-	verified  int                        // the last update that found the repository to be current
+	verified int // the last update that found the repository to be current
 }
 
 // New returns an empty Index of the images in s. It does no I/O. The caller must call Close.
 func New(s *images.Store, opt Options) *Index {
 	opt.Memory, opt.Wait = cmp.Or(opt.Memory, 512<<20), cmp.Or(opt.Wait, 10*time.Second)
-	x := &Index{opt: opt, images: s, scans: scans.New(s), records: s.DB().Records(), now: s.Now, log: s.Logger()}
+	x := &Index{opt: opt, images: s, scans: scans.New(s), changes: s.NewFingerprinter(db.ScansList), records: s.DB().Records(), now: s.Now}
 	x.ctx, x.stop = context.WithCancel(context.Background())
 	return x
 }
@@ -182,7 +180,7 @@ func (x *Index) startUpdate() {
 		ctx, cancel := context.WithTimeout(x.ctx, updateTimeout)
 		defer cancel()
 		if err := u.run(ctx); err != nil && x.ctx.Err() == nil {
-			x.log.Warn("cannot update the search index completely; the next search will try again", "error", err)
+			x.images.Logger().Warn("cannot update the search index completely; the next search will try again", "error", err)
 		}
 		x.mu.Lock()
 		defer x.mu.Unlock()
@@ -212,67 +210,49 @@ func (u *update) run(ctx context.Context) error {
 	u.mu.Unlock()
 	var first error
 	for batch := range slices.Chunk(names, listBatch) {
-		changed, err := u.readChanged(ctx, batch)
+		changed, err := u.findChanged(ctx, batch)
 		if err != nil {
 			return err
 		}
-		for _, c := range changed {
-			first = cmp.Or(first, u.reindex(ctx, c))
+		all, err := u.changes.Lists(ctx, changed)
+		if err != nil {
+			return err
+		}
+		for i, l := range all {
+			first = cmp.Or(first, u.reindex(ctx, changed[i], lists{manifests: l[0], tags: l[1], scans: l[2]}))
 		}
 	}
 	return first
 }
 
-// candidate is a repository that may have changed.
-type candidate struct {
-	name      string
-	old       *repository // nil if the repository is not indexed yet
-	revisions [listsPerRepository]uint64
-	lists     lists
-}
-
-// readChanged reads the lists of the named repositories, except those whose revisions prove that
-// they have not changed.
-func (u *update) readChanged(ctx context.Context, names []string) (changed []candidate, err error) {
-	var keys, changedKeys []string
-	for _, name := range names {
-		keys = append(keys, listKeys(name)...)
-	}
-	// Get the revisions before the lists, so that the next update notices a change in between.
-	revisions, err := u.records.Revisions(ctx, keys...)
+// findChanged returns the named repositories that must be indexed, and marks the rest as verified.
+func (u *update) findChanged(ctx context.Context, names []string) (changed []string, err error) {
+	current, err := u.changes.Fingerprints(ctx, names)
 	if err != nil {
 		return nil, err
 	}
 	u.mu.Lock()
-	for i, name := range names {
-		e, current := u.repositories[name], [listsPerRepository]uint64(revisions[i*listsPerRepository:])
-		if e.revisions == current && !slices.Contains(current[:], 0) && e.settled {
-			u.repositories[name] = entry{e.repository, current, u.number}
+	defer u.mu.Unlock()
+	for _, c := range current {
+		if r := u.repositories[c.Name].repository; r != nil && r.settled && r.fingerprint == c.Fingerprint {
+			u.repositories[c.Name] = entry{r, u.number}
 		} else {
-			changed, changedKeys = append(changed, candidate{name: name, old: e.repository, revisions: current}), append(changedKeys, listKeys(name)...)
+			changed = append(changed, c.Name)
 		}
-	}
-	u.mu.Unlock()
-	all, err := u.records.ListAll(ctx, changedKeys...)
-	if err != nil {
-		return nil, err
-	}
-	for i := range changed {
-		of := all[i*listsPerRepository:]
-		changed[i].lists = lists{manifests: of[0], tags: of[1], scans: of[2]}
 	}
 	return changed, nil
 }
 
-func (u *update) reindex(ctx context.Context, c candidate) (err error) {
-	r := c.old
-	if r == nil || !r.settled || r.fingerprint != c.lists.fingerprint() {
-		if r, err = u.readRepository(ctx, c.name, c.lists, cmp.Or(c.old, new(repository))); err != nil {
-			return err
-		}
+func (u *update) reindex(ctx context.Context, name string, l lists) error {
+	u.mu.Lock()
+	old := cmp.Or(u.repositories[name].repository, new(repository))
+	u.mu.Unlock()
+	r, err := u.readRepository(ctx, name, l, old)
+	if err != nil {
+		return err
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	u.repositories[c.name] = entry{r, c.revisions, u.number}
+	u.repositories[name] = entry{r, u.number}
 	return nil
 }

@@ -2,8 +2,6 @@ package search
 
 import (
 	"context"
-	"encoding/binary"
-	"hash/maphash"
 	"slices"
 	"strings"
 
@@ -19,32 +17,10 @@ import (
 // lists are the stored lists from which a repository is indexed.
 type lists struct{ manifests, tags, scans *store.List }
 
-const listsPerRepository = 3
-
-func listKeys(repository string) []string {
-	return []string{db.ManifestsList(repository), db.TagsList(repository), db.ScansList(repository)}
-}
-
-var fingerprintSeed = maphash.MakeSeed()
-
-func (l lists) fingerprint() uint64 {
-	var h maphash.Hash
-	h.SetSeed(fingerprintSeed)
-	var b []byte
-	for _, list := range []*store.List{l.manifests, l.tags, l.scans} {
-		for e := range list.All() {
-			b = binary.LittleEndian.AppendUint64(append(b[:0], e.Name...), uint64(e.Timestamp))
-			_, _ = h.Write(b) // never fails
-		}
-		_ = h.WriteByte(0)
-	}
-	return h.Sum64()
-}
-
 // repository is the index of one repository. It never changes: an update replaces it.
 type repository struct {
 	name        string
-	fingerprint uint64
+	fingerprint string
 	// settled is false if a list was ahead of a record, as happens during a push. The next update
 	// then reads that record again.
 	settled   bool
@@ -72,7 +48,7 @@ const parallelReads = 4
 
 // readRepository indexes a repository. It reuses the parts of old that have not changed.
 func (u *update) readRepository(ctx context.Context, name string, l lists, old *repository) (*repository, error) {
-	r := &repository{name: name, fingerprint: l.fingerprint(), manifests: make([]manifest, 0, l.manifests.Len())}
+	r := &repository{name: name, fingerprint: images.Fingerprint(l.manifests, l.tags, l.scans), manifests: make([]manifest, 0, l.manifests.Len())}
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(parallelReads)
 	for e := range l.manifests.All() {
@@ -128,7 +104,7 @@ func (u *update) readTags(ctx context.Context, r *repository, list *store.List, 
 			if t.Digest != "" {
 				r.tags = append(r.tags, tag{name: t.Name, version: t.Record.Timestamp, digest: t.Digest})
 			}
-			if e, _ := list.Get(t.Name); t.Digest == "" || t.Record.Timestamp < e.Timestamp {
+			if e, _ := list.Get(t.Name); t.Digest == "" || db.Pending(&e, t.Record) {
 				r.settled = false
 			}
 		}
