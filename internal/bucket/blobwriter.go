@@ -125,7 +125,8 @@ func isUploadOf(d digest.Digest) func(s3.Upload) bool {
 // asked instead, because MinIO does not list uploads by prefix.
 func (w *blobWriter) remember(ctx context.Context, d digest.Digest, u *s3.Upload) error {
 	_, err := uploadsRecord.Update(ctx, w.store, func(uploads *[]s3.Upload) error {
-		if *uploads = slices.DeleteFunc(*uploads, isUploadOf(d)); u != nil {
+		*uploads = slices.DeleteFunc(*uploads, isUploadOf(d))
+		if u != nil {
 			*uploads = append((*uploads)[max(0, len(*uploads)+1-maxResumable):], *u)
 		}
 		return nil

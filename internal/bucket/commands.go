@@ -87,7 +87,9 @@ func (b *Backup) claim(ctx context.Context, s *state.State, takeOver bool) (supe
 	}
 	// The registry's own branch may have a first snapshot in flight, which no listing shows yet.
 	s.Supersedes = h.ToSupersede(append(s.Supersedes, s.Branch)...)
-	s.URL, s.ID, s.Drill = b.bucket.String(), id, false
+	s.URL = b.bucket.String()
+	s.ID = id
+	s.Drill = false
 	s.StartBranch(newBranch(b.bucket), h)
 	return h.Open(), nil
 }

@@ -417,7 +417,9 @@ func (p *publisher) advance(ctx context.Context) error {
 	s, advanced := &p.state.Value, false
 	for ; len(p.waiting) > 0 && p.waiting[0].scan <= done; p.waiting = p.waiting[1:] {
 		if c := p.waiting[0].Checkpoint; p.history.Has(c.Snapshot) {
-			if s.Synced, advanced = c, true; c.ProblemCount == 0 {
+			s.Synced = c
+			advanced = true
+			if c.ProblemCount == 0 {
 				s.Complete = c.Snapshot
 			}
 		}
@@ -431,7 +433,8 @@ func (p *publisher) advance(ctx context.Context) error {
 // expire deletes old snapshots, and finds out whether a sweep is due.
 func (p *publisher) expire(ctx context.Context) error {
 	s := &p.state.Value
-	if p.sweepDue = false; p.opt.History == 0 || len(p.history.Open()) != 1 || s.Synced.Snapshot.IsZero() {
+	p.sweepDue = false
+	if p.opt.History == 0 || len(p.history.Open()) != 1 || s.Synced.Snapshot.IsZero() {
 		return nil
 	}
 	for _, name := range p.history.Expired(s.Branch, p.opt.History, s.Synced.Snapshot, s.Complete) {
