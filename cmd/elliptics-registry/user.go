@@ -45,23 +45,12 @@ func userAddCommand() *cobra.Command {
 			if err := htpasswd.CheckName(name); err != nil {
 				return cli.UsageError{Err: err}
 			}
-			if err := users.find(); err != nil {
-				return err
-			}
-			password, err := source.get(cmd)
-			if err != nil {
-				return err
-			}
-			err = users.change(cmd, access.ActionUserAdd, name, func() error {
+			return users.setPassword(cmd, &source, access.ActionUserAdd, name, func(password string) error {
 				if err := createFile(users.path, nil, true); err != nil && !errors.Is(err, fs.ErrExist) {
 					return err
 				}
 				return htpasswd.Add(cmd.Context(), users.path, name, password)
 			})
-			if err != nil {
-				return err
-			}
-			return source.show(cmd, name, password)
 		},
 	}
 	users.addFlags(cmd)
@@ -78,18 +67,9 @@ func userPasswdCommand() *cobra.Command {
 		Args:  cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			name := args[0]
-			if err := users.find(); err != nil {
-				return err
-			}
-			password, err := source.get(cmd)
-			if err != nil {
-				return err
-			}
-			err = users.change(cmd, access.ActionUserPasswd, name, func() error { return htpasswd.SetPassword(cmd.Context(), users.path, name, password) })
-			if err != nil {
-				return err
-			}
-			return source.show(cmd, name, password)
+			return users.setPassword(cmd, &source, access.ActionUserPasswd, name, func(password string) error {
+				return htpasswd.SetPassword(cmd.Context(), users.path, name, password)
+			})
 		},
 	}
 	users.addFlags(cmd)
@@ -222,4 +202,19 @@ func (f *userFile) change(cmd *cobra.Command, action, name string, edit func() e
 		cmd.PrintErrf("copy %s to the other machines of the cluster\n", f.path)
 	}
 	return err
+}
+
+// setPassword gets a password, stores it with write, and shows it if it was generated.
+func (f *userFile) setPassword(cmd *cobra.Command, source *passwordSource, action string, name string, write func(password string) error) error {
+	if err := f.find(); err != nil {
+		return err
+	}
+	password, err := source.get(cmd)
+	if err != nil {
+		return err
+	}
+	if err := f.change(cmd, action, name, func() error { return write(password) }); err != nil {
+		return err
+	}
+	return source.show(cmd, name, password)
 }
