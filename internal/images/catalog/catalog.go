@@ -96,7 +96,7 @@ func (c *Catalog) Scan(ctx context.Context) error {
 		return err
 	}
 	names, _ := list.Names("", list.Len())
-	summary, err := c.store.Summarize(ctx, names, "")
+	summaries, err := c.store.Fingerprints(ctx, names)
 	if err != nil {
 		return err
 	}
@@ -104,8 +104,8 @@ func (c *Catalog) Scan(ctx context.Context) error {
 	if list.Damaged() {
 		c.problems = append(c.problems, images.Problem{Reason: "the list of repositories is damaged; run fsck --repair"})
 	}
-	repositories := make([]*repository, len(summary.Repositories))
-	for i, s := range summary.Repositories {
+	repositories := make([]*repository, len(summaries))
+	for i, s := range summaries {
 		r := &repository{name: s.Name}
 		if at, known := slices.BinarySearchFunc(c.repositories, r, func(a, b *repository) int { return strings.Compare(a.name, b.name) }); known {
 			r = c.repositories[at]
