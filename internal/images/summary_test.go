@@ -9,6 +9,8 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
 // The fingerprint of a repository changes if and only if the repository changes. This is true both
@@ -44,4 +46,18 @@ func TestSummaryFingerprints(t *testing.T) {
 			}
 		}
 	})
+}
+
+// Followers compare the fingerprints of servers that may run different versions.
+func TestFingerprintIsStable(t *testing.T) {
+	list := func(entries ...format.ListEntry) *store.List {
+		l := store.NewList("list")
+		for _, e := range entries {
+			l.Add(e.Append(nil))
+		}
+		return l
+	}
+	manifests := list(format.Add("a", 1<<60), format.Add("b", 1<<60+1))
+	tags := list(format.Add("v1", 1<<60+2), format.Drop("v2", 1<<60+3))
+	require.Equal(t, "feced361c960b8e86f5e0f7bd6b9423d", images.Fingerprint(manifests, tags))
 }
