@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -124,7 +125,35 @@ func (s *Snapshot) Repository(name string) *RepositorySnapshot {
 // Damaged reports whether the lists of tags or manifests are incomplete.
 func (r *RepositorySnapshot) Damaged(ctx context.Context) (bool, error) {
 	manifests, tags, err := r.db.Lists(ctx, r.name)
-	return manifests.Damaged() || tags.Damaged(), err
+	if err != nil || manifests.Damaged() || tags.Damaged() || manifests.Empty() == tags.Empty() {
+		return manifests.Damaged() || tags.Damaged(), err
+	}
+	// A push adds to both lists before it writes a tag, so an existing tag proves that an empty list
+	// was lost. The lists are read again, because that push may have happened just now.
+	if tagged, err := r.hasTag(ctx, manifests, tags); err != nil || !tagged {
+		return false, err
+	}
+	manifests, tags, err = r.db.Lists(ctx, r.name)
+	return err == nil && (manifests.Empty() || tags.Empty()), err
+}
+
+// hasTag reports whether one of the listed tags exists, or a tag points to a listed manifest.
+func (r *RepositorySnapshot) hasTag(ctx context.Context, manifests, tags *store.List) (bool, error) {
+	for e := range tags.All() {
+		if t, err := r.db.ReadTag(ctx, r.name, e.Name); err != nil || t.Digest != "" {
+			return err == nil, err
+		}
+	}
+	for e := range manifests.All() {
+		d, err := db.UnpackDigest(e.Name)
+		if err != nil {
+			continue // skip an entry written by a later version of the format
+		}
+		if names, err := r.db.CurrentTags(ctx, r.name, d); err != nil || len(names) > 0 {
+			return err == nil, err
+		}
+	}
+	return false, nil
 }
 
 // Tags calls f for each tag, one at a time and in any order. It skips deleted tags unless
@@ -211,17 +240,34 @@ func (r *RepositorySnapshot) manifest(ctx context.Context, d digest.Digest, notB
 	if known && (rec == nil && notBefore.IsZero() || rec != nil && !notBefore.After(rec.Mtime.Time())) {
 		return rec, nil
 	}
-	rec, err := r.records.Read(ctx, db.ManifestKey(r.name, d))
+	rec, err := r.readManifest(ctx, d)
 	if err != nil {
 		return nil, err
-	}
-	if rec != nil {
-		rec = &format.Record{State: rec.State, Timestamp: rec.Timestamp, Mtime: rec.Mtime, Name: rec.Name, Attrs: rec.Attrs}
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.manifests[d] = rec
 	return rec, nil
+}
+
+// readManifest returns the record of a manifest without its content, or nil.
+//
+// A refused or abandoned deletion leaves its mark, although the manifest is still served. A mark
+// takes effect only with the deletion of a tag, so until then it counts as newer than the snapshot.
+func (r *RepositorySnapshot) readManifest(ctx context.Context, d digest.Digest) (*format.Record, error) {
+	stored, err := r.records.Read(ctx, db.ManifestKey(r.name, d))
+	if err != nil || stored == nil {
+		return nil, err
+	}
+	rec := &format.Record{State: stored.State, Timestamp: stored.Timestamp, Mtime: stored.Mtime, Name: stored.Name, Attrs: stored.Attrs}
+	if rec.State != format.StateDeleting || rec.Mtime > r.at {
+		return rec, nil
+	}
+	_, begun, err := r.DeletedBy(ctx, r.name, d, stored)
+	if !begun {
+		rec.Mtime = r.at + 1
+	}
+	return rec, err
 }
 
 // deletedSince reports whether the deletion of a manifest, which wrote tagDeletion, finished after
@@ -273,7 +319,7 @@ func (r *RepositorySnapshot) Manifests(ctx context.Context, f func(digest.Digest
 			continue // skip entries of a later version of the format, and manifests pushed after the snapshot
 		}
 		g.Go(func() error {
-			rec, err := r.records.Read(gctx, db.ManifestKey(r.name, d))
+			rec, err := r.readManifest(gctx, d)
 			if err != nil || !r.existed(rec) || rec.State == format.StateCondemned && rec.Mtime <= r.at {
 				return err
 			}

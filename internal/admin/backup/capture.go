@@ -139,6 +139,8 @@ type repositoryCapture struct {
 	*capture
 	at   *images.RepositorySnapshot
 	name string
+	// listed is the set of manifests that the snapshot names, as opposed to only an index.
+	listed map[digest.Digest]bool
 
 	mu sync.Mutex
 	// found maps the digest of each manifest to its entry, without a tag, in the layout's
@@ -181,20 +183,24 @@ func (c *capture) repository(ctx context.Context, name string) error {
 	}
 	slices.Sort(untagged)
 	slices.SortFunc(tags, func(a, b tag) int { return cmp.Or(a.pushed.Compare(b.pushed), cmp.Compare(a.name, b.name)) })
-	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(manifestsAtOnce)
-	for _, t := range tags {
-		g.Go(func() error { return r.manifest(gctx, t.Digest, false) })
-	}
-	for _, d := range untagged {
-		g.Go(func() error { return r.manifest(gctx, d, false) })
-	}
-	if err := g.Wait(); err != nil {
-		return err
-	}
 	tagged := make(map[digest.Digest]bool)
 	for _, t := range tags {
 		tagged[t.Digest] = true
+	}
+	r.listed = maps.Clone(tagged)
+	for _, d := range untagged {
+		r.listed[d] = true
+	}
+	g, gctx := errgroup.WithContext(ctx)
+	g.SetLimit(manifestsAtOnce)
+	for _, t := range tags {
+		g.Go(func() error { return r.manifest(gctx, t.Digest) })
+	}
+	for _, d := range untagged {
+		g.Go(func() error { return r.manifest(gctx, d) })
+	}
+	if err := g.Wait(); err != nil {
+		return err
 	}
 	var entries []ocilayout.Entry
 	manifests := 0
@@ -226,7 +232,7 @@ func (c *capture) repository(ctx context.Context, name string) error {
 }
 
 // manifest writes a manifest and, if it is an index, all its children.
-func (r *repositoryCapture) manifest(ctx context.Context, d digest.Digest, child bool) error {
+func (r *repositoryCapture) manifest(ctx context.Context, d digest.Digest) error {
 	r.mu.Lock()
 	_, known := r.found[d]
 	if !known {
@@ -238,7 +244,7 @@ func (r *repositoryCapture) manifest(ctx context.Context, d digest.Digest, child
 	}
 	m, err := r.at.Content(ctx, d)
 	switch {
-	case errors.Is(err, images.ErrManifestUnknown) && child:
+	case errors.Is(err, images.ErrManifestUnknown) && !r.listed[d]:
 		// An index may list children that the registry does not have.
 		return nil
 	case errors.Is(err, images.ErrManifestUnknown), images.IsLost(err):
@@ -269,7 +275,7 @@ func (r *repositoryCapture) manifest(ctx context.Context, d digest.Digest, child
 	r.mu.Unlock()
 	for _, ref := range references {
 		if ref.Manifest {
-			if err := r.manifest(ctx, ref.Digest, true); err != nil {
+			if err := r.manifest(ctx, ref.Digest); err != nil {
 				return err
 			}
 		}

@@ -393,7 +393,7 @@ func TestExportOfADamagedRegistry(t *testing.T) {
 }
 
 // Whichever single record is damaged or missing, an export is complete or says that it is not. The
-// exception is a missing list, tag, or untagged manifest, which looks as if it was never pushed.
+// exception is a missing catalog, tag, or untagged manifest, which looks as if it was never pushed.
 func TestExportNeverOmitsSilently(t *testing.T) {
 	build := func() *kvtest.Mem {
 		groups := kvtest.NewMem(1)
@@ -403,14 +403,16 @@ func TestExportNeverOmitsSilently(t *testing.T) {
 		app.put(indexOf(app.image("platform", nil)), "multi")
 		return groups
 	}
+	isList := func(key string) bool { return key == db.TagsList("app") || key == db.ManifestsList("app") }
 	intact := build()
+	require.Contains(t, intact.Keys(1, ""), db.TagsList("app"))
 	want := runExport(t, open(t, intact, images.Options{}), t.TempDir(), ExportOptions{})
 	for _, key := range intact.Keys(1, "") {
 		for _, remove := range []bool{false, true} {
 			groups := build()
 			if !remove {
 				groups.Damage(1, key)
-			} else if strings.HasPrefix(key, "manifest:") || strings.HasPrefix(key, "blob:") {
+			} else if strings.HasPrefix(key, "manifest:") || strings.HasPrefix(key, "blob:") || isList(key) {
 				require.NoError(t, groups.Remove(t.Context(), 1, key))
 			} else {
 				continue
@@ -420,11 +422,21 @@ func TestExportNeverOmitsSilently(t *testing.T) {
 				continue
 			}
 			assert.Equal(t, want.Tags, got.Tags, "%s, removed: %t", key, remove)
-			if !remove || strings.HasPrefix(key, "blob:") {
+			if !remove || !strings.HasPrefix(key, "manifest:") {
 				assert.Equal(t, []int{want.Manifests, want.Blobs}, []int{got.Manifests, got.Blobs}, "%s, removed: %t", key, remove)
 			}
 		}
 	}
+}
+
+// A refused deletion leaves its mark on the manifest, which the registry keeps serving.
+func TestExportAfterARefusedDeletion(t *testing.T) {
+	s := registry(t)
+	s.SetRules(&policy.Rules{Immutable: []policy.Immutable{{Name: "releases", Repositories: policy.Patterns{"**"}, Tags: policy.Patterns{"1"}}}})
+	release := pusher{t, s, "app"}.image("layer", nil, "1", "latest")
+	want := runExport(t, s, t.TempDir(), ExportOptions{})
+	require.ErrorIs(t, s.DeleteManifest(t.Context(), "app", release.Digest, ""), images.ErrDenied)
+	require.Equal(t, want.ExportCounts, runExport(t, s, t.TempDir(), ExportOptions{}).ExportCounts)
 }
 
 func TestExportRefusesForeignDestinations(t *testing.T) {
