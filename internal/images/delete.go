@@ -110,11 +110,7 @@ func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Di
 	mark := []store.Step{{Appends: []store.Entries{review}}}
 	resumed := rec.State == format.StateDeleting
 	if !resumed {
-		version, err := s.announcedVersion(ctx, repository, d, rec)
-		if err != nil {
-			return err
-		}
-		rec = s.db.WithState(version, format.StateDeleting, db.StepDeleting)
+		rec = s.db.WithState(rec, format.StateDeleting, db.StepDeleting)
 		mark = append(mark, store.Step{Records: []*format.Record{rec}})
 	}
 	if err := s.records.WriteSteps(ctx, mark...); err != nil {
@@ -185,37 +181,6 @@ func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Di
 		return unreadable
 	}
 	return s.cleanUpAfterDeletion(ctx, repository, d, rec, actor)
-}
-
-// announcedVersion returns the version of a manifest that a deletion must supersede.
-//
-// That is rec itself, unless an undelete has written it. An undelete keeps the old timestamp of the
-// record, but its back-references have the current time. A deletion of that version would not
-// supersede them, so they would protect the manifest's children and layers like those of a push in
-// progress. The deletion therefore treats the undelete as a push at the time of its
-// back-references.
-func (s *Store) announcedVersion(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (*format.Record, error) {
-	restored := rec.State == format.StateLive && rec.Mtime > rec.Timestamp // Mtime is the time of the undone deletion
-	if !restored {
-		return rec, nil
-	}
-	m, err := db.DescribeManifest(d, rec)
-	if err != nil {
-		return rec, nil //nolint:nilerr // an unreadable manifest is deleted all the same
-	}
-	references, err := s.referenceReviews(ctx, repository, rec, m.MediaType)
-	if err != nil || len(references) == 0 {
-		return rec, err
-	}
-	backrefs, err := s.records.List(ctx, db.BackrefList(repository, references[0].Digest))
-	if err != nil {
-		return nil, err
-	}
-	version := *rec
-	if e, ok := backrefs.Get(db.ManifestBackref(d)); ok && !e.Dropped() && !s.records.FromTheFuture(e.Timestamp) {
-		version.Timestamp = max(rec.Timestamp, e.Timestamp)
-	}
-	return &version, nil
 }
 
 // ReadTags reads tags of a repository, including deleted and unknown ones, whose Digest is "".

@@ -92,12 +92,13 @@
 // and a value gets a new timestamp only when a client writes it. Package model contains a model of
 // these rules.
 //
-//   - A push has a newer timestamp than every record that it has read.
+//   - A push, or the undelete of a manifest, has a newer timestamp than every record that it has
+//     read.
 //   - A write that removes or marks a version has that version's timestamp plus a small offset
 //     (db/states.go), so that any other push wins, however late the removal arrives.
-//   - A write that restores a version, or sets a tag conditionally, has the next timestamp after
-//     that version (format.Timestamp.Next), so it cannot hide a push that it has not seen. A vote
-//     allows only one of several conditional changes of a version (quorum.Groups.Replace).
+//   - Any other write that restores a version, or sets a tag conditionally, has the next timestamp
+//     after that version (format.Timestamp.Next), so it cannot hide a push that it has not seen. A
+//     vote allows only one of several conditional changes of a version (quorum.Groups.Replace).
 //   - A list entry has the timestamp of the version that it names, so that only the deletion of
 //     that version removes it.
 //

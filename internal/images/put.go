@@ -265,7 +265,7 @@ func (p *put) nextVersion(ctx context.Context, ts format.Timestamp, old *format.
 	case p.skipsBackrefs:
 		p.skipsBackrefs = false
 		return nil, db.ErrConflict
-	case old != nil && p.restore != nil:
+	case old != nil && p.restore != nil && !p.restore.requested:
 		// Use the smallest increment, so that a later deletion wins even if this write arrives
 		// after it.
 		ts = old.Timestamp.Next()
@@ -274,7 +274,7 @@ func (p *put) nextVersion(ctx context.Context, ts format.Timestamp, old *format.
 	}
 	rec := &format.Record{State: format.StateLive, Timestamp: ts, Mtime: ts, Name: p.key}
 	if p.restore != nil {
-		rec.Mtime = old.Mtime // all requests that restore this version write identical records
+		rec.Mtime = old.Mtime // all pushes and pulls that restore this version write identical records
 	}
 	if exists && !refresh {
 		// Keep Mtime, because the manifest itself does not change. This write only advances the

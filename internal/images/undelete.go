@@ -63,6 +63,10 @@ type restoration struct {
 	wanted func(now *db.Tag) bool // reports whether a tag is to be set, given its present state
 	// tagPushed holds the time of each tag's last push, which an undelete must not renew.
 	tagPushed map[string]time.Time
+	// requested is true for an undelete, and false if a push or a pull repairs a race. An undelete
+	// gives the manifest the timestamp of its new back-references, as a push does. Otherwise, the
+	// next deletion would not supersede them, and they would look like a push in progress.
+	requested bool
 }
 
 // tagger returns the user who sets the tags.
@@ -275,6 +279,7 @@ func (u *undeletion) restoreOnce(ctx context.Context, d digest.Digest, set []*db
 // push stores the retained manifest again, and sets each of the given tags that has not changed
 // since it was read.
 func (u *undeletion) push(ctx context.Context, p *put, set []*db.Tag) error {
+	p.restore.requested = true
 	p.restore.wanted = func(now *db.Tag) bool {
 		return slices.ContainsFunc(set, func(t *db.Tag) bool {
 			return t.Name == now.Name && t.Digest == now.Digest && t.Set.Equal(now.Set)

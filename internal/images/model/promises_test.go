@@ -14,7 +14,7 @@ type op struct {
 
 var operations = map[string]func(*client, op) int8{
 	"put": put, "put if": putIf, "get": get, "head": head, "untag": untag, "remove": remove, "removeUnused": remove, "finish": finish,
-	"put blob": putBlob, "purge": purge, "rewrite": rewrite, "fill": fill,
+	"put blob": putBlob, "purge": purge, "rewrite": rewrite, "fill": fill, "undelete": undelete, "refused put": refusedPut,
 }
 
 // These are the results of operations. The operation get returns a manifest's number instead.
@@ -165,12 +165,14 @@ func (o op) onManifest(n, value, result int8, known bool) (int8, bool) {
 	did := !known || result == done
 	switch {
 	case o.val != n:
-	case (o.do == "put" || o.do == "put if") && did:
+	case (o.do == "put" || o.do == "put if" || o.do == "undelete") && did:
 		return 1, true
 	case (o.do == "remove" || o.do == "removeUnused") && did:
 		return 0, true
 	case o.do == "remove":
 		return value, value == 0
+	case o.do == "undelete":
+		return value, value == 1
 	case o.do == "head" && known:
 		return value, value == result
 	}

@@ -29,6 +29,21 @@ func put(c *client, o op) int8 {
 	return done
 }
 
+// refusedPut models a PUT that is refused after it has added a back-reference.
+func refusedPut(c *client, _ op) int8 {
+	c.ask(request{do: add, key: users(blob), rec: record{at: c.now()}})
+	return refused
+}
+
+// undelete models the undelete of a manifest, which assigns a new timestamp as a push does.
+func undelete(c *client, o op) int8 {
+	if c.read(manifest(o.val)).state != deleted {
+		return refused
+	}
+	c.write(manifest(o.val), record{at: c.now(), state: alive})
+	return done
+}
+
 // keep creates or restores a manifest.
 func (c *client) keep(d key) {
 	switch m := c.read(d); {
@@ -101,6 +116,9 @@ func remove(c *client, o op) int8 {
 		case none, deleted:
 			return refused
 		case alive:
+			if c.planted("a deletion takes the timestamp of a back-reference") {
+				m.at = max(m.at, c.read(users(blob)).at)
+			}
 			m = m.becomes(deleting)
 			c.write(manifest(o.val), m)
 		}

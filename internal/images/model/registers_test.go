@@ -51,6 +51,9 @@ func TestPlantedBugs(t *testing.T) {
 			[]string{"a refused deletion is completed"}},
 		{scenario{ops: []op{{0, "removeUnused", 0, 1}, {1, "remove", 0, 1}, {1, "head", 0, 1}}},
 			[]string{"a refusal restores the manifest"}},
+		{scenario{ops: []op{{0, "remove", 0, 2}, {0, "head", 0, 2}, {1, "refused put", 0, 2}, {1, "remove", 0, 2}, {2, "head", 0, 2}}},
+			[]string{"a deletion takes the timestamp of a back-reference"}},
+		{scenario{ops: []op{{0, "remove", 0, 2}, {0, "undelete", 0, 2}, {0, "remove", 0, 2}, {1, "undelete", 0, 2}, {1, "head", 0, 2}, {2, "put", 1, 2}, {2, "get", 1, 0}}}, nil},
 		{scenario{start: interrupted, ops: []op{{0, "remove", 0, 1}, {1, "finish", 0, 1}, {2, "put", 1, 1}, {2, "get", 1, 0}}},
 			[]string{"deleting counts as alive", "an unchanged tag is not written"}},
 		{scenario{ops: []op{{0, "put if", 1, 2}, {1, "put if", 1, 2}, {2, "put", 1, 1}, {2, "get", 1, 0}}},
@@ -139,7 +142,7 @@ func TestOldValuesKeepTheirTimestamps(t *testing.T) {
 // Randomly generated scenarios cover the cases that the fixed scenarios miss.
 func TestRandomScenarios(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
-	tagged := []string{"put", "put", "put", "remove", "remove", "removeUnused", "finish", "untag", "get", "get", "get", "head"}
+	tagged := []string{"put", "put", "put", "remove", "remove", "removeUnused", "finish", "untag", "undelete", "get", "get", "get", "head"}
 	layered := []string{"put", "put", "put", "put blob", "put blob", "purge", "purge", "get", "get"}
 	const each = 200
 	scenarios := *walks / each

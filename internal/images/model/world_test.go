@@ -138,6 +138,7 @@ func (q *request) serve(r *record) (answer record, ok bool) {
 		return *r, true
 	case q.do == add:
 		r.set |= q.rec.set
+		r.at = max(r.at, q.rec.at)
 	case r.at > q.rec.at || q.do == swap && r.at != q.was:
 		return record{}, q.do == write // the value has been replaced already
 	case q.do == promise:
@@ -165,6 +166,7 @@ func (s *summary) take(from int8, q *request, answer record, ok bool) {
 	s.differ = s.differ || !first && answer != s.newest
 	if q.key.isList() {
 		s.newest.set |= answer.set
+		s.newest.at = max(s.newest.at, answer.at)
 	} else if first || cmp.Or(cmp.Compare(answer.accepted, s.newest.accepted), cmp.Compare(answer.at, s.newest.at)) > 0 {
 		s.newest = answer
 	}
