@@ -14,7 +14,7 @@ import (
 // counts as an outage, so upstream must still accept the login.
 func (m *Mirror) refusalIn(ctx context.Context, repository string, err error) *remote.Error {
 	var failed *remote.Error
-	if !errors.As(err, &failed) || failed.Refusal == "" || m.up.RejectsLogin(ctx, repository) {
+	if !errors.As(err, &failed) || failed.Refusal == "" || !m.up.AcceptsLogin(ctx, repository) {
 		return nil
 	}
 	return failed

@@ -81,3 +81,16 @@ func TestRejectedLoginIsAnOutage(t *testing.T) {
 	o.setFault(refuses("/v2/", http.StatusForbidden, "DENIED"))
 	m.gets("app/manifests/1", image.Content)
 }
+
+// The cache may hold the only reachable copy, so it stays unless the login is known to work.
+func TestUnconfirmedLoginIsAnOutage(t *testing.T) {
+	t.Parallel()
+	o := newOrigin(t)
+	image := imagestest.PutImage(t, o.Store, "app", 1, "1")
+	m := newMirror(t, o.url)
+	m.gets("app/manifests/1", image.Content)
+	o.setFault(func(w http.ResponseWriter, r *http.Request) bool {
+		return refuses("/manifests/", http.StatusForbidden, "DENIED")(w, r) || respondsWith(http.StatusInternalServerError)(w, r)
+	})
+	m.gets("app/manifests/1", image.Content)
+}

@@ -41,15 +41,14 @@ func (u *Endpoint) Resolve(ctx context.Context, repository, tag string) (digest.
 	return d, nil
 }
 
-// RejectsLogin reports whether the registry denies even its API's base path to the login that is
-// used for a repository.
-func (u *Endpoint) RejectsLogin(ctx context.Context, repository string) bool {
+// AcceptsLogin reports whether the registry answers a request for its API's base path, with the
+// login that is used for a repository. A 404 counts as an answer, because proxies may hide the path.
+func (u *Endpoint) AcceptsLogin(ctx context.Context, repository string) bool {
 	resp, err := u.send(ctx, http.MethodGet, u.Name(repository), u.URL.JoinPath("v2/"), nil)
 	if err == nil {
 		resp.Body.Close()
 	}
-	var refused *Error
-	return errors.As(err, &refused) && refused.IsDenied()
+	return err == nil || errors.Is(err, ErrNotFound)
 }
 
 // Manifest reads a manifest by its tag or its digest, and verifies it.
