@@ -314,6 +314,9 @@ func (c *Collector) newLease(holder string) *lease.Lease {
 func (c *Collector) takeLease(ctx context.Context, l *lease.Lease) (bool, error) {
 	ctx = kv.Reclaim(ctx)
 	rec, err := c.records.Read(ctx, db.CollectorLeaseKey)
+	if kv.IsUnreadable(err) { // The lease only saves work, so collect without it. Scrub reports the record.
+		return true, nil
+	}
 	if err != nil {
 		return false, err
 	}
@@ -329,7 +332,7 @@ func (c *Collector) takeLease(ctx context.Context, l *lease.Lease) (bool, error)
 		return false, err
 	}
 	rec, err = c.records.Read(ctx, db.CollectorLeaseKey)
-	return err == nil && rec != nil && string(rec.Inline) == l.Holder(), err
+	return err == nil && rec != nil && (rec.Unknown() || string(rec.Inline) == l.Holder()), err
 }
 
 // LastRun returns the time at which a registry last took the garbage collection lease, and the time

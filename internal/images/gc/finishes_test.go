@@ -50,6 +50,25 @@ func TestImmediateRunIgnoresLaterDeletions(t *testing.T) {
 	}
 }
 
+// A lease only saves work, so an unreadable lease must not stop the background collection.
+func TestUnreadableLeaseIsFree(t *testing.T) {
+	for _, status := range []error{wire.ErrInvalid, kv.ErrChecksum} {
+		s := newFaultySite(t, 1)
+		collector := gc.New(s.Store, gc.Options{})
+		_, err := collector.Lease(t.Context(), "a")
+		require.NoError(t, err)
+		s.groups.SetFaults(func(_ uint32, op, key string) (before, after error) {
+			if key == db.CollectorLeaseKey && (op == "read" || kv.IsRejected(status)) {
+				return status, nil
+			}
+			return nil, nil
+		}, nil)
+		ours, err := collector.Lease(t.Context(), "a")
+		require.NoError(t, err, status)
+		require.True(t, ours, status)
+	}
+}
+
 // faultySite is a registry with a live image, and with a deleted image in each of two repositories.
 type faultySite struct {
 	*images.Store
