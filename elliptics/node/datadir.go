@@ -64,6 +64,24 @@ func (e *InUseError) Error() string {
 	return fmt.Sprintf("data directory %s is in use by process %d: stop it, or talk to its node at %s", e.Dir, e.PID, e.Remote)
 }
 
+// otherUserError is an InUseError for a node whose announcement this user may not read.
+type otherUserError struct{ inUse *InUseError }
+
+func (e otherUserError) Error() string {
+	return fmt.Sprintf("data directory %s is in use by a process of another user, such as root: run this command as that user, or stop that process", e.inUse.Dir)
+}
+
+func (e otherUserError) Unwrap() error { return e.inUse }
+
+// inUse returns the error for a locked directory, given the results of readAnnouncement.
+func inUse(dir string, a announcement, readErr error) error {
+	err := &InUseError{Dir: dir, Remote: a.Remote, PID: a.PID}
+	if errors.Is(readErr, fs.ErrPermission) {
+		return otherUserError{err}
+	}
+	return err
+}
+
 // dataDir is a locked data directory.
 type dataDir struct {
 	path      string
@@ -210,8 +228,8 @@ func lockDir(path string) (*dataDir, error) {
 			return &dataDir{path: path, locks: locks}, nil
 		case time.Now().After(end):
 			locks.close()
-			a, _ := readAnnouncement(path)
-			return nil, &InUseError{Dir: path, Remote: a.Remote, PID: a.PID}
+			a, err := readAnnouncement(path)
+			return nil, inUse(path, a, err)
 		}
 	}
 }
@@ -381,7 +399,7 @@ func Running(dir string) (remote string, ok bool, err error) {
 			return a.Remote, true, nil
 		}
 		if time.Now().After(end) {
-			return "", false, &InUseError{Dir: dir, PID: a.PID}
+			return "", false, inUse(dir, a, err)
 		}
 	}
 }

@@ -82,3 +82,11 @@ func TestErrorsNameTheOwner(t *testing.T) {
 	other := errors.New("disk is full")
 	require.Equal(t, other, withOwner(dir, user, other))
 }
+
+// While root serves a user's data directory, that user cannot read the announcement.
+func TestNodeOfAnotherUser(t *testing.T) {
+	err := inUse("/data", announcement{}, &fs.PathError{Op: "open", Path: nodeFile, Err: syscall.EACCES})
+	require.ErrorContains(t, err, "another user")
+	require.ErrorAs(t, err, new(*InUseError))
+	require.ErrorContains(t, inUse("/data", announcement{}, fs.ErrNotExist), "being opened")
+}
