@@ -188,6 +188,7 @@ func (s *sessions) Viewer(r *http.Request) *web.Viewer {
 	}
 	v.Manages = s.authorizer.Manages(id)
 	_, v.Admin = s.authorizer.May(id, "", policy.Admin)
+	v.MayRevoke = v.Admin && (s.authorizer.HasRules() || !tokens.IsRobot(id.Name))
 	return v
 }
 

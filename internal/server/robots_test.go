@@ -153,3 +153,25 @@ policy:
 	_, page := as(t, "root", "GET", r.url+"/ui/access", nil)
 	require.Equal(t, 1, strings.Count(string(page), "the manager lead has created the token"))
 }
+
+// Without rules, everybody has the permission admin, but a leaked token of a build job must not be
+// able to revoke the tokens of others.
+func TestRobotNeedsARuleToRevokeTokens(t *testing.T) {
+	t.Parallel()
+	r := run(t, configFile{
+		elliptics: onCluster(ellipticstest.Start(t, 1)), more: "auth: {htpasswd: {realm: test, path: " + passwords(t, "alice") + "}}",
+	}.load(t))
+	create := func(body string) (token web.NewToken) {
+		_, b := as(t, "alice", "POST", r.url+"/ui/tokens/create", []byte(body), "Content-Type", "application/json")
+		require.NoError(t, json.Unmarshal(b, &token))
+		return token
+	}
+	revoke := func(by, token web.NewToken) int {
+		resp, _ := request(t, "POST", r.url+"/ui/tokens/revoke", fmt.Appendf(nil, `{"id": %q}`, token.ID),
+			"Content-Type", "application/json", "Authorization", "Bearer "+by.Secret)
+		return resp.StatusCode
+	}
+	robot, personal := create(`{"robot": "ci"}`), create(`{}`)
+	require.Equal(t, http.StatusForbidden, revoke(robot, personal))
+	require.Equal(t, http.StatusOK, revoke(personal, robot))
+}

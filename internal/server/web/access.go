@@ -310,8 +310,8 @@ func (h *Handler) revokeToken(r *request) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	if r.viewer.ByToken && !r.viewer.Admin {
-		return nil, &Problem{http.StatusForbidden, "A token needs the admin permission to revoke tokens. Sign in with your password."}
+	if r.viewer.ByToken && !r.viewer.MayRevoke {
+		return nil, &Problem{http.StatusForbidden, "A token can revoke tokens only if a rule gives it the admin permission. Sign in with your password."}
 	}
 	id := r.PostForm.Get("id")
 	if !slices.ContainsFunc(now.view.(*Access).Tokens, func(t Token) bool { return t.ID == id }) {

@@ -22,6 +22,9 @@ type Viewer struct {
 	// ByToken is true if the viewer authenticated with a token. A token cannot create other tokens,
 	// because they could have more permissions or last longer.
 	ByToken bool
+	// MayRevoke is true if a viewer with a token may revoke tokens, which needs Admin. Without access
+	// rules, every robot has Admin, but none was chosen to be an administrator.
+	MayRevoke bool
 	// Users is true if the registry has authentication.
 	Users bool
 	// May reports whether the viewer may perform one of the actions in a repository.
