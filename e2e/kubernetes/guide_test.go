@@ -62,11 +62,11 @@ func TestGuide(t *testing.T) {
 		l.follow("apply")
 		l.awaitInSync("registry", 3)
 	})
+	l.requireRollbackRefused()
 	l.requireRefused(upgrade+"--set cluster.replicas=0", "this registry is a cluster")
 	l.requireRefused(upgrade+"--set cluster.replicas=1", "cluster remove")
 	l.requireRefused(upgrade+"--set persistence.size=200Gi", "--cascade=orphan")
 	l.requireRefused(upgrade+"--set config.policy.acess=none", "acess")
-	l.requireRefused("helm rollback registry", "registry-keep-topology")
 	l.requireRefused("helm template registry deploy/helm -f values.yaml --dry-run=server --set cluster.replicas=1", "cluster remove")
 	l.unnoticed("drain of each pod", func() { l.drain("registry") })
 	l.unnoticed("rollout", func() {
@@ -75,8 +75,8 @@ func TestGuide(t *testing.T) {
 	})
 	l.changeVolumes()
 	l.loseQuorum()
-	l.requireRefused("helm rollback registry", "registry-keep-topology") // That revision has a command.
-	l.set("userID: 1234")                                                // New volumes are an opportunity to test another user.
+	l.requireRollbackRefused() // That revision has a command.
+	l.set("userID: 1234")      // New volumes are an opportunity to test another user.
 	l.loseNamespace("recovery of a cluster", func() {
 		l.follow("sign-on secret", "apply")
 		l.awaitInSync("registry", 3)
@@ -156,6 +156,12 @@ func (s *shell) requireRefused(command, message string) {
 	require.Error(s, err, command)
 	require.Contains(s, out, message)
 	require.Equal(s, before, s.run(objects), command)
+}
+
+func (s *shell) requireRollbackRefused() {
+	s.Helper()
+	s.requireRefused("helm rollback registry", "registry-keep-topology")
+	s.run("helm rollback registry") // This returns to the deployed revision, and ends the pending state.
 }
 
 func (l *load) pullWithKubelet() {
