@@ -19,10 +19,19 @@ import (
 )
 
 // apiFlags are the flags of the commands that are clients of a running registry.
-type apiFlags struct{ tokenFile, ca string }
+type apiFlags struct {
+	tokenFile, ca string
+	// dockerOnly ignores the logins of Podman. The commands that predate this support set it,
+	// because an outdated login would break scripts that run them anonymously.
+	dockerOnly bool
+}
 
 func (f *apiFlags) add(flags *pflag.FlagSet) {
-	flags.StringVar(&f.tokenFile, "token-file", "", "`file` with a token from \"token create\" (default: the login from docker login)")
+	logins := "docker login or podman login"
+	if f.dockerOnly {
+		logins = "docker login"
+	}
+	flags.StringVar(&f.tokenFile, "token-file", "", "`file` with a token from \"token create\" (default: the login from "+logins+")")
 	flags.StringVar(&f.ca, "ca", "", "`file` with additional CA certificates for the registry")
 }
 
@@ -54,9 +63,12 @@ func (f *apiFlags) connect(ctx context.Context, address string) (*apiclient.Clie
 func (f *apiFlags) readLogin(ctx context.Context, address string) (user, password string, err error) {
 	if f.tokenFile == "" {
 		if user, password, err = dockerLogin(ctx, address); err != nil {
-			err = fmt.Errorf("cannot read the credentials of \"docker login\": %w; use --token-file instead", errors.Unwrap(err))
+			return "", "", fmt.Errorf("cannot read the credentials of \"docker login\": %w; use --token-file instead", errors.Unwrap(err))
 		}
-		return user, password, err
+		if password == "" && !f.dockerOnly {
+			user, password = podmanLogin(ctx, address)
+		}
+		return user, password, nil
 	}
 	text, err := credentials.ReadText(f.tokenFile)
 	if err != nil {

@@ -8,14 +8,12 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"os"
 	"strings"
 	"sync"
 	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
-	docker "oras.land/oras-go/v2/registry/remote/credentials"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
@@ -29,9 +27,6 @@ const (
 	// importAttempts is the number of attempts per request. Together, the attempts outlast an
 	// outage of about eight seconds at the source.
 	importAttempts = 6
-	// credentialHelperTimeout limits the run time of a credential helper, which may ask for a
-	// passphrase.
-	credentialHelperTimeout = time.Minute
 )
 
 // registryFlags are the flags of "import" that apply only if the source is a running registry.
@@ -144,33 +139,6 @@ func (f *registryFlags) readPassword(context.Context) (user, password string, er
 		return "", "", fmt.Errorf("--password-file: %w", err)
 	}
 	return f.username, strings.TrimRight(string(text), "\r\n"), nil
-}
-
-// dockerLogin returns the credentials that "docker login" has stored for a registry, if any.
-func dockerLogin(ctx context.Context, address string) (user, password string, err error) {
-	if _, err := os.UserHomeDir(); err != nil && os.Getenv("DOCKER_CONFIG") == "" {
-		return "", "", nil //nolint:nilerr // A service without a home directory has no login.
-	}
-	ctx, cancel := context.WithTimeout(ctx, credentialHelperTimeout)
-	defer cancel()
-	failed := func(err error) (string, string, error) {
-		return "", "", fmt.Errorf("cannot read the credentials of \"docker login\": %w; use --username and --password-file instead", err)
-	}
-	store, err := docker.NewStoreFromDocker(docker.StoreOptions{})
-	if err != nil {
-		return failed(err)
-	}
-	for _, name := range remote.LoginNames(address) {
-		switch found, err := store.Get(ctx, name); {
-		case err != nil:
-			return failed(err)
-		case found.RefreshToken != "":
-			return remote.IdentityToken, found.RefreshToken, nil
-		case found.Password != "":
-			return found.Username, found.Password, nil
-		}
-	}
-	return "", "", nil
 }
 
 // cachedLogin caches credentials, which can expire during a long import. It reads the credentials

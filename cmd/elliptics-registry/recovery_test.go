@@ -94,6 +94,9 @@ func TestEmptyRegistryWaitsForItsBucket(t *testing.T) {
 		}
 	}
 
+	status := runProgram(t, nil, "status", "--data", filepath.Join(refusing.dir, "data"))
+	require.Regexp(t, `registry-unavailable .* waits for its bucket, which is unavailable: .*s3://`, status.out, status.errOut)
+
 	fake.Intercept(nil)
 	endSilence()
 	require.ErrorContains(t, <-results[0], "already holds a backup")

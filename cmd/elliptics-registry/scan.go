@@ -43,6 +43,7 @@ Findings do not affect the exit status, but a failed scan counts as a problem.` 
 		Args: cobra.ExactArgs(1),
 		RunE: cli.WithExitStatus(f.run),
 	}
+	f.api.dockerOnly = true
 	f.api.add(cmd.Flags())
 	cmd.Flags().StringVar(&f.with, "with", "", "the `scanner`: grype, trivy, or the path of either program")
 	cmd.Flags().DurationVar(&f.every, "every", 0, "keep running, and check for due images at this `interval`, such as 10s")

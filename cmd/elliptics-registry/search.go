@@ -17,7 +17,7 @@ import (
 )
 
 func searchCommand() *cobra.Command {
-	var api apiFlags
+	api := apiFlags{dockerOnly: true}
 	var table cli.DigestTable
 	var json bool
 	cmd := &cobra.Command{

@@ -79,7 +79,7 @@ func remoteStatus(ctx context.Context, api *apiFlags, address string) (problem.S
 	}
 	defer client.Close()
 	status, err := client.Problems(ctx)
-	return completeStatus(ctx, client, status, err)
+	return completeStatus(ctx, client, status, err, `Read its log, or run "status" without a URL on its machine.`)
 }
 
 func localStatus(ctx context.Context, flags *settingsFlags, api *apiFlags) (status problem.Status, err error) {
@@ -116,7 +116,7 @@ func localStatus(ctx context.Context, flags *settingsFlags, api *apiFlags) (stat
 	} else {
 		status, err = client.Problems(ctx)
 	}
-	return completeStatus(ctx, client, status, err)
+	return completeStatus(ctx, client, status, err, "Read its log.")
 }
 
 // statusKey returns the secret that replaces a login on this machine, or "" if there is none.
@@ -136,8 +136,9 @@ func statusKey(settings *config.Settings) (string, error) {
 }
 
 // completeStatus handles the result of a request for the status. If the registry has refused the
-// request, its public health check may still explain why.
-func completeStatus(ctx context.Context, client *apiclient.Client, status problem.Status, err error) (problem.Status, error) {
+// request, its public health check may still explain why. The remedy is shown if the registry is
+// unavailable.
+func completeStatus(ctx context.Context, client *apiclient.Client, status problem.Status, err error, remedy string) (problem.Status, error) {
 	switch code := apiclient.Status(err); {
 	case err == nil && status.Verdict == "":
 		return status, errors.New("the response is not a status; check the URL")
@@ -150,7 +151,7 @@ func completeStatus(ctx context.Context, client *apiclient.Client, status proble
 	var p problem.Problem
 	switch {
 	case readyErr == nil && !ready && len(reasons) > 0:
-		p = server.Unavailable.New("The registry is unavailable: "+strings.Join(reasons, "; "), `Read its log, or run "status" on its machine.`)
+		p = server.Unavailable.New("The registry is unavailable: "+strings.Join(reasons, "; "), remedy)
 	case readyErr == nil && ready && apiclient.Status(err) == http.StatusNotFound:
 		p = problem.Incomplete.New("The registry has no status at this URL. Its health check reports: "+cmp.Or(strings.Join(reasons, "; "), "ok"),
 			"If it runs an earlier version, upgrade it. If it has an http.prefix, add that to the URL.")

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -71,7 +72,7 @@ func TestStatus(t *testing.T) {
 		require.Equal(t, status, r.status, "%v: %s%s", args, r.out, r.errOut)
 		return r
 	}
-	admin, _ := token("robot:admin")
+	admin, adminSecret := token("robot:admin")
 	ci, leaked := token("robot:ci")
 	requireHealthy(t, m.base, "--token-file", admin)
 	requireHealthy(t, "--config", m.config)
@@ -79,12 +80,23 @@ func TestStatus(t *testing.T) {
 	require.Contains(t, run(cli.StatusUsage, "status", m.base, "--token-file", ci).errOut, "permission admin")
 	run(cli.StatusUsage, "status", m.base, "--config", m.config)
 
+	// Without a login of Docker, the command uses the login of Podman.
+	session := t.TempDir()
+	login := base64.StdEncoding.EncodeToString([]byte("robot:" + adminSecret))
+	auths := fmt.Appendf(nil, `{"auths": {%q: {"auth": %q}}}`, strings.TrimPrefix(m.base, "http://"), login)
+	require.NoError(t, os.Mkdir(filepath.Join(session, "containers"), 0o700))
+	require.NoError(t, os.WriteFile(filepath.Join(session, "containers", "auth.json"), auths, 0o600))
+	podman := runProgram(t, []string{"XDG_RUNTIME_DIR=" + session, "REGISTRY_AUTH_FILE="}, "status", m.base)
+	require.Contains(t, podman.out, "Version:", podman.errOut)
+
 	// Only an administrator's token can revoke tokens.
 	require.Contains(t, run(0, "token", "list", m.base, "--token-file", admin).out, "robot:ci")
 	require.NotContains(t, run(0, "token", "list", m.base, "--token-file", ci).out, "robot:admin")
 	require.Contains(t, run(cli.StatusIncomplete, "token", "revoke", m.base, leaked, "--token-file", ci).errOut, "admin permission")
 	require.Contains(t, run(0, "token", "revoke", m.base, leaked, "--token-file", admin).out, "of robot:ci")
-	run(cli.StatusProblems, "token", "revoke", m.base, leaked, "--token-file", admin)
+	require.Contains(t, run(cli.StatusProblems, "token", "revoke", m.base, leaked, "--token-file", admin).errOut, "already revoked")
+	require.Contains(t, run(cli.StatusUsage, "token", "revoke", leaked).errOut, "give its URL")
+	require.Contains(t, run(0, "token", "create", "--for", "robot:ci", "--data", filepath.Join(filepath.Dir(m.config), "data")).errOut, "no --config was given")
 	require.Contains(t, run(cli.StatusUsage, "status", m.base, "--token-file", ci).errOut, "401")
 
 	require.NoError(t, os.Rename(m.config, m.config+".moved"))

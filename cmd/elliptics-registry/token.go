@@ -209,7 +209,11 @@ All registries accept the token immediately.` + cli.ExitHelp,
 				audit.Write(access.Record{Action: access.ActionTokenCreate, User: account(), Credential: made.Credential(), For: made.For.Name})
 				entry := entryOf(&made, settings)
 				if settings.Policy.Access == nil && settings.Config.Auth.Type() == "" {
-					entry.Warnings = append(entry.Warnings, "tokens have no effect until the configuration has auth or policy.access")
+					warning := "tokens have no effect until the configuration has auth or policy.access"
+					if settings.File == "" {
+						warning = "no --config was given, so the token was not checked against any rules; it takes effect if the registry has auth or policy.access"
+					}
+					entry.Warnings = append(entry.Warnings, warning)
 				}
 				if asJSON {
 					return (&cli.ReportFlags{JSON: true}).Write(cmd.OutOrStdout(), newToken{entry, secret})
@@ -261,7 +265,7 @@ With a URL, list the tokens that the login manages in that registry.` + cli.Exit
 			if len(args) == 1 {
 				return withRemoteTokens(cmd.Context(), &api, args[0], func(_ *apiclient.Client, list *tokenList) error { return list.print(cmd, asJSON) })
 			}
-			settings, err := flags.loadExisting()
+			settings, err := flags.loadForTokens()
 			if err != nil {
 				return err
 			}
@@ -365,7 +369,7 @@ somebody who manages the token, or a token with the permission admin.` + cli.Exi
 				}
 				return printRevoked(cmd, gone, asJSON)
 			}
-			settings, err := flags.loadExisting()
+			settings, err := flags.loadForTokens()
 			if err != nil {
 				return err
 			}

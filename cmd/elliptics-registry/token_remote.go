@@ -2,7 +2,9 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"strings"
 
@@ -10,6 +12,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/admin/apiclient"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
+	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
@@ -22,6 +25,15 @@ func checkTokenTarget(cmd *cobra.Command, hasURL bool) error {
 		return cli.Usagef("--token-file and --ca need the registry's URL as the first argument")
 	}
 	return nil
+}
+
+// loadForTokens is like loadExisting, for a command that could also have been given a URL.
+func (f *settingsFlags) loadForTokens() (*config.Settings, error) {
+	settings, err := f.loadExisting()
+	if errors.Is(err, fs.ErrNotExist) && !f.given("config") && !f.given("data") {
+		return nil, cli.Usagef("%w, or give its URL as the first argument", err)
+	}
+	return settings, err
 }
 
 // withRemoteTokens runs a tool on the tokens that the login manages in the registry at a URL.
@@ -47,7 +59,7 @@ func revokeRemoteToken(ctx context.Context, api *apiFlags, address, idOrSecret s
 		id := tokens.IDOf(idOrSecret)
 		i := slices.IndexFunc(list.Tokens, func(t tokenEntry) bool { return t.ID == id })
 		if i < 0 {
-			return cli.ProblemsError{Err: fmt.Errorf("%w among those that this login manages; the tokens of others need the permission admin", tokens.ErrTokenUnknown)}
+			return cli.ProblemsError{Err: fmt.Errorf("%w; it was already revoked, or it belongs to someone else and this login lacks the permission admin", tokens.ErrTokenUnknown)}
 		}
 		gone = list.Tokens[i]
 		gone.Ended = true

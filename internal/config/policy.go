@@ -171,7 +171,7 @@ func (k *rulesChecker) access(c *Config) *policy.Access {
 				k.warn(k.at+"admin", "applies to the whole registry, not only to this rule's repositories; if that is intended, move it to a rule without repositories")
 			}
 		case len(t.Admin) == 0:
-			k.missing(k.at+"pull", "; say who may do something, with pull, push, delete or admin, such as [alice, group:leads]")
+			k.missing(k.at+"pull", "; grant at least one permission, as in pull: [alice, group:leads]")
 		case len(t.Repositories) > 0:
 			k.bad(k.at+"repositories", t.Repositories, "pull, push or delete beside them: admin is about the whole registry")
 		}

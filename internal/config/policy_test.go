@@ -123,7 +123,7 @@ func TestBadPolicies(t *testing.T) {
 		"{quotas: [{name: a, prefix: x, tags: 1}, {name: a, prefix: y, tags: 1}]}":            `policy.quotas[1].name: bad value "a"; expected a name that no other rule in policy.quotas has`,
 		"{access: [{repositories: [a], pull: [b]}]}":                                          "policy.access[0].name: missing",
 		"{access: [{name: a, pull: [b]}]}":                                                    "policy.access[0].repositories: missing; give patterns",
-		"{access: [{name: a, repositories: [b]}]}":                                            "policy.access[0].pull: missing; say who may do something",
+		"{access: [{name: a, repositories: [b]}]}":                                            "policy.access[0].pull: missing; grant at least one permission",
 		"{access: [{name: a, repositories: [b], admin: [c]}]}":                                "policy.access[0].repositories: bad value",
 		"{access: [{name: a, repositories: [b], pull: ['alice, bob']}]}":                      "policy.access[0].pull: bad value \"alice, bob\": this entry is read as a single name; write several names as a list",
 		"{robots: [{name: a, robots: [b], managers: [c]}]}":                                   "policy.robots: requires policy.access",

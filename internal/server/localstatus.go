@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"crypto/rand"
 	"crypto/subtle"
 	"encoding/json"
@@ -9,6 +10,7 @@ import (
 	"path/filepath"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/atomicfile"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 )
 
 // LocalStatusPath serves the status to a client that can read the data directory, which it proves
@@ -36,13 +38,31 @@ func (s *Server) writeStatusKey(dir string) {
 	}
 }
 
-func (s *Server) serveLocalStatus(w http.ResponseWriter, r *http.Request) {
+// localStatus is the handler for LocalStatusPath.
+type localStatus struct {
+	key   string // "" refuses every client
+	check func(context.Context) problem.Status
+}
+
+func (l *localStatus) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	_, password, _ := r.BasicAuth()
-	if s.statusKey == "" || subtle.ConstantTimeCompare([]byte(password), []byte(s.statusKey)) != 1 {
+	if l.key == "" || subtle.ConstantTimeCompare([]byte(password), []byte(l.key)) != 1 {
 		http.NotFound(w, r)
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(s.monitor.check(r.Context())) // The client notices a truncated response.
+	_ = json.NewEncoder(w).Encode(l.check(r.Context())) // The client notices a truncated response.
+}
+
+func (s *Server) serveLocalStatus(w http.ResponseWriter, r *http.Request) {
+	(&localStatus{key: s.statusKey, check: s.monitor.check}).ServeHTTP(w, r)
+}
+
+// blockedStatus returns the local status of a registry whose startup is blocked by an error.
+func (s *Server) blockedStatus(reason string, err error) *localStatus {
+	p := Unavailable.New(reason+": "+err.Error(),
+		"Remove the cause of the error, and the registry starts on its own. If you change its configuration or environment, restart it.")
+	status := problem.NewStatus([]problem.Problem{p}, []problem.Machine{{Version: s.version}})
+	return &localStatus{key: s.statusKey, check: func(context.Context) problem.Status { return status }}
 }

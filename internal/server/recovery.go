@@ -112,6 +112,7 @@ func usedBucketError(b *layout.Bucket, remedy string) error {
 
 // awaitStore repeats an attempt for as long as it fails for a reason that can pass by itself.
 func (s *Server) awaitStore(ctx context.Context, storage *backend.Storage, attempt func(*store.Records, *images.Store) error) error {
+	defer s.starting.blocked.Store(nil)
 	var logged string
 	for pause := time.Second; ; pause = min(2*pause, maxStartPause) {
 		err := s.withOwnStore(storage, attempt)
@@ -122,7 +123,8 @@ func (s *Server) awaitStore(ctx context.Context, storage *backend.Storage, attem
 		if reason == "" {
 			return err
 		}
-		// Clients have not logged in yet, so the details go only to the log.
+		// Clients have not logged in yet, so only the log and the local status show the error.
+		s.starting.blocked.Store(s.blockedStatus(reason, err))
 		s.starting.say(reason + "; the log has the details")
 		if err.Error() != logged {
 			logged = err.Error()
@@ -203,6 +205,7 @@ func (s *Server) recoverFrom(ctx context.Context, b *layout.Bucket, storage *bac
 func (s *Server) reportRecovery(ctx context.Context, r *restore.Restore) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	done := make(chan struct{})
+	s.starting.blocked.Store(nil)
 	s.starting.say(recoveryStatus(r))
 	go func() {
 		defer close(done)

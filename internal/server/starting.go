@@ -28,6 +28,7 @@ type starting struct {
 	waited   <-chan struct{} // closed after startWait
 	serves   chan struct{}   // closed by Run
 	progress atomic.Pointer[string]
+	blocked  atomic.Pointer[localStatus] // nil unless an error blocks the startup
 }
 
 func newStarting(groups []uint32, log *slog.Logger) *starting {
@@ -74,6 +75,10 @@ func (s *starting) before(finalHandler func() http.Handler) http.Handler {
 			finalHandler().ServeHTTP(w, r)
 			return
 		default:
+		}
+		if blocked := s.blocked.Load(); blocked != nil && r.URL.Path == LocalStatusPath {
+			blocked.ServeHTTP(w, r)
+			return
 		}
 		if r.URL.Path != pathLive {
 			select {

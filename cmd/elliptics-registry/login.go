@@ -1,0 +1,74 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"runtime"
+	"time"
+
+	docker "oras.land/oras-go/v2/registry/remote/credentials"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
+)
+
+// credentialHelperTimeout limits the run time of a credential helper, which may ask for a
+// passphrase.
+const credentialHelperTimeout = time.Minute
+
+// dockerLogin returns the credentials that "docker login" has stored for a registry, if any.
+func dockerLogin(ctx context.Context, address string) (user, password string, err error) {
+	if _, err := os.UserHomeDir(); err != nil && os.Getenv("DOCKER_CONFIG") == "" {
+		return "", "", nil //nolint:nilerr // A service without a home directory has no login.
+	}
+	store, err := docker.NewStoreFromDocker(docker.StoreOptions{})
+	if err == nil {
+		user, password, err = storedLogin(ctx, store, address)
+	}
+	if err != nil {
+		return "", "", fmt.Errorf("cannot read the credentials of \"docker login\": %w; use --username and --password-file instead", err)
+	}
+	return user, password, nil
+}
+
+// podmanLogin returns the credentials that "podman login" or "skopeo login" has stored for a
+// registry. An unreadable file counts as no login, because after su it belongs to another user.
+func podmanLogin(ctx context.Context, address string) (user, password string) {
+	store, err := docker.NewFileStore(podmanAuthFile())
+	if err != nil {
+		return "", ""
+	}
+	user, password, _ = storedLogin(ctx, store, address)
+	return user, password
+}
+
+// podmanAuthFile returns the path of the file to which Podman writes logins.
+func podmanAuthFile() string {
+	if file := os.Getenv("REGISTRY_AUTH_FILE"); file != "" {
+		return file
+	}
+	if home, err := os.UserHomeDir(); err == nil && runtime.GOOS != "linux" {
+		return filepath.Join(home, ".config", "containers", "auth.json")
+	}
+	if dir := os.Getenv("XDG_RUNTIME_DIR"); dir != "" {
+		return filepath.Join(dir, "containers", "auth.json")
+	}
+	return fmt.Sprintf("/run/containers/%d/auth.json", os.Getuid())
+}
+
+func storedLogin(ctx context.Context, store docker.Store, address string) (user, password string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, credentialHelperTimeout)
+	defer cancel()
+	for _, name := range remote.LoginNames(address) {
+		switch found, err := store.Get(ctx, name); {
+		case err != nil:
+			return "", "", err
+		case found.RefreshToken != "":
+			return remote.IdentityToken, found.RefreshToken, nil
+		case found.Password != "":
+			return found.Username, found.Password, nil
+		}
+	}
+	return "", "", nil
+}
