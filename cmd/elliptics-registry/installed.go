@@ -14,9 +14,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
 
-// These describe what the packages and the container image install.
+// The packages and the container image use these names and paths.
 const (
-	serviceName   = "elliptics-registry" // of the user, the group, and the systemd unit
+	serviceName   = "elliptics-registry" // the name of the system user, its group, and the systemd unit
 	installedData = "/var/lib/elliptics-registry"
 	installedUnit = "/usr/lib/systemd/system/elliptics-registry.service"
 )
@@ -24,9 +24,9 @@ const (
 // defaultConfigs lists the SHA-256 digests of the configurations that packages and container images
 // have installed. An upgrade keeps the installed file, so the list only grows.
 var defaultConfigs = []string{
-	"46cfcafddd14b47b311552ff886f09b7d572beda49692daea932496b57dbda57", // packages, as of b4c51f11
-	"141a975a6b962599e0653d70317ec46c6ac3db1c22474ba7cfd7bb6c8f1cf220", // packages
-	"a7d5152bf47b4e63bc7dbce13fbdf1a92f970cecbd202a030fb61b80d07a7661", // container image, as of b4c51f11
+	"46cfcafddd14b47b311552ff886f09b7d572beda49692daea932496b57dbda57", // the deb and RPM packages of commit b4c51f11
+	"141a975a6b962599e0653d70317ec46c6ac3db1c22474ba7cfd7bb6c8f1cf220", // later deb and RPM packages
+	"a7d5152bf47b4e63bc7dbce13fbdf1a92f970cecbd202a030fb61b80d07a7661", // the container image of commit b4c51f11
 }
 
 // isDefaultConfig reports whether a file is an installed configuration that nobody has edited.

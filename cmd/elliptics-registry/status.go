@@ -176,7 +176,7 @@ func printStatus(out io.Writer, status problem.Status) error {
 	return t.Flush()
 }
 
-// describeVersions returns the version of the machines, or that of each machine if they differ.
+// describeVersions returns the machines' common version, or each machine's version if they differ.
 func describeVersions(machines []problem.Machine) string {
 	var each []string
 	common := ""

@@ -61,7 +61,8 @@ func Check(ctx context.Context, b *layout.Bucket) (snapshots int, err error) {
 	return len(entries), b.Probe(ctx)
 }
 
-// CheckPartSize tries a request as large as those of a backup. It can take much longer than Check.
+// CheckPartSize sends a request as large as the backup's largest upload request. It can take much
+// longer than Check.
 func CheckPartSize(ctx context.Context, b *layout.Bucket) error {
 	return b.ProbePart(ctx, defaultPartSize)
 }

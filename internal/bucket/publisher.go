@@ -58,8 +58,8 @@ const (
 	relistAfter = sweepInterval + 2*time.Hour
 )
 
-// outdatedError means that the publisher's knowledge was outdated, and that the round must be
-// repeated. Its text is reported only if that keeps happening.
+// outdatedError means that the publisher's cached view of the bucket or of the stored state was
+// stale, so the round must be repeated. The error is reported only if it recurs.
 type outdatedError string
 
 func (e outdatedError) Error() string { return string(e) }
@@ -187,7 +187,7 @@ func (p *publisher) isServing() bool {
 func (p *publisher) save(ctx context.Context) error {
 	err := p.state.Save(ctx)
 	if errors.Is(err, kv.ErrStale) {
-		return errStateChanged // The next round finds the new version, and forgets the bucket.
+		return errStateChanged // The next round reloads the state, and discards its cached view of the bucket.
 	}
 	return err
 }
@@ -314,7 +314,8 @@ func (p *publisher) capture(ctx context.Context) error {
 		p.catalog = catalog.New(p.store, catalog.Options{Salt: p.state.Value.ID, Need: p.uploads.need, Tokens: p.opt.Tokens, PartSize: p.catalogPart})
 	}
 	began, scan := p.opt.Now(), p.uploads.beginScan()
-	// An hour can also end unnoticed, between a scan and its snapshot.
+	// IsHourOver misses an hour that ends between a scan and its snapshot, so the age of the last
+	// hourly read is checked too.
 	if p.hourlyDue || p.state.Value.IsHourOver(began) || began.Sub(p.hourlyRead) > time.Hour {
 		p.catalog.RefreshHourly()
 		p.hourlyRead = began

@@ -8,7 +8,7 @@ import (
 )
 
 // NewRoom returns a Room that makes copies into a store wait for its eviction. The function free
-// is as in transfer.Room.
+// returns how many more bytes the disk can hold.
 func NewRoom(store *images.Store, free func() int64) *transfer.Room {
 	return &transfer.Room{Free: free, Backlog: func(ctx context.Context) (evicts, uploading bool) {
 		s, err := ReadStatus(ctx, store)

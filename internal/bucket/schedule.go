@@ -3,7 +3,8 @@ package bucket
 import "time"
 
 const (
-	// interval is the longest time between two scans. An idle round costs one request.
+	// interval is the longest time between two scans of the registry for changes. A round that
+	// finds no changes sends one request to the bucket.
 	interval = 30 * time.Second
 	// minSpacing is the shortest time between a scan and a round that a change or the evictor
 	// starts.
@@ -30,7 +31,7 @@ const (
 	fullRound
 )
 
-// situation is all that the decision to start a round depends on.
+// situation holds the inputs of the decision to start a round.
 type situation struct {
 	// sinceChecked is the time since the last scan that was checked against the bucket, and
 	// sinceScan is the time since any scan.
@@ -39,7 +40,7 @@ type situation struct {
 	earlyDebt time.Duration
 
 	failed    bool // the last round has failed
-	evicts    bool // the registry has Options.Local
+	evicts    bool // eviction is enabled (Options.Local)
 	requested bool // a sync or a stop has asked for a round since the last one began
 	// syncWaits says that a sync had to wait for an earlier one, which has now finished.
 	syncWaits    bool

@@ -28,13 +28,13 @@ type scheduler struct {
 	evictor   *evict.Evictor
 
 	attempted        requests  // as of the start of the last round
-	failure          error     // of the last round
-	checked, scanned time.Time // see situation
+	failure          error     // the error of the last round
+	checked, scanned time.Time // the times of the last scan that was checked against the bucket, and of any scan
 	// earlyDebt is situation.earlyDebt as of the time checked.
 	earlyDebt    time.Duration
 	evictorWaits bool
 
-	fingerprint string        // of the registry, at the last look
+	fingerprint string        // the registry's fingerprint at the last poll
 	looked      time.Time     // when the last look ended
 	lookTook    time.Duration // how long the last look took
 	lookPause   time.Duration // the time from the last look to the next
@@ -100,7 +100,7 @@ func (s *scheduler) look(ctx context.Context) {
 	}
 	s.looked = p.opt.Now()
 	took := s.looked.Sub(began).Abs()
-	s.lookPause = max(lookInterval, lookShare*min(took, s.lookTook)) // One slow look means nothing.
+	s.lookPause = max(lookInterval, lookShare*min(took, s.lookTook)) // A single slow poll does not lengthen the pause.
 	s.lookTook = took
 }
 

@@ -32,7 +32,7 @@ type stops struct {
 type stopper struct {
 	Holder string    `json:"holder"`
 	Since  time.Time `json:"since"`
-	// Done says that the member no longer needs the others.
+	// Done says that the member no longer needs the other members.
 	Done bool `json:"done,omitempty"`
 }
 

@@ -170,7 +170,7 @@ func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Di
 		rec = db.MarkExpired(rec)
 	}
 	rec = s.db.WithState(rec, format.StateDeleted, db.StepDeleted)
-	lists, unreadable := s.unlistEntries(ctx, repository, d, rec) // an unreadable manifest is deleted all the same
+	lists, unreadable := s.unlistEntries(ctx, repository, d, rec) // an unreadable manifest is deleted anyway
 	steps = append(steps, store.Step{Records: []*format.Record{rec}}, store.Step{Appends: lists})
 	if err := s.records.WriteSteps(ctx, steps...); err != nil {
 		return err

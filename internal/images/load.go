@@ -122,7 +122,7 @@ func (l *Loader) sendIf(ctx context.Context, condition func(*batch) bool) (err e
 	appends := make([]store.Entries, 0, len(b.lists))
 	for _, list := range slices.Sorted(maps.Keys(b.lists)) {
 		entries := b.lists[list]
-		slices.SortStableFunc(entries, func(a, b format.ListEntry) int { return cmp.Compare(b.Timestamp, a.Timestamp) }) // see store.Entries
+		slices.SortStableFunc(entries, func(a, b format.ListEntry) int { return cmp.Compare(b.Timestamp, a.Timestamp) }) // store.Entries needs the newest entry first.
 		appends = append(appends, store.Entries{List: list, Entries: entries})
 	}
 	for range maxBatchAttempts {
@@ -162,13 +162,13 @@ type RepositoryLoader struct {
 	catalogued bool
 }
 
-// Repository prepares to load a repository. It fails with ErrNameInvalid.
+// Repository prepares to load a repository. It fails with ErrNameInvalid if the name is not valid.
 func (l *Loader) Repository(name string) (*RepositoryLoader, error) {
 	return &RepositoryLoader{Loader: l, name: name, links: make(map[string]bool)}, CheckRepository(name)
 }
 
-// LoadedManifest is a manifest from a backup. The caller stores its children, and those of its
-// blobs that are not in Evicted.
+// LoadedManifest is a manifest from a backup. The caller stores its children, and every blob that
+// is not in Evicted.
 type LoadedManifest struct {
 	Digest   digest.Digest
 	Content  []byte

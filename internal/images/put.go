@@ -367,7 +367,7 @@ func (p *put) changeTags(ts format.Timestamp, tags []*db.Tag, exists bool) ([]ta
 func (p *put) entry(c tagChange) format.ListEntry {
 	e := format.Add(c.tag.Name, c.rec.Timestamp)
 	if p.conditional() {
-		e.Size = uint64(p.store.records.Now()) // see db.Announced
+		e.Size = uint64(p.store.records.Now()) // Size holds the time of this push; see db.Announced.
 	}
 	switch {
 	case c.tag.Digest == p.Digest:

@@ -104,7 +104,7 @@ type TagSnapshot struct {
 	Pushed time.Time
 	// Decided is the manifest that was chosen for an immutable tag, or "".
 	Decided digest.Digest
-	// Lost is true if the record of the tag is unreadable, or that of its manifest is missing.
+	// Lost is true if the tag's record is unreadable, or its manifest's record is missing.
 	Lost bool
 }
 
@@ -280,8 +280,9 @@ func (r *RepositorySnapshot) deletedSince(ctx context.Context, tagDeletion db.Ta
 	return rec.Mtime > r.at && (tagDeletion.Version == 0 || tagDeletion.Version == db.DeletedVersion(rec).Step(0)), nil
 }
 
-// target returns the record of the manifest that a tag state points to. If that manifest did not
-// exist at the time of the snapshot, it was being deleted and the deletion had not reached the tag.
+// target returns the record of the manifest that a tag state points to. The manifest may already
+// have been deleted at the time of the snapshot, because a deletion removes the manifest before its
+// tags.
 func (r *RepositorySnapshot) target(ctx context.Context, state db.TagChange) (*format.Record, error) {
 	rec, err := r.manifest(ctx, state.Digest, time.Time{})
 	if err == nil && !r.existed(rec) { // the manifest may just have been pushed with the tag

@@ -29,8 +29,8 @@ func ManifestTimesOf(m *db.Manifest, rec *format.Record) ManifestTimes {
 // TagTimes holds the times of a tag that its history lacks. The zero value means that they are
 // unknown.
 type TagTimes struct {
-	// Listed is the result of db.TagSet, and Pushed is that of db.DB.LastPush. Each is zero if it
-	// equals the time of the tag's newest state.
+	// Listed is the result of db.TagSet, and Pushed is the result of db.DB.LastPush. Each is zero
+	// if it equals the time of the tag's newest state.
 	Listed time.Time `json:"listed,omitzero"`
 	Pushed time.Time `json:"pushed,omitzero"`
 	// Version is the timestamp of the tag's record.

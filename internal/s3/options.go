@@ -35,7 +35,7 @@ type Options struct {
 	// virtual for AWS, Google, and Alibaba.
 	Addressing string
 	// Encryption is the server-side encryption that uploads ask for: AES256, aws:kms, or the ARN of
-	// a KMS key. Default: that of the bucket.
+	// a KMS key. Default: the bucket's own setting.
 	Encryption string
 }
 

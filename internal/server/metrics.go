@@ -39,7 +39,7 @@ type registryMetrics struct {
 	store   *images.Store
 	read    func(ctx context.Context, name string) ([]byte, error)
 
-	violations atomic.Pointer[map[string]map[pullrules.Status]int] // see pullrules.Forecast.Counts
+	violations atomic.Pointer[map[string]map[pullrules.Status]int] // the number of images by rule and status
 
 	ctx  context.Context
 	stop context.CancelFunc

@@ -26,7 +26,7 @@ type exchange struct {
 
 	// The following fields are set when the request ends.
 	status  int    // sent to the client
-	digest  string // of the manifest that was sent or stored, or ""
+	digest  string // the digest of the manifest that was sent or stored, or ""
 	in, out int64
 	took    time.Duration
 	cut     bool // the request was incomplete

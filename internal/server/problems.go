@@ -54,7 +54,7 @@ type gracePeriods struct {
 type monitor struct {
 	version       string
 	cluster       *cluster.Cluster // nil unless this is a cluster member
-	local, shared *problem.Monitor // see problem.Source.Shared
+	local, shared *problem.Monitor // the checks of this machine, and of the whole registry
 	started       time.Time
 	grace         gracePeriods
 	members       atomic.Pointer[[]problem.Machine] // the result of the last check of the cluster

@@ -20,7 +20,8 @@ var (
 	willRefuse    = problem.Define("pull-rule-will-refuse", problem.Warning)
 )
 
-// The sources in this file read the storage, so they also update the metrics of their subjects.
+// The checks in this file have to read the storage, so they also update the related metrics from
+// the same data.
 
 // tokenProblems reports the tokens that expire soon. A token with a short lifetime is reported only
 // in the last third of it.

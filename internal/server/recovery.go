@@ -78,9 +78,9 @@ func (s *Server) checkOpened(ctx context.Context, b *layout.Bucket) error {
 	})
 }
 
-// prepare returns when the data directory of a single server may be served, or when that of a
-// machine may begin a new cluster. With bucket.restore, it fills an empty directory. The bucket may
-// be nil.
+// prepare returns when the data directory of a single server may be served, or when a member may
+// bootstrap a new cluster with its data directory. With bucket.restore, it fills an empty
+// directory. The bucket may be nil.
 func (s *Server) prepare(ctx context.Context, storage *backend.Storage, b *layout.Bucket) error {
 	return s.awaitStore(ctx, storage, func(records *store.Records, store *images.Store) error {
 		if upgrade.Check(ctx, records) != nil {

@@ -73,9 +73,10 @@ type Reaped struct {
 }
 
 // EmptyTrash removes discarded content whose grace period has ended. It is safe to run at any time,
-// on any number of machines. An hour that could not be emptied in every group is retried by the
-// next call. Nothing is removed unless every group is balanced, with each record on the node that
-// owns it. If some content had to stay because a record is unreadable, the error wraps ErrSkipped.
+// on any number of machines. The trash has one log per hour, and the next call retries each log
+// that could not be emptied in every group. Nothing is removed unless every group is balanced, with
+// each record on the node that owns it. If some content had to stay because a record is unreadable,
+// the error wraps ErrSkipped.
 func (s *Records) EmptyTrash(ctx context.Context) (Reaped, error) {
 	ctx = kv.Reclaim(ctx)
 	var total Reaped
@@ -167,8 +168,8 @@ func (s *Records) waitingTrash(ctx context.Context, from int64) (n int, bytes in
 }
 
 // emptyHour removes the trash of one hour. Every group must be reachable, because a group that
-// missed the removal would later bring the content back. An entry that needs an unreadable record
-// moves to the current hour.
+// missed the removal would later bring the content back. If an unreadable record prevents a
+// removal, the entry moves to the current hour, to be retried later.
 func (s *Records) emptyHour(ctx context.Context, h int64, skips *Skips) (Reaped, error) {
 	logs, err := s.ReadTrash(ctx, h, len(s.groups.IDs))
 	if err != nil {

@@ -50,8 +50,8 @@ func (c *Cluster) serveReport(w http.ResponseWriter, r *http.Request) {
 }
 
 // Check returns the problems of the cluster, the problems that the other members report, and all
-// members. The version is that of this member. With starting, Check omits the states that every
-// healthy cluster passes through when it starts.
+// members. The parameter version is this member's version. With starting, Check omits the states
+// that every healthy cluster passes through when it starts.
 func (c *Cluster) Check(ctx context.Context, version string, starting bool) ([]problem.Problem, []problem.Machine) {
 	s := c.Status(ctx)
 	reports := make([]Report, len(s.Machines))
@@ -107,8 +107,8 @@ func (c *Cluster) reportOf(ctx context.Context, id ID, starting bool) (r Report)
 	return r
 }
 
-// listProblems returns the advice of "cluster status" for each member, not just the most urgent
-// step.
+// listProblems returns the problems of all members. In contrast, "cluster status" shows only the
+// most urgent advice.
 func (s *Status) listProblems(starting bool) (list []problem.Problem) {
 	switch {
 	case s.Removed || s.Clone || s.IsSplit():

@@ -47,7 +47,8 @@ func compareSettings(machines []State) {
 	compareDigests(machines, loadedSuffix, func(m *State) map[string]string { return m.Loaded })
 }
 
-// compareDigests skips the members that report no digests, such as those of earlier versions.
+// compareDigests skips the members that report no digests, such as members that run an earlier
+// version.
 func compareDigests(machines []State, suffix string, digestsOf func(*State) map[string]string) {
 	var names []string
 	for i := range machines {

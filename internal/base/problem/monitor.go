@@ -25,7 +25,7 @@ type Source struct {
 // checkTimeout limits one call of Source.Check, which continues when its caller stops waiting.
 const checkTimeout = 5 * time.Minute
 
-// Incomplete is the problem of a status that could not cover everything.
+// Incomplete is reported when some checks could not run, so the status may omit problems.
 var Incomplete = Define("status-incomplete", Warning)
 
 // Monitor runs sources on demand, and caches their results. It does no work between calls, and is

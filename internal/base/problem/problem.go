@@ -116,7 +116,7 @@ func NewStatus(problems []Problem, machines []Machine) Status {
 }
 
 func compare(a, b Problem) int {
-	// The name of Critical sorts before that of Warning.
+	// The string "critical" sorts before "warning".
 	return cmp.Or(cmp.Compare(a.Severity, b.Severity), cmp.Compare(a.Code, b.Code), cmp.Compare(a.Cause, b.Cause), cmp.Compare(a.Remedy, b.Remedy))
 }
 

@@ -47,7 +47,8 @@ type Options struct {
 // Backup tells an Evictor which blobs the backup protects.
 type Backup interface {
 	// Inventory returns a function that reports whether the bucket has a blob with the given size
-	// in bytes. It returns nil until a snapshot on the branch has confirmed the last listing.
+	// in bytes. The result is nil until the latest listing of the bucket has been confirmed by a
+	// snapshot on the given branch.
 	Inventory(branch string) (has func(d digest.Digest, size int64) bool)
 	// IsPublished reports whether a snapshot names a blob, and the blob has been uploaded.
 	IsPublished(d digest.Digest, size int64) bool
@@ -171,8 +172,8 @@ func (e *Evictor) evictExcess(ctx context.Context, shortage int64) error {
 		case e.backup.IsPending(d):
 			excess -= size
 		case e.opt.Now().Sub(entry.Timestamp.Time()).Abs() < recentlyUsed:
-			// The next round will probably back up this blob. An older unpublished blob has no
-			// manifest.
+			// This blob is recent, so the next round will probably back it up. An older blob that
+			// is still not backed up belongs to no manifest.
 			excess -= size
 			needsRound = true
 		}

@@ -137,7 +137,7 @@ func (o object) Failed(ctx context.Context, cause error) error {
 		case quarantined:
 			return errors.Join(fmt.Errorf("%s: %w: its object in the bucket is missing or damaged", o.digest, images.ErrBlobUnknown), err)
 		case err == nil:
-			return store.ErrEvicted // The reader reads the record again.
+			return store.ErrEvicted // This error makes the caller reload the blob's record, and retry.
 		default:
 			cause = err
 		}

@@ -99,7 +99,8 @@ func (e *Evictor) survey(ctx context.Context, branch string, has func(d digest.D
 			count(d, rec)
 		}
 	}
-	// Filling the disk would stop all pushes, and the operator may only have forgotten the setting.
+	// Without bucket.local, blobs return only if they all fit. The setting may have been removed by
+	// mistake, and a full disk would stop all pushes.
 	e.tooLarge = e.opt.Local == 0 && found.Bytes > e.opt.Free()
 	returning := e.selectReturning(evicted)
 	found.Returning = len(returning)

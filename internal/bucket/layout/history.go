@@ -183,7 +183,8 @@ func (h *History) ToSupersede(own ...string) []string {
 	return result
 }
 
-// WithTruncatedList returns an open branch that may supersede more branches than it names, or "".
+// WithTruncatedList returns an open branch whose Supersedes list has reached maxVanished entries,
+// and may therefore be incomplete. It returns "" if there is no such branch.
 func (h *History) WithTruncatedList() string {
 	for _, branch := range h.Open() {
 		if len(h.heads[branch].Supersedes) >= maxVanished {

@@ -44,7 +44,7 @@ type tag struct {
 	name   string
 	digest digest.Digest // "" for a deleted tag
 	set    time.Time
-	pushed time.Time // see statefile.Tag.LastPush
+	pushed time.Time // when the tag was last pushed
 	line   section
 }
 

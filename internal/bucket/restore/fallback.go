@@ -125,7 +125,8 @@ func (s *Source) fallBack(t *tag, r, earlier *repository) (needed []*manifest, e
 	if err != nil {
 		return nil, err
 	}
-	// A shorter history is complete. Earlier states then belong to a tag that a restore left out.
+	// Only a truncated history is extended from the earlier snapshot. Otherwise, any older states
+	// belong to a previous tag of the same name, which a restore has left out.
 	isTruncated := len(line.States) > images.MaxHistory
 	for _, old := range cmp.Or(earlier, &repository{}).tags {
 		if isTruncated && old.name == t.name {

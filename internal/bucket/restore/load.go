@@ -22,7 +22,8 @@ import (
 
 // loadOptions configure a loader.
 type loadOptions struct {
-	// Jobs, Rate, and Tokens are as in importer.Options.
+	// Jobs limits the concurrent transfers, and Rate the bytes per second. Tokens restores one
+	// token; if it is nil, tokens are skipped.
 	Jobs    int
 	Rate    int64
 	Tokens  func(ctx context.Context, stored []byte) (restored bool, err error)

@@ -18,8 +18,8 @@ import (
 // maxPullsAge is the age beyond which the pulls of a snapshot no longer show what is in use.
 const maxPullsAge = 24 * time.Hour
 
-// newest returns the newest snapshot of the bucket. If several branches are open, it returns that
-// of the chosen branch.
+// newest returns the newest snapshot of the bucket. If several branches are open, it returns the
+// chosen branch's newest snapshot.
 func (s *Source) newest() layout.Name {
 	return cmp.Or(s.history.Newest(), s.newestOf(s.Snapshot.Branch))
 }

@@ -96,7 +96,7 @@ func (s *Source) leaveAll(condemned map[string]bool) selector {
 // checkIntact fails if the bucket has lost anything that the snapshot needs.
 func (r *Restore) checkIntact(ctx context.Context, source *Source) error {
 	if errors.Is(source.unreadable, layout.ErrExpired) {
-		return bucket.ErrOvertaken // Only a running registry expires snapshots.
+		return bucket.ErrOvertaken // The snapshot has expired, so the previous registry is still running.
 	}
 	if source.unreadable != nil {
 		return r.needsOperator(source.unreadable)

@@ -45,7 +45,8 @@ type Options struct {
 	// Erase removes all records of the store, except for the named one. It is needed if the store
 	// holds an unfinished restore that cannot be continued.
 	Erase func(ctx context.Context, except string) error
-	// Jobs, Rate, and Tokens are as in importer.Options.
+	// Jobs limits the concurrent transfers, and Rate the bytes per second. Tokens restores one
+	// token; if it is nil, tokens are skipped.
 	Jobs   int
 	Rate   int64
 	Tokens func(ctx context.Context, stored []byte) (restored bool, err error)

@@ -32,7 +32,7 @@ func Update(ctx context.Context, store *images.Store, change func(*State) error)
 // State is the registry's relation to its bucket. It is copied and rolled back with the images.
 type State struct {
 	URL string `json:"url,omitempty"`
-	ID  string `json:"id,omitempty"` // see layout.Bucket.ID
+	ID  string `json:"id,omitempty"` // the backup's random ID, from registry.json
 
 	Branch string `json:"branch,omitempty"`
 	layout.Lineage
@@ -46,7 +46,7 @@ type State struct {
 	// Reserved holds the last names that this registry has reserved on its branch, oldest first.
 	Reserved  []layout.Name `json:"reserved,omitempty"`
 	Sequence  uint64        `json:"sequence,omitempty"`
-	HourBegan time.Time     `json:"hour_began,omitzero"` // see layout.PerHour
+	HourBegan time.Time     `json:"hour_began,omitzero"` // when the current hour of sequence numbers began; see layout.PerHour
 
 	// Synced is the last snapshot whose uploads have finished, and Complete is the last such
 	// snapshot without problems. Neither expires.
@@ -87,9 +87,10 @@ type Recovery struct {
 type Checkpoint struct {
 	Snapshot layout.Name `json:"snapshot"`
 	Time     time.Time   `json:"time"`
-	// Request is the number of the last call of Sync before that time.
+	// Request is the sequence number of the last call of Sync before Time.
 	Request uint64 `json:"request,omitempty"`
-	// Stop is the number of the last request for the last round of a stop before that time.
+	// Stop is the sequence number of the last request before Time in which a stopping registry
+	// asked for a final round.
 	Stop uint64 `json:"stop,omitempty"`
 	// Problems lists the first items that the snapshot may lack, and ProblemCount counts all of
 	// them.

@@ -97,8 +97,8 @@ type oldFile struct {
 	includes  int               // number of flavors included so far
 }
 
-// checkSections refuses the sections of the current format, in the chosen flavor or beside the
-// flavors. Ignoring a section such as auth would leave the registry open.
+// checkSections fails if an old file has a section of the current format, either in the chosen
+// flavor or at the top level. Ignoring a section such as auth would leave the registry open.
 func (o *oldFile) checkSections(sections []string) error {
 	found := maps.Clone(o.settings)
 	for key, value := range o.file {

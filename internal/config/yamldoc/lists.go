@@ -24,7 +24,7 @@ const (
 	Pattern                    // may contain separators in braces, as in {a,b}/*
 	FreeText                   // may contain separators anywhere: paths, regular expressions
 	Client                     // like FreeText, because the groups of an OIDC issuer can have any name
-	Claim                      // like FreeText, but a scalar is split only if all parts are numbers
+	Claim                      // the value of an OIDC claim; a single string is split only if it is a list of numbers
 )
 
 // Words reads a list of words.

@@ -27,7 +27,7 @@ const linksAtOnce = 16
 // if there is no storage. It can fail with ErrDatabase.
 func OpenBucket(ctx context.Context, client s3.Client) (*Bucket, error) {
 	b := &Bucket{client}
-	// An error means nothing here, because the permissions may cover only docker/registry/v2.
+	// Errors are ignored, because the permissions may cover only docker/registry/v2.
 	if _, err := b.readLink(ctx, databaseLock); err == nil {
 		return nil, ErrDatabase
 	}

@@ -38,7 +38,7 @@ type Source struct {
 type authority struct {
 	Source
 	fileName string          // the base name of the file
-	contents []digest.Digest // of the files that were read
+	contents []digest.Digest // the digests of the files that were read
 	keys     []crypto.PublicKey
 	cas      []*certificateAuthority
 	tsas     []*certificateAuthority    // timestamp authorities

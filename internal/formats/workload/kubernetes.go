@@ -9,8 +9,8 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-// maxValue limits one JSON value that is skipped, and the containers of one object, in bytes.
-// Kubernetes itself limits an entire object to less.
+// maxValue is the maximum size in bytes of a skipped JSON value, and of an object's containers.
+// Kubernetes has a lower limit for an entire object.
 const maxValue = 8 << 20
 
 // parser finds containers at any depth of an object, so it needs no knowledge of the kinds of
@@ -20,7 +20,8 @@ type parser struct {
 	in      *io.LimitedReader // limits the decoder's buffer
 	decoder *jsontext.Decoder
 
-	// These map the names of the current object's containers to their images.
+	// specified and resolved map the names of the current object's containers to the images in its
+	// specification and in its status.
 	specified, resolved map[string]Reference
 }
 
@@ -74,7 +75,7 @@ func (p *parser) item() error {
 	return p.count()
 }
 
-// member reads the value of a member at any depth of an object.
+// member reads the value of the named JSON member, and searches it for images recursively.
 func (p *parser) member(name string) error {
 	switch name {
 	case "containers", "initContainers", "ephemeralContainers":

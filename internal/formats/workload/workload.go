@@ -66,7 +66,7 @@ func (r Reference) String() string {
 
 // List holds the different images of an input. Each field is sorted.
 type List struct {
-	References []string // see Reference.String
+	References []string // formatted by Reference.String
 	// IDs are local image IDs, which name neither a repository nor a manifest.
 	IDs []string
 	// Invalid are the images of Kubernetes objects that no runtime accepts. They do not invalidate

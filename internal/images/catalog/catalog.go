@@ -47,7 +47,7 @@ type Catalog struct {
 
 	repositories []*repository // ordered by name
 	facts        map[*kinds.Kind][]Part
-	hourlyDue    bool // see RefreshHourly
+	hourlyDue    bool // the next Scan also reads pulls and findings
 	problems     []images.Problem
 }
 
@@ -61,7 +61,8 @@ type item struct {
 	// again when its part is written.
 	line []byte
 	size int32 // the length of the line, or 0 if the item is left out of the catalog
-	// place is a hash of the name. It selects the part of a fact, and the ends of the other parts.
+	// place is a hash of the name. For a fact, it selects the part that holds the fact. For
+	// manifests and tags, it determines the boundaries between parts.
 	place uint32
 	// changed is when a manifest was pushed or a tag was last changed, in Unix seconds. It comes
 	// from the line, so that a restored registry has the same parts.

@@ -10,7 +10,7 @@ import (
 // fact is an entry that is neither a manifest nor a tag.
 type fact struct {
 	item
-	read func(context.Context) (statefile.Line, error) // see kinds.Fact.Read
+	read func(context.Context) (statefile.Line, error) // if not nil, reads a line that is too large to keep in memory
 }
 
 // largeFactSize is the assumed length of a line that is not kept in memory, in bytes.

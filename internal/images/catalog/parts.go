@@ -16,7 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 )
 
-// Part is a share of the catalog's entries. It is valid until the next scan.
+// Part is a subset of the catalog's entries. It is valid until the next scan.
 type Part struct {
 	Kind string // the name of a kind of facts, or "" for manifests and tags
 	// Fingerprint is the same for two parts only if they have the same lines.
@@ -27,7 +27,7 @@ type Part struct {
 type entry struct {
 	*item
 	repository string
-	read       func(context.Context) (statefile.Line, error) // see fact.read
+	read       func(context.Context) (statefile.Line, error) // if not nil, reads a line that is too large to keep in memory
 }
 
 // bytesPerEntry makes a long line count as several entries, so that parts stay small.

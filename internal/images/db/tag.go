@@ -102,7 +102,7 @@ func TagEntryValue(set time.Time) []byte {
 
 // Announced returns the time at which an entry was added to a tag list or a back-reference list.
 // That is usually the entry's timestamp. After a conditional write, a repeated push, or a restore,
-// the timestamp is that of a record, which can be years old, and Size holds the real time.
+// the entry has its record's timestamp, which can be years old, and Size holds the real time.
 func Announced(e *format.ListEntry) format.Timestamp {
 	return max(e.Timestamp, format.Timestamp(e.Size))
 }

@@ -38,8 +38,8 @@ type TagDiff struct {
 	// Lacks is a referrer or a platform of the image that only the source serves. It is set only if
 	// the tag has the same digest on both sides.
 	Lacks digest.Digest `json:"lacks,omitempty"`
-	// Revoked is the digest or tag of a signature of the image that only this registry has. It is
-	// set only if the tag has the same digest on both sides, and the image lacks nothing.
+	// Revoked is the digest or tag of a signature that this registry still has, but the source has
+	// deleted. It is set only if the image is otherwise identical in both registries.
 	Revoked string `json:"revoked,omitempty"`
 }
 

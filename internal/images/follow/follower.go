@@ -44,7 +44,7 @@ type Options struct {
 	// lease that a crash left behind, without waiting for the lease to expire.
 	Exclusive bool
 
-	// Room is as in transfer.Options.
+	// Room, if not nil, makes each image wait until the disk has room for it.
 	Room *transfer.Room
 	// Mirrored reports whether a local name belongs to the pull-through cache.
 	Mirrored func(repository string) bool

@@ -44,7 +44,7 @@ type Options struct {
 	Jobs int
 	// Rate limits reads from the source, in bytes per second; 0 means no limit.
 	Rate int64
-	// Room is as in transfer.Options.
+	// Room, if not nil, makes each image wait until the disk has room for it.
 	Room *transfer.Room
 	// Tokens restores one token from a backup, and reports whether it was new. If it is nil, tokens
 	// are skipped.

@@ -11,7 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// This file has the codecs for facts with lines of their own.
+// This file has the codecs for the kinds of records that a backup stores as separate lines, rather
+// than with a manifest or a tag.
 
 var purgeCodec = Codec{
 	Save: func(ctx context.Context, _ *Kind, from Source, add func(Fact) error) error {

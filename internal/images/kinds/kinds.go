@@ -17,7 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 )
 
-// Treatment says what a backup does with a kind.
+// Treatment specifies whether and how a backup saves one kind of record.
 type Treatment int
 
 const (
@@ -48,7 +48,8 @@ type Kind struct {
 	// because going back in time must not undo a decision about security.
 	FromNewest bool
 	// InMixedParts recognizes the kind's lines in the snapshots of earlier versions, which list no
-	// kinds, and mix these lines with those of images. It is nil if those snapshots lack the kind.
+	// kinds, and store these lines in the same parts as images. It is nil if those snapshots lack
+	// the kind.
 	InMixedParts func(*statefile.Line) bool
 }
 

@@ -20,9 +20,10 @@ func (m *Mirror) refusalIn(ctx context.Context, repository string, err error) *r
 	return failed
 }
 
-// dropRefused removes a tag that upstream refuses from the cache. Later pulls therefore fail too,
-// even by digest, on other machines, and during an outage. The tag may have moved upstream, so the
-// cached image stays if upstream serves or has deleted it. The result is the error for the client.
+// dropRefused removes a tag from the cache after upstream has refused it. Later pulls therefore
+// fail too, even by digest, on other machines, and during an outage. The tag may have moved
+// upstream, so the cached image is removed only if upstream also refuses its digest. The result is
+// the error for the client.
 func (m *Mirror) dropRefused(ctx context.Context, repository, tag string, cached *images.Manifest, refusal *remote.Error) error {
 	m.opt.Logger.Warn("the upstream registry refuses a cached tag; removing it from the cache", "repository", repository, "tag", tag, "error", refusal)
 	m.cancelUpdate(repository + ":" + tag)

@@ -207,7 +207,7 @@ type failure struct {
 	reason string
 	err    error // why it is unknown whether the image meets it, or nil
 
-	platforms       []string // see Violation
+	platforms       []string // the platforms of an index that have the vulnerabilities
 	vulnerabilities []string
 }
 

@@ -77,7 +77,7 @@ type platform struct {
 	name   string // such as "linux/arm64"; "" unless the image is checked as a part of an index
 }
 
-// noun returns the words with which a reason refers to the image.
+// noun returns the phrase that names the image in a message, such as "its linux/arm64 image".
 func (p platform) noun() string {
 	if p.name == "" {
 		return "it"
@@ -154,8 +154,8 @@ func (k *check) checkResult(ctx context.Context, p platform, result scans.Result
 	return f, failed
 }
 
-// needsScan returns the failure of an image without a usable result. It is temporary unless the
-// last scan has failed.
+// needsScan returns the reason to refuse an image that has no usable scan result. The refusal is
+// temporary unless the image's last scan has failed.
 func needsScan(p platform, result scans.Result, state string) failure {
 	if result.Failure != nil {
 		return failure{reason: p.noun() + " could not be scanned: " + result.Failure.Reason}

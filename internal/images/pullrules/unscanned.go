@@ -16,7 +16,7 @@ import (
 
 // A severity rule accepts an unscanned image that predates the registry's first scan. In a follower
 // or after an import, that can be every image, including those that the original registry refuses.
-// This file finds such images, so that the rule is never open without a report.
+// This file finds such images, so that the status can report them.
 
 // MaxUnscanned limits the result of Checker.Unscanned.
 const MaxUnscanned = 100
@@ -111,9 +111,9 @@ func (c *Checker) unscannedIn(ctx context.Context, r images.RepositorySummary) (
 	return list, err
 }
 
-// acceptedUnscanned returns those of the given manifests that need a scan, have no result, and
-// predate the first scan. The result is not complete if a manifest is missing, because a push lists
-// a manifest before it stores it.
+// acceptedUnscanned selects the manifests that need a scan, have no scan result, and predate the
+// registry's first scan. It reports complete as false if a manifest is not stored yet, which
+// happens during a push.
 func (c *Checker) acceptedUnscanned(ctx context.Context, repository string, digests []digest.Digest) (list []digest.Digest, complete bool, err error) {
 	began, err := c.scans.Began(ctx)
 	if err != nil {

@@ -146,7 +146,7 @@ type Environment struct {
 	Stale    bool      `json:"stale"`    // the last report is older than StaleAfter
 	// Images is the number of references in the last report.
 	Images int `json:"images"`
-	// Unconfirmed is the number of references that are protected until somebody calls Confirm.
+	// Unconfirmed is the number of references that are protected until Confirm is called.
 	Unconfirmed int `json:"unconfirmed"`
 	// Departed is the number of references that are protected for a rollback.
 	Departed int `json:"departed"`

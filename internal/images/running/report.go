@@ -72,8 +72,8 @@ type Report struct {
 	Covers func(repository string) bool
 }
 
-// Replace stores a report. If the list is unchanged, that takes one write. The next report
-// completes an interrupted one.
+// Replace stores a report. An unchanged list costs one write. If Replace is interrupted, the next
+// report completes the update.
 //
 // Images that the report omits stay protected for RollbackPeriod. They stay protected until Confirm
 // if the list has shrunk suspiciously, or if the reporter has lost the permission for them.
@@ -210,7 +210,7 @@ func (l *List) write(ctx context.Context, changes []format.ListEntry) error {
 	ctx, cancel := l.images.DB().Detach(kv.UseReserve(ctx))
 	defer cancel()
 	for batch := range slices.Chunk(changes, db.MaxAppendEntries) {
-		slices.SortFunc(batch, func(a, b format.ListEntry) int { // see store.Entries
+		slices.SortFunc(batch, func(a, b format.ListEntry) int { // store.Entries needs the newest entry first.
 			return cmp.Or(cmp.Compare(b.Timestamp, a.Timestamp), cmp.Compare(a.Name, b.Name))
 		})
 		if err := l.images.DB().Records().Append(ctx, db.RunningList, batch...); err != nil {

@@ -164,14 +164,15 @@ type listVersion struct {
 	entries int
 }
 
-// Protects reports whether a manifest runs (see List.Images), or is kept for a rollback. Call it
-// right before each deletion: it reads the list again, so that a long pass obeys new reports.
+// Protects reports whether a manifest belongs to a running image (see List.Images), or is kept for
+// a rollback. Call it right before each deletion. It rereads the list, so that reports that arrive
+// during a long pass take effect.
 func (g *Guard) Protects(ctx context.Context, s *images.Store, repository string, d digest.Digest) (bool, error) {
 	l, err := Read(ctx, s)
 	switch {
 	case err != nil:
 		return false, err
-	case l.list.Damaged(): // The list may lack any image.
+	case l.list.Damaged(): // Entries may be lost, so every image counts as running.
 		return true, nil
 	case l.Empty():
 		return false, nil

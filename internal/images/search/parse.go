@@ -82,7 +82,8 @@ func ParseQuery(text string) (Query, error) {
 	return Query{}, queryError("%q cannot be combined with a vulnerability, a digest, or a version of another package; search for each separately", others[0])
 }
 
-// prose rewrites the notations of advisories into those that splitWords and parseVersions expect.
+// prose rewrites the notations of security advisories into the syntax that splitWords and
+// parseVersions expect.
 var prose = []struct {
 	pattern     *regexp.Regexp
 	replacement string

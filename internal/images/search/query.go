@@ -32,7 +32,7 @@ type packageQuery struct {
 	versions versionSet
 }
 
-// String says what the query finds, as the object of "Searched for".
+// String describes the query in a phrase that can follow "Searched for".
 func (q Query) String() string {
 	var parts []string
 	packages := q.packages

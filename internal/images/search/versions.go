@@ -71,8 +71,8 @@ func isHyphenatedRange(text string) bool {
 	return dotted && strings.HasPrefix(last, major+".") && order < 0
 }
 
-// narrow adds the only bound of other to r. It returns false if r already has such a bound, or if
-// the result would be empty.
+// narrow combines two one-sided ranges, such as >=2.0 and <2.15, and stores the result in r. It
+// returns false if both ranges limit the same side, or if no version would match.
 func (r *versionRange) narrow(other versionRange) bool {
 	if r.prefix != "" || other.prefix != "" || (r.lower == bound{}) == (other.lower == bound{}) || (r.upper == bound{}) == (other.upper == bound{}) {
 		return false

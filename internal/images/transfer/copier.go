@@ -125,7 +125,7 @@ type Repository struct {
 	blobs    results                      // blobs that need no further attempt
 	planned  results                      // manifests that a dry run has counted
 	hollow   results                      // indexes whose images are all missing; see CheckTag
-	sparse   results                      // see IsSparse
+	sparse   results                      // indexes of which the source lacks some images
 
 	mu     sync.Mutex
 	counts Counts
@@ -177,7 +177,7 @@ func (r *Repository) CheckTag(tag string, d digest.Digest) error {
 
 // SetTag points a tag to a stored manifest. It fails with images.ErrPrecondition unless the tag
 // currently points to the expected digest. If that digest is empty, the tag must not exist. The
-// time pushed is as in images.PutManifest.
+// parameter pushed is the time of the push at the source; zero means now.
 func (r *Repository) SetTag(ctx context.Context, tag string, d, expected digest.Digest, pushed time.Time) error {
 	m, err := r.stored(ctx, d)
 	if err != nil {

@@ -84,8 +84,8 @@ func (c *Coverage) Unmatched() (repositories, tags []string) {
 	return c.repositories, c.tags
 }
 
-// UnusedTags returns the patterns for tags that have matched nothing while others have matched.
-// They deserve only a warning, because such tags may not exist yet.
+// UnusedTags returns the tag patterns that have matched no tag, provided that another pattern has
+// matched. Callers should only warn, because the tags may be pushed later.
 func (c *Coverage) UnusedTags() []string {
 	if c.hasTag && len(c.tags) > 0 {
 		return c.tags

@@ -22,7 +22,7 @@ import (
 
 const (
 	requestTimeout = 30 * time.Second
-	maxRetries     = 5 // of one request
+	maxRetries     = 5 // retries per request
 )
 
 // authority is the client of an ACME authority (RFC 8555), with its cache.
@@ -129,8 +129,8 @@ func (a *authority) authorize(ctx context.Context, client *acme.Client, url, nam
 	}
 	a.challenges.Store(name, &answer)
 	defer a.challenges.Delete(name)
-	// The authority may connect to another machine that shares the cache. A single machine does not
-	// need this file, so a full disk does not prevent a renewal.
+	// Store the answer in the cache, because the CA may connect to another machine that shares it.
+	// A single machine does not need this file, so an error such as a full disk is ignored.
 	_ = a.store(ctx, name+challengeSuffix, &answer)
 	defer func() { _ = a.cache.Delete(context.WithoutCancel(ctx), name+challengeSuffix) }()
 	if _, err := client.Accept(ctx, challenge); err != nil {

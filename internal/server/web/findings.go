@@ -166,12 +166,13 @@ func (h *Handler) readFindings(ctx context.Context, t *target) (*ScanStatus, []s
 // Finding is a finding of a scan, as the pages show it.
 type Finding struct {
 	scan.Finding
-	Advisory string `json:"advisory,omitempty"` // see advisoryURL
+	Advisory string `json:"advisory,omitempty"` // the URL of a public description
 	// Exceptions tolerate the vulnerability, or the whole image.
 	Exceptions []pullrules.Exception `json:"exceptions,omitempty"`
 }
 
-// describeFindings adds advisories and exceptions to findings of a target's selected image.
+// describeFindings adds an advisory URL and the applicable exceptions to each finding of the image
+// that the page shows.
 func (h *Handler) describeFindings(ctx context.Context, t *target, findings []scan.Finding) ([]Finding, error) {
 	list := make([]Finding, len(findings))
 	for i, f := range findings {

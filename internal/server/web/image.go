@@ -60,7 +60,8 @@ type Image struct {
 	Findings []Finding   `json:"findings,omitempty"`
 	// Assessment covers Digest with all its platforms. It is nil unless assessor.isNeeded.
 	Assessment *Assessment `json:"assessment,omitempty"`
-	// Rules names the pull rules of the repository, and Exceptions are those for Digest.
+	// Rules names the pull rules that cover the repository. Exceptions lists the exceptions that
+	// apply to the image Digest.
 	Rules      []string              `json:"-"`
 	Exceptions []pullrules.Exception `json:"exceptions,omitempty"`
 	// Violations repeats Assessment.Violations, for compatibility.

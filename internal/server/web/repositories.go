@@ -81,7 +81,7 @@ type Repository struct {
 	// Pulled is the day of the last pull.
 	Pulled *time.Time `json:"pulled,omitempty"`
 	Share  int64      `json:"-"` // the size as a percentage of the largest on the page
-	// Assessment is that of the tag Newest; see assessor.assessAll.
+	// Assessment describes the image of the tag Newest; see assessor.assessAll.
 	Assessment   *Assessment `json:"assessment,omitempty"`
 	Environments []string    `json:"environments,omitempty"` // where any image of the repository runs
 }

@@ -21,8 +21,8 @@ type SearchPage struct {
 // SearchHit is a row of the search results.
 type SearchHit struct {
 	search.Hit
-	// Assessment is that of the first tag, which names the row and may point to an index. Without
-	// tags, it is that of Digest. See assessor.assessAll.
+	// Assessment describes the image of the first tag, which names the row and may point to an
+	// index. Without tags, it describes the image Digest. See assessor.assessAll.
 	Assessment *Assessment `json:"assessment,omitempty"`
 	Path       string      `json:"-"` // the page of the assessed image, relative to /ui/
 }

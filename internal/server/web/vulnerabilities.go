@@ -30,7 +30,7 @@ func (p *VulnerabilitiesPage) Levels() []scan.Severity {
 // Vulnerability is a row of the overview.
 type Vulnerability struct {
 	search.Vulnerability
-	Advisory string `json:"advisory,omitempty"` // see advisoryURL
+	Advisory string `json:"advisory,omitempty"` // the URL of a public description
 	// RepositoryCount is the number of affected repositories. Repositories has only the first ones.
 	RepositoryCount int                      `json:"repository_count"`
 	Exceptions      []VulnerabilityException `json:"exceptions,omitempty"`

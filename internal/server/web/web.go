@@ -164,7 +164,7 @@ type Handler struct {
 	quotas    *snapshot[[]usage.QuotaUsage]
 	forecast  *snapshot[pullrules.Forecast]
 	freeing   ctxlock.Mutex // held while a quota is being freed
-	seenScans atomic.Bool   // a request has seen that scanning began; it saves the menu a read
+	seenScans atomic.Bool   // caches that scanning has begun, so that the menu needs no storage read
 }
 
 // New returns a Handler. The caller must call Close.
@@ -438,7 +438,7 @@ type frame struct {
 	PullRules bool            // the registry has pull rules
 	Scans     bool            // the registry has scans
 	Delays    bool            // the mirror delays tags
-	Assets    string          // see assetsVersion
+	Assets    string          // the hash in the URLs of the assets
 }
 
 func (h *Handler) frame(r *request, p *page) *frame {

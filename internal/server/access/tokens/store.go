@@ -51,14 +51,14 @@ type Token struct {
 // ByCommand is the value of Token.By for a token that the command "token create" has created.
 const ByCommand = "(token create)"
 
-// Role is the right with which someone has created a robot's token. It is "" for other tokens, and
-// for those of older versions.
+// Role is the role in which the creator of a robot's token acted. It is "" for other tokens, and
+// for tokens that older versions have created.
 type Role string
 
 // The values of Role are stored.
 const (
 	Administrator Role = "admin"
-	Manager       Role = "manager" // see policy.User.Delegated
+	Manager       Role = "manager" // a team's manager; see policy.User.Delegated
 )
 
 // SignInLifetime is how long a person's tokens work after the last sign-in.
