@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Store keeps the states of tags in db.DelayedList, and is safe for concurrent use.
@@ -98,7 +99,8 @@ func (s *Store) Write(ctx context.Context, old Stored, next Tag) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	if err := s.records.Append(ctx, db.DelayedList, entries...); err != nil {
+	// A mirror keeps serving on a full disk, so it must still note new tags and withdrawn images.
+	if err := s.records.Append(kv.UseReserve(ctx), db.DelayedList, entries...); err != nil {
 		return err
 	}
 	_, _ = s.list(ctx) // This only refreshes the state that Read returns during a failure.

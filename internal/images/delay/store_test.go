@@ -1,6 +1,7 @@
 package delay
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
@@ -68,4 +70,23 @@ func TestInvalidEntriesAreSkipped(t *testing.T) {
 	waiting, err := s.Waiting(t.Context(), "")
 	require.NoError(t, err)
 	require.Empty(t, waiting)
+}
+
+// fullDisk accepts only the writes that may use the reserve.
+type fullDisk struct{ *kvtest.Mem }
+
+func (d fullDisk) Write(ctx context.Context, group uint32, key string, w kv.Write) error {
+	if kv.PriorityOf(ctx) < kv.PriorityReserve {
+		return kv.ErrNoSpace
+	}
+	return d.Mem.Write(ctx, group, key, w)
+}
+
+func TestStateChangesOnAFullDisk(t *testing.T) {
+	records, err := store.New(fullDisk{kvtest.NewMem(1)}, store.Options{})
+	require.NoError(t, err)
+	t.Cleanup(func() { require.NoError(t, records.Close()) })
+	s, first := NewStore(records), digest.FromString("first")
+	require.NoError(t, s.Write(t.Context(), mustRead(t, s, "1"), Tag{}.Serve(first)))
+	require.Equal(t, first, mustRead(t, s, "1").Current())
 }

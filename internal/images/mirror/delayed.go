@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"time"
 
 	"github.com/opencontainers/go-digest"
 
@@ -12,6 +13,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
 )
+
+// maxClockSkew is how far the clock may be behind the last move of a delayed tag.
+const maxClockSkew = time.Minute
 
 // isDelayed reports whether Options.Delay applies to a tag. Signatures must stay current.
 func (m *Mirror) isDelayed(tag string) bool { return m.opt.Delay > 0 && images.AttachedTo(tag) == "" }
@@ -88,7 +92,7 @@ type advanced struct {
 }
 
 // advance compares a delayed tag with upstream, and stores its next state. The error is a failure
-// of the storage. The result then has the last known state, which may be empty.
+// of the storage or of the clock. The result then has the last known state, which may be empty.
 func (m *Mirror) advance(ctx context.Context, repository, tag string) (now advanced, err error) {
 	old, err := m.readDelayed(ctx, repository, tag)
 	now.Tag = old.Tag
@@ -97,6 +101,10 @@ func (m *Mirror) advance(ctx context.Context, repository, tag string) (now advan
 	}
 	if old.Current() == "" && old.Damaged {
 		return now, delayRefusal(old.Repository+":"+tag, `the list of delayed tags is damaged, and may have lost this tag; run "scrub"`)
+	}
+	// A candidate with a date in the past would be due as soon as the clock is corrected.
+	if old.Moved.Sub(m.DB().Options().Now()) > maxClockSkew {
+		return now, fmt.Errorf("the tag last moved at %s, which is ahead of this registry's clock; see 'A clock was wrong' in the runbooks", old.Moved.UTC().Format(time.RFC3339))
 	}
 	now.upstream, now.upstreamErr = m.resolve(ctx, repository, tag)
 	next := old.Next(delay.Observation{

@@ -371,3 +371,24 @@ func TestDamagedStateDoesNotMakeATagNew(t *testing.T) {
 		m.mustPull("amd64", second)
 	})
 }
+
+func TestWrongClockDoesNotShortenTheDelay(t *testing.T) {
+	withDelayedTag(t, func(t *testing.T, m *delayedTag, first digest.Digest) {
+		restart := func(behind time.Duration) {
+			now := func() time.Time { return time.Now().Add(-behind) }
+			records, err := store.New(m.groups, store.Options{Now: now})
+			require.NoError(t, err)
+			t.Cleanup(func() { require.NoError(t, records.Close()) })
+			m.store, err = images.New(records, images.Options{Now: now})
+			require.NoError(t, err)
+			m.start(testDelay)
+		}
+		restart(10 * testDelay)
+		second := m.move()
+		m.mustPull("amd64", first)
+		restart(0)
+		m.mustPull("amd64", first)
+		time.Sleep(2 * testDelay)
+		m.mustPull("amd64", second)
+	})
+}
