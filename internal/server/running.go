@@ -59,8 +59,13 @@ func (h *host) mirroredRepository(ctx context.Context, upstream, path string) st
 // runningProblems reports broken reporters, and running images that a node could not pull again.
 func (s *Server) runningProblems(ctx context.Context) (list []problem.Problem, err error) {
 	l, err := running.Read(ctx, s.host.store)
-	if err != nil || l.Empty() {
+	switch {
+	case err != nil:
 		return nil, err
+	case l.Damaged():
+		return nil, errors.New(`their list is damaged, so retention and the cache delete nothing; run "scrub"`)
+	case l.Empty():
+		return nil, nil
 	}
 	var stale, unconfirmed []string
 	for _, e := range l.Environments() {

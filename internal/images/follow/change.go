@@ -35,6 +35,7 @@ const (
 	lostPush       = "it was pushed here, and the push did not reach the source"
 	withRollback   = "the source has deleted it, and moved another tag back to an older image"
 	localSignature = "this signature was pushed or restored here, and the source does not have it"
+	runsHere       = "the source has deleted it, but its image runs in an environment of this registry"
 )
 
 // reference returns the tag or the digest that a change concerns.
@@ -96,7 +97,27 @@ func (c *comparison) suspect(ctx context.Context, local *db.Tag, theirs images.T
 			return unreplicated, err
 		}
 	}
+	if moved {
+		return "", nil
+	}
+	if needed, err := c.isNeededByRunningImage(ctx, local); err != nil || needed {
+		return runsHere, err
+	}
 	return "", nil
+}
+
+// isNeededByRunningImage reports whether a tag that the source has deleted belongs to an image that
+// this registry protects. A signature counts only if the source has deleted its image too, because
+// the signature was otherwise revoked.
+func (c *comparison) isNeededByRunningImage(ctx context.Context, local *db.Tag) (bool, error) {
+	subject := images.AttachedTo(local.Name)
+	c.runningMu.Lock()
+	runs, err := c.running.Protects(ctx, c.store, c.r.name, cmp.Or(subject, local.Digest))
+	c.runningMu.Unlock()
+	if err != nil || !runs || subject == "" {
+		return runs, err
+	}
+	return c.source.isDeleted(ctx, c.r.offered.Name, string(subject))
 }
 
 // apply applies the planned changes of a repository, except those that await confirmation. It

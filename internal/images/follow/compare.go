@@ -17,6 +17,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
@@ -94,6 +95,9 @@ type comparison struct {
 	synced        map[string]func() error    // for each attached tag, a function that syncs it at most once
 	pushTimes     map[string]time.Time       // when the source's tags were pushed; valid after loadPushTimes
 	loadPushTimes func() error
+
+	runningMu sync.Mutex
+	running   running.Guard
 
 	mu            sync.Mutex
 	copiedEarlier map[digest.Digest]*transfer.Repository // images that the download of an earlier pass has stored

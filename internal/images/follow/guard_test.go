@@ -11,6 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/follow"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 )
 
 func (s *site) confirm() []string {
@@ -131,6 +132,34 @@ func TestResumeAfterUndeleteOfMove(t *testing.T) {
 		require.NoError(t, err)
 		_, err = follow.Resume(t.Context(), local.Store, "hq", follow.Selection{})
 		require.NoError(t, err)
+		pass(t, f)
+		require.Equal(t, source.tags(), local.tags())
+	})
+}
+
+// The source does not know what runs at this site, so its retention deletes such images.
+func TestDeletionOfRunningImageIsHeld(t *testing.T) {
+	eachSource(t, func(t *testing.T, source, local *site) {
+		ctx, f := t.Context(), local.follow(source, func(o *follow.Options) { o.MaxChanged = 100 })
+		byTag, byDigest, unused := source.push("app", "1"), source.push("app", "2"), source.push("app", "3")
+		revoked := source.push("app", "4")
+		signature := imagestest.Sign(t, source.Store, "app", byTag, ".sig", lastSeed.Add(1))
+		revokedSignature := imagestest.Sign(t, source.Store, "app", revoked, ".sig", lastSeed.Add(1))
+		pass(t, f)
+		report := running.Report{Environment: "standby"}
+		for _, reference := range []string{"1", string(byDigest.Digest), "4"} {
+			report.Images = append(report.Images, running.Image{Repository: "app", Reference: reference})
+		}
+		require.NoError(t, running.Replace(ctx, local.Store, report))
+		for _, m := range []*images.Manifest{signature, byTag, byDigest, unused, revokedSignature} {
+			require.NoError(t, source.DeleteManifest(ctx, "app", m.Digest, "test"))
+		}
+
+		status := f.Pass(ctx)
+		want := []string{"1", "2", "4", "sha256-" + byTag.Digest.Encoded() + ".sig"}
+		require.ElementsMatch(t, want, imagestest.TagsOf(t, local.Store, "app"))
+		require.Contains(t, told(status), "app:1 the source has deleted it, but its image runs")
+		local.confirm()
 		pass(t, f)
 		require.Equal(t, source.tags(), local.tags())
 	})

@@ -74,6 +74,9 @@ func Read(ctx context.Context, s *images.Store) (*List, error) {
 // Empty reports whether there is no environment.
 func (l *List) Empty() bool { return l == nil || l.list.Len() == 0 }
 
+// Damaged reports whether the stored list is corrupted. A Guard then protects every image.
+func (l *List) Damaged() bool { return l != nil && l.list.Damaged() }
+
 // withPrefix yields the list entries whose names begin with a prefix, in order.
 func (l *List) withPrefix(prefix string) iter.Seq[format.ListEntry] {
 	return func(yield func(format.ListEntry) bool) {
@@ -115,6 +118,17 @@ func (l *List) Where(repository, reference string) (environments []string) {
 		}
 	}
 	return environments
+}
+
+// WhereAny returns the sorted environments that run any image of a repository. It does no I/O.
+func (l *List) WhereAny(repository string) (environments []string) {
+	for e := range l.entries(repository + separator) {
+		if e.runs() {
+			environments = append(environments, e.environment)
+		}
+	}
+	slices.Sort(environments)
+	return slices.Compact(environments)
 }
 
 // Protects is like Where, but also counts an image that is kept for a rollback.

@@ -172,7 +172,7 @@ func (g *Guard) Protects(ctx context.Context, s *images.Store, repository string
 	switch {
 	case err != nil:
 		return false, err
-	case l.list.Damaged(): // Entries may be lost, so every image counts as running.
+	case l.Damaged(): // Entries may be lost, so every image counts as running.
 		return true, nil
 	case l.Empty():
 		return false, nil

@@ -11,8 +11,10 @@ import (
 	"github.com/opencontainers/go-digest"
 	"github.com/stretchr/testify/require"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 type registry struct{ *imagestest.Registry }
@@ -165,4 +167,17 @@ func TestUnchangedReportTakesOneWrite(t *testing.T) {
 		r.report("production", names...)
 	}
 	require.EqualValues(t, 10, writes.Load())
+}
+
+func TestDamagedListProtectsEveryImage(t *testing.T) {
+	groups := kvtest.NewMem(1)
+	require.NoError(t, running.Replace(t.Context(), imagestest.NewStore(t, groups, db.Options{}), reportOf("production", "app:1")))
+	groups.Damage(1, db.RunningList)
+	restarted := imagestest.NewStore(t, groups, db.Options{})
+	l, err := running.Read(t.Context(), restarted)
+	require.NoError(t, err)
+	require.True(t, l.Damaged())
+	protected, err := new(running.Guard).Protects(t.Context(), restarted, "other", digest.FromString("any"))
+	require.NoError(t, err)
+	require.True(t, protected)
 }

@@ -3,8 +3,6 @@ package web
 import (
 	"context"
 	"errors"
-	"maps"
-	"slices"
 	"sync"
 
 	"github.com/opencontainers/go-digest"
@@ -85,14 +83,6 @@ func (a *assessor) runningIn(ctx context.Context, repository string) (map[digest
 	}
 	a.mu.Unlock()
 	return read()
-}
-
-// environmentsOf returns the sorted environments that run any image of a repository.
-func (a *assessor) environmentsOf(ctx context.Context, repository string) ([]string, error) {
-	byDigest, err := a.runningIn(ctx, repository)
-	all := slices.Concat(slices.Collect(maps.Values(byDigest))...)
-	slices.Sort(all)
-	return slices.Compact(all), err
 }
 
 // assess requires the image's digest. The argument mayHaveSignatureTag is false if the caller knows

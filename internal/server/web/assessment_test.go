@@ -20,9 +20,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature/signaturetest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/pullrules"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/search"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
 // run reports the images of an environment.
@@ -223,6 +226,24 @@ func (w *watchedImages) Tag(ctx context.Context, repository, tag string) (images
 		return images.Tag{}, fmt.Errorf("the record of %s is damaged", tag)
 	}
 	return w.Images.Tag(ctx, repository, tag)
+}
+
+func TestUnreadableRunningImageDoesNotBreakTheRepositoryList(t *testing.T) {
+	s := newSite(t)
+	s.image("app", "ci", amd64, nil, nil, "1")
+	groups := kvtest.NewMem(1)
+	failing := imagestest.NewStore(t, groups, db.Options{})
+	report := running.Report{Environment: "production", Images: []running.Image{{Repository: "app", Reference: "1"}}}
+	require.NoError(t, running.Replace(t.Context(), failing, report))
+	list, err := running.Read(t.Context(), failing)
+	require.NoError(t, err)
+	groups.SetDown(1, true)
+	s.handler.opt.ReadRunning = func(context.Context) (*running.List, error) { return list, nil }
+
+	var home Repositories
+	s.view("/ui/", &home)
+	require.Equal(t, []string{"production"}, home.Repositories[0].Environments)
+	require.Len(t, home.Notices, 1)
 }
 
 func TestListsAssessImagesOnlyIfNeeded(t *testing.T) {

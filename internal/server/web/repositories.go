@@ -149,9 +149,7 @@ func (h *Handler) assessRepositories(ctx context.Context, v *Repositories) error
 	for i, assessment := range a.assessAll(ctx, newest, &v.Notices) {
 		row := &v.Repositories[i]
 		row.Assessment = assessment
-		if row.Environments, err = a.environmentsOf(ctx, row.Name); err != nil {
-			return err
-		}
+		row.Environments = a.running.WhereAny(row.Name)
 	}
 	return nil
 }
