@@ -11,6 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
@@ -108,6 +109,10 @@ func removeRepository(cmd *cobra.Command, store *images.Store, request images.Re
 		if report.Until != nil {
 			fmt.Fprintf(text, "to restore them until %s: undelete %s\n", report.Until.Format(time.RFC3339), request.Repository)
 		}
+	}
+	if removed.Manifests > 0 {
+		list, err := running.Read(cmd.Context(), store)
+		warnOfEnvironments(cmd, request.Repository, list.WhereAny(request.Repository), err)
 	}
 	return errors.Join(asProblem(explainFull(err)), flags.Write(cmd.OutOrStdout(), report))
 }

@@ -304,8 +304,10 @@ func (h *randomHistory) questions() []string {
 	for _, repository := range sameRepositories {
 		questions["/ui/repository/"+repository] = true
 		questions["ls --json "+repository] = true
-		questions["history --json "+repository+":latest"] = true
 		for _, tag := range imagestest.TagsOf(h.t, h.store, repository) {
+			if tag == "latest" {
+				questions["history --json "+repository+":latest"] = true
+			}
 			questions["/ui/image/"+repository+":"+tag] = true
 			questions["check-access --json anonymous "+repository+":"+tag] = true
 		}

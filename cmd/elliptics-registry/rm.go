@@ -154,10 +154,16 @@ func warnIfRunning(cmd *cobra.Command, store *images.Store, repository string, r
 	if err == nil {
 		r.Running, err = list.Affected(cmd.Context(), repository, r.Tags, removed)
 	}
+	warnOfEnvironments(cmd, r.Reference, r.Running, err)
+}
+
+// warnOfEnvironments names the environments that run a removed image or repository, or the error
+// that kept them from being read.
+func warnOfEnvironments(cmd *cobra.Command, name string, environments []string, err error) {
 	if err != nil {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: cannot check whether %s runs: %v\n", r.Reference, err)
-	} else if len(r.Running) > 0 {
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s runs in %s; without it, its containers cannot start on another node\n", r.Reference, cli.Printable(firstFew(r.Running)))
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: cannot check whether %s runs: %v\n", name, err)
+	} else if len(environments) > 0 {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s runs in %s; without it, its containers cannot start on another node\n", name, cli.Printable(firstFew(environments)))
 	}
 }
 

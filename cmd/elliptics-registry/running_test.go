@@ -133,6 +133,7 @@ warning: ignored local image IDs, which name no repository: 0123456789ab
 
 	require.Contains(t, string(s.get("ci", "/ui/delete?repository=prod/app&tag=2")), `"production"`)
 	require.NotContains(t, string(s.get("ci", "/ui/delete?repository=prod/app&tag=4&untag=2")), "production")
+	require.Contains(t, runIn(t, s.dir, "repository", "rm", "--dry-run", "prod/app").errOut, "warning: prod/app runs in production")
 	require.Contains(t, runIn(t, s.dir, "rm", "prod/app:1").errOut, "warning: prod/app:1 runs in production")
 	status.Rehearse(t, "running-image-deleted", func(p problem.Problem) {
 		require.Contains(t, p.Cause, "prod/app:1 (restorable until")
