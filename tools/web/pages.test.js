@@ -116,6 +116,27 @@ auth: {oidc: [{name: company, issuer: "http://127.0.0.1:9/", audience: registry,
   }
 });
 
+test("the waiting images of delayed tags are accessible", async (t) => {
+  const upstream = await start();
+  t.after(() => upstream.stop());
+  const mirror = await start(`version: 0.1
+storage: {elliptics: {embedded: DIR/data}}
+mirror: {registries: [{name: docker.io, url: "${upstream.url}", check: 0s, delay: 3d}]}
+`);
+  t.after(() => mirror.stop());
+  for (const layer of ["served", "waiting"]) {
+    await upstream.push("library/alpine", { tags: ["3"], layers: [layer] });
+    assert.ok((await fetch(`${mirror.url}/v2/docker.io/library/alpine/manifests/3`, { method: "HEAD" })).ok);
+  }
+  for (const options of /** @type {const} */ ([{ colorScheme: "light" }, { colorScheme: "dark" }, { viewport: { width: 390, height: 800 } }])) {
+    const page = await open(t, mirror.url + "/ui/waiting", options);
+    assert.equal(await page.locator("tbody tr").count(), 1);
+    await accessible(page);
+    await page.goto(mirror.url + "/ui/repository/docker.io/library/alpine");
+    await accessible(page);
+  }
+});
+
 test("the refusals of pull rules are accessible", async (t) => {
   const other = await start(`version: 0.1
 storage: {elliptics: {embedded: DIR/data}}
