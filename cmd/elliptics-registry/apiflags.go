@@ -21,8 +21,9 @@ import (
 // apiFlags are the flags of the commands that are clients of a running registry.
 type apiFlags struct {
 	tokenFile, ca string
-	// dockerOnly ignores the logins of Podman. The commands that predate this support set it,
-	// because an outdated login would break scripts that run them anonymously.
+	// dockerOnly makes a command ignore the credentials from "podman login". It is set by the
+	// commands that existed before Podman logins were supported. Scripts may run those commands
+	// anonymously, and an outdated Podman login would make such scripts fail.
 	dockerOnly bool
 }
 
@@ -35,8 +36,9 @@ func (f *apiFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.ca, "ca", "", "`file` with additional CA certificates for the registry")
 }
 
-// connect returns a client of the JSON API, and the options for a client that pulls images with the
-// same login. Its errors are usage errors.
+// connect returns a client for the JSON API of the registry at address. It also returns options
+// with which the caller can create a client that pulls images with the same credentials. All errors
+// are usage errors.
 func (f *apiFlags) connect(ctx context.Context, address string) (*apiclient.Client, remote.ClientOptions, error) {
 	opt := remote.ClientOptions{URL: address}
 	u, err := url.Parse(address)
@@ -81,7 +83,8 @@ func (f *apiFlags) readLogin(ctx context.Context, address string) (user, passwor
 	return "token", password, nil
 }
 
-// explainAPIError adds the remedy to an error of an API client.
+// explainAPIError adds advice on how to fix the problem to a TLS or authentication error from the
+// API client. It returns other errors unchanged.
 func explainAPIError(err error) error {
 	var untrusted *tls.CertificateVerificationError
 	switch {

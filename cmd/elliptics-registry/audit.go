@@ -10,8 +10,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
-// withAudit runs a command that changes the storage, and writes the given record to the configured
-// audit log. The function that the caller passes may fill in more fields of the record.
+// withAudit calls run, which changes the storage, and then writes record to the configured audit
+// log. The function run may fill in more fields of the record. A dry run is not logged.
 func withAudit(settings *config.Settings, dryRun bool, record *access.Record, run func() error) error {
 	if dryRun {
 		return run()

@@ -35,7 +35,8 @@ func bucketCommand() *cobra.Command {
 	return cmd
 }
 
-// bucketTool is a command's access to a registry and its bucket.
+// bucketTool holds the settings, open storage, and output flags of a command that works on a
+// registry's backup bucket.
 type bucketTool struct {
 	cmd      *cobra.Command
 	settings *config.Settings
@@ -44,7 +45,8 @@ type bucketTool struct {
 	report   *cli.ReportFlags
 }
 
-// bucketToolCommand completes a command that works on an existing registry.
+// bucketToolCommand adds the storage and report flags to cmd, and makes cmd open an existing
+// registry and call run. It returns cmd.
 func bucketToolCommand(cmd *cobra.Command, run func(t *bucketTool, args []string) error) *cobra.Command {
 	var flags settingsFlags
 	var report cli.ReportFlags
@@ -71,13 +73,14 @@ func (t *bucketTool) text() io.Writer {
 	return cli.PrintableLines(t.report.Text(t.cmd.OutOrStdout()))
 }
 
-// isAlone reports whether the command has opened the data directory itself, so that no server runs.
+// isAlone reports whether this command has opened the data directory itself, which means that no
+// registry server is running on the directory.
 func (t *bucketTool) isAlone() bool { return t.storage.Node != nil && t.storage.Cluster == nil }
 
 var errNoBucket = cli.Usagef(`this registry has no bucket; start it with "serve --bucket s3://BUCKET/PREFIX", or give a --config with a bucket section`)
 
-// status returns the status, with the configured URL if the registry has not reached its bucket
-// yet.
+// status returns the backup status that the registry has stored. If the registry has not reached
+// its bucket yet, the bucket URL is taken from the configuration.
 func (t *bucketTool) status() (bucket.Status, error) {
 	s, err := bucket.ReadStatus(t.cmd.Context(), t.store)
 	s.URL = cmp.Or(s.URL, t.settings.Config.Bucket.URL)
@@ -87,7 +90,8 @@ func (t *bucketTool) status() (bucket.Status, error) {
 	return s, err
 }
 
-// open returns the configured bucket, or else the one that the registry last used.
+// open returns the bucket in the configuration. If none is configured, it returns the bucket that
+// the registry last used.
 func (t *bucketTool) open() (b *layout.Bucket, err error) {
 	if t.settings.Config.Bucket.URL != "" {
 		b, err = options.Bucket(t.settings)
@@ -104,8 +108,9 @@ func (t *bucketTool) open() (b *layout.Bucket, err error) {
 	return b, nil
 }
 
-// backup returns a backup that neither deletes nor moves anything by itself, because the command
-// may not have the registry's bucket.history and bucket.local.
+// backup returns a Backup for the registry's bucket. This Backup does not expire snapshots or move
+// layers between the disk and the bucket, because the command may have been started without the
+// settings bucket.history and bucket.local that the running registry uses.
 func (t *bucketTool) backup() (*bucket.Backup, error) {
 	b, err := t.open()
 	if err != nil {
@@ -119,8 +124,8 @@ func (t *bucketTool) backup() (*bucket.Backup, error) {
 	}), nil
 }
 
-// sync waits until the backup is up to date. If no registry is backing up, it does that work
-// itself.
+// sync waits until the backup is up to date. If no running registry is uploading to the bucket,
+// sync performs the backup itself.
 func (t *bucketTool) sync(timeout time.Duration) (bucket.Status, error) {
 	s, err := t.status()
 	if err != nil {
@@ -150,10 +155,12 @@ func (t *bucketTool) sync(timeout time.Duration) (bucket.Status, error) {
 	return s, err
 }
 
-// defaultSyncTimeout is long, because a sync fails as soon as the bucket does.
+// defaultSyncTimeout is the default time limit for a sync. It can be long, because a failure of the
+// bucket ends the sync immediately instead of at the timeout.
 const defaultSyncTimeout = 24 * time.Hour
 
-// finish prints a status, and returns an error unless the status is good enough.
+// finish prints the backup status. If good is false, it returns an error that makes the command
+// exit with status 1.
 func (t *bucketTool) finish(s bucket.Status, good bool) error {
 	printBucketStatus(t.text(), s)
 	err := t.report.Write(t.cmd.OutOrStdout(), s)
@@ -163,7 +170,9 @@ func (t *bucketTool) finish(s bucket.Status, good bool) error {
 	return err
 }
 
-// finishSync is like finish for the result of a sync, which may be old if the uploads took long.
+// finishSync prints the backup status after a sync, and fails if there are problems or other open
+// branches. It does not require the state "in sync", because the backup may already lag again after
+// long uploads.
 func (t *bucketTool) finishSync(s bucket.Status, err error) error {
 	if err != nil {
 		return err
@@ -225,7 +234,7 @@ last found it. Any state other than "in sync" counts as a problem.`,
 		if err != nil {
 			return err
 		}
-		if t.isAlone() && s.Running { // The server has crashed, and its lease has not run out yet.
+		if t.isAlone() && s.Running { // The server crashed, but its backup lease has not expired yet.
 			s.Running = false
 			if s.ReadOnly == "" {
 				s.State = bucket.StateStopped

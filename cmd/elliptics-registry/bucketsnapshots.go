@@ -27,7 +27,8 @@ type snapshotEntry struct {
 	Name       string `json:"name"`
 	Branch     string `json:"branch"`
 	Superseded bool   `json:"superseded"`
-	// Inherited is true if the snapshot leads to the only open branch.
+	// Inherited is true if the snapshot is on a superseded branch, but is an ancestor of the
+	// current branch and therefore part of its history.
 	Inherited bool      `json:"inherited"`
 	Time      time.Time `json:"time"`
 	Manifests int       `json:"manifests"`

@@ -23,10 +23,11 @@ type permission struct {
 	Action  policy.Action `json:"action"`
 	Allowed bool          `json:"allowed"`
 	Rules   []string      `json:"rules"`
-	// Violations are the pull rules that the given image violates for this user, or soon will.
+	// Violations lists the pull rules that the image named on the command line violates for this
+	// user, now or soon.
 	Violations []pullrules.Violation `json:"violations,omitempty"`
-	// Unscanned names the severity rules that accept the given image only because it has no scan
-	// result.
+	// Unscanned names the pull rules with a severity limit that accept the image only because it
+	// has no scan result.
 	Unscanned []string `json:"unscanned,omitempty"`
 }
 
@@ -130,8 +131,8 @@ a pull is refused, or will be within 14 days. That needs access to the storage.`
 	return cmd
 }
 
-// whyLoginFails returns why the configuration rules out a login by a user, or "" if it does not.
-// The users of token servers and issuers cannot be checked here.
+// whyLoginFails returns the reason why a user cannot log in with this configuration, or "" if it
+// finds no such reason. It cannot check whether a user exists at a token server or an OIDC issuer.
 func whyLoginFails(c *config.Config, user string) (string, error) {
 	issuer, _, hasIssuer := strings.Cut(user, ":")
 	switch {
@@ -154,7 +155,8 @@ func whyLoginFails(c *config.Config, user string) (string, error) {
 	return c.Auth.HTPasswd.Path + " has no valid line for this user", nil
 }
 
-// overridingSettings describes the settings that refuse an action which the rules allow.
+// overridingSettings returns a note for each action in list that the access rules allow, but that
+// another setting, such as read-only mode, refuses.
 func overridingSettings(c *config.Config, mirrored bool, list []permission) (notes []string) {
 	for _, p := range list {
 		switch {

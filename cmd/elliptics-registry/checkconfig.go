@@ -41,8 +41,9 @@ needs, on temporary objects. To check a running cluster, use "cluster status".
 Exit status: 0 the configuration is good, 1 it has errors, 2 wrong use of this
 command. "serve" exits with 2 for a bad configuration.`
 
-// singleGroupWarning is independent of --strict, because the configuration does not say which
-// program the nodes run.
+// singleGroupWarning is printed if the Elliptics nodes have only one group. It is not an error even
+// with --strict, because it applies only to nodes that run dnet_ioserv, and the configuration does
+// not say which program the nodes run.
 const singleGroupWarning = "there is only one group; if it runs dnet_ioserv, a crash of that server can lose an acknowledged write, so use three groups"
 
 // checkConfigFlags are the flags of "check-config".
@@ -95,7 +96,8 @@ func (f *checkConfigFlags) run(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// check returns the errors of a configuration, or else what --connect has found.
+// check returns an error if the configuration is invalid. With --connect, it also checks the
+// storage and the bucket, and returns lines that describe them.
 func (f *checkConfigFlags) check(cmd *cobra.Command, s *config.Settings) (found []string, err error) {
 	mistakes := s.Tolerated
 	if f.strict {
@@ -200,11 +202,12 @@ func checkStorage(ctx context.Context, cmd *cobra.Command, s *config.Settings) (
 // minPartTimeout gives the upload of a large part enough time on a slow link.
 const minPartTimeout = 2 * time.Minute
 
-// versioningWarning is for a bucket in which s3.KeepsVersions has found versioning.
+// versioningWarning is printed if the bucket has S3 object versioning enabled.
 const versioningWarning = "the bucket has versioning, so it keeps the content of deleted objects; " +
 	"add a lifecycle rule that expires noncurrent versions, or delete them yourself"
 
-// checkBucket tries the bucket, if there is one, and describes the result.
+// checkBucket tests the S3 operations that the backup needs on the configured bucket, and returns
+// lines that describe the result. It does nothing if no bucket is configured.
 func (f *checkConfigFlags) checkBucket(parent context.Context, s *config.Settings) (found []string, err error) {
 	b, err := options.Bucket(s)
 	if b == nil {

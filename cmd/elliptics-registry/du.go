@@ -35,8 +35,9 @@ type spaceReport struct {
 	// Mirrored describes the images that are cached from other registries. It is absent if there
 	// are no such images, or if "du" is limited to some repositories.
 	Mirrored *mirroredSpace `json:"mirrored,omitempty"`
-	// Evicted describes the whole registry's blobs that are only in the bucket, as the registry
-	// last counted them. All other sizes include these blobs. It is absent if there are none.
+	// Evicted describes the blobs that have left the disk and are only in the bucket. It always
+	// covers the whole registry, and comes from the registry's last count. All other sizes include
+	// these blobs. It is absent if there are no such blobs.
 	Evicted *evictedSpace `json:"evicted,omitempty"`
 	// Quotas are the quotas that apply to the listed repositories, the fullest first.
 	Quotas []usage.QuotaUsage `json:"quotas,omitempty"`
@@ -129,7 +130,7 @@ func measure(cmd *cobra.Command, store *images.Store, within string, unique bool
 		if status, err = bucket.ReadStatus(cmd.Context(), store); status.EvictedBlobs > 0 {
 			done.Evicted = &evictedSpace{status.EvictedBlobs, status.EvictedBytes}
 		}
-		if errors.Is(err, bucket.ErrUnfinished) { // The sizes show how far the restore has come.
+		if errors.Is(err, bucket.ErrUnfinished) { // A restore is unfinished; the sizes show its progress.
 			err = nil
 		}
 	}

@@ -73,7 +73,7 @@ record: 128 hexadecimal digits, as printed by lookup and iterate.`,
 // defaultRemote is the usual address of a node. Tests change it.
 var defaultRemote = "127.0.0.1:1025:2"
 
-// target is the cluster that a command uses.
+// target is a connection to the Elliptics cluster on which a command operates.
 type target struct {
 	client    *elliptics.Client
 	groups    []uint32 // nil means all groups

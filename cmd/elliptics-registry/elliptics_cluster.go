@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// categories maps the values of --category.
+// categories maps each value of --category to the statistics that it selects.
 var categories = map[string]wire.MonitorCategories{
 	"cache": wire.MonitorCache, "io": wire.MonitorIO, "commands": wire.MonitorCommands, "backend": wire.MonitorBackend,
 	"stats": wire.MonitorStats, "procfs": wire.MonitorProcFS, "top": wire.MonitorTop, "all": wire.MonitorAll,

@@ -75,7 +75,8 @@ user flags, and encodes the data in base64.`,
 	return cmd
 }
 
-// part returns the size of the next read request. Zero wanted bytes mean the entire record.
+// part returns the size of the next read request for a record. If wanted is zero, the entire record
+// is to be read.
 func part(alreadyRead, wanted uint64) uint64 {
 	if wanted == 0 {
 		return pieceSize

@@ -17,8 +17,9 @@ import (
 
 var errNoBucketSection = errors.New("this command has no bucket; give it a --config with the registry's bucket section, or set REGISTRY_BUCKET_URL")
 
-// attachBucket lets a command read evicted blobs. Most commands never do, so they need no
-// credentials, and can ignore the error.
+// attachBucket connects the store to the configured bucket, so that a command can read blobs that
+// were evicted from the disk. Most commands never read such blobs and can ignore the error, so they
+// work without bucket credentials.
 func attachBucket(settings *config.Settings, store *images.Store) (fsck.Bucket, error) {
 	b, err := options.Bucket(settings)
 	if err != nil {
@@ -34,7 +35,8 @@ func attachBucket(settings *config.Settings, store *images.Store) (fsck.Bucket, 
 	return inspector, nil
 }
 
-// printEvicted says how much fsck or scrub knows about the blobs that are only in the bucket.
+// printEvicted prints how many blobs are only in the bucket, and how thoroughly fsck or scrub has
+// checked them.
 func printEvicted(w io.Writer, e fsck.Evicted) {
 	if e.Blobs == 0 {
 		return
@@ -56,7 +58,8 @@ func printEvicted(w io.Writer, e fsck.Evicted) {
 	}
 }
 
-// recountEvicted corrects the figures of du and of the status after a command has removed blobs.
+// recountEvicted updates the stored count and size of the evicted blobs, which "du" and the backup
+// status show. A command calls it after removing blobs.
 func recountEvicted(ctx context.Context, store *images.Store) {
 	if err := evict.Recount(ctx, store); err != nil {
 		slog.Warn("cannot count the blobs that are only in the bucket; the registry does so within a day", "error", err)

@@ -230,8 +230,9 @@ func printExported(w io.Writer, r *backup.ExportReport, quiet bool) {
 	}
 }
 
-// replicaTool reads the images and tokens of a registry. They may be outdated if they come from a
-// cluster member that is stopped or has no quorum.
+// replicaTool is a function that reads the images and tokens of a registry. The argument outdated
+// is true if they come from a cluster member that is stopped or has no quorum, and may therefore be
+// stale.
 type replicaTool func(store *images.Store, tokens *tokens.Store, outdated bool) error
 
 // withReplicas runs a read-only tool on the images of a registry, which need not be running or even

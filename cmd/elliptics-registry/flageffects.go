@@ -13,14 +13,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
-// This file warns of flags that a command would ignore. They are not refused, because existing
-// scripts may pass them. A new flag should be refused by its command instead.
+// The code in this file warns about flags that have no effect on a command. These flags are not
+// rejected, because existing scripts may pass them. When you add a flag, make its command reject
+// any use that would have no effect, instead of adding a warning here.
 
 // unusedFlags describes when a command does not use some of its flags.
 type unusedFlags struct {
 	command string // includes its subcommands
 	flags   []string
-	// At most one of these conditions is set. Without any, the command never uses the flags.
+	// These fields give the condition under which the flags are ignored: if the flag named by with
+	// is given, if the flag named by without is missing, or if the command has no arguments. At
+	// most one field is set. If none is set, the flags are always ignored.
 	with, without string // another flag
 	withoutArgs   bool
 }
@@ -46,7 +49,8 @@ func isGiven(flags *pflag.FlagSet, name string) bool {
 	return flags.Changed(name) && flags.Lookup(name).Value.String() != "false"
 }
 
-// why returns the reason why the flags have no effect, or "" if they have one.
+// why returns a phrase such as "with --dry-run" that says why u.flags have no effect on this
+// command line. It returns "" if the flags do have an effect.
 func (u *unusedFlags) why(cmd *cobra.Command, args []string) string {
 	switch {
 	case !strings.HasPrefix(cmd.CommandPath()+" ", cmd.Root().Name()+" "+u.command+" "):
@@ -73,7 +77,8 @@ func isEmptyList(f *pflag.Flag) bool {
 	return ok && f.Changed && len(list.GetSlice()) == 0
 }
 
-// refusesEmptyLists reports whether a command reports an empty list as an error.
+// refusesEmptyLists reports whether a command itself rejects a list flag with an empty value, so
+// that no warning is needed.
 func refusesEmptyLists(cmd *cobra.Command) bool {
 	name := strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")
 	return name == "token create" || name == "merge"
@@ -97,8 +102,8 @@ func ignoredFlags(cmd *cobra.Command, args []string) (warnings []string) {
 	return warnings
 }
 
-// overriddenFlags describes the flags that take one value, but were given several. It needs the
-// unparsed command line, because parsing keeps only the last value.
+// overriddenFlags returns a warning for each single-valued flag that was given more than once with
+// different values. It needs the unparsed command line, because parsing keeps only the last value.
 func overriddenFlags(cmd *cobra.Command, commandLine []string) (warnings []string) {
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	flags.AddFlagSet(cmd.Flags())
@@ -128,8 +133,8 @@ func warnOfIgnoredFlags(root *cobra.Command, commandLine []string) {
 	}
 }
 
-// warnWithoutEmbeddedNode warns of flags for a data directory if the images are on Elliptics
-// servers.
+// warnWithoutEmbeddedNode warns that the given flags have no effect if the registry stores its
+// images on external Elliptics nodes, because the flags apply only to a local data directory.
 func warnWithoutEmbeddedNode(cmd *cobra.Command, storage *config.Parameters, flags ...string) {
 	for _, name := range flags {
 		if storage.Embedded == "" && isGiven(cmd.Flags(), name) {
@@ -138,7 +143,8 @@ func warnWithoutEmbeddedNode(cmd *cobra.Command, storage *config.Parameters, fla
 	}
 }
 
-// warnOfPatterns warns of repository patterns that match less than they appear to.
+// warnOfPatterns warns about repository patterns that use "**" in a way that matches fewer
+// repositories than the user probably expects.
 func warnOfPatterns(cmd *cobra.Command, patterns []string) {
 	for _, pattern := range patterns {
 		if err := policy.CheckDoubleStar(pattern); err != nil {

@@ -27,7 +27,8 @@ type followStatusReport struct {
 	Sources []follow.Status `json:"sources"`
 }
 
-// followChangeReport is the JSON output of the other follow commands.
+// followChangeReport is the JSON output of the "follow" subcommands that make changes, such as
+// "follow confirm" and "follow promote".
 type followChangeReport struct {
 	DryRun bool     `json:"dry_run"`
 	Source string   `json:"source"`
@@ -157,8 +158,9 @@ func checkPatterns(patterns []string) error {
 	return nil
 }
 
-// followChangeCommand completes a command that changes how a source is followed. done precedes each
-// changed name in the output, and nothing is the error if there is none, with %q for the source.
+// followChangeCommand adds flags and a body to cmd, which is a "follow" subcommand that calls
+// change. The text done is printed before each name that change returns. If change returns no
+// names, the command fails with the format string nothing, whose %q is the name of the source.
 func followChangeCommand(cmd *cobra.Command, done, nothing string, change func(context.Context, followRequest) ([]string, error)) *cobra.Command {
 	var flags settingsFlags
 	var report cli.ReportFlags

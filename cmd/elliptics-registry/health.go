@@ -85,8 +85,8 @@ func findHealth(ctx context.Context, flags *settingsFlags, settings *config.Sett
 	if listen != "" {
 		return askHealth(ctx, settings)
 	}
-	// If the directory is not in use, only an unrelated registry can answer at its last address or
-	// the configured one.
+	// If no process has the data directory open, do not send a request. Any registry that answered
+	// at the directory's last address or at the configured address would be an unrelated one.
 	if dir := settings.Storage.Embedded; flags.given("data") && dir != "" && backend.InUse(settings.Storage) == nil {
 		if err := checkStore(settings.Storage); err != nil {
 			return nil, err

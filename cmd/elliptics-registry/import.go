@@ -138,8 +138,8 @@ func (f *importFlags) run(cmd *cobra.Command, name string, repositories []string
 	}
 	name = backup.Newest(name)
 	source, err := backup.Open(cmd.Context(), name)
-	if errors.Is(err, os.ErrNotExist) && !filepath.IsAbs(name) { // The name may be a host.
-		if strings.Contains(name, "@") { // The name may begin with a login.
+	if errors.Is(err, os.ErrNotExist) && !filepath.IsAbs(name) { // The name may be a registry's host name.
+		if strings.Contains(name, "@") { // Do not echo a name that may contain a password.
 			err = errors.New("the SOURCE is not a file or directory")
 		}
 		return cli.Usagef("%v; a running registry needs a URL, such as https://registry.example.com", err)
@@ -194,8 +194,9 @@ func (f *importFlags) importInto(cmd *cobra.Command, newImporter func(*images.St
 	})
 }
 
-// explainFullDisk adds the remedy to the error of an import that has filled a disk despite
-// bucket.local.
+// explainFullDisk adds advice to the error of an import that has filled the disk, although the
+// setting bucket.local should have made room by evicting layers to the bucket. It returns other
+// errors unchanged.
 func (f *importFlags) explainFullDisk(ctx context.Context, err error) error {
 	if !kv.IsNoSpace(err) || f.options.Room == nil {
 		return err

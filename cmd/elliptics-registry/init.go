@@ -28,19 +28,22 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/certs"
 )
 
-// initTemplates defines the templates "config" and "steps", which are executed on a setup.
+// initTemplates holds the templates "config", for the configuration file, and "steps", for the
+// instructions that "init" prints. Both take a setup value as their data.
 //
 //go:embed init.tmpl
 var initTemplates string
 
-// These are the values of --tls, apart from a pair of files.
+// These are the keywords that --tls accepts. The flag also accepts the paths of a certificate and a
+// key.
 const (
 	tlsLetsEncrypt = "letsencrypt"
 	tlsSelfSigned  = "self-signed"
 	tlsProxy       = "proxy"
 )
 
-// setup holds the choices of "init". All paths are absolute.
+// setup holds the options of the command "init" and the values derived from them. All paths are
+// absolute.
 type setup struct {
 	Address, Host, Port string // Address is the host, with the port unless that is 443
 	TLS                 string

@@ -21,8 +21,9 @@ const (
 	installedUnit = "/usr/lib/systemd/system/elliptics-registry.service"
 )
 
-// defaultConfigs lists the SHA-256 digests of the configurations that packages and container images
-// have installed. An upgrade keeps the installed file, so the list only grows.
+// defaultConfigs lists the SHA-256 digests of the default configuration files of all released
+// packages and container images. Never remove an entry, because an upgrade keeps the file that an
+// earlier version has installed.
 var defaultConfigs = []string{
 	"46cfcafddd14b47b311552ff886f09b7d572beda49692daea932496b57dbda57", // the deb and RPM packages of commit b4c51f11
 	"141a975a6b962599e0653d70317ec46c6ac3db1c22474ba7cfd7bb6c8f1cf220", // later deb and RPM packages
@@ -49,8 +50,9 @@ func exists(path string) bool {
 // inContainer reports whether the program runs in Docker or Podman.
 func inContainer() bool { return exists("/.dockerenv") || exists("/run/.containerenv") }
 
-// createFile creates a file that must not exist yet. A secret file can be read only by its owner,
-// and by the service if root creates it next to the installed configuration.
+// createFile creates a file that must not exist yet. If secret is true, only the owner can read the
+// file. As an exception, a secret file that root creates in the directory of the installed
+// configuration is also readable by the service's group.
 func createFile(path string, data []byte, secret bool) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {

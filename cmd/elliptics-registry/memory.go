@@ -9,9 +9,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
-// adaptCollector adjusts Go's garbage collector to the size of the search index, until ctx ends.
-// The defaults suit a small heap. They would allow three times the index's size in garbage, and an
-// index above memoryLimit would make the collector run continuously.
+// adaptCollector keeps adjusting GOGC and the memory limit to the size of the search index, until
+// ctx ends. The default values suit a small heap. With a large index, the default GOGC would let
+// garbage grow to three times the size of the index, and an index larger than memoryLimit would
+// make the garbage collector run continuously.
 func adaptCollector(ctx context.Context, indexBytes func() int64) {
 	for applied := int64(0); sleep.For(ctx, time.Second) == nil; {
 		if index := indexBytes() &^ (1<<20 - 1); index != applied { // in whole MiB
@@ -27,7 +28,7 @@ func adaptCollector(ctx context.Context, indexBytes func() int64) {
 func collectorSettings(indexBytes int64) (limit int64, percent int) {
 	const (
 		otherBytes   = 16 << 20 // the typical live heap without the index
-		indexPercent = 25       // the garbage that is allowed in proportion to the index
+		indexPercent = 25       // the garbage allowed for the index, as a percentage of its size
 	)
 	limit = memoryLimit + indexBytes*(100+indexPercent)/100
 	return limit, int((otherBytes*garbagePercent + indexBytes*indexPercent) / (otherBytes + indexBytes))

@@ -27,7 +27,8 @@ type releaseReport struct {
 	Digest digest.Digest `json:"digest"`
 }
 
-// withDelayedMirror is like withMirror, but fails unless an upstream registry has a delay.
+// withDelayedMirror runs a tool on the pull-through cache of a registry, which may be running. It
+// fails unless at least one upstream registry is configured to delay moved tags.
 func withDelayedMirror(cmd *cobra.Command, settings *config.Settings, tool func(*mirror.Registries) error) error {
 	return withMirror(cmd, settings, func(_ *images.Store, cache mirror.Cache) error {
 		registries, ok := cache.(*mirror.Registries)

@@ -12,8 +12,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
-// passwordSource provides a new password. It is never an argument, because other users of the
-// machine can see arguments.
+// passwordSource provides a new password, which it generates or reads from standard input. A
+// password is never taken from a command-line argument, because other users of the machine can see
+// arguments.
 type passwordSource struct{ fromStdin bool }
 
 func (s *passwordSource) addFlag(cmd *cobra.Command) {
@@ -36,8 +37,8 @@ func (s *passwordSource) get(cmd *cobra.Command) (string, error) {
 	return password, nil
 }
 
-// show reports that a password was set. A generated password is the only standard output, so that a
-// script can capture it.
+// show tells the user that a password was set. It prints a generated password to standard output
+// and all other text to standard error, so that a script can capture the password.
 func (s *passwordSource) show(cmd *cobra.Command, user, password string) error {
 	if s.fromStdin {
 		cmd.PrintErrf("set the password of %q\n", user)

@@ -24,17 +24,17 @@ type purgeReport struct {
 	DryRun    bool            `json:"dry_run"`
 	Reference string          `json:"reference"`
 	Complete  bool            `json:"complete"`
-	Manifest  bool            `json:"manifest"` // whether the digest is that of a manifest
+	Manifest  bool            `json:"manifest"` // whether the digest identifies a manifest
 	Tags      []string        `json:"tags"`     // tags that were removed with the manifest
 	Children  []digest.Digest `json:"children"` // the manifests of a purged index, which stay
 	Blobs     []digest.Digest `json:"blobs"`    // blobs that were removed from the repository
 	Gone      []digest.Digest `json:"gone"`     // the entries of Blobs whose content was removed
 	Bytes     int64           `json:"bytes"`    // the total size of the objects in Gone
 	Shared    []sharedBlob    `json:"shared"`   // blobs that are still used
-	// Evicted lists the entries of Gone that were only in the bucket. Their objects stay there,
-	// unless Bucket lists them.
+	// Evicted lists the entries of Gone whose content was only in the bucket. That content remains
+	// in the bucket, unless the field Bucket lists it as deleted.
 	Evicted []digest.Digest `json:"evicted,omitempty"`
-	// Bucket is the result of --backups.
+	// Bucket describes what --backups has deleted from the bucket.
 	Bucket *bucket.Purged `json:"bucket,omitempty"`
 }
 
@@ -110,7 +110,8 @@ func purge(t *bucketTool, request gc.Purge, backups bool) (err error) {
 		if err != nil {
 			return err
 		}
-		// Other failures of the bucket must not delay the removal of a secret from the registry.
+		// Stop only if another registry also writes to the bucket. Any other failure of the bucket
+		// must not delay the removal of a leaked secret from the registry.
 		if err := backup.CheckDeletion(t.cmd.Context()); errors.Is(err, bucket.ErrShared) {
 			return cli.ProblemsError{Err: fmt.Errorf("nothing was removed: %w, or omit --backups", err)}
 		}
@@ -153,7 +154,7 @@ func purgeBucket(t *bucketTool, backup *bucket.Backup, request bucket.Purge) (do
 	verb := "would delete"
 	if !request.DryRun {
 		verb = "deleted"
-		_, err = t.sync(defaultSyncTimeout) // An upload that is still running would bring a blob back.
+		_, err = t.sync(defaultSyncTimeout) // A running upload could otherwise bring a deleted blob back.
 	}
 	if err == nil {
 		done, err = backup.Purge(t.cmd.Context(), request)

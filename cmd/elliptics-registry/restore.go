@@ -103,8 +103,8 @@ func (f *restoreFlags) run(cmd *cobra.Command, args []string) error {
 	if settings.Config.Bucket.Local > 0 {
 		f.options.CopyUpTo = evict.MaxResident
 	}
-	// A cluster is restored as one server, and policies must not refuse images that they once
-	// accepted.
+	// Restore into a single server even if the configuration describes a cluster. Also disable the
+	// policies, because they could refuse images that the original registry had accepted.
 	settings.Storage.Cluster = nil
 	settings.Storage.Secret = ""
 	settings.Policy = nil
@@ -124,7 +124,7 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 	t.store.SetBucket(nil) // The restore has listed the objects itself, and has no branch to check yet.
 	if t.storage.Node != nil {
 		for _, st := range t.storage.Node.Stores() {
-			if st.DiskBytes > 0 { // The stored bytes count as room, because they are from an interrupted run.
+			if st.DiskBytes > 0 { // Count stored bytes as free: an interrupted restore wrote them.
 				f.options.Room = func() int64 { return st.FreeBytes + st.Bytes }
 			}
 		}
@@ -177,7 +177,8 @@ func runRestore(t *bucketTool, r *restore.Restore) (*restore.Report, error) {
 	return report, asChoiceError(err)
 }
 
-// asChoiceError gives the exit status for wrong usage to an error that other arguments would avoid.
+// asChoiceError converts a restore error that different arguments would avoid, such as an unknown
+// snapshot or a non-empty destination, into a usage error. It returns other errors unchanged.
 func asChoiceError(err error) error {
 	if errors.Is(err, restore.ErrChoice) || errors.Is(err, restore.ErrNoBackup) || errors.Is(err, restore.ErrNoRoom) || errors.Is(err, bucket.ErrNotEmpty) {
 		return cli.UsageError{Err: err}

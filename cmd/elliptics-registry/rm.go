@@ -29,7 +29,7 @@ type imageRemovalReport struct {
 	NeededBy  string        `json:"needed_by,omitempty"` // the tag or index that still uses the image
 	Tags      []string      `json:"tags"`                // removed tags
 	Until     *time.Time    `json:"until,omitempty"`     // when the image can no longer be restored
-	Running   []string      `json:"running,omitempty"`   // the environments that run what was removed
+	Running   []string      `json:"running,omitempty"`   // environments that run the removed tag or image
 }
 
 func rmCommand() *cobra.Command {
@@ -144,7 +144,8 @@ func removeImage(cmd *cobra.Command, store *images.Store, request images.RemoveI
 	return report, asProblem(explainFull(err))
 }
 
-// warnIfRunning warns if an environment runs what a removal has deleted, and sets r.Running.
+// warnIfRunning prints a warning if the removed image or tags are still running in any environment,
+// and stores these environments in r.Running.
 func warnIfRunning(cmd *cobra.Command, store *images.Store, repository string, r *imageRemovalReport) {
 	var removed digest.Digest
 	if r.Removed {
@@ -157,8 +158,8 @@ func warnIfRunning(cmd *cobra.Command, store *images.Store, repository string, r
 	warnOfEnvironments(cmd, r.Reference, r.Running, err)
 }
 
-// warnOfEnvironments names the environments that run a removed image or repository, or the error
-// that kept them from being read.
+// warnOfEnvironments prints a warning that lists the environments in which a removed image or
+// repository is still running. If err is not nil, it warns instead that this could not be checked.
 func warnOfEnvironments(cmd *cobra.Command, name string, environments []string, err error) {
 	if err != nil {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: cannot check whether %s runs: %v\n", name, err)

@@ -116,7 +116,7 @@ func readWorkloads(cmd *cobra.Command, file string) (*workload.List, error) {
 	return workload.Read(in)
 }
 
-// firstFew joins the first items of a list.
+// firstFew joins the first five items of a list with commas, and says how many more there are.
 func firstFew(items []string) string {
 	const shown = 5
 	if len(items) > shown {
@@ -215,8 +215,9 @@ can use its name again. The login needs the admin permission.` + cli.ExitHelp,
 	return withRelease(cmd, (*apiclient.Client).RemoveEnvironment, "removed %s, which protected %s\n")
 }
 
-// withRelease completes a command that releases the images of an environment. The format of the
-// message takes the environment and the number of references in words.
+// withRelease adds flags and a body to cmd, which calls release to stop protecting some or all of
+// an environment's images from deletion. The format string message is printed afterwards, with the
+// environment's name and a count such as "3 references" as its arguments.
 func withRelease(cmd *cobra.Command, release func(*apiclient.Client, context.Context, string) (*running.Release, error), message string) *cobra.Command {
 	var flags runningFlags
 	flags.add(cmd)

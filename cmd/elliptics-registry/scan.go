@@ -103,8 +103,8 @@ func (f *scanFlags) run(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// repeat scans until the command is stopped. It outlasts errors, and reports an error only if it
-// differs from the previous one.
+// repeat scans the due images periodically until the command is stopped. It continues after an
+// error, and prints the error only if it differs from the previous one.
 func (f *scanFlags) repeat(cmd *cobra.Command, s *scanner.Scanner) error {
 	ctx, previous := cmd.Context(), ""
 	for {

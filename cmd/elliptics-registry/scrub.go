@@ -79,8 +79,8 @@ func comparisonFindings(c cluster.Comparison) (findings []check.Finding) {
 			Remedy: "run cluster rejoin --export DIRECTORY on that machine",
 		})
 	}
-	// If this machine is the diverged member, then its records differ from those of all other
-	// members.
+	// A diverged member that does not differ from this machine means that this machine has diverged
+	// too. The members in c.Differing are then the healthy majority, so do not report them.
 	if slices.ContainsFunc(c.Diverged, func(name string) bool { return !slices.Contains(c.Differing, name) }) {
 		return findings
 	}

@@ -72,8 +72,8 @@ cannot be evaluated, 3 the search failed, or the registry has not finished index
 // maxSearchPages limits a search to a million hits.
 const maxSearchPages = 2000
 
-// searchAllPages stops after a page with incomplete coverage, because the offsets of hits change
-// while the registry is indexing.
+// searchAllPages requests the pages of a search result, and combines their hits. It stops early if
+// the registry is still indexing repositories, because hits can move between pages meanwhile.
 func searchAllPages(ctx context.Context, client *apiclient.Client, query string) (*search.Results, error) {
 	hits := []search.Hit{}
 	for n := 1; n <= maxSearchPages; n++ {

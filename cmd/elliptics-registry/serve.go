@@ -21,15 +21,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
 
-// These are the soft memory limits in bytes: the first is for "serve" and "import-v1", and the
-// second is for tools that process an entire store.
+// These are soft memory limits in bytes. memoryLimit applies to "serve", "import-v1", and commands
+// that transfer data to or from a bucket. toolMemoryLimit applies to other commands that process an
+// entire store.
 const (
 	memoryLimit     = 280 << 20
 	toolMemoryLimit = 100 << 20
 )
 
-// noMemoryLimit is for reports whose live heap grows with the store. Above a soft limit, Go's
-// garbage collector would run continuously.
+// noMemoryLimit disables the soft memory limit. It is for commands whose live heap grows with the
+// size of the store, because Go's garbage collector would run continuously once the heap exceeded a
+// limit.
 const noMemoryLimit = math.MaxInt64
 
 // limitMemory sets a soft memory limit, unless GOMEMLIMIT has already set a limit.

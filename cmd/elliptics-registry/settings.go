@@ -207,7 +207,7 @@ func openImages(ctx context.Context, settings *config.Settings, records *store.R
 	}
 	all, err := images.New(records, opt)
 	if err == nil {
-		_, _ = attachBucket(settings, all) // Only the reads of evicted blobs need it.
+		_, _ = attachBucket(settings, all) // Only reads of evicted blobs need the bucket.
 	}
 	return all, err
 }

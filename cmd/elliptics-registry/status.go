@@ -119,7 +119,9 @@ func localStatus(ctx context.Context, flags *settingsFlags, api *apiFlags) (stat
 	return completeStatus(ctx, client, status, err, "Read its log.")
 }
 
-// statusKey returns the secret that replaces a login on this machine, or "" if there is none.
+// statusKey returns the secret that a running registry stores in its data directory, with which a
+// local command can request the status without logging in. It returns "" if there is no such
+// secret.
 func statusKey(settings *config.Settings) (string, error) {
 	dir := settings.Storage.Embedded
 	if dir == "" {
@@ -129,15 +131,16 @@ func statusKey(settings *config.Settings) (string, error) {
 	switch {
 	case errors.Is(err, fs.ErrPermission):
 		return "", cli.Usagef("%w; run the command as the registry's user, or give the registry's URL", err)
-	case backend.InUse(settings.Storage) == nil: // Only another registry could answer at the address.
+	case backend.InUse(settings.Storage) == nil: // The directory is not in use by any registry.
 		return "", fmt.Errorf("no registry is running on %s; start it, or give its URL, --config, or --data", dir)
 	}
 	return key, nil // A registry that is starting, or that runs an earlier version, has no key.
 }
 
-// completeStatus handles the result of a request for the status. If the registry has refused the
-// request, its public health check may still explain why. The remedy is shown if the registry is
-// unavailable.
+// completeStatus turns the outcome of a status request into the status to print. If the registry
+// answered with an HTTP error, completeStatus queries the public health check, which may explain
+// the error, and builds a status from that answer. If the health check says that the registry is
+// unavailable, the status recommends remedy.
 func completeStatus(ctx context.Context, client *apiclient.Client, status problem.Status, err error, remedy string) (problem.Status, error) {
 	switch code := apiclient.Status(err); {
 	case err == nil && status.Verdict == "":

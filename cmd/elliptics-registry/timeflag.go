@@ -40,7 +40,8 @@ var (
 	spelledUnit  = regexp.MustCompile(`(s)ec(?:ond)?s?|(m)in(?:ute)?s?|(h)ours?|(d)ays?|(w)eeks?`)
 )
 
-// parseTime parses a time as people copy it from logs and commands, or a duration before now.
+// parseTime parses an absolute time in the formats that logs and commands commonly print, or a
+// relative time such as "2 hours ago".
 func parseTime(s string, now time.Time) (time.Time, bool) {
 	s = strings.Join(strings.Fields(s), " ")
 	if duration, ok := strings.CutSuffix(strings.ToLower(s), " ago"); ok {
@@ -70,12 +71,13 @@ func parseTime(s string, now time.Time) (time.Time, bool) {
 	}
 	t, err := time.ParseInLocation(layout, text, now.Location())
 	if hasSeconds && t.Nanosecond() == 0 {
-		t = t.Add(time.Second - 1) // A time that "bucket snapshots" prints selects that snapshot.
+		t = t.Add(time.Second - 1) // Include snapshots taken within that second.
 	}
 	return t, err == nil
 }
 
-// warnAboutFuture warns if the value of --at is probably a typo, or lacks its zone.
+// warnAboutFuture warns if the value of --at is in the future, which usually means a typo or a
+// missing time zone.
 func warnAboutFuture(cmd *cobra.Command, at time.Time) {
 	if time.Until(at) > time.Minute {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: --at %s is in the future, so it selects the newest snapshot; check the date and the time zone\n", at.Format(time.RFC3339))

@@ -124,7 +124,8 @@ func checkTokenOwner(name string) error {
 	return cli.Usagef("--for: %q: users of an issuer get a token by signing in; expected robot:NAME, or a user of auth.htpasswd", name)
 }
 
-// ownerCredential returns the credential that a local user's token is bound to. It fails for an
+// ownerCredential returns the value that binds a token to the current password of a user in the
+// htpasswd file. It returns "" for robots and for users who are managed elsewhere. It fails for an
 // unknown user, whose token would not work.
 func ownerCredential(settings *config.Settings, name string) (string, error) {
 	passwords := settings.Config.Auth.HTPasswd

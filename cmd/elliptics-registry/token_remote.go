@@ -16,7 +16,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access/tokens"
 )
 
-// checkTokenTarget refuses the flags that do not apply, depending on whether a URL was given.
+// checkTokenTarget returns a usage error if a "token" command mixes the two ways to reach a
+// registry: --config and --data cannot be used with a URL, and --token-file and --ca require a URL.
 func checkTokenTarget(cmd *cobra.Command, hasURL bool) error {
 	switch given := cmd.Flags().Changed; {
 	case hasURL && (given("config") || given("data")):
@@ -27,7 +28,8 @@ func checkTokenTarget(cmd *cobra.Command, hasURL bool) error {
 	return nil
 }
 
-// loadForTokens is like loadExisting, for a command that could also have been given a URL.
+// loadForTokens loads the settings of an existing local registry for a "token" command. If there is
+// no such registry, the error also suggests giving the URL of a remote one.
 func (f *settingsFlags) loadForTokens() (*config.Settings, error) {
 	settings, err := f.loadExisting()
 	if errors.Is(err, fs.ErrNotExist) && !f.given("config") && !f.given("data") {
@@ -36,7 +38,8 @@ func (f *settingsFlags) loadForTokens() (*config.Settings, error) {
 	return settings, err
 }
 
-// withRemoteTokens runs a tool on the tokens that the login manages in the registry at a URL.
+// withRemoteTokens connects to the registry at address, and calls tool with the list of tokens that
+// the logged-in user may manage.
 func withRemoteTokens(ctx context.Context, api *apiFlags, address string, tool func(*apiclient.Client, *tokenList) error) error {
 	client, _, err := api.connect(ctx, address)
 	if err != nil {

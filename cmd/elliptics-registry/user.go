@@ -158,7 +158,8 @@ func (f *userFile) addFlags(cmd *cobra.Command) {
 	pathVar(cmd.Flags(), &f.path, "file", "", "htpasswd `file` to use instead of a configuration; \"user add\" creates it")
 }
 
-// find sets path and settings.
+// find determines the htpasswd file from --file or from the configuration, and stores its path in
+// f.path. If it loads a configuration, it also sets f.settings.
 func (f *userFile) find() (err error) {
 	switch {
 	case f.config != "" && f.path != "":

@@ -13,15 +13,16 @@ import (
 const volumePollInterval = 2 * time.Second
 
 // projectedVolume is a directory in which Kubernetes mounts ConfigMaps and Secrets. Kubernetes
-// sends no signal after an update, but it replaces all files atomically by moving the link
-// "..data". It is therefore safe to reload them at any time, unlike files that someone may still be
-// editing.
+// sends no signal after an update, so the directory must be polled. An update replaces all files
+// atomically by changing the symbolic link "..data". Unlike with ordinary files, which someone may
+// still be editing, it is therefore safe to reload the files as soon as they change.
 type projectedVolume struct {
 	link    string
 	version string // the link's target; empty if the directory is not such a volume
 }
 
-// newProjectedVolume notes the current version of the volume that holds a file.
+// newProjectedVolume returns the volume that holds a file, and records the volume's current
+// version.
 func newProjectedVolume(file string) projectedVolume {
 	if file == "" {
 		return projectedVolume{}

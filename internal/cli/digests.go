@@ -87,8 +87,8 @@ func terminalWidth(out io.Writer) int {
 var shortDigest = regexp.MustCompile(`^[a-z0-9]+:[0-9a-f]{7,31}$`)
 
 // ExpandDigest completes an abbreviated digest, and returns a full digest unchanged. The function
-// that the caller passes must call its callback for every candidate digest. ExpandDigest returns a
-// UsageError unless exactly one candidate matches.
+// each must call found for every candidate digest. ExpandDigest returns a UsageError unless exactly
+// one candidate matches.
 func ExpandDigest(d digest.Digest, each func(found func(digest.Digest)) error) (digest.Digest, error) {
 	if !shortDigest.MatchString(string(d)) {
 		return d, nil

@@ -171,8 +171,8 @@ func (p *Progress) Update(s Stage) {
 	p.now = s
 }
 
-// Follow regularly calls the function that the caller passes, and updates the progress with the
-// result.
+// Follow calls now periodically in the background, and shows the stage that it returns, until End
+// is called.
 func (p *Progress) Follow(now func() Stage) {
 	p.Update(now())
 	p.running.Go(func() {

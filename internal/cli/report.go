@@ -24,7 +24,8 @@ type ReportFlags struct {
 // stdoutReport is the value of --report that selects the standard output.
 const stdoutReport = "-"
 
-// AddFlags defines the flags.
+// AddFlags defines the flags --report, --json, and --quiet. The text quietHelp completes the help
+// of --quiet.
 func (f *ReportFlags) AddFlags(cmd *cobra.Command, quietHelp string) {
 	cmd.Flags().StringVar(&f.file, "report", "", "also write a JSON report to this `file`, or to the standard output with -")
 	cmd.Flags().BoolVar(&f.JSON, "json", false, "print a JSON report instead of text")
@@ -60,8 +61,9 @@ func (f *ReportFlags) checkPlace() error {
 	return atomicfile.CheckWritable(path)
 }
 
-// Write prints the reports one after the other. If --report names a file, Write atomically replaces
-// that file with the reports instead.
+// Write encodes the reports as consecutive JSON documents. With --json, it prints them to out. If
+// --report names a file, it atomically replaces that file with them. Without either flag, it does
+// nothing.
 func (f *ReportFlags) Write(out io.Writer, reports ...any) error {
 	if f.file == "" && !f.JSON {
 		return nil

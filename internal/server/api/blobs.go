@@ -60,8 +60,9 @@ func (c *call) getBlob() error {
 	return err
 }
 
-// sendSpan sends one range of a blob. It delays the status line until the first bytes have been
-// read, so that unreadable content still results in an error response.
+// sendSpan sends one range of a blob. The argument open says whether the client requested an
+// open-ended range. The status line is delayed until the first bytes have been read, so that
+// unreadable content still results in an error response.
 func (c *call) sendSpan(b *images.Blob, s span, status int, open bool) error {
 	c.w.Header().Set("Content-Length", strconv.FormatInt(s.length, 10))
 	if c.w.head || s.length == 0 {
@@ -69,7 +70,7 @@ func (c *call) sendSpan(b *images.Blob, s span, status int, open bool) error {
 		return nil
 	}
 	c.w.first = status
-	if open && !b.Evicted() { // An object can be verified only if it is read in one piece.
+	if open && !b.Evicted() { // An evicted blob is verified only if read in one piece.
 		return c.copyOpen(b, s)
 	}
 	return c.copy(b, s)

@@ -17,7 +17,8 @@ type Followable interface {
 // summaryPageSize is the number of repositories in a page of the summary.
 const summaryPageSize = 2500
 
-// summary sends the fingerprints of the repositories that the user may list and pull.
+// summary sends a follower the fingerprint of each repository that the user may list and pull. The
+// follower compares fingerprints to find the repositories that have changed.
 func (c *call) summary() error {
 	page, more, err := c.repositories(summaryPageSize)
 	if err != nil {

@@ -37,7 +37,7 @@ type Handler struct {
 	large          *semaphore.Weighted    // the memory budget for large manifests, in bytes
 	largeLimit     int64                  // the capacity of large
 	reserveTimeout time.Duration          // how long a request waits for memory from that budget
-	openPause      time.Duration          // see copyOpen
+	openPause      time.Duration          // the pause between the first parts of an open-ended range
 }
 
 // New returns a Handler that serves the images in store.
@@ -349,10 +349,12 @@ func (c *call) allowed(except ...string) string {
 	return strings.Join(append(list, http.MethodOptions), ", ")
 }
 
-// change returns the context for a write that must complete even if the client disconnects. Writes
-// of tags and manifests use the request's context instead, so that the store can decide whether to
-// complete such a write. That matters because the disconnected client may have pushed something
-// newer in the meantime.
+// change returns a context that is not canceled when the client disconnects, for writes that must
+// run to completion.
+//
+// Writes of tags and manifests do not use it. They pass the request's context, so that the store
+// can see the disconnect and decide whether to finish the write. Finishing it late could overwrite
+// something newer that the client has pushed in the meantime.
 func (c *call) change() context.Context { return context.WithoutCancel(c.r.Context()) }
 
 func (c *call) event(e Event) {

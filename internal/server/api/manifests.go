@@ -47,7 +47,7 @@ func (c *call) getManifest() error {
 		}
 	}
 	if err := c.h.opt.CheckPull(c.r, Pull{c.grant, c.route.name, c.tag, m}); err != nil {
-		c.recordPull(m) // The client needs the image, so retention, scans, and Refusals must know it.
+		c.recordPull(m) // Count the refused pull as a use, because a client still needs the image.
 		return c.refused(err)
 	}
 	c.digest = m.Digest
@@ -80,7 +80,9 @@ func (c *call) getManifest() error {
 	return nil
 }
 
-// recordPull records that a client uses a manifest. Followers and scanners do not count.
+// recordPull records that a client has pulled a manifest, which retention rules, rescans, and the
+// list of refused images rely on. It ignores pulls by replicating registries (followers) and by
+// vulnerability scanners.
 func (c *call) recordPull(m *images.Manifest) {
 	if !c.fromFollower() && !c.grant.Scanner && c.r.Header.Get(scans.Header) == "" {
 		c.h.store.Pulled(c.route.name, m.Digest)

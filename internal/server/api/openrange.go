@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// openStep and openSteps pace the start of an open-ended range. The response pauses after each
-	// of its first 16 steps of 1 MiB.
+	// The response to an open-ended range pauses after each of its first openSteps parts of
+	// openStep bytes, so that little data is wasted if the client closes the connection early.
 	openStep  = 1 << 20
 	openSteps = 16
 	// openPause is the pause after each step. It gives the client time to close the connection.

@@ -44,7 +44,8 @@ type Options struct {
 
 	// ReadOnly, if not "", refuses all changes with 405 and this message.
 	ReadOnly string
-	// Suspended, if not nil, is like ReadOnly for a reason that can change while the registry runs.
+	// Suspended, if not nil, returns the reason why changes are currently refused, or "" if they
+	// are allowed. It has the same effect as ReadOnly, but can change while the registry runs.
 	Suspended func() string
 	// DeleteEnabled allows DELETE of blobs, manifests and tags.
 	DeleteEnabled bool
@@ -64,15 +65,17 @@ type Options struct {
 	// Public reports whether a client without a login may pull a repository, so that shared caches
 	// may store its content. It must be set if Authorize is. By default, everything is public.
 	Public func(repository string) bool
-	// PullsUnknown means that Grant.Visible may include repositories that the user must not pull,
-	// because a token server decides that. The summary then contains only names.
+	// PullsUnknown is true if an external token server decides who may pull, so that Grant.Visible
+	// may include repositories that the user must not pull. The repository summary that is served
+	// to followers then omits the fingerprints of the repositories' contents.
 	PullsUnknown bool
-	// Followable serves the endpoints for followers. If it is nil, they do not exist.
+	// Followable serves the endpoints that other registries poll to replicate this one. If it is
+	// nil, these endpoints respond with 404.
 	Followable Followable
 	// CheckUpload can refuse an upload to a repository before the client sends any data.
 	CheckUpload func(ctx context.Context, repository string) error
-	// CheckPull can refuse a GET or HEAD of a manifest that exists. A *Refusal asks the client to
-	// log in.
+	// CheckPull is called for each GET or HEAD of an existing manifest, and refuses the request by
+	// returning an error. It can return a *Refusal to ask the client to log in.
 	CheckPull func(r *http.Request, p Pull) error
 	// Event is called for each pull and change before the response ends. It must not block.
 	Event func(r *http.Request, e Event)
@@ -82,8 +85,8 @@ type Options struct {
 	// DeletedTags makes the deletion of a manifest emit a second event that lists the tags deleted
 	// with it. This costs an extra read.
 	DeletedTags bool
-	// Unavailable returns a message for clients, without addresses, if an error means that the
-	// storage is unavailable; otherwise "".
+	// Unavailable returns a message for clients if err means that the storage is unavailable, and
+	// "" otherwise. The message must not reveal network addresses.
 	Unavailable func(err error) string
 
 	// Logger logs bugs and storage failures; nil discards them.
@@ -174,12 +177,13 @@ type Grant struct {
 	// Scanner is true if a rule gives the user the scan permission for the request's repository.
 	// The pulls of a scanner do not count for retention or eviction.
 	Scanner bool
-	// Pusher is true if the user may push to the request's repository, whatever the scope of its
-	// bearer token. It is set only in requests for manifests.
+	// Pusher is true if the user has permission to push to the request's repository, even if the
+	// request's bearer token was issued only for pulls. It is set only in requests for manifests.
 	Pusher bool
 	// Groups lists the user's groups at an OIDC issuer.
 	Groups []string
-	// Delegated is true if the user has logged in with a token that a team's manager has created.
+	// Delegated is true if the client has logged in with a robot's token that was created by a team
+	// manager, that is, by a user whom policy.robots allows to manage that robot.
 	Delegated bool
 }
 
@@ -224,7 +228,7 @@ type Event struct {
 	Size       int64          // bytes of the blob or manifest; 0 for deletions
 	Blob       bool           // true for a blob, false for a manifest
 	User       string         // "" if unknown
-	Rule       string         // Grant.Rule
+	Rule       string         // the access rule that permitted the request
 	Follower   bool           // the client is a registry that follows this one
 	Findings   []scan.Finding // the new findings of ActionVulnerability
 }

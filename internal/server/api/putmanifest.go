@@ -143,7 +143,8 @@ func conditionDigests(values []string, weakly bool) (digests []digest.Digest) {
 	return digests
 }
 
-// readManifest reads the body. The caller must call release.
+// readManifest reads a manifest from the request body. It reserves memory for a large manifest,
+// which the caller must return by calling release.
 func (c *call) readManifest() (content []byte, release func(), err error) {
 	limit, length := c.h.opt.MaxManifest, c.r.ContentLength
 	release = func() {}

@@ -10,10 +10,11 @@ import (
 	"time"
 )
 
-// piece is the number of bytes that are written between two extensions of the write deadline. A
-// client that reads one piece per StallTimeout is slow, but not stalled. If a client reads a piece
-// within StallTimeout/fastShare, the size of each write grows to the constant named largest,
-// because larger writes are cheaper.
+// These constants set the size of the writes of a response. A write normally has at most piece
+// bytes, and the write deadline is extended between writes. A client therefore counts as stalled
+// only if it reads less than about one piece per StallTimeout. If a write completes within
+// StallTimeout/fastShare, the next write has up to largest bytes, because larger writes are
+// cheaper.
 const (
 	piece     = 64 << 10
 	largest   = 4 * piece
@@ -119,7 +120,8 @@ type body struct {
 	err     error         // the first error other than io.EOF
 }
 
-// maxPaused caps body.paused. The value equals the longest time that a push waits for memory.
+// maxPaused limits how much the read deadline of a request body is extended to make up for pauses
+// in the registry's own reading. It equals the longest time that a push waits for memory.
 const maxPaused = 30 * time.Second
 
 // read returns the request's body. A negative requiredSize allows any length.

@@ -98,8 +98,9 @@ func (c *call) upload() error {
 	return c.uploadState(http.StatusNoContent, id, algorithm, u.Size)
 }
 
-// checkUploadID returns the digest algorithm of an upload. It returns images.ErrUploadUnknown if
-// the ID has neither a valid token nor stored data.
+// checkUploadID checks that an upload exists, and returns its digest algorithm. An upload exists if
+// the URL has a valid signed token for it, or if data is stored under its ID. Otherwise the error
+// makes the client get the response "upload unknown".
 func (c *call) checkUploadID(id string) (digest.Algorithm, error) {
 	var algorithm digest.Algorithm
 	foreign := false

@@ -39,11 +39,12 @@ type Access struct {
 	MayCreate bool   `json:"may_create"`
 	Secret    string `json:"secret,omitempty"` // a new token's secret, which is shown only once
 	For       string `json:"for,omitempty"`    // the owner of the new token
-	// Warnings are those of the new token.
+	// Warnings say where the new token does not agree with the access rules.
 	Warnings []string `json:"-"`
 }
 
-// ManagedRobots is a rule in policy.robots.
+// ManagedRobots describes a rule in the setting policy.robots, which lets the viewer manage the
+// tokens of the robot accounts whose names match Patterns.
 type ManagedRobots struct {
 	Rule     string   `json:"rule"`
 	Patterns []string `json:"patterns"`
@@ -111,7 +112,7 @@ type NewToken struct {
 	For      string    `json:"for"`
 	Secret   string    `json:"secret"`
 	Expires  time.Time `json:"expires,omitzero"`
-	Warnings []string  `json:"warnings,omitempty"` // see Token.Warnings
+	Warnings []string  `json:"warnings,omitempty"` // where the token does not agree with the access rules
 }
 
 // RevokedToken is the response to revoking a token.
@@ -138,9 +139,9 @@ type Tokens interface {
 	// Create applies the robot rules to a new token, stores it, and writes an audit record.
 	Create(r *http.Request, t Token, creator *Viewer) (NewToken, error)
 	Revoke(r *http.Request, id, user string) error
-	// Events passes each audit event from before the given time to a callback, newest first, until
-	// the callback returns false. Events behaves like access.Audit.Backward, and returns the same
-	// errors.
+	// Events calls the function each for every audit event that is older than before, newest first,
+	// until the function returns false. The error is access.ErrNoAuditFile if there is no audit log
+	// to read, and access.ErrAuditLimit if the search stopped at its size limit.
 	Events(before time.Time, each func(Event) bool) error
 }
 
@@ -242,8 +243,9 @@ func (h *Handler) readAudit(v *Access) error {
 	return nil
 }
 
-// isLocalName reports whether a user is in the htpasswd file. Other users, who come from an OIDC
-// issuer, get their token when they sign in.
+// isLocalName reports whether a user name has the form of a name in the htpasswd file, which cannot
+// contain a colon. Users of an OIDC issuer have a colon in their names, and get their token when
+// they sign in.
 func isLocalName(name string) bool { return !strings.Contains(name, ":") }
 
 var tokenParameters = parameters{
@@ -315,7 +317,7 @@ func (h *Handler) revokeToken(r *request) (*page, error) {
 	}
 	id := r.PostForm.Get("id")
 	if !slices.ContainsFunc(now.view.(*Access).Tokens, func(t Token) bool { return t.ID == id }) {
-		return nil, notFound("There is no token with this ID, or you do not manage it.") // The caller may have sent the secret.
+		return nil, notFound("There is no token with this ID, or you do not manage it.") // The ID is not echoed, because it may be the secret.
 	}
 	if err := h.opt.Tokens.Revoke(r.Request, id, r.viewer.Name); err != nil {
 		return nil, err

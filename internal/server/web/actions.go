@@ -50,7 +50,7 @@ type DeleteResult struct {
 	Digests []string `json:"digests"`
 	Missing []string `json:"missing,omitempty"`
 	// Error is set if the deletion stopped early, or if none of the selected tags and images
-	// existed. Left is the number of them that remain because the deletion stopped.
+	// existed. Left is the number of selected tags and images that remain after an early stop.
 	Error string `json:"error,omitempty"`
 	Left  int    `json:"left,omitempty"`
 }
@@ -150,8 +150,8 @@ func (h *Handler) confirmDelete(r *request) (*page, error) {
 	return &page{Title: "Delete from " + repository, Section: "repositories", template: "delete.html", view: v}, nil
 }
 
-// previewDeletion deletes the selection from a view that discards its changes, and describes the
-// result in v.
+// previewDeletion deletes the selected tags and images from scratch, which is a view of the store
+// that discards all changes. It describes the result in v.
 func (h *Handler) previewDeletion(r *request, scratch *images.Store, list []removal, v *Deletion) error {
 	finalUsers := make(map[digest.Digest]string)
 	for _, one := range list {
@@ -177,7 +177,7 @@ func (h *Handler) previewDeletion(r *request, scratch *images.Store, list []remo
 		if entry.Refused != "" {
 			continue
 		}
-		entry.Stays = finalUsers[entry.Digest] // A later entry may delete the tag that has kept an image.
+		entry.Stays = finalUsers[entry.Digest] // A later entry may have deleted the image's last tag.
 		deleted := entry.Digest
 		if entry.TagOnly || entry.Stays != "" {
 			deleted = ""
@@ -295,7 +295,7 @@ func (h *Handler) undelete(r *request) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer h.deleted.changed() // Also do this after a failure, because earlier images stay restored.
+	defer h.deleted.changed() // Invalidate the cache even after a failure, because some images may be restored.
 	defer h.Changed(repository)
 	var restored []images.Undeleted
 	var tags, skipped []string
@@ -304,7 +304,7 @@ func (h *Handler) undelete(r *request) (*page, error) {
 		request.By = images.Author(r.viewer.Name)
 		got, err := h.opt.Images.Undelete(r.Context(), request)
 		if errors.Is(err, images.ErrNotDeleted) {
-			nothing = err // An earlier request restored it, or it was pushed again.
+			nothing = err // An earlier entry restored the image, or it was pushed again.
 			if request.Tag != "" && !slices.Contains(tags, request.Tag) {
 				skipped = append(skipped, request.Tag)
 			}

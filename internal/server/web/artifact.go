@@ -30,7 +30,7 @@ const (
 )
 
 // kindOf returns the kind of artifact that an artifact type or a configuration's media type
-// declares. For the actual kind of a manifest, see classify.
+// declares. It trusts the declaration, whereas the function classify also checks the content.
 func kindOf(artifactType string) string {
 	switch t := strings.ToLower(artifactType); {
 	case t == "", t == v1.MediaTypeImageConfig, t == "application/vnd.docker.container.image.v1+json":
@@ -96,9 +96,10 @@ func parse(m *images.Manifest) *manifest {
 	return parsed
 }
 
-// platformTest returns a function that reports whether an entry of an index is one of its
-// platforms. A BuildKit attestation is not. Neither is an artifact beside images, such as a SOCI
-// index, but an index of artifacts can have one for each platform.
+// platformTest returns a function that reports whether an entry of an index should be listed as a
+// platform. BuildKit attestations are never platforms. Other artifacts, such as SOCI indexes, count
+// as platforms only if the index has no container images, because an index of artifacts can have
+// one artifact for each platform.
 func platformTest(entries []v1.Descriptor) func(*v1.Descriptor) bool {
 	isAttestation := func(d *v1.Descriptor) bool {
 		return d.Annotations["vnd.docker.reference.type"] != "" || d.Platform != nil && d.Platform.OS == "unknown"
@@ -245,8 +246,8 @@ func (h *Handler) summarize(ctx context.Context, repository string, d digest.Dig
 	return a, final, nil
 }
 
-// unreadManifest is the format string of the notice that a page shows if the field manifest.problem
-// is set.
+// unreadManifest is the format string of the notice for a manifest that could not be decoded. Its
+// arguments are the manifest's short digest and the reason.
 const unreadManifest = "The manifest %s was not read completely, because %s."
 
 // classify returns the kind of a manifest. A manifest is classified as a signature only if it

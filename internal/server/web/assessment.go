@@ -16,24 +16,24 @@ import (
 // verdictAccepted is the verdict on an image without violations.
 const verdictAccepted = "accepted"
 
-// Assessment says whether an image is signed, vulnerable, refused, and running. All pages get it
-// from assessor.assess, so that they agree.
+// Assessment says whether an image is signed, has vulnerabilities, is refused by a pull rule, and
+// runs in any environment. All pages compute it with assessor.assess, so that they agree.
 type Assessment struct {
 	Signed    bool `json:"signed,omitempty"`    // a signature is attached, from any signer
 	Verified  bool `json:"verified,omitempty"`  // a signature is from a trusted signer
 	Unchecked bool `json:"unchecked,omitempty"` // no signature is verified, but not all were checked
 	// Scan covers all platforms. It is nil for an artifact, and before the registry's first scan.
 	Scan *ScanStatus `json:"scan,omitempty"`
-	// Verdict is "accepted", or the status of the first violation. It is "" if the repository has no
-	// pull rules.
+	// Verdict is "accepted", or the status of the first violation. It is "" if the repository has
+	// no pull rules.
 	Verdict string `json:"verdict,omitempty"`
-	// Violations are the pull rules that the image violates, or soon will, for a client that is not
-	// exempt.
+	// Violations lists the pull rules that the image violates now or will violate soon. It is
+	// computed for a client that is not exempt from the rules.
 	Violations   []pullrules.Violation `json:"violations,omitempty"`
 	Environments []string              `json:"environments,omitempty"` // where the image runs
 }
 
-// Blocked reports whether a pull fails, unless the client is exempt.
+// Blocked reports whether a pull rule refuses the image to clients that are not exempt.
 func (a Assessment) Blocked() bool { return len(a.Violations) > 0 && a.Violations[0].Blocks() }
 
 // imageRef names an image by its tag, by its digest, or by both.
@@ -52,7 +52,8 @@ type assessor struct {
 	environments map[string]func() (map[digest.Digest][]string, error) // by repository
 }
 
-// newAssessor reads which features the registry uses. That takes two small reads.
+// newAssessor returns an assessor for one page. It makes two small storage reads, to learn whether
+// any image has been scanned and which images are running.
 func (h *Handler) newAssessor(ctx context.Context) (a *assessor, err error) {
 	a = &assessor{Handler: h, environments: make(map[string]func() (map[digest.Digest][]string, error))}
 	if a.hasScans, err = h.scanningBegan(ctx); err != nil {
@@ -64,13 +65,15 @@ func (h *Handler) newAssessor(ctx context.Context) (a *assessor, err error) {
 	return a, nil
 }
 
-// isNeeded reports whether the registry has scans, pull rules, trusted keys, or environments.
-// Otherwise pages skip the assessment, to save its reads.
+// isNeeded reports whether there is anything to assess, that is, whether the registry has scans,
+// pull rules, trusted keys, or reports of running images. If it has none of these, pages skip the
+// assessment to save storage reads.
 func (a *assessor) isNeeded() bool {
 	return a.hasScans || a.hasPullRules() || !a.opt.Trust().IsEmpty() || !a.running.Empty()
 }
 
-// runningIn returns the environments of each running manifest of a repository.
+// runningIn returns a map from the digest of each running manifest of a repository to the
+// environments in which the manifest runs.
 func (a *assessor) runningIn(ctx context.Context, repository string) (map[digest.Digest][]string, error) {
 	if a.running.Empty() {
 		return nil, nil
@@ -85,8 +88,9 @@ func (a *assessor) runningIn(ctx context.Context, repository string) (map[digest
 	return read()
 }
 
-// assess requires the image's digest. The argument mayHaveSignatureTag is false if the caller knows
-// that cosign's signature tag does not exist.
+// assess returns the signature status, scan status, pull rule violations, and environments of an
+// image, whose digest must be set. A caller that knows that the image has no cosign signature tag
+// passes false for mayHaveSignatureTag, which saves a read.
 func (a *assessor) assess(ctx context.Context, image imageRef, mayHaveSignatureTag bool) (v Assessment, err error) {
 	if err := a.markSigned(ctx, image, &v, mayHaveSignatureTag); err != nil {
 		return v, err
@@ -114,9 +118,11 @@ func (a *assessor) assess(ctx context.Context, image imageRef, mayHaveSignatureT
 	return v, err
 }
 
-// assessAll assesses the rows of a list that spans repositories, and replaces the digest of each
-// row that has a tag with the tag's current digest. The result for a row is nil if the row names no
-// image, or if its image cannot be read, because one damaged image must not break the list.
+// assessAll returns one assessment for each row of a list that spans repositories. If a row has a
+// tag, assessAll first sets the row's digest to the tag's current digest.
+//
+// A row's assessment is nil if the row names no image, or if the registry has nothing to assess. It
+// is also nil if the image cannot be read, so that one damaged image does not break the list.
 func (a *assessor) assessAll(ctx context.Context, rows []imageRef, notices *Notices) []*Assessment {
 	list := make([]*Assessment, len(rows))
 	if !a.isNeeded() {

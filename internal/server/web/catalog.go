@@ -11,9 +11,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// catalog caches one row per repository (see type line), so that a page can sort by time and show
-// sizes without reading every repository. Changes made by this process appear immediately, and
-// changes made by other registries appear within catalogAge.
+// catalog caches a summary of each repository, so that a page can sort repositories by time and
+// show their sizes without reading all of them. Changes made by this process appear immediately,
+// and changes made by other registry processes appear within catalogAge.
 type catalog struct {
 	images Images
 	names  *snapshot[[]string]
@@ -75,8 +75,8 @@ func (c *catalog) all(ctx context.Context) (names []string, err error) {
 	return names, nil
 }
 
-// refresh reads the lines of all repositories. It computes sizes only for the repositories that
-// have changed.
+// refresh updates the cached rows of all repositories, and returns their names. It computes sizes
+// only for the repositories that have changed.
 func (c *catalog) refresh(ctx context.Context) ([]string, error) {
 	names, err := c.all(ctx)
 	if err != nil {
@@ -102,7 +102,8 @@ func (c *catalog) refresh(ctx context.Context) ([]string, error) {
 	return names, nil
 }
 
-// read reads a repository's line. The size is computed again only if the repository has changed.
+// read updates the cached row of a repository. It keeps the cached size if the repository has not
+// changed, and computes a missing size only if withSize is true.
 func (c *catalog) read(ctx context.Context, name string, withSize bool) error {
 	o, err := c.images.Overview(ctx, name)
 	if errors.Is(err, images.ErrNameUnknown) {
@@ -130,7 +131,7 @@ func (c *catalog) read(ctx context.Context, name string, withSize bool) error {
 	return nil
 }
 
-// line returns the cached line of a repository.
+// line returns the cached row of a repository, and reports whether the row was in the cache.
 func (c *catalog) line(name string) (line, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -49,7 +49,7 @@ type Replica struct {
 	State string `json:"state"` // as in /readyz: up, backfilling, partial, full, read-only, or away
 }
 
-// Node is a server.
+// Node is an Elliptics storage server.
 type Node struct {
 	Address string   `json:"address"`
 	Up      bool     `json:"up"`
@@ -65,7 +65,7 @@ type Disk struct {
 	Size  int64  `json:"size"` // bytes
 }
 
-// Check is the last run of a command that checks the storage.
+// Check is the result of the last run of a command that checks the storage.
 type Check struct {
 	Command  string    `json:"command"` // such as "fsck"
 	Ended    time.Time `json:"ended"`

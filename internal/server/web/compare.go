@@ -19,7 +19,7 @@ import (
 type Comparison struct {
 	From Compared `json:"from"`
 	To   Compared `json:"to"`
-	// Platforms are the images of the index, if the image in the field To is an index.
+	// Platforms lists the platforms of To, if To is an index.
 	Platforms []Platform `json:"platforms,omitempty"`
 	// New is the number of bytes that a client must download to pull the image To if it already has
 	// the image From.
@@ -129,8 +129,8 @@ func (h *Handler) compare(r *request) (*page, error) {
 	return &page{Title: "Compare " + from.reference() + " and " + to.reference(), Section: "repositories", template: "compare.html", view: v}, nil
 }
 
-// completed turns a bare tag or digest into a full reference, by prefixing it with the repository
-// from the form.
+// completed turns a bare tag or digest into a full reference, by prefixing it with the query
+// parameter "repository". It returns any other reference as it is.
 func (r *request) completed(reference string) string {
 	reference = strings.TrimSpace(reference)
 	switch repository := r.query("repository"); {
@@ -144,7 +144,8 @@ func (r *request) completed(reference string) string {
 	return reference
 }
 
-// side reads one image of a comparison. It adds to the notices of t.
+// side reads the layers, configuration, and packages of one image of a comparison. It adds a notice
+// to t for anything that it cannot read.
 func (h *Handler) side(ctx context.Context, t *target) (s side, err error) {
 	config, err := h.readConfig(ctx, t.repository, t.image)
 	s = side{
@@ -231,7 +232,8 @@ func missingBytes(from, to []Layer) (bytes int64) {
 	return bytes
 }
 
-// pairs aligns the layers of two images, and omits their common prefix and suffix.
+// pairs aligns the layers of two images by position, after removing their common prefix and suffix.
+// The result same is the number of layers that were removed from each image.
 func pairs(from, to []Layer) (same int, list []LayerPair) {
 	list = []LayerPair{}
 	for len(from) > 0 && len(to) > 0 && from[0].Digest == to[0].Digest {

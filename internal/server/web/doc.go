@@ -8,6 +8,6 @@
 // A Viewer has the same permissions as in the API. A repository that the viewer may not pull is
 // treated as if it did not exist.
 //
-// A page never presents unread content as empty or unchanged: it reports every omission in its
-// Notices. limits.go has the bounds on reading user content.
+// A page never presents content that it could not read as empty or unchanged. Instead, it reports
+// every omission in its Notices. The limits on reading pushed content are defined in limits.go.
 package web

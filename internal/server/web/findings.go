@@ -27,7 +27,8 @@ const (
 	scanFailed     = "failed"
 )
 
-// scanStates are ordered by precedence. An index has the last state that any of its images has.
+// scanStates lists the states in order of increasing precedence. The state of an index is the
+// highest-ranking state among its images.
 var scanStates = []string{scanNoFindings, scanNoPackages, scanFindings, scanMissing, scanFailed}
 
 // ScanStatus summarizes the scans of an image, or of all images of an index.
@@ -66,7 +67,8 @@ func statusOf(r scans.Result) *ScanStatus {
 	return status
 }
 
-// Label returns the state for display, or "" if the counts say everything.
+// Label returns the state as text for display. It returns "" for a complete scan with findings, for
+// which the page shows only the counts.
 func (s *ScanStatus) Label() string {
 	if s.State == scanMissing && s.Findings.Total() > 0 {
 		return "partly scanned"
@@ -94,7 +96,8 @@ func (h *Handler) scanStatus(ctx context.Context, repository string, digests []d
 	return all, nil
 }
 
-// scanningBegan reports whether any image has been scanned. Until then, the pages omit scans.
+// scanningBegan reports whether any image has been scanned. Before the first scan, the pages show
+// nothing about scans.
 func (h *Handler) scanningBegan(ctx context.Context) (bool, error) {
 	began, err := h.opt.Scans.Began(ctx)
 	if !began.IsZero() {
@@ -103,14 +106,15 @@ func (h *Handler) scanningBegan(ctx context.Context) (bool, error) {
 	return !began.IsZero(), err
 }
 
-// isScannable reports whether the manifest is a platform image.
+// isScannable reports whether the manifest needs a vulnerability scan. Indexes and known kinds of
+// artifacts do not.
 func (m *manifest) isScannable() bool {
 	return scans.Scannable(&db.Document{Config: m.Config, Layers: m.Layers})
 }
 
-// combinedStatus returns the status of a manifest's platform images, or nil if it has none.
+// combinedStatus returns one scan status for all container images in s, or nil if s has none.
 func (h *Handler) combinedStatus(ctx context.Context, repository string, s scannable) (*ScanStatus, error) {
-	s.digests = slices.Clone(s.digests) // The cache of artifacts shares the slice.
+	s.digests = slices.Clone(s.digests) // Copy the slice, because it belongs to a cached artifact.
 	for _, d := range s.absent {
 		if _, m, err := h.readManifest(ctx, repository, d); err == nil {
 			s.add(d, m)
@@ -128,7 +132,8 @@ func (h *Handler) combinedStatus(ctx context.Context, repository string, s scann
 	return status, err
 }
 
-// scannable lists the platform images of a manifest, which may be the manifest itself.
+// scannable lists the container images that determine the scan status of a manifest: the images of
+// an index, or else the manifest itself.
 type scannable struct {
 	digests []digest.Digest
 	absent  []digest.Digest // entries of the index that the repository lacked when the index was read
@@ -142,8 +147,8 @@ func (s *scannable) add(d digest.Digest, m *manifest) {
 	s.partial = s.partial || m.isIndex || m.problem != nil
 }
 
-// readFindings returns the status and the findings of the selected image of a target. The status is
-// nil if that manifest is not a platform image.
+// readFindings returns the scan status and the findings of the image that a page shows. The status
+// is nil if that manifest cannot be scanned, because it is not a container image.
 func (h *Handler) readFindings(ctx context.Context, t *target) (*ScanStatus, []scan.Finding, error) {
 	if !t.image.isScannable() {
 		return nil, nil, nil
@@ -167,7 +172,8 @@ func (h *Handler) readFindings(ctx context.Context, t *target) (*ScanStatus, []s
 type Finding struct {
 	scan.Finding
 	Advisory string `json:"advisory,omitempty"` // the URL of a public description
-	// Exceptions tolerate the vulnerability, or the whole image.
+	// Exceptions lists the exceptions to pull rules that allow this vulnerability, or that allow
+	// the whole image.
 	Exceptions []pullrules.Exception `json:"exceptions,omitempty"`
 }
 
@@ -185,7 +191,8 @@ func (h *Handler) describeFindings(ctx context.Context, t *target, findings []sc
 	if err != nil {
 		return nil, err
 	}
-	// A rule that only requires a signature says nothing about findings.
+	// Keep only the exceptions to rules that limit the severity of findings. An exception to a rule
+	// that only requires a signature does not affect findings.
 	rules := h.pullRules(t.repository)
 	forImage = slices.DeleteFunc(forImage, func(e pullrules.Exception) bool {
 		return !slices.ContainsFunc(rules, func(r *policy.PullRule) bool { return r.Name == e.Rule && r.LimitsSeverity() })
@@ -264,14 +271,15 @@ func (h *Handler) findings(r *request) (*page, error) {
 
 // FindingChanges are the differences between the findings of two images.
 type FindingChanges struct {
-	// Compared is false unless the scanner recognized packages in both images. The lists are then
-	// empty.
+	// Compared is true if the scanner recognized packages in both images. If it is false, Added and
+	// Fixed are empty.
 	Compared bool      `json:"compared"`
 	Added    []Finding `json:"added"`
 	Fixed    []Finding `json:"fixed"`
 }
 
-// compareFindings sets v.Findings, unless scans are not in use or a side is not a platform image.
+// compareFindings stores the differences between the findings of two images in v.Findings. It does
+// nothing if the registry has no scans, or if either target is not a container image.
 func (h *Handler) compareFindings(r *request, v *Comparison, from, to *target) error {
 	if began, err := h.scanningBegan(r.Context()); err != nil || !began {
 		return err

@@ -18,8 +18,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
 
-// An action runs only if its entire request was understood. Ignoring a part would widen the action:
-// a token would get no restriction, and an undelete would restore the entire repository.
+// The code in this file rejects a POST request unless it understands every parameter, because
+// ignoring a parameter could make the action do more than the client intended. For example, a
+// misspelled parameter could create a token without restrictions, or restore an entire repository
+// instead of one tag.
 
 const (
 	jsonType = "application/json"
@@ -77,8 +79,8 @@ func (h *Handler) action(path string, accepted parameters, serve func(*request) 
 }
 
 // wantsJSON reports whether the response must be JSON instead of HTML. JSON is the default, because
-// generated clients send no Accept header, whereas browsers always ask for HTML. Only a form gets
-// HTML by default.
+// generated API clients send no Accept header, whereas browsers always ask for HTML. The exception
+// is a posted form, which gets HTML unless it asks for JSON.
 func (r *request) wantsJSON() bool {
 	switch accept := r.Header.Get("Accept"); {
 	case r.sentJSON():
@@ -106,7 +108,8 @@ func badRequest(format string, args ...any) error {
 	return &Problem{http.StatusBadRequest, fmt.Sprintf(format, args...)}
 }
 
-// parseBody fills PostForm.
+// parseBody decodes a JSON or form body into r.PostForm, and rejects parameters that are not in
+// accepted.
 func (r *request) parseBody(accepted parameters) error {
 	if r.URL.RawQuery != "" {
 		return badRequest("This request takes no query string. Send its parameters in the body.")

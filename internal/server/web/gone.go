@@ -11,7 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
 )
 
-// Gone is the page of a deleted tag or image, for viewers who may restore it.
+// Gone is the page that replaces the page of a deleted tag or image. Only viewers with permission
+// to restore images see it.
 type Gone struct {
 	Message    string       `json:"error"`
 	Deleted    DeletedImage `json:"deleted"`

@@ -25,13 +25,13 @@ type Image struct {
 	Tag        string        `json:"tag,omitempty"`
 	Digest     digest.Digest `json:"digest"` // the digest of the image, or of the index that the tag points to
 	MediaType  string        `json:"media_type"`
-	Kind       string        `json:"kind"` // see artifact
+	Kind       string        `json:"kind"` // such as "image", "Helm chart", or "SBOM"
 	// ArtifactType is the type as it was pushed, or "" for an image.
 	ArtifactType string        `json:"artifact_type,omitempty"`
 	Subject      digest.Digest `json:"subject,omitempty"` // the manifest that this artifact is attached to
 	Pushed       time.Time     `json:"pushed"`
 	By           string        `json:"by,omitempty"`
-	Pulled       time.Time     `json:"pulled,omitzero"` // see images.Store.LastPull
+	Pulled       time.Time     `json:"pulled,omitzero"` // the time of the last pull, or zero
 	Command      string        `json:"command"`         // the first of Commands
 	Commands     []PullCommand `json:"commands"`
 	// Platform is the platform of the displayed image, such as "linux/arm64", or "" if it is
@@ -49,8 +49,8 @@ type Image struct {
 	// Signatures are the results of verifying the signatures on Digest. If the page shows a
 	// signature or an attestation, they are the results of verifying that artifact against Subject.
 	Signatures []Signature `json:"signatures,omitempty"`
-	// PlatformSignatures are the verdicts for the selected image of an index. They say nothing
-	// about the index or its other images.
+	// PlatformSignatures are the results of verifying the signatures on the selected image of an
+	// index. They say nothing about the index or its other images.
 	PlatformSignatures []Signature  `json:"platform_signatures,omitempty"`
 	History            []TagVersion `json:"history,omitempty"`
 	Notices            Notices      `json:"notices,omitempty"`
@@ -58,7 +58,8 @@ type Image struct {
 	// is nil for an artifact, and before the registry's first scan.
 	Scan     *ScanStatus `json:"scan,omitempty"`
 	Findings []Finding   `json:"findings,omitempty"`
-	// Assessment covers Digest with all its platforms. It is nil unless assessor.isNeeded.
+	// Assessment describes the manifest Digest, including all of its platforms. It is nil if the
+	// registry has no scans, pull rules, trusted keys, or reports of running images.
 	Assessment *Assessment `json:"assessment,omitempty"`
 	// Rules names the pull rules that cover the repository. Exceptions lists the exceptions that
 	// apply to the image Digest.
@@ -106,8 +107,8 @@ type Layer struct {
 	// lists the other repositories with the layer, limited to those that the viewer may pull.
 	Images       int      `json:"images"`
 	Repositories []string `json:"repositories,omitempty"`
-	// More is true if Images or Repositories has reached its limit, so others may share the layer
-	// too.
+	// More is true if Images or Repositories was cut off at its limit, so that more images or
+	// repositories may share the layer.
 	More   bool  `json:"more,omitempty"`
 	Share  int64 `json:"-"` // the percentage of the image's size
 	IsFile bool  `json:"-"` // the layer can be downloaded as a file
@@ -296,7 +297,7 @@ func layersOf(m *manifest, config *v1.Image) []Layer {
 	return list
 }
 
-// hasImageConfig reports whether the configuration is that of a container image.
+// hasImageConfig reports whether the manifest's configuration blob describes a container image.
 func (m *manifest) hasImageConfig() bool {
 	return m.Config != nil && kindOf(m.Config.MediaType) == kindImage && !isOllamaModel(m)
 }

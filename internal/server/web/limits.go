@@ -23,17 +23,18 @@ import (
 // Anyone with push access controls the content that the pages read. These constants therefore limit
 // the size of that content, the number of its entries, and the number of concurrent readers.
 const (
-	// maxBlob bounds a configuration in bytes.
+	// maxBlob is the maximum size in bytes of a configuration blob that a page reads.
 	maxBlob = 4 << 20
-	// maxConfigEntries and maxManifestEntries bound the JSON values of one document.
+	// maxConfigEntries and maxManifestEntries limit the number of JSON values in a configuration
+	// blob and in a manifest, respectively.
 	maxConfigEntries   = 20_000
 	maxManifestEntries = 100_000
 	// maxRows limits the number of rows in each list on a page.
 	maxRows = 1000
 )
 
-// readers bounds the concurrent work on user content. To rule out deadlocks, a goroutine acquires
-// the semaphores in the order of the fields.
+// readers holds the semaphores that limit concurrent work on pushed content. To rule out deadlocks,
+// a goroutine must acquire them in the order of the fields.
 type readers struct {
 	imagePages, sbomPages *semaphore.Weighted // requests for image pages and SBOM pages
 	searches, scanUploads *semaphore.Weighted // requests that search, or that store a scan
@@ -136,7 +137,8 @@ func whyUnreadable(err error) string {
 	return "the storage failed; the registry's log has the reason"
 }
 
-// logStorageFailure logs the error of reading a blob, unless whyUnreadable explains it.
+// logStorageFailure logs an error from reading a blob. It skips expected errors, such as invalid
+// content, a missing blob, a busy registry, or a canceled request.
 func (h *Handler) logStorageFailure(err error, repository string, d digest.Digest) {
 	explained := []error{images.ErrBlobUnknown, images.ErrManifestUnknown, errBusy, signatures.ErrBusy, context.Canceled}
 	if err != nil && !isPermanent(err) && !slices.ContainsFunc(explained, func(e error) bool { return errors.Is(err, e) }) {
@@ -171,7 +173,8 @@ func (h *Handler) decodeBlob(ctx context.Context, repository string, d digest.Di
 	return h.withBlob(ctx, repository, d, func(content []byte) error { return decodeJSON(content, v, maxConfigEntries) })
 }
 
-// decodeJSON returns nil or a contentError.
+// decodeJSON decodes JSON content that has at most limit values into v. Any error is a
+// contentError, whose text can be shown to the viewer.
 func decodeJSON(content []byte, v any, limit int) error {
 	var syntax *json.SyntaxError
 	switch err := jsonlimit.Unmarshal(content, v, limit); {

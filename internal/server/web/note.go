@@ -29,11 +29,12 @@ const (
 	doneRevoked  = "revoked"
 )
 
-// maxNote bounds the query of a note in bytes, so that proxies accept the URL.
+// maxNote is the maximum length in bytes of the query string that carries a flash message, so that
+// proxies accept the URL.
 const maxNote = 6000
 
-// redirect sends the browser to a page with a note. The note has an HMAC, because a forged link
-// could otherwise trick a user into pressing "Undo".
+// redirect sends the browser to a page, with the flash message q in the query string. The message
+// is signed with an HMAC, because a forged link could otherwise trick a user into pressing "Undo".
 func (h *Handler) redirect(ctx context.Context, path string, q url.Values) *page {
 	seal, err := h.seal(ctx, q)
 	if err != nil {
@@ -45,7 +46,7 @@ func (h *Handler) redirect(ctx context.Context, path string, q url.Values) *page
 }
 
 func (h *Handler) seal(ctx context.Context, q url.Values) (string, error) {
-	secret, err := h.opt.Images.SharedSecret(ctx) // the next page may come from another registry
+	secret, err := h.opt.Images.SharedSecret(ctx) // another registry process may serve the next page
 	if err != nil {
 		return "", err
 	}
@@ -54,8 +55,8 @@ func (h *Handler) seal(ctx context.Context, q url.Values) (string, error) {
 	return base64.RawURLEncoding.EncodeToString(mac.Sum(nil)), nil
 }
 
-// note reads the note that the method redirect put into the query. The result is empty if the query
-// has no valid note.
+// note verifies and decodes the flash message that Handler.redirect put into a query string. The
+// result is empty if the query has no validly signed message.
 func (h *Handler) note(ctx context.Context, q url.Values) (n note) {
 	seal := q.Get("seal")
 	if seal == "" {
@@ -138,7 +139,7 @@ func (h *Handler) undoRestore(ctx context.Context, repository string, restored [
 	for _, one := range restored {
 		tagged := false
 		for _, name := range one.Tags {
-			if images.AttachedTo(name) != "" { // It is deleted with its image.
+			if images.AttachedTo(name) != "" { // A cosign tag is deleted with the image that it belongs to.
 				continue
 			}
 			if len(undo["tag"])+len(undo["untag"]) == maxSelected {

@@ -9,8 +9,9 @@ import (
 )
 
 // Pages read their query parameters through the methods in this file, which record the parameters
-// that had an effect. The response names all other parameters in Warning headers. They are not
-// refused, because reading changes nothing, and links and scripts often carry extra parameters.
+// that had an effect. A JSON response names all other parameters in Warning headers. Such a request
+// is not refused, because a GET request changes nothing, and links and scripts often carry extra
+// parameters.
 
 // query returns a parameter that accepts any text. If it is repeated, the first value applies.
 func (r *request) query(name string) string {
@@ -38,7 +39,8 @@ func (r *request) choice(name string, values ...string) string {
 	return value
 }
 
-// rows returns the number of rows that the query parameter n selects.
+// rows returns the number of rows per page: large if the query parameter "n" has that value, and
+// standard otherwise.
 func (r *request) rows(standard, large int) int {
 	if r.choice("n", strconv.Itoa(standard), strconv.Itoa(large)) == strconv.Itoa(large) {
 		return large
@@ -85,8 +87,9 @@ func (r *request) warnOfIgnoredQuery() {
 	}
 }
 
-// wantsRefresh reports whether the request asks for new values instead of cached ones. For
-// compatibility, any value has that effect, but only 1 and true are accepted without a warning.
+// wantsRefresh reports whether the query parameter "refresh" asks for new values instead of cached
+// ones. For compatibility, any non-empty value counts, but values other than "1" and "true" cause a
+// Warning header.
 func (r *request) wantsRefresh() bool {
 	return r.choice("refresh", "", "1", "true") != "" || r.URL.Query().Get("refresh") != ""
 }

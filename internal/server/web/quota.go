@@ -41,7 +41,8 @@ type Freed struct {
 	Manifests int     `json:"manifests"`
 	Blobs     int     `json:"blobs"`
 	Quotas    []Quota `json:"quotas"` // the quotas of the selected repositories after the operation
-	// UnfinishedPushes describes the layers that are too recent to be removed.
+	// UnfinishedPushes describes the layers that were kept because they were uploaded recently, so
+	// their manifest may still be pushed.
 	UnfinishedPushes db.AwaitedBlobs `json:"unfinished_pushes,omitzero"`
 }
 
@@ -61,8 +62,9 @@ func (v *Viewer) mayFree(repository string) bool {
 	return v.mayPull(repository) && v.mayRestore(repository)
 }
 
-// visibleQuotas returns the quotas that can refuse a push by the viewer. Showing them leaks
-// nothing, because the refusal would reveal the same numbers.
+// visibleQuotas returns the quotas that apply to repositories to which the viewer may push, or all
+// quotas for an administrator. Showing them leaks nothing, because the error for a push that
+// exceeds a quota reveals the same numbers.
 func visibleQuotas(all []usage.QuotaUsage, viewer *Viewer) (list []Quota) {
 	mayPush := func(repository string) bool { return viewer.May(Push, repository) }
 	for _, q := range all {

@@ -93,8 +93,9 @@ func (h *Handler) violations(ctx context.Context, image imageRef) ([]pullrules.V
 // Rule is a pull rule as it applies to one repository.
 type Rule struct {
 	*policy.PullRule
-	// Tolerated are the current exceptions for vulnerabilities. An exception for an image appears
-	// only on that image's page, because the image may be in a hidden repository.
+	// Tolerated lists the rule's unexpired exceptions for vulnerabilities. Exceptions for images
+	// are left out, because they could reveal an image in a repository that the viewer may not see.
+	// They appear only on the page of their image.
 	Tolerated []policy.Exception
 }
 

@@ -37,12 +37,12 @@ type Repositories struct {
 	Notices    Notices `json:"notices,omitempty"`
 }
 
-// HasScans reports whether a row has a scan status.
+// HasScans reports whether any repository on the page has a scan status.
 func (v *Repositories) HasScans() bool {
 	return slices.ContainsFunc(v.Repositories, func(r Repository) bool { return r.Assessment != nil && r.Assessment.Scan != nil })
 }
 
-// HasRunning reports whether a row has an environment.
+// HasRunning reports whether any repository on the page has an image that runs in an environment.
 func (v *Repositories) HasRunning() bool {
 	return slices.ContainsFunc(v.Repositories, func(r Repository) bool { return len(r.Environments) > 0 })
 }
@@ -81,7 +81,8 @@ type Repository struct {
 	// Pulled is the day of the last pull.
 	Pulled *time.Time `json:"pulled,omitempty"`
 	Share  int64      `json:"-"` // the size as a percentage of the largest on the page
-	// Assessment describes the image of the tag Newest; see assessor.assessAll.
+	// Assessment describes the image that the tag Newest points to. It is nil if that image cannot
+	// be read, or if the registry uses none of the features that an Assessment reports.
 	Assessment   *Assessment `json:"assessment,omitempty"`
 	Environments []string    `json:"environments,omitempty"` // where any image of the repository runs
 }
@@ -136,7 +137,8 @@ func (h *Handler) repositories(r *request) (*page, error) {
 	return &page{Title: "Repositories", Section: "repositories", template: "repositories.html", view: v}, nil
 }
 
-// assessRepositories fills in the assessments and the environments of the rows.
+// assessRepositories fills in, for each repository on the page, the assessment of its newest image
+// and the environments in which its images run.
 func (h *Handler) assessRepositories(ctx context.Context, v *Repositories) error {
 	a, err := h.newAssessor(ctx)
 	if err != nil {

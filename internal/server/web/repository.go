@@ -20,7 +20,7 @@ type RepositoryPage struct {
 	Name    string    `json:"name"`
 	Tags    int       `json:"tags"`
 	Bytes   *int64    `json:"bytes"`             // null if not computed yet
-	Partial bool      `json:"partial,omitempty"` // see Repository
+	Partial bool      `json:"partial,omitempty"` // Bytes is a lower bound
 	Pushed  time.Time `json:"pushed"`
 	Search  string    `json:"search,omitempty"`
 	Sort    string    `json:"sort"` // "pushed" (newest first) or "version" (highest first)
@@ -29,15 +29,16 @@ type RepositoryPage struct {
 
 	Paging
 
-	HasScans   bool   `json:"-"` // a line has a scan status
-	HasRunning bool   `json:"-"` // a line has an environment
-	Blocked    bool   `json:"-"` // pull rules refuse Command, and every other line
+	HasScans   bool   `json:"-"` // a listed tag has a scan status
+	HasRunning bool   `json:"-"` // a listed tag runs in an environment
+	Blocked    bool   `json:"-"` // pull rules refuse every listed tag, so Command will fail
 	Rules      []Rule `json:"-"`
 	MayDelete  bool   `json:"may_delete"`
 	Command    string `json:"command,omitempty"`
-	// Description is the description of the image in Command.
+	// Description is the description annotation or label of the image that Command pulls.
 	Description string `json:"description,omitempty"`
-	// Waiting is shown only in the browser, because scripts have /ui/waiting.
+	// Waiting lists the new images that the mirror is still delaying in this repository. It is left
+	// out of the JSON document, because scripts can request /ui/waiting.
 	Waiting WaitingImages `json:"-"`
 }
 
@@ -45,7 +46,7 @@ type RepositoryPage struct {
 type TagLine struct {
 	Tag       string        `json:"tag"`
 	Digest    digest.Digest `json:"digest"`
-	Kind      string        `json:"kind"` // see artifact
+	Kind      string        `json:"kind"` // such as "image", "Helm chart", or "SBOM"
 	Platforms []string      `json:"platforms,omitempty"`
 	Bytes     int64         `json:"bytes"`
 	Immutable bool          `json:"immutable,omitempty"` // a rule forbids changing or deleting the tag
@@ -121,7 +122,7 @@ func (h *Handler) repository(r *request) (*page, error) {
 		v.Bytes, v.Partial = &lines[0].bytes, lines[0].partial
 	}
 	if len(v.Images) > 0 {
-		// Offer a command that works.
+		// Show the pull command for the first image that no pull rule refuses, if there is one.
 		newest := &v.Images[max(slices.IndexFunc(v.Images, func(l TagLine) bool { return !l.Blocked() }), 0)]
 		v.Blocked = newest.Blocked()
 		// An error means that the image has just been deleted.
@@ -192,8 +193,8 @@ func (h *Handler) tagLines(ctx context.Context, repository string, tags []images
 	return slices.DeleteFunc(lines, func(l TagLine) bool { return l.Tag == "" }), err
 }
 
-// first moves the n smallest entries to the front and sorts only those, because a page shows 50 of
-// up to 100,000 tags.
+// first moves the n smallest entries to the front with quickselect, and sorts them. It avoids a
+// full sort, because a page shows only 50 of up to 100,000 tags.
 func first(tags []images.TagEntry, n int, compare func(a, b images.TagEntry) int) {
 	n = min(n, len(tags))
 	low, high := 0, len(tags) // the nth entry is in this range, and all entries before the range belong at the front

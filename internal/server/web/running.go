@@ -14,15 +14,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 )
 
-// This file has the routes for lists of running images. They have no HTML pages.
+// This file has the routes through which clients report and list the images that run in each
+// environment, such as a Kubernetes cluster. The routes serve only JSON.
 
 // RunningOptions configure the routes for running images.
 type RunningOptions struct {
 	Store *images.Store
-	// Hosts lists this registry's names in the configuration.
+	// Hosts lists the host names that the configuration gives for this registry.
 	Hosts []string
-	// Mirrored returns the repository that caches a repository of another registry, or "" if there
-	// is none. For the host "", the path is a name in this registry. It is nil without a mirror.
+	// Mirrored returns the local repository that caches the repository path of the upstream
+	// registry host, or "" if there is none. If host is "", path is a repository name in this
+	// registry. Mirrored is nil if the registry has no pull-through cache.
 	Mirrored func(ctx context.Context, host, path string) string
 	// MixedVersions reports whether the members of a cluster run different versions. It may be nil.
 	MixedVersions func(ctx context.Context) bool
@@ -32,7 +34,7 @@ const (
 	reportRoute = "POST /ui/running/report"
 	// maxReportBytes limits the body of a report.
 	maxReportBytes = 8 << 20
-	// maxHosts limits the names that a report gives for this registry.
+	// maxHosts limits the number of host names that a report can declare as names of this registry.
 	maxHosts = 100
 )
 
@@ -49,7 +51,8 @@ func (h *Handler) addRunningRoutes() {
 	h.action("/ui/running/remove", environmentParameters, onlyJSON(h.release("running-remove", running.Remove)))
 }
 
-// onlyJSON refuses browsers and anonymous clients.
+// onlyJSON wraps a handler so that it refuses requests for HTML. If the registry has
+// authentication, the wrapper also refuses anonymous clients.
 func onlyJSON(serve func(*request) (any, error)) func(*request) (*page, error) {
 	return func(r *request) (*page, error) {
 		switch {
@@ -63,7 +66,8 @@ func onlyJSON(serve func(*request) (any, error)) func(*request) (*page, error) {
 	}
 }
 
-// environments lists all environments for an administrator, and a reporter's own for others.
+// environments lists the environments that the viewer may see. An administrator sees all of them,
+// and any other user sees only the environments for which that user is the reporter.
 func (h *Handler) environments(r *request) (any, error) {
 	list, err := running.Read(r.Context(), h.opt.Running.Store)
 	if err != nil {
@@ -73,7 +77,7 @@ func (h *Handler) environments(r *request) (any, error) {
 	return &running.EnvironmentList{Environments: slices.DeleteFunc(list.Environments(), isHidden)}, nil
 }
 
-// report replaces the list of an environment.
+// report replaces the list of images that run in an environment with the list in the request.
 func (h *Handler) report(r *request) (any, error) {
 	if err := r.parseBody(reportParameters); err != nil {
 		return nil, err
@@ -119,7 +123,7 @@ func (h *Handler) report(r *request) (any, error) {
 			receipt.Environment = e
 		}
 	}
-	missing, err := running.FindMissing(r.Context(), opt.Store, pushed) // A pull fetches a mirrored image again.
+	missing, err := running.FindMissing(r.Context(), opt.Store, pushed) // Mirrored images can be fetched again.
 	if err != nil {
 		return nil, err
 	}
@@ -130,8 +134,9 @@ func (h *Handler) report(r *request) (any, error) {
 	return receipt, nil
 }
 
-// sortReferences returns the images of a report that belong to this registry, and on which the
-// viewer may report. It accounts for all other references in the receipt.
+// sortReferences classifies the image references in a report. It returns the images of this
+// registry on which the viewer may report, split into pushed and mirrored images. It records
+// references to other registries, and references that the viewer may not report, in the receipt.
 func (h *Handler) sortReferences(r *request, receipt *running.Receipt) (pushed, mirrored []running.Image, err error) {
 	texts, opt := r.PostForm["images"], &h.opt.Running
 	if len(texts) > workload.MaxReferences || len(r.PostForm["hosts"]) > maxHosts {
@@ -175,7 +180,8 @@ func (h *Handler) sortReferences(r *request, receipt *running.Receipt) (pushed, 
 	return pushed, mirrored, nil
 }
 
-// withoutPort normalizes a host. Ports are ignored, because a proxy or a Service may change them.
+// withoutPort returns a host name in lower case and without its port. Hosts are compared without
+// ports, because a proxy or a Kubernetes Service may change the port.
 func withoutPort(host string) string {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name
@@ -183,7 +189,9 @@ func withoutPort(host string) string {
 	return strings.ToLower(strings.Trim(host, "[]"))
 }
 
-// release returns the handler of an action that ends the protection of images.
+// release returns the handler of an administrator's action that stops protecting some or all of an
+// environment's images from deletion. The function apply makes the change, and action is its name
+// in the audit log.
 func (h *Handler) release(action string, apply func(context.Context, *images.Store, string) (int, error)) func(*request) (any, error) {
 	return func(r *request) (any, error) {
 		name := r.PostForm.Get("environment")

@@ -22,7 +22,7 @@ import (
 
 // This file has the two routes that scanners use. They have no HTML pages.
 
-// maxDue limits the images in one response.
+// maxDue limits the number of images in one response to a scanner that asks what to scan next.
 const maxDue = 100
 
 // dueImages lists the images that the viewer should scan next.
@@ -41,12 +41,13 @@ func (h *Handler) dueImages(r *request) (*page, error) {
 	return &page{template: jsonOnly, view: due}, err
 }
 
-// jsonOnly is the template of a page that is sent only to clients that want JSON.
+// jsonOnly is a placeholder for the template name of a response that has no HTML form.
 const jsonOnly = "(JSON only)"
 
 const storeScanRoute = "POST /ui/scans/{reference...}"
 
-// storeScan stores a report or a failure, and responds with the image's new status.
+// storeScan stores the report of a scan, or the reason why the scan failed. It responds with the
+// image's new scan status.
 func (h *Handler) storeScan(r *request) (*page, error) {
 	repository, _, d := splitReference(r.PathValue("reference"))
 	switch {
@@ -95,8 +96,9 @@ func (h *Handler) storeScan(r *request) (*page, error) {
 // maxUploadEntries limits the JSON values in an upload.
 const maxUploadEntries = 1_500_000
 
-// readUpload decodes the body. It refuses unknown fields and missing lists, because a misspelled
-// field would otherwise be stored as "no findings".
+// readUpload decodes the scan result in the request body. It refuses unknown fields and missing
+// lists, because a report with a misspelled field name would otherwise be stored as a scan without
+// findings.
 func (r *request) readUpload() (upload scan.Upload, err error) {
 	control := http.NewResponseController(r.w)
 	deadline, _ := r.Context().Deadline()
@@ -106,7 +108,8 @@ func (r *request) readUpload() (upload scan.Upload, err error) {
 		return upload, badRequest("The request body is incomplete or larger than %d MiB.", scan.MaxBytes>>20)
 	}
 	_ = control.SetReadDeadline(time.Time{})
-	// A missing severity would be decoded as "unknown", which no severity rule refuses.
+	// Decode the severities separately, to detect a finding that has none. A missing severity would
+	// otherwise become "unknown", and no pull rule refuses an image for that severity.
 	type rating struct{ Severity *scan.Severity }
 	var ratings struct{ Report struct{ Findings []rating } }
 	if err = jsonlimit.Unmarshal(body, &ratings, maxUploadEntries); err == nil {

@@ -12,7 +12,7 @@ import (
 type SearchPage struct {
 	Search string `json:"search"`
 	search.Results
-	// Hits hides the field of Results.
+	// Hits shadows Results.Hits, and adds an assessment to each hit.
 	Hits    []SearchHit `json:"hits"`
 	Notices Notices     `json:"notices,omitempty"`
 	Paging
@@ -21,8 +21,9 @@ type SearchPage struct {
 // SearchHit is a row of the search results.
 type SearchHit struct {
 	search.Hit
-	// Assessment describes the image of the first tag, which names the row and may point to an
-	// index. Without tags, it describes the image Digest. See assessor.assessAll.
+	// Assessment describes the image or index that the hit's first tag points to. If the hit has no
+	// tags, it describes the image with the hit's digest. It is nil if the image cannot be read, or
+	// if the registry uses none of the features that an Assessment reports.
 	Assessment *Assessment `json:"assessment,omitempty"`
 	Path       string      `json:"-"` // the page of the assessed image, relative to /ui/
 }
@@ -50,7 +51,7 @@ func (h *Handler) search(r *request) (*page, error) {
 	return p, h.assessHits(r.Context(), v)
 }
 
-// assessHits converts v.Results.Hits into v.Hits.
+// assessHits fills v.Hits with the hits in v.Results.Hits, adding an assessment and a link to each.
 func (h *Handler) assessHits(ctx context.Context, v *SearchPage) error {
 	a, err := h.newAssessor(ctx)
 	if err != nil {

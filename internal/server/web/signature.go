@@ -12,7 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/signatures"
 )
 
-// Signature is the verdict on one signature.
+// Signature is the result of verifying one signature.
 type Signature struct {
 	// Identity is the subject of the signing certificate, and Issuer is its OIDC issuer. Both are
 	// empty for a signature with a bare key.
@@ -39,7 +39,8 @@ func (h *Handler) readSignatures(ctx context.Context, repository string, m *imag
 	}
 }
 
-// verdicts returns the current verdicts on the artifact's signatures for a subject.
+// verdicts reports, for each signature in the artifact, whether it is a valid signature on subject
+// at the given time. The argument where says how the artifact is attached to subject.
 func (a *artifact) verdicts(now time.Time, subject digest.Digest, where signatures.Location) (list []Signature) {
 	for _, s := range a.Verdicts(now, subject, where) {
 		verdict := Signature{Identity: s.Identity, Issuer: s.Issuer, Verified: s.Verified, Problem: s.Problem}
@@ -51,7 +52,8 @@ func (a *artifact) verdicts(now time.Time, subject digest.Digest, where signatur
 	return list
 }
 
-// signaturesOn collects the distinct verdicts for one subject, with the verified ones first.
+// signaturesOn returns the distinct verification results of the signatures that are attached to
+// subject, with the verified signatures first.
 func signaturesOn(subject digest.Digest, attached []Attached) (list []Signature) {
 	for _, a := range attached {
 		if a.Kind == kindSignature && a.Subject == subject {
@@ -62,7 +64,7 @@ func signaturesOn(subject digest.Digest, attached []Attached) (list []Signature)
 		return cmp.Or(cmp.Compare(min(len(b.Verified), 1), min(len(a.Verified), 1)), cmp.Compare(a.Verified, b.Verified),
 			cmp.Compare(a.Identity, b.Identity), cmp.Compare(a.Issuer, b.Issuer), cmp.Compare(a.Problem, b.Problem))
 	})
-	return slices.Compact(list) // A reproducible build signs the same digest again.
+	return slices.Compact(list) // A reproducible build can sign the same digest many times.
 }
 
 // maxRowSignatures limits the signature artifacts that are verified for one row of a list.

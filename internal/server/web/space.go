@@ -66,7 +66,7 @@ type SpaceLine struct {
 // spaceReport holds the data for the space page.
 type spaceReport struct {
 	shares   *usage.Shares
-	freeBy   time.Time // see SpaceTotal
+	freeBy   time.Time // when all currently unused space will have been freed
 	expiring []gc.Expired
 	// expiringCut is true if the preview of the retention rules stopped at maxExpiring.
 	expiringCut bool
@@ -74,7 +74,8 @@ type spaceReport struct {
 
 const (
 	spaceAge = 10 * time.Minute
-	// shownSpace and shownExpiring bound the lines of the page.
+	// shownSpace limits the rows in each table of sizes on the page, and shownExpiring limits the
+	// rows of images that the retention rules will remove.
 	shownSpace    = 100
 	shownExpiring = 50
 	maxExpiring   = 20_000
@@ -162,8 +163,9 @@ func (h *Handler) spacePage(r *request) (*page, error) {
 	return &page{Title: "Space", Section: "space", template: "space.html", view: v}, nil
 }
 
-// refresh makes the next call of get read the value again. Because any viewer can request this, it
-// has no effect while a read is running, or until as much time has passed as the last read took.
+// refresh makes the next call of get read the value again. Any viewer can request a refresh, so it
+// is rate-limited: it has no effect while a read is running, nor after a read until the duration of
+// that read has passed again.
 func (s *snapshot[T]) refresh() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -172,8 +174,9 @@ func (s *snapshot[T]) refresh() {
 	}
 }
 
-// spaceLines adds up the repositories that a viewer may pull, as if there were no others.
-// Administrators see all repositories, even those that nobody has access to any more.
+// spaceLines returns the sizes of the largest namespaces and repositories. It counts only the
+// repositories that the viewer may pull, so that the sizes reveal nothing about other repositories.
+// Administrators see all repositories, even those that nobody may pull any more.
 func spaceLines(shares *usage.Shares, viewer *Viewer, notices *Notices) (namespaces, repositories []SpaceLine) {
 	namespaces, repositories = []SpaceLine{}, []SpaceLine{}
 	folderOf, repositoryOf := make([]int, len(shares.List)), make([]int, len(shares.List))

@@ -2,7 +2,8 @@ package web
 
 import "net/http"
 
-// status lists the problems of the registry. They can name any repository, token, or machine.
+// status lists the problems of the registry. Only administrators may see the page, because a
+// problem can name any repository, token, or machine.
 func (h *Handler) status(r *request) (*page, error) {
 	switch {
 	case h.opt.Status == nil:

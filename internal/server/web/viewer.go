@@ -22,8 +22,9 @@ type Viewer struct {
 	// ByToken is true if the viewer authenticated with a token. A token cannot create other tokens,
 	// because they could have more permissions or last longer.
 	ByToken bool
-	// MayRevoke is true if a viewer with a token may revoke tokens, which needs Admin. Without access
-	// rules, every robot has Admin, but none was chosen to be an administrator.
+	// MayRevoke is true if a viewer who authenticated with a token may revoke tokens. This requires
+	// an access rule that grants the admin permission. The field Admin is not sufficient, because
+	// it is true for every robot if the registry has no access rules.
 	MayRevoke bool
 	// Users is true if the registry has authentication.
 	Users bool

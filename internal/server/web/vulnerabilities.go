@@ -31,12 +31,14 @@ func (p *VulnerabilitiesPage) Levels() []scan.Severity {
 type Vulnerability struct {
 	search.Vulnerability
 	Advisory string `json:"advisory,omitempty"` // the URL of a public description
-	// RepositoryCount is the number of affected repositories. Repositories has only the first ones.
+	// RepositoryCount is the number of all affected repositories, whereas the list Repositories is
+	// cut off at maxRepositoriesPerRow.
 	RepositoryCount int                      `json:"repository_count"`
 	Exceptions      []VulnerabilityException `json:"exceptions,omitempty"`
 }
 
-// VulnerabilityException is an exception with the affected repositories that it covers.
+// VulnerabilityException is an exception to a pull rule that allows a vulnerability. Repositories
+// lists the affected repositories to which the exception applies.
 type VulnerabilityException struct {
 	pullrules.Exception
 	Repositories []string `json:"repositories"`
@@ -92,7 +94,8 @@ func (h *Handler) describeVulnerability(found *search.Vulnerability) Vulnerabili
 	return v
 }
 
-// advisorySites are the public databases of vulnerabilities, with the names that each one has.
+// advisorySites lists the public vulnerability databases, each with a pattern for the IDs that it
+// describes and the URL prefix for an ID.
 var advisorySites = []struct {
 	names  *regexp.Regexp
 	prefix string
@@ -102,8 +105,9 @@ var advisorySites = []struct {
 	{regexp.MustCompile(`^(GO|PYSEC|RUSTSEC|OSV|MAL|DSA|DLA|USN|RHSA|ALSA|RLSA|SUSE-SU)-[\d:-]+$`), "https://osv.dev/vulnerability/"},
 }
 
-// advisoryURL returns the address of a public description of a vulnerability with the given names,
-// or "". It is derived from the names, so a scanner cannot place links on the pages.
+// advisoryURL returns the URL of a public description of the vulnerability with the given IDs, or
+// "" if no known database matches. The URL is built from the IDs instead of being taken from the
+// scan report, so that a scanner cannot place arbitrary links on the pages.
 func advisoryURL(names ...string) string {
 	for _, name := range names {
 		for _, site := range advisorySites {

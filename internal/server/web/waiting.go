@@ -6,7 +6,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/delay"
 )
 
-// WaitingImages lists the images that delayed tags of the mirror do not serve yet.
+// WaitingImages lists the images to which upstream tags have moved, but which the pull-through
+// cache does not serve yet because the configured delay has not passed.
 type WaitingImages struct {
 	Images  []delay.Image `json:"images"`
 	Notices Notices       `json:"notices,omitempty"`
@@ -23,8 +24,8 @@ func (h *Handler) waiting(r *request) (*page, error) {
 	return &page{Title: "Waiting", Section: "waiting", template: "waiting.html", view: v}, nil
 }
 
-// waitingIn returns the waiting images that the viewer may see in a repository, or in all
-// repositories if it is "".
+// waitingIn returns the images of a repository that the pull-through cache is still delaying,
+// limited to those that the viewer may pull. An empty name selects all repositories.
 func (h *Handler) waitingIn(r *request, repository string) (v WaitingImages, err error) {
 	if h.opt.Waiting == nil {
 		return v, nil

@@ -70,7 +70,8 @@ type Usage interface {
 // Collector is the part of gc.Collector that the pages use.
 type Collector interface {
 	FreeQuota(ctx context.Context, repositories []string) (gc.Result, error)
-	// Pending returns when the first and the last review of deleted objects are due.
+	// LastReviewDue returns when garbage collection is due to review the last of the deleted
+	// objects, that is, to check whether it can be removed.
 	LastReviewDue(ctx context.Context) (time.Time, error)
 	// FreeBy returns when the space of deleted objects will be free, given the time when their last
 	// review is due.
@@ -105,8 +106,8 @@ type Options struct {
 	Bucket func() bucket.Status
 	// Cache returns the usage of the mirror cache. It is nil without a mirror.
 	Cache func() mirrorcache.Stats
-	// Waiting lists the images that the mirror delays in a repository, or in all repositories if it
-	// is "". Waiting is nil if the mirror has no delay.
+	// Waiting lists the new images that the pull-through cache is still delaying in a repository.
+	// An empty name selects all repositories. Waiting is nil if no delay is configured.
 	Waiting func(ctx context.Context, repository string) ([]delay.Image, error)
 	// Trust returns the keys and CAs that currently verify signatures. By default, there are none.
 	Trust func() *signature.TrustStore
@@ -139,7 +140,7 @@ type Change struct {
 	Digest     digest.Digest // "" for a whole repository, or for a tag regardless of its digest
 	Denied     string        // the reason for the denial, or ""
 	Failure    string        // why a scan has no result, or ""
-	// Environment is the list of running images that the action concerns, or "".
+	// Environment names the environment whose list of running images the action changes, or is "".
 	Environment string
 }
 
@@ -269,8 +270,9 @@ type request struct {
 	used   sync.Map // the names of the query parameters that had an effect
 }
 
-// maxWait returns how long a page waits for a slow value. A browser can reload, but a script would
-// mistake an empty result for the answer, so it waits as long as possible.
+// maxWait returns how long a page waits for a value that is slow to compute. A browser waits only
+// for the given duration, because it can reload the page. A JSON client waits as long as possible,
+// because a script would mistake an empty result for the answer.
 func (r *request) maxWait(browser time.Duration) time.Duration {
 	if r.wantsJSON() {
 		return pageTimeout
@@ -327,7 +329,7 @@ func (h *Handler) handler(serve func(*request) (*page, error)) http.Handler {
 		q := &request{Request: r.WithContext(ctx), w: w, viewer: h.opt.Sessions.Viewer(r)}
 		var p *page
 		var err error
-		if q.viewer.Refused != "" && q.wantsJSON() { // A script would mistake the anonymous view for its own.
+		if q.viewer.Refused != "" && q.wantsJSON() { // A script must not silently get the anonymous view.
 			err = &Problem{http.StatusUnauthorized, q.viewer.Refused}
 		} else {
 			p, err = serve(q)
