@@ -17,7 +17,8 @@ import (
 type change struct {
 	local *db.Tag         // the local tag, which was read before the source's tag
 	to    images.TagState // the source's tag; its Digest is "" if the source lacks the tag
-	// signature is a referrer that the source has revoked. If it is set, local and to are not.
+	// signature is the digest of a signature that the source has revoked, that is, deleted while
+	// keeping the signed image. If signature is set, the fields local and to are unset.
 	signature digest.Digest
 	// suspicion is the reason why this change needs an operator's confirmation even if no other
 	// tags have changed. It is "" if there is no such reason.
@@ -76,7 +77,9 @@ func (c *comparison) suspect(ctx context.Context, local *db.Tag, theirs images.T
 	case local.Undeleted && slices.ContainsFunc(local.History, func(h db.TagChange) bool { return h.By == c.actor }):
 		return "", nil // the tag was undeleted here, and an operator has since run "follow resume"
 	case extended && theirs.Changed.Before(c.pushed[local.Name]):
-		if local.By != c.actor { // the tag was pushed here before a failback
+		if local.By != c.actor {
+			// The follower did not set this tag, so a client pushed it to this registry before the
+			// repository began to follow the source ("follow failback").
 			return lostPush, nil
 		}
 		if moved {
@@ -91,7 +94,8 @@ func (c *comparison) suspect(ctx context.Context, local *db.Tag, theirs images.T
 		// The source has no registry ID, so a restore of the source cannot be told apart from a
 		// deliberate rollback.
 		return olderImage, nil
-	// The follower did not set this tag, so the tag was pushed here before a failback.
+	// If the follower did not set this tag, a client pushed it to this registry before the
+	// repository began to follow the source. The source may never have received that image.
 	case local.By != c.actor && (moved || theirs.Changed.Before(c.owner.Since)):
 		if missing, err := c.source.isDeleted(ctx, c.r.offered.Name, string(local.Digest)); err != nil || missing {
 			return unreplicated, err
@@ -107,8 +111,9 @@ func (c *comparison) suspect(ctx context.Context, local *db.Tag, theirs images.T
 }
 
 // isNeededByRunningImage reports whether a tag that the source has deleted belongs to an image that
-// this registry protects. A signature counts only if the source has deleted its image too, because
-// the signature was otherwise revoked.
+// this registry protects because the image is running. For an attached tag, such as a cosign
+// signature, the source must also have deleted the signed image. If the source still has that
+// image, it has revoked the signature on purpose.
 func (c *comparison) isNeededByRunningImage(ctx context.Context, local *db.Tag) (bool, error) {
 	subject := images.AttachedTo(local.Name)
 	c.runningMu.Lock()
@@ -122,9 +127,9 @@ func (c *comparison) isNeededByRunningImage(ctx context.Context, local *db.Tag) 
 
 // apply applies the planned changes of a repository, except those that await confirmation. It
 // handles attached tags, such as cosign signatures, last. That way they are deleted together with
-// their image, and an undelete restores both. Deletions need requests to the source, so they stay
-// in the plan unless it is reachable. Failures are recorded in the repository. The only error is
-// that the source is unavailable.
+// their image, and an undelete restores both. Each deletion is verified with the source first, so
+// deletions are postponed if reachable is false. The failure of a single change is recorded in r.
+// apply returns an error only if the source is unavailable or ctx has ended.
 func (f *Follower) apply(ctx context.Context, r *repository, reachable bool) (err error) {
 	isAttached := func(c *change) int { return min(1, len(images.AttachedTo(c.reference()))) }
 	slices.SortStableFunc(r.changes, func(a, b *change) int { return isAttached(a) - isAttached(b) })
@@ -132,8 +137,9 @@ func (f *Follower) apply(ctx context.Context, r *repository, reachable bool) (er
 		var failed error
 		switch {
 		case c.held || c.to.Digest == "" && !f.opt.Deletions:
-			// Keep the change in the plan. This includes a confirmed change for a tag that the
-			// source has lost, because Follower.admit would otherwise forget the confirmation.
+			// Do not apply the change, but keep it in r.changes. This also applies to a confirmed
+			// deletion when deletions are not followed, because Follower.admit forgets the
+			// confirmation of any change that is no longer planned.
 			return false
 		case c.to.Digest != "":
 			failed = f.setTag(ctx, r, c)

@@ -24,14 +24,15 @@ import (
 
 const (
 	maxConcurrentTags = 4
-	// searchInterval is how often the follower asks for new referrers of every image, if the source
-	// lacks the extension endpoints (see type source). Newer images are checked more often; see
-	// comparison.isSearchDue.
+	// searchInterval is how often the follower asks the source for new referrers of every image.
+	// This is needed only if the source lacks the extension endpoints of elliptics-registry, which
+	// list all referrers at once. Newly copied images are checked more often.
 	searchInterval = time.Hour
 	// maxRetryDelay limits the backoff for an image that the source cannot deliver.
 	maxRetryDelay = 15 * time.Minute
 	// maxFailures limits the failures that are remembered for a repository, so that a broken source
-	// cannot fill the memory. Further images are retried in every pass.
+	// cannot fill the memory. Images beyond this limit get no backoff, and are retried in every
+	// pass.
 	maxFailures = 32
 	// maxItemFailures limits the tags and referrers of a repository that are reported individually.
 	maxItemFailures = 1000
@@ -39,22 +40,24 @@ const (
 
 // result is the outcome of the last comparison of a repository.
 type result struct {
-	replaced  bool                        // the source has a new registry ID, and local tags do not match it yet
-	tags      int                         // the number of selected tags that exist locally
-	arrived   []time.Time                 // arrival times of the local tags that are newer than guardWindow
-	copying   map[digest.Digest]*download // images that are being copied
-	pending   map[string]*change          // by tag, the oldest change whose image is being copied; see catchUp
-	next      string                      // the first tag that found no free download; the next comparison starts there
-	paused    []string                    // tags that were changed locally, and so are not overwritten
-	kept      map[string]bool             // local tags that the source has deleted, or that are not selected
-	changes   []*change                   // moves and deletions that were not applied yet
-	failed    map[digest.Digest]failure   // images that could not be copied
-	expired   int                         // the number of the source's tags that a local retention rule has deleted
-	anExpired string                      // the first of these tags by name
-	deleted   []string                    // the source's tags that were deleted locally in another way, as by a purge
-	failures  map[string]error            // by item, such as "tag v1"
-	behind    error                       // the first item whose image is still being copied
-	err       error                       // why the repository as a whole could not be compared
+	replaced bool                        // the source has a new registry ID, and local tags do not match it yet
+	tags     int                         // the number of selected tags that exist locally
+	arrived  []time.Time                 // when each local tag first appeared, if that was within guardWindow
+	copying  map[digest.Digest]*download // images that are being copied
+	pending  map[string]*change          // for each tag, the oldest change whose image is still being copied
+	// next is the first tag whose download could not start because too many downloads were running.
+	// The next comparison begins with this tag.
+	next      string
+	paused    []string                  // tags that were changed locally, and so are not overwritten
+	kept      map[string]bool           // local tags that the source has deleted, or that are not selected
+	changes   []*change                 // moves and deletions that were not applied yet
+	failed    map[digest.Digest]failure // images that could not be copied
+	expired   int                       // the number of the source's tags that a local retention rule has deleted
+	anExpired string                    // the alphabetically first tag that a retention rule has deleted
+	deleted   []string                  // the source's tags that were deleted locally other than by retention, as by a purge
+	failures  map[string]error          // by item, such as "tag v1"
+	behind    error                     // names the first tag or referrer whose image is still being copied
+	err       error                     // why the repository as a whole could not be compared
 }
 
 // fail records that an item, such as a tag, could not be brought in step with the source.
@@ -69,8 +72,9 @@ func (r *result) fail(item string, err error) {
 	}
 }
 
-// isInterruption reports whether an error ends the whole pass, and says nothing about the item that
-// it has hit.
+// isInterruption reports whether an error means that ctx has ended or that the source is
+// unavailable. Such an error ends the whole pass, and is not the fault of the tag or image that was
+// being processed.
 func isInterruption(ctx context.Context, err error) bool {
 	return err != nil && ctx.Err() != nil || errors.Is(err, remote.ErrUnavailable)
 }
@@ -100,7 +104,7 @@ type comparison struct {
 	running   running.Guard
 
 	mu            sync.Mutex
-	copiedEarlier map[digest.Digest]*transfer.Repository // images that the download of an earlier pass has stored
+	copiedEarlier map[digest.Digest]*transfer.Repository // the copier of each image whose download began in an earlier pass
 	result
 }
 
@@ -113,7 +117,8 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 	}
 	r.noteOwner(&owner, f.opt.Name)
 	if f.failedOver && !r.followed.Load() {
-		// Keep the repository due, so that it is compared as soon as a failback ends the failover.
+		// After a failover, the follower takes on no new repositories. Reset the time of the last
+		// comparison, so that this repository is compared as soon as following resumes.
 		r.setResult(time.Time{}, result{})
 		return nil
 	}
@@ -148,11 +153,12 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 		r.setResult(start, result{})
 		return nil
 	case !r.followed.Load() && len(r.examples) == 0:
-		return nil // do not claim a repository with nothing to copy, because a claim is permanent
+		return nil // there is nothing to copy, so do not mark it as followed, which is permanent
 	}
-	// If the source has a new registry ID, keep the old ID as the last entry of the stored
-	// Owner.Via. A restarted follower then still notices the replacement, and still holds the
-	// changes back for confirmation.
+	// Owner.Via lists the IDs of the registries that the repository was copied through, and ends
+	// with the source's ID. If that ID has changed, keep the old ID as the last entry. A restarted
+	// follower then still notices that the source was replaced, and still holds the changes back
+	// for confirmation.
 	via := r.offered.Via
 	replaced := r.followed.Load() && len(via) > 0 && len(owner.Via) > 0 && via[len(via)-1] != owner.Via[len(owner.Via)-1]
 	if replaced {
@@ -175,8 +181,9 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 		return err
 	})
 	err = c.run(ctx, inventory)
-	// The local tags match the replaced source if the only remaining changes are confirmed ones for
-	// tags that the source has lost. Such changes stay in the plan if deletions are not followed.
+	// Decide whether the local tags now match the replaced source, so that its old ID can be
+	// forgotten. The only changes that may remain are confirmed deletions, which stay in the plan
+	// forever if the follower is configured not to delete tags.
 	matched := replaced && err == nil && c.behind == nil && len(c.failures) == 0 && slices.EqualFunc(c.changes, r.changes, func(now, before *change) bool {
 		return before.confirmed && now.reference() == before.reference() && now.to.Digest == "" && !f.opt.Deletions
 	})
@@ -230,8 +237,9 @@ func (f *Follower) checkFollowable(ctx context.Context, r *repository, owner *im
 func (f *Follower) isMirrored(name string) bool { return f.opt.Mirrored != nil && f.opt.Mirrored(name) }
 
 // claim records that a repository follows this source (see images.Owner), or updates the source's
-// details in that record. The start time must precede the check for local images. A push that the
-// check has missed then counts as a local change, so the follower does not overwrite its tag.
+// details in that record. The argument start must be a time before the caller checked that the
+// repository has no local images. A concurrent push that this check has missed is then newer than
+// start and counts as a local change, so the follower does not overwrite its tag.
 func (f *Follower) claim(ctx context.Context, r *repository, owner *images.Owner, via []string, start time.Time) (err error) {
 	if r.followed.Load() && owner.URL == f.opt.Client.URL && (via == nil || slices.Equal(owner.Via, via)) {
 		return nil
@@ -334,7 +342,8 @@ func (c *comparison) noteItem(ctx context.Context, item string, err error) error
 		case isInterruption(ctx, err):
 		case !errors.Is(err, errCopying):
 			c.fail(item, err)
-		case c.behind == nil || named.Error() < c.behind.Error(): // The same item is named in every pass.
+		case c.behind == nil || named.Error() < c.behind.Error():
+			// Choose the alphabetically first item, so that every pass reports the same item.
 			c.behind = named
 		}
 	})
@@ -421,8 +430,9 @@ func (c *comparison) record(change func()) {
 	change()
 }
 
-// countLocal counts a tag if it exists locally. It is called before the tags are synced, so that an
-// interrupted comparison does not lower the guard's limit.
+// countLocal counts a tag if it exists locally. The number of changes that need no confirmation is
+// a percentage of this count. countLocal is therefore called before the tags are synced, so that an
+// interrupted comparison does not leave the count too low.
 func (c *comparison) countLocal(t *db.Tag) {
 	if n := len(t.History); t.Digest != "" && n > 0 {
 		c.count(t.History[n-1].Set)

@@ -35,8 +35,9 @@ type TagDiff struct {
 	Name   string        `json:"name"`             // REPOSITORY:TAG, with the local name
 	Source digest.Digest `json:"source,omitempty"` // "" if the source lacks the tag
 	Local  digest.Digest `json:"local,omitempty"`  // "" if this registry lacks the tag
-	// Lacks is a referrer or a platform of the image that only the source serves. It is set only if
-	// the tag has the same digest on both sides.
+	// Lacks is the digest of a referrer or a platform image that the source serves for this tag,
+	// but this registry does not have. It is set only if the tag has the same digest in both
+	// registries.
 	Lacks digest.Digest `json:"lacks,omitempty"`
 	// Revoked is the digest or tag of a signature that this registry still has, but the source has
 	// deleted. It is set only if the image is otherwise identical in both registries.
@@ -57,9 +58,9 @@ type differ struct {
 	coverage *transfer.Coverage
 }
 
-// Diff compares every selected tag with the source, and copies nothing. Unlike a poll, it relies on
-// no fingerprints, ignores acknowledgments, and includes repositories that do not follow the
-// source. It must not run concurrently with Pass.
+// Diff compares every selected tag with the source, and copies nothing. Unlike Pass, it also
+// compares repositories that appear unchanged or that do not follow the source, and it reports
+// differences that an operator has acknowledged. It must not run concurrently with Pass.
 func (f *Follower) Diff(ctx context.Context, selected Selection) (*Diff, error) {
 	offered, problems, err := f.offered(ctx)
 	if err != nil {
@@ -92,7 +93,8 @@ func (f *Follower) Diff(ctx context.Context, selected Selection) (*Diff, error) 
 	return &d.diff, nil
 }
 
-// note records an error as a problem, unless it must end the comparison.
+// note records an error in Diff.Problems and returns nil. If ctx has ended or the source is
+// unavailable, note returns the error instead, which ends the comparison.
 func (d *differ) note(ctx context.Context, name string, err error) error {
 	if err == nil || isInterruption(ctx, err) {
 		return err
@@ -105,8 +107,8 @@ func (d *differ) note(ctx context.Context, name string, err error) error {
 	return nil
 }
 
-// repository compares a local repository with a repository of the source, whose name is "" if the
-// source does not offer it.
+// repository compares the local repository name with the source's repository sourceName. sourceName
+// is "" if the source does not offer the repository.
 func (d *differ) repository(ctx context.Context, name, sourceName string) error {
 	ours, err := d.store.Inventory(ctx, name)
 	if err != nil && !errors.Is(err, images.ErrNameUnknown) {
@@ -178,8 +180,8 @@ func (d *differ) repository(ctx context.Context, name, sourceName string) error 
 }
 
 // lackingFinder returns a function that finds a child or referrer of an image that the source
-// serves and the local repository lacks. If there is none, that function returns "", and all
-// manifests that it has visited.
+// serves and the local repository lacks. If nothing is lacking, the returned function returns ""
+// and the digests of all manifests that it has visited.
 func (d *differ) lackingFinder(ctx context.Context, name, sourceName string, theirs images.Inventory) func(digest.Digest) (digest.Digest, []digest.Digest, error) {
 	inventoried := make(map[digest.Digest][]digest.Digest)
 	for referrer, subject := range theirs.Subjects {
@@ -196,7 +198,8 @@ func (d *differ) lackingFinder(ctx context.Context, name, sourceName string, the
 		if err != nil || d.source.extended {
 			return list, err
 		}
-		// The fallback tag of a registry without the referrers API is compared like any other tag.
+		// Use only the referrers API. A registry without that API lists referrers under a fallback
+		// tag, which is compared like any other tag.
 		referrers, err := d.source.CurrentReferrers(ctx, sourceName, m.Digest)
 		for _, ref := range referrers {
 			list = append(list, ref.Digest)
@@ -230,8 +233,8 @@ func (d *differ) lackingFinder(ctx context.Context, name, sourceName string, the
 	}
 }
 
-// findRevoked returns a local signature of one of the given manifests that the source has deleted,
-// or "" if there is none.
+// findRevoked looks at the local signatures of the manifests in parts. It returns the tag or digest
+// of the first signature that the source has deleted, or "" if there is none.
 func (d *differ) findRevoked(ctx context.Context, sourceName string, parts []digest.Digest, signaturesOf map[digest.Digest][]signature) (string, error) {
 	for _, part := range parts {
 		for _, s := range signaturesOf[part] {

@@ -13,8 +13,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// difference is a reason why a failover would not serve exactly what the source serves. Every
-// difference keeps the status from being "in sync" until it ends or an operator acknowledges it.
+// difference is a way in which this registry would not serve exactly what the source serves if
+// clients switched to it. The status is not "in sync" until every difference has been resolved or
+// acknowledged by an operator.
 type difference struct {
 	kind    kind
 	name    string // a local repository, or a pattern of the configuration
@@ -35,12 +36,15 @@ const (
 	kindPaused     kind = "paused"       // a tag was changed locally
 	kindPurged     kind = "purged"       // a tag was deleted locally
 	kindRevoked    kind = "revoked"      // the source has deleted a signature, but deletions are not followed
-	// kindExpired covers all tags of a repository, because retention keeps deleting further tags.
+	// kindExpired means that a local retention rule has deleted tags that the source still serves.
+	// It is reported once per repository rather than per tag, because retention keeps deleting
+	// further tags, which would each need an acknowledgment.
 	kindExpired  kind = "deleted by retention"
 	kindPromoted kind = "promoted"
 )
 
-// key identifies a difference in db.FollowDifferencesList and for the operator.
+// key returns the name under which a difference is stored in db.FollowDifferencesList and shown to
+// the operator.
 func (d difference) key() string {
 	if d.item == "" {
 		return fmt.Sprintf("%s (%s)", d.name, d.kind)
@@ -48,15 +52,15 @@ func (d difference) key() string {
 	return fmt.Sprintf("%s %s (%s)", d.name, d.item, d.kind)
 }
 
-// An entry of db.FollowDifferencesList has the difference's name as its value, and one of these
-// states as its Size.
+// These are the states of a stored difference. An entry of db.FollowDifferencesList holds the state
+// in its Size field, and the name of the repository or pattern in its Value field.
 const (
 	open = iota
 	acknowledged
 )
 
-// maxStoredDifferences limits the differences that wait for an acknowledgment. Further ones are
-// stored once these have ended or were acknowledged.
+// maxStoredDifferences limits the differences that wait for an acknowledgment. Differences beyond
+// the limit are stored only after earlier differences have been resolved or acknowledged.
 const maxStoredDifferences = 10_000
 
 // differences returns the differences of a repository.
@@ -107,7 +111,8 @@ func unmatched(coverage *transfer.Coverage) (list []difference) {
 	return list
 }
 
-// report describes the result of a complete poll, given the differences that concern no repository.
+// report builds the Report for a complete poll, and stores the differences that the poll has found.
+// The argument differences holds those that do not belong to a repository in all.
 func (f *Follower) report(ctx context.Context, all []*repository, differences []difference) (report Report, err error) {
 	coverage := f.selection.Coverage()
 	for _, r := range all {
@@ -132,12 +137,15 @@ func (f *Follower) report(ctx context.Context, all []*repository, differences []
 	return report, nil
 }
 
-// describe adds everything about a repository to a report that is not a difference.
+// describe adds a repository's counts, running downloads, and held changes to a report. The
+// repository's differences are added separately.
 func (f *Follower) describe(r *repository, report *Report) {
 	if r.behind != nil && r.err == nil {
 		report.add(&report.Copying, r.name, r.behind.Error())
 	}
-	if r.promoted && f.failedOver { // This cannot be acknowledged, because nothing is followed.
+	if r.promoted && f.failedOver {
+		// After a complete failover, no repository follows the source. Count the repository
+		// directly instead of as a difference, so that an operator cannot acknowledge it.
 		report.Promoted++
 	}
 	if !r.followed.Load() {
@@ -158,7 +166,8 @@ func (f *Follower) describe(r *repository, report *Report) {
 	}
 }
 
-// addDifferences counts differences, and names examples of each counter.
+// addDifferences adds each difference to the matching counter of the report, and lists the first
+// few differences of each counter in r.Details.
 func (r *Report) addDifferences(differences []difference, isAcknowledged map[string]bool) {
 	missing, counted := 0, make(map[string]bool)
 	for _, d := range differences {
@@ -184,7 +193,7 @@ func (r *Report) addDifferences(differences []difference, isAcknowledged map[str
 }
 
 // storeDifferences updates db.FollowDifferencesList, and returns the keys of the acknowledged
-// differences. An acknowledgment ends with its difference.
+// differences. When a difference no longer exists, its acknowledgment is removed too.
 func (f *Follower) storeDifferences(ctx context.Context, differences []difference) (isAcknowledged map[string]bool, err error) {
 	records, key := f.store.DB().Records(), db.FollowDifferencesList(f.opt.Name)
 	list, err := records.List(ctx, key)

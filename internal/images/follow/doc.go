@@ -9,8 +9,9 @@
 // are unusually many of them, or if the source has gone back in time, they are held back until an
 // operator confirms them (guard.go). If a rate limit interrupts a pass, the next pass continues it.
 //
-// The status describes the result. Whatever would make a failover serve less than the source does
-// is a difference, which an operator can end or acknowledge (differences.go).
+// The status describes the result. Anything that the source serves but this registry would not
+// serve after a failover is reported as a difference, which an operator can resolve or acknowledge
+// (differences.go).
 //
 // If several processes share the storage, a lease selects the process that follows the source
 // (follower.go), but safety does not depend on the lease. A follower reads the local tag, then the

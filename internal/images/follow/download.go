@@ -18,7 +18,8 @@ const (
 	maxDownloads           = 2 * maxConcurrentRepositories * maxRepositoryDownloads
 )
 
-// slowAfter is how long the download of a layer may delay other layers; see transfer.Options.
+// slowAfter is the time after which a layer's download no longer counts towards the limit on
+// concurrent transfers, so that slow layers do not block other layers.
 const slowAfter = 15 * time.Second
 
 var errCopying = errors.New("the image is still being copied")
@@ -26,7 +27,7 @@ var errCopying = errors.New("the image is still being copied")
 // download is a background job that copies an image. It can outlast the pass that started it.
 type download struct {
 	deadline time.Time            // no pass waits for the download beyond this time
-	copies   *transfer.Repository // that of the comparison that started the download
+	copies   *transfer.Repository // the copier of the comparison that started the download
 	cancel   context.CancelFunc
 	done     chan struct{}
 	err      error // valid once done is closed

@@ -44,17 +44,19 @@ type Options struct {
 	// lease that a crash left behind, without waiting for the lease to expire.
 	Exclusive bool
 
-	// Room, if not nil, makes each image wait until the disk has room for it.
+	// Room, if not nil, delays the copy of each image until the disk has enough free space for it.
 	Room *transfer.Room
 	// Mirrored reports whether a local name belongs to the pull-through cache.
 	Mirrored func(repository string) bool
 	// Public reports whether a repository needs a login at the source, but can be pulled from this
 	// registry without a login.
 	Public func(repository string) bool
-	// Tokens, if set, receives the source's response at TokensPath in each poll.
+	// Tokens, if set, is called in each poll with the list of robot tokens that the source serves
+	// at TokensPath.
 	Tokens func(ctx context.Context, document []byte) error
-	// Changed is called after the follower has set or deleted a tag. For a deletion, d is "". If it
-	// has deleted a revoked signature, reference is that signature's digest instead of a tag.
+	// Changed is called after the follower has set or deleted a tag. For a deletion, d is "". If
+	// the follower has deleted a revoked signature, reference is that signature's digest instead of
+	// a tag.
 	Changed func(repository, reference string, d digest.Digest)
 	Logger  *slog.Logger
 }
@@ -71,9 +73,10 @@ type Follower struct {
 	// repositories is keyed by local name. The map changes only at the start of a pass. Changes
 	// require mu, because background downloads read the map.
 	repositories map[string]*repository
-	// failedOver is true if repositories of the source were promoted, and no repository still
-	// follows it. Clients then push to this registry, so the follower must not claim new
-	// repositories. The value changes only at the start of a pass.
+	// failedOver is true if an operator has turned the source's repositories into ordinary ones
+	// ("follow promote"), and no repository still follows the source. Clients then push to this
+	// registry, so the follower must not start to follow new repositories. The value changes only
+	// at the start of a pass.
 	failedOver bool
 	// pollStart is when the current poll began. A poll is one pass, unless a rate limit interrupts
 	// that pass. Further passes then continue the poll. The value is zero between polls.
@@ -197,8 +200,8 @@ func (f *Follower) startPasses(ctx context.Context, passed chan<- struct{}) (sto
 // renew takes or renews the lease for the given holder. If the holder is "", it releases the lease.
 // The lease's record also contains the status, so that other processes can read it.
 func (f *Follower) renew(ctx context.Context, l *lease.Lease, holder string) error {
-	// Use the disk's reserve, so that the status can be stored even if it has to report a full
-	// disk.
+	// Allow this write to use the reserved disk space, so that the status can be stored even if it
+	// has to report a full disk.
 	ctx, cancel := context.WithTimeout(kv.UseReserve(ctx), renewInterval)
 	defer cancel()
 	stored, rec, err := readStatus(ctx, f.store, f.opt.Name)

@@ -18,22 +18,23 @@ import (
 // signature counts as a deleted tag, and is named REPOSITORY@DIGEST. The entry's Size field holds
 // one of the following states.
 const (
-	admitted         = iota // the change was allowed; it counts towards the limit for guardWindow
+	admitted         = iota // the change was allowed, and counts towards the limit until guardWindow has passed
 	heldByLimit             // the change exceeded the limit, so all other changes are held back too
-	heldAsSuspicious        // only this change is held back; see change.suspicion
+	heldAsSuspicious        // only this change is held back, for the reason in change.suspicion
 	confirmed
 )
 
 const (
 	guardWindow = 24 * time.Hour
-	// minLimit is the number of changes that the guard's limit always allows, however few tags
-	// there are.
+	// minLimit is the lowest possible limit on the tags that may be moved or deleted without
+	// confirmation. It applies if Options.MaxChanged percent of the tags would be fewer.
 	minLimit = 5
 )
 
 // admit decides which of the planned changes may be applied, and which are held back until an
-// operator confirms them. It stores these decisions before any change is applied. If the plan is
-// not complete, the decisions about changes that it lacks remain in force.
+// operator confirms them. It stores these decisions before any change is applied. If complete is
+// false, some repositories were not compared, so admit keeps the stored decisions about changes
+// that are missing from the plan.
 func (f *Follower) admit(ctx context.Context, all []*repository, complete bool) error {
 	records := f.store.DB().Records()
 	list, err := records.List(ctx, db.FollowChangesList(f.opt.Name))

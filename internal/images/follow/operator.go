@@ -40,7 +40,7 @@ func Resume(ctx context.Context, s *images.Store, source string, selected Select
 // changes only the repositories that the source offers. The source does not offer the repositories
 // that it is itself still following from this registry.
 //
-// The result localOnly lists the selected local repositories that remain ordinary because the
+// The return value localOnly lists the selected local repositories that remain ordinary because the
 // source does not offer them. The source may have deleted them after the failover, and the
 // follower's status does not list them.
 func (f *Follower) Failback(ctx context.Context, selected Selection) (changed, localOnly []string, err error) {

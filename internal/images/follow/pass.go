@@ -21,9 +21,10 @@ import (
 )
 
 const (
-	// recheckWindow is how long a repository keeps being compared after its fingerprint has
-	// changed. The source adds a tag to its list, which changes the fingerprint, before it writes
-	// the tag's record. That write can arrive up to an hour later.
+	// recheckWindow is how long a repository keeps being compared after its fingerprint (a hash
+	// that the source reports to signal changes) has changed. The fingerprint changes when the
+	// source adds a tag to its tag list, but the source writes the tag itself afterwards. That
+	// second write can arrive up to an hour later, and does not change the fingerprint again.
 	recheckWindow = 70 * time.Minute
 	// As a safety net, each pass also compares up to maxOverdue repositories whose fingerprints are
 	// unchanged, but whose last comparison is older than overdueAfter.
@@ -40,31 +41,33 @@ type repository struct {
 	offered  images.RepositorySummary // the source's latest description of the repository
 	followed atomic.Bool              // the repository follows this source; see images.Owner
 	promoted bool                     // the repository followed this source until a failover
-	large    bool                     // its inventory has exceeded smallResponse
-	recheck  format.Timestamp         // the version of its db.FollowedList entry that was last seen
+	large    bool                     // the source's list of tags and referrers has exceeded smallResponse bytes
+	recheck  format.Timestamp         // its timestamp in db.FollowedList when its owner record was last read
 	changed  time.Time                // when the fingerprint last changed
 	compared time.Time                // when the last comparison began; zero forces a comparison
 	searched time.Time                // when all images were last checked for new referrers
 	local    string                   // the fingerprint of the local repository at the start of the last pass
-	sourceID string                   // the source's registry ID that noteSourceID has last handled
+	sourceID string                   // the source's registry ID when noteSourceID last ran for this repository
 	examples []string                 // for each tag pattern that matches at the source, one such tag
-	polled   time.Time                // the start of the last poll that has finished with the repository
-	// tagged is set when the follower writes a tag. A purge of that tag would restore the
-	// fingerprint in the field local, so that fingerprint no longer proves anything.
+	polled   time.Time                // the start of the last poll that has finished comparing the repository
+	// tagged is set when the follower writes a tag, and forces another comparison. If that tag were
+	// purged before the next pass, the local fingerprint would return to its old value, and the
+	// purge would go unnoticed.
 	tagged atomic.Bool
-	// verified holds the digests that the source has reported for the tags that need no change,
-	// until the poll has finished with the repository. A pass that continues the poll skips these
-	// tags.
+	// verified maps the tags that this poll has already checked to their digests at the source. If
+	// a rate limit interrupts the poll, the next pass skips these tags. The map is cleared once the
+	// poll has finished comparing the repository.
 	verified map[string]digest.Digest
-	// searchedImages holds the images that an unfinished search for referrers has checked. A slow
-	// source would otherwise restart that search in every poll.
+	// searchedImages holds the images that the current search for new referrers has already
+	// checked. With a slow source, the search takes several polls, and would otherwise start over
+	// in each of them.
 	searchedImages map[digest.Digest]bool
-	// revoked holds the tags and digests of the revoked signatures. It outlasts a comparison,
-	// because a source without the extension endpoints is asked about other referrers only during a
-	// search.
+	// revoked holds the tags and digests of the local signatures that the source has revoked. It is
+	// kept between comparisons, because with some sources revocations are discovered only by the
+	// periodic search for referrers. Between searches, only these signatures are rechecked.
 	revoked map[string]bool
-	// deletedImages holds the signed images that the source has deleted, so that their signatures
-	// cost no further requests until the next search has ended.
+	// deletedImages holds the signed images that the source has deleted. The follower does not ask
+	// the source about their signatures again until the next search for referrers has ended.
 	deletedImages map[digest.Digest]bool
 	result
 
@@ -87,7 +90,8 @@ func (r *repository) isDue(now time.Time) bool {
 	return age < recheckWindow && now.Sub(r.changed) >= min(2*age, recheckWindow)
 }
 
-// isUnsettled reports whether the result may lack differences of individual tags.
+// isUnsettled reports whether the last comparison failed or left downloads running. Its result may
+// then omit tags that differ from the source.
 func (r *repository) isUnsettled() bool { return r.err != nil || r.behind != nil }
 
 var (
@@ -159,7 +163,9 @@ func (f *Follower) pass(ctx context.Context, concurrency int) (Report, error) {
 	if err := f.readOwners(ctx); err != nil {
 		return Report{}, err
 	}
-	differences := f.copyTokens(ctx) // first, so that no problem with the images delays a revocation
+	// Copy the tokens first, so that a problem with the images cannot delay the revocation of a
+	// token.
+	differences := f.copyTokens(ctx)
 	offered, invalid, err := f.offered(ctx)
 	if err != nil {
 		return Report{}, err
@@ -260,7 +266,9 @@ func (f *Follower) offered(ctx context.Context) (offered map[string]images.Repos
 	return offered, invalid, nil
 }
 
-// checkNotSelf tells this registry from a copy of its data directory, which has the same ID.
+// checkNotSelf returns errSelf if the source is this very registry. An equal registry ID does not
+// prove that, because a copy of the data directory has the same ID. checkNotSelf therefore stores a
+// random value, the probe, and checks whether the source reports that value.
 func (f *Follower) checkNotSelf(ctx context.Context, id string) error {
 	probe, err := f.store.NewProbe(ctx)
 	if err != nil {
@@ -320,8 +328,8 @@ func (f *Follower) plan(ctx context.Context, offered map[string]images.Repositor
 	return append(due, overdue[:min(len(overdue), maxOverdue)]...), nil
 }
 
-// noteLocalChanges forces a comparison of the repositories that have changed on this side, as by a
-// retention rule or a purge. The source's fingerprints cannot show such changes.
+// noteLocalChanges forces a comparison of the repositories that have changed in this registry, for
+// example through a retention rule or a purge. The source's fingerprints cannot show such changes.
 func (f *Follower) noteLocalChanges(ctx context.Context, offered map[string]images.RepositorySummary) error {
 	var names []string
 	for name, r := range f.repositories {
@@ -343,16 +351,18 @@ func (f *Follower) hasRetention(repository string) bool {
 	return len(f.store.Rules().Retained(repository)) > 0
 }
 
-// noteSourceID adds a new ID of the source to Owner.Via of a repository that the source no longer
-// offers. A source that was rebuilt empty could otherwise follow its own repository from this
-// registry, and both registries would refuse pushes to it.
+// noteSourceID handles a followed repository that the source no longer offers. If the source has a
+// new registry ID, noteSourceID adds that ID to Owner.Via, the list of registries that the
+// repository is never offered to. Otherwise, a source that was rebuilt empty could follow its own
+// former repository from this registry, and both registries would refuse pushes to it.
 func (f *Follower) noteSourceID(ctx context.Context, r *repository) error {
 	if f.source.id == "" || f.source.id == r.sourceID {
 		return nil
 	}
 	owner, err := f.store.Owner(ctx, r.name)
 	if err == nil && owner.FollowedBy(f.opt.Name) && len(owner.Via) > 0 && !slices.Contains(owner.Via, f.source.id) {
-		// The last ID stays last, because compare recognizes a replaced source by it.
+		// Insert the new ID at the front, because Follower.compare detects a replaced source by
+		// comparing the last ID.
 		owner.Via = append([]string{f.source.id}, owner.Via[max(0, len(owner.Via)-maxVia/2):]...)
 		err = f.store.SetOwner(ctx, r.name, owner)
 	}

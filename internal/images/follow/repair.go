@@ -58,8 +58,9 @@ func (c *comparison) repairImage(ctx context.Context, d digest.Digest, tagged bo
 	if err == nil {
 		err = c.lookUpReferences(ctx, m, true)
 	} else if !tagged && errors.Is(err, images.ErrManifestUnknown) {
-		// A crash can leave a list entry without a record. If this is a lost child, the repair of
-		// its index restores it.
+		// A crash can leave an entry in the list of manifests without the manifest itself, so this
+		// is not necessarily a loss. If an index needs the manifest, the repair of that index
+		// restores it.
 		return nil
 	}
 	if !errors.Is(err, images.ErrManifestUnknown) && !errors.Is(err, images.ErrBlobUnknown) {
@@ -76,7 +77,7 @@ func (c *comparison) repairImage(ctx context.Context, d digest.Digest, tagged bo
 }
 
 // lookUpReferences fails with images.ErrBlobUnknown or images.ErrManifestUnknown if the repository
-// lacks something that a manifest needs. Without withBlobs, it looks up only the children of an
+// lacks something that a manifest needs. If withBlobs is false, it looks up only the children of an
 // index.
 func (c *comparison) lookUpReferences(ctx context.Context, m *images.Manifest, withBlobs bool) error {
 	_, references, err := c.store.References(m.Content, m.MediaType)

@@ -15,8 +15,9 @@ import (
 )
 
 // A signature is revoked if the source has deleted it, but still has the signed image. A copy of
-// such a signature would make pull rules accept here what they refuse at the source. The follower
-// therefore deletes the copy if it follows deletions, and otherwise reports it as a difference.
+// such a signature would make this registry's pull rules accept an image that the source refuses.
+// The follower therefore deletes the copy if it follows deletions, and otherwise reports it as a
+// difference.
 
 // signature is a signature that is stored locally.
 type signature struct {
@@ -27,7 +28,8 @@ type signature struct {
 }
 
 // unconfirmedSignatures returns the signatures of local images that the source's inventory does not
-// list. A source without the extension endpoints lists no referrers.
+// list. Only an elliptics-registry lists referrers in its inventory, so for any other source the
+// result includes every signature that is a referrer.
 func (f *Follower) unconfirmedSignatures(ctx context.Context, repository string, theirs images.Inventory) (list []signature, err error) {
 	ours, err := f.store.Inventory(ctx, repository)
 	if err != nil && !errors.Is(err, images.ErrNameUnknown) {
@@ -62,8 +64,9 @@ func (f *Follower) unconfirmedSignatures(ctx context.Context, repository string,
 	return list, nil
 }
 
-// findRevoked updates repository.revoked, and plans the deletion of revoked referrers. Signatures
-// in the legacy format are deleted like any other tag.
+// findRevoked finds the local signatures that the source has revoked, and records them in
+// c.r.revoked. If deletions are followed, it also plans the deletion of those that are referrers.
+// Signatures in cosign's legacy format are tags, and are deleted like any other tag.
 func (c *comparison) findRevoked(ctx context.Context, theirs images.Inventory) error {
 	checksReferrers := c.source.extended || c.search
 	if !checksReferrers && len(c.kept)+len(c.r.revoked) == 0 {
@@ -100,7 +103,7 @@ func (c *comparison) findRevoked(ctx context.Context, theirs images.Inventory) e
 	return nil
 }
 
-// isRevoked asks the source about a signature and its image.
+// isRevoked reports whether the source has deleted a signature but still has the signed image.
 func (c *comparison) isRevoked(ctx context.Context, s signature) (bool, error) {
 	if c.r.deletedImages[s.subject] {
 		return false, nil
@@ -125,7 +128,9 @@ func (c *comparison) isRevoked(ctx context.Context, s signature) (bool, error) {
 	return !withImage && err == nil, err
 }
 
-// suspectRevocation returns why the source may have lost a signature instead of revoking it, or "".
+// suspectRevocation returns a reason to suspect that the source has lost a signature rather than
+// revoked it, or "" if there is no such reason. A suspicious deletion waits for an operator's
+// confirmation.
 func (c *comparison) suspectRevocation(s signature) string {
 	switch {
 	case c.replaced:

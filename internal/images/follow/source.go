@@ -21,8 +21,8 @@ const (
 	maxRepositories = 200_000
 	maxResponse     = 32 << 20 // bytes, enough for 200,000 tags in one repository
 	smallResponse   = 1 << 20  // bytes, the limit for responses that are read concurrently
-	bytesPerValue   = 32       // a limit in bytes allows one JSON value per 32 bytes, which bounds the decoded size
-	maxVia          = 16       // the number of registries in a chain of followers
+	bytesPerValue   = 32       // a response may have one JSON value per 32 bytes of its size limit, to bound memory
+	maxVia          = 16       // the maximum number of registries in a chain of followers
 	maxID           = 64       // bytes of a registry's ID or of a fingerprint
 )
 
@@ -32,7 +32,7 @@ type source struct {
 	*remote.Client
 	extended bool   // whether the last listing of the source found the extension endpoints
 	id       string // the registry ID in the last listing; "" if it is unknown
-	probe    string // images.Summary.Probe of the last listing
+	probe    string // the random value in the last listing, by which a registry recognizes itself
 }
 
 func newSource(opt remote.ClientOptions) (*source, error) {
@@ -43,7 +43,8 @@ func newSource(opt remote.ClientOptions) (*source, error) {
 
 // list returns the repositories that the source offers to the follower with the given registry ID.
 // The Via field of each repository includes the source. If the source lacks the extension
-// endpoints, the names are not validated, and its catalog is read only for patterns with wildcards.
+// endpoints, list returns unvalidated names. It then reads the source's catalog only if there are
+// no patterns, or if a pattern has a wildcard.
 func (s *source) list(ctx context.Context, follower string, patterns []string) ([]images.RepositorySummary, error) {
 	list, err := s.summary(ctx, follower)
 	if status := statusOf(err); status/100 != 4 && !errors.Is(err, errMalformed) || status == http.StatusTooManyRequests {
@@ -74,9 +75,10 @@ func (s *source) list(ctx context.Context, follower string, patterns []string) (
 	return list, nil
 }
 
-// splitPatterns returns the patterns that are plain names, and the names below which all matches of
-// the other patterns lie. There are no such parents if a pattern has a wildcard in its first
-// component.
+// splitPatterns separates plain names from patterns with wildcards. For each pattern with a
+// wildcard, it returns the fixed parent path, such as "shop" for "shop/*". It returns no parents at
+// all if any pattern has a wildcard in its first component, because that pattern can match
+// anywhere.
 func splitPatterns(patterns []string) (names, parents []string) {
 	anywhere := false
 	for _, pattern := range patterns {
@@ -186,7 +188,8 @@ func (s *source) isDeleted(ctx context.Context, repository, reference string) (b
 	return false, err
 }
 
-// get decodes the response of an extension endpoint. The summary endpoint has the repository "".
+// get decodes the response of an extension endpoint. For the summary endpoint, which covers all
+// repositories, pass "" as the repository.
 func (s *source) get(ctx context.Context, repository, endpoint string, query url.Values, limit int, response any) error {
 	body, _, err := s.Get(ctx, repository, path.Join("v2", repository, "_elliptics/follow", endpoint), query, nil, int64(limit))
 	if err != nil {

@@ -62,15 +62,17 @@ type Report struct {
 	Held         int `json:"held"`     // changes that wait for confirmation
 	Problems     int `json:"problems"` // incompletely followed repositories, and patterns that match nothing
 	Public       int `json:"public"`   // repositories that need a login only at the source
-	Copying      int `json:"copying"`  // repositories with downloads that have outlasted a pass
+	Copying      int `json:"copying"`  // repositories whose downloads were still running when the pass ended
 	Promoted     int `json:"promoted"` // selected repositories that a failover has detached from the source
 	Missing      int `json:"missing"`  // tags that the source serves, but that were deleted locally
 	// Acknowledged counts the differences that an operator has accepted. No other field counts
 	// them.
 	Acknowledged int `json:"acknowledged"`
-	// UnusedTagPatterns lists the patterns that match no tag, while other patterns do.
+	// UnusedTagPatterns lists the tag patterns that match no tag at the source. It is set only if
+	// some other tag pattern does match.
 	UnusedTagPatterns []string `json:"unused_tag_patterns,omitempty"`
-	// Details names up to maxDetails examples for each counter, except for Kept and Public.
+	// Details explains up to maxDetails of the items behind each counter of the report, except for
+	// Kept and Public.
 	Details []Detail `json:"details,omitempty"`
 }
 
@@ -185,7 +187,7 @@ func (s Settings) digest() digest.Digest {
 type storedStatus struct {
 	Status
 	Holder   string        `json:"holder"`   // "" if the lease was released
-	Settings digest.Digest `json:"settings"` // see Settings.digest
+	Settings digest.Digest `json:"settings"` // a hash of the Settings with which the status was computed
 }
 
 func readStatus(ctx context.Context, store *images.Store, source string) (storedStatus, *format.Record, error) {
@@ -198,7 +200,8 @@ func readStatus(ctx context.Context, store *images.Store, source string) (stored
 }
 
 // ReadStatus returns the status that the process with the lease stored most recently. Its state is
-// StateStopped if that process has other settings, because it may not copy what these select.
+// StateStopped if that process runs with settings that differ from the given settings, because the
+// process may not be copying the images that the caller expects.
 func ReadStatus(ctx context.Context, store *images.Store, source string, settings Settings) (Status, error) {
 	s, _, err := readStatus(ctx, store, source)
 	s.otherSettings = s.Holder != "" && s.Settings != settings.digest()

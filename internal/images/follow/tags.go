@@ -73,7 +73,7 @@ func (c *comparison) syncTag(ctx context.Context, local *db.Tag) error {
 	switch err := c.copyWithAttachedTags(ctx, name, theirs.Digest); {
 	case err == nil:
 		if !c.source.extended {
-			c.noteVerified(theirs) // It takes effect once the local tag has this digest.
+			c.noteVerified(theirs) // The tag is skipped only once the local tag has this digest too.
 		}
 		return c.submit(ctx, ch)
 	case !errors.Is(err, errCopying):
@@ -85,7 +85,8 @@ func (c *comparison) syncTag(ctx context.Context, local *db.Tag) error {
 	return cmp.Or(c.submit(ctx, ch), errCopying) // the tag is still behind the source
 }
 
-// noteVerified records that a tag needs no further request in this poll; see repository.verified.
+// noteVerified records the digest that the source has reported for a tag, so that the rest of this
+// poll does not ask the source about the tag again.
 func (c *comparison) noteVerified(theirs images.TagState) {
 	c.record(func() {
 		if c.r.verified == nil {
@@ -95,7 +96,8 @@ func (c *comparison) noteVerified(theirs images.TagState) {
 	})
 }
 
-// noteSearched records that an image's referrers were copied; see repository.searchedImages.
+// noteSearched records that an image's referrers were copied, so that the current search for new
+// referrers does not check the image again.
 func (c *comparison) noteSearched(d digest.Digest) {
 	c.record(func() {
 		if c.r.searchedImages == nil {
@@ -116,9 +118,11 @@ func (c *comparison) noteRemoved(local *db.Tag) {
 	})
 }
 
-// isSearchDue reports whether to ask a source without the extension endpoints for new referrers of
-// a tag's image. Images are usually signed soon after their push, so a tag that is new since the
-// first copy is also checked after 1, 2, 4, and more polling intervals.
+// isSearchDue reports whether to ask the source for new referrers of a tag's image. This is never
+// needed if the source has the extension endpoints, which list all referrers. Otherwise, every
+// image is checked once per searchInterval. Images are usually signed soon after their push, so a
+// tag that arrived after the initial copy is also checked after 1, 2, 4, and more polling
+// intervals.
 func (c *comparison) isSearchDue(local *db.Tag) bool {
 	if c.source.extended {
 		return false
@@ -136,8 +140,8 @@ func (c *comparison) isSearchDue(local *db.Tag) bool {
 }
 
 // completeIndex copies the children that an index lacked when it was copied, in case the source has
-// received them since. With other sources than an elliptics-registry, the search for referrers has
-// the same effect.
+// received them since. It does so only if the source is an elliptics-registry. For other sources,
+// the periodic search for referrers already copies the missing children.
 func (c *comparison) completeIndex(ctx context.Context, d digest.Digest) error {
 	if !c.search || !c.source.extended {
 		return nil
@@ -152,8 +156,10 @@ func (c *comparison) completeIndex(ctx context.Context, d digest.Digest) error {
 	return err
 }
 
-// pushTime returns when a tag was pushed to the source. Retention rules use that order. The rules
-// are those of an import: the registry's own list, Last-Modified, and then the order of the names.
+// pushTime returns when a tag was pushed to the source, which retention rules need in order to find
+// the newest tags. It prefers the time from the source's product-specific API, and then the
+// Last-Modified header. If neither gives a plausible time, it derives one from the order of the tag
+// names.
 func (c *comparison) pushTime(theirs images.TagState) (time.Time, error) {
 	pushed := theirs.Changed
 	if !c.source.extended && len(c.listed) > 1 {
@@ -168,8 +174,9 @@ func (c *comparison) pushTime(theirs images.TagState) (time.Time, error) {
 	return pushed, nil
 }
 
-// readPushTimes fails only if the pass is interrupted, because a missing order must not keep images
-// from being copied.
+// readPushTimes asks the source when the repository's tags were pushed. It fails only if the pass
+// is interrupted. After any other error it returns an empty map, because unknown push times must
+// not keep images from being copied.
 func (c *comparison) readPushTimes(ctx context.Context) (map[string]time.Time, error) {
 	times, err := c.source.PushTimes(ctx, c.r.offered.Name)
 	if err != nil && !isInterruption(ctx, err) {
@@ -210,8 +217,8 @@ func (c *comparison) changedLocally(t *db.Tag) bool {
 	return t.By != c.actor && t.Set.After(c.owner.Since)
 }
 
-// wasRemoved reports whether this version of the source's tag was deleted locally, by a retention
-// rule or a purge. Such a version must not be fetched again.
+// wasRemoved reports whether a retention rule or a purge has deleted the local tag while it pointed
+// to the image that the source's tag still points to. The follower must not copy such a tag again.
 func (c *comparison) wasRemoved(local *db.Tag, theirs images.TagState) bool {
 	if local.Digest != "" || len(local.History) == 0 || theirs.Digest == "" || local.History[0].Digest != theirs.Digest {
 		return false

@@ -15,7 +15,8 @@ const minPause = 10 * time.Second
 // allKeys is the backoff key that applies to all cached content.
 const allKeys = ""
 
-// upstream is the upstream registry, with the mirror's backoffs.
+// upstream is the client for the upstream registry, together with the backoffs that suppress
+// requests to it.
 type upstream struct {
 	*remote.Endpoint
 	backoffs expiring.Map[bool] // active backoffs by key; true if a failure caused it (see backOff)

@@ -37,7 +37,7 @@ func (s cache) upstreamName(name string) string { return strings.TrimPrefix(name
 // upstream. The mirror never replaces or deletes a pushed manifest because of a change upstream.
 func (s cache) isPushed(m *images.Manifest) bool { return s.origin != "" && m.Origin != s.origin }
 
-// check fails if the storage belongs to another mirror.
+// check returns an error if the storage is dedicated to caching a different upstream registry.
 func (s cache) check(ctx context.Context) error {
 	if s.origin != "" { // In a shared storage, each manifest records its own origin.
 		return nil

@@ -2,14 +2,15 @@
 // images.Store: missing content is fetched from upstream while the client reads it, and stored for
 // later pulls.
 //
-// A cached tag is periodically compared with upstream, and keeps its value if upstream is
-// unavailable or has deleted the tag (tags.go), but not if upstream refuses it (refusals.go). When
-// a tag moves upstream, the stored tag follows only after the new image is cached (update.go).
-// Content that is requested by digest is served from the cache without contacting upstream, unless
-// upstream has refused other images of the repository.
+// A cached tag is periodically compared with upstream. It keeps its value if upstream is
+// unavailable or has deleted the tag (tags.go). It is removed if upstream deliberately refuses to
+// serve it (refusals.go). When a tag moves upstream, the stored tag follows only after the new
+// image is cached (update.go). Content that is requested by digest is served from the cache without
+// contacting upstream, unless upstream has refused other images of the repository.
 //
-// With Options.Delay, package delay chooses the digest that a tag should point to (delayed.go).
-// Waiting images are polled (poll.go), and can be listed and released (waiting.go).
+// With Options.Delay, a tag that has moved upstream keeps its old digest until the new image has
+// waited for that delay (delayed.go and package delay). The tags of waiting images are polled
+// (poll.go), and an operator can list the waiting images or release them early (waiting.go).
 //
 // A missing blob is downloaded once for all clients, into an upload of this registry (download.go).
 // Clients read the upload while it grows (reader.go), so a slow client does not delay other

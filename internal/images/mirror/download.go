@@ -22,7 +22,8 @@ const (
 	smallBlob = 1 << 20
 	// A download is stored in parts, and clients can read a part only after it has ended. A part
 	// ends after partSize bytes, or after a time limit between minPartTime and maxPartTime. The
-	// time limit grows with the duration of the download, because each part costs a record.
+	// time limit grows with the duration of the download, because each part needs its own record in
+	// the storage.
 	partSize    = 32 << 20
 	minPartTime = 200 * time.Millisecond
 	maxPartTime = 5 * time.Second
@@ -35,8 +36,8 @@ const (
 	minRetryPause = 200 * time.Millisecond
 	maxRetryPause = 3 * time.Second
 	// mismatchTTL is how long a blob is proxied without being stored after a digest mismatch.
-	// storageErrorTTL is the same period after a storage error. Without these periods, each pull
-	// would leave another partial copy as garbage.
+	// storageErrorTTL is how long it is proxied after a storage error. Without these periods, each
+	// pull would leave another partial copy as garbage.
 	mismatchTTL     = time.Hour
 	storageErrorTTL = time.Minute
 	// resumableTTL is how long an interrupted download can be resumed.
@@ -304,8 +305,9 @@ func (d *download) after(ctx context.Context, offset int64) (*images.Blob, error
 // errTooFarAhead means that a client should read from upstream instead of waiting for the download.
 var errTooFarAhead = errors.New("the range is too far ahead of the download")
 
-// afterIfNear is like download.after, but returns errTooFarAhead if the wait would be long. If the
-// last parameter is true, the client needs the entire blob, and therefore accepts a longer wait.
+// afterIfNear waits until the download has passed the given offset, and returns the data received
+// so far. It returns errTooFarAhead instead if the wait would be long. If whole is true, the client
+// needs the entire blob, and therefore accepts a longer wait.
 func (d *download) afterIfNear(ctx context.Context, offset int64, whole bool) (*images.Blob, error) {
 	return d.await(ctx, offset, func(have int64) bool {
 		ahead, since := offset-have, have-d.first
@@ -316,8 +318,9 @@ func (d *download) afterIfNear(ctx context.Context, offset int64, whole bool) (*
 	})
 }
 
-// await is like download.after, but returns errTooFarAhead as soon as the function isFar returns
-// true. That function receives the number of bytes that are available so far.
+// await waits until the download has passed the given offset, and returns the data received so far.
+// It gives up with errTooFarAhead as soon as isFar, which is called with the number of bytes
+// available, returns true.
 func (d *download) await(ctx context.Context, offset int64, isFar func(have int64) bool) (*images.Blob, error) {
 	for {
 		d.mu.Lock()

@@ -28,8 +28,8 @@ type cachedList struct {
 	list any
 }
 
-// fetchList returns the cached list for a key. If that list is not cached, it calls the function
-// that the caller passes, and caches the result.
+// fetchList returns the cached list for a key. If that list is not cached, it calls read, and
+// caches the result.
 func fetchList[T any](ctx context.Context, m *Mirror, limit time.Duration, key string, read func(context.Context) ([]T, error)) ([]T, error) {
 	r := &m.lastList
 	r.mu.Lock()

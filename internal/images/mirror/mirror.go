@@ -51,8 +51,8 @@ type Options struct {
 	// CheckInterval is how long a cached tag is served before it is compared with upstream again.
 	// If it is 0, every request compares the tag.
 	CheckInterval time.Duration
-	// Delay is how long a tag keeps its digest after it has moved upstream; see package delay. The
-	// default is 0. A delay requires Name.
+	// Delay is how long a cached tag keeps its old digest after the tag has moved upstream. The
+	// default is 0. A delay works only if Name is set.
 	Delay time.Duration
 	// FollowDeletions deletes a tag when upstream no longer has it. Otherwise the tag stays until
 	// it is evicted.
@@ -75,8 +75,8 @@ const (
 	// maxConcurrentReads limits the manifests and lists that are read concurrently, and thereby
 	// their memory.
 	maxConcurrentReads = 32
-	// maxDownloads limits the memory that one upstream registry can occupy. A stalled download
-	// holds 64 KiB.
+	// maxDownloads limits the concurrent blob downloads from one upstream registry, and thereby
+	// their memory. Even a stalled download holds 64 KiB.
 	maxDownloads = 500
 )
 
@@ -88,8 +88,8 @@ type Mirror struct {
 	up        *upstream
 	anonymous *remote.Endpoint // a client of the same upstream without credentials; nil unless Options.Private applies
 	counters  counters
-	delayed   *delay.Store // nil without Options.Delay
-	started   time.Time    // set only with Options.Delay
+	delayed   *delay.Store // the stored state of delayed tags; nil without Options.Delay
+	started   time.Time    // when the Mirror was created; zero without Options.Delay
 
 	readSlots                                   *semaphore.Weighted
 	downloadSlots                               *semaphore.Weighted
@@ -248,8 +248,9 @@ func (m *Mirror) fetch(ctx context.Context, repository, reference string, tags .
 }
 
 // storeManifest stores a manifest that was received from upstream, and points the given tags to it.
-// For new tags, previous is nil. storeManifest returns the manifest even if storing fails, so that
-// clients still receive it.
+// The argument previous is the manifest that the tags are expected to point to now, or nil if the
+// tags are new. storeManifest returns the manifest even if storing fails, so that clients still
+// receive it.
 func (m *Mirror) storeManifest(ctx context.Context, repository string, received, previous *images.Manifest, tags ...string) *images.Manifest {
 	if m.opt.ReadOnly || m.cache.check(ctx) != nil {
 		return received

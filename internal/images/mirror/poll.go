@@ -14,16 +14,18 @@ import (
 )
 
 const (
-	// maxPollInterval is how often waiting tags are compared with upstream, unless the delay is
-	// short.
+	// maxPollInterval is the longest interval at which the tags that have waiting images are
+	// compared with upstream. The interval is a tenth of the delay if that is shorter.
 	maxPollInterval = 10 * time.Minute
-	// toleratedPolls is how many consecutive rounds may fail before the task counts as failing. A
-	// short outage only makes images wait a little longer.
+	// toleratedPolls is how many consecutive polls may fail before the failure is reported to the
+	// operator. A short outage needs no report, because it only makes images wait a little longer.
 	toleratedPolls = 6
 )
 
-// Poll advances the waiting tags in the background, until Close is called. Every registry on a
-// storage may poll, because the state of a delayed tag needs no lock.
+// Poll starts to compare the delayed tags that have waiting images with upstream, so that each tag
+// moves when its delay ends even if no client pulls it. Polling runs in the background until Close
+// is called. Several registries that share a storage may poll at the same time, because the state
+// of a delayed tag needs no lock.
 func (r *Registries) Poll() {
 	for _, m := range r.mirrors {
 		if m.opt.Delay > 0 {
@@ -56,8 +58,9 @@ func (m *mirrored) poll(ctx context.Context) {
 	}
 }
 
-// adoptCachedTags remembers the tags that were cached while the delay was off, before an eviction
-// can make them look new.
+// adoptCachedTags creates the delay state for the tags that were cached before the delay was turned
+// on. Without that state, a tag that is evicted from the cache would look new on its next pull, and
+// would be served without a delay.
 func (m *mirrored) adoptCachedTags(ctx context.Context) error {
 	prefix := m.opt.Name + "/"
 	names, _, err := m.Repositories(ctx, prefix, math.MaxInt)
@@ -114,8 +117,9 @@ func (m *Mirror) pollTag(ctx context.Context, repository, tag string) error {
 	if err := errors.Join(now.upstreamErr, now.checkErr); err != nil {
 		return err
 	}
-	// Download the new image only if the previous one was used. Otherwise, a tag that moves daily
-	// would fill the cache forever. The next pull moves the cached tag in any case.
+	// Download the tag's new image only if a client has pulled the previous image. Otherwise, an
+	// unused tag that moves daily would keep filling the cache. If the download is skipped, the
+	// next pull moves the cached tag.
 	cached, err := m.cache.tagged(comparing, repository, tag)
 	if errors.Is(err, images.ErrManifestUnknown) {
 		return nil

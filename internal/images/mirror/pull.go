@@ -96,7 +96,7 @@ type Pull struct {
 	// so far, and with their total size.
 	Progress func(cached, all int64)
 
-	last digest.Digest // the image whose attachments have already been fetched
+	last digest.Digest // the digest at the previous prefetch; its signatures and SBOMs are already cached
 }
 
 // Pulled is the result of the method Pull.
@@ -204,8 +204,9 @@ func (m *Mirror) newest(ctx context.Context, repository string, i Image) (resolv
 		return resolved{}, err
 	}
 	result, err := m.coalesce(ctx, newTagTimeout, "newest "+key, func(ctx context.Context) (any, error) {
-		// Look only at this tag's own backoff. Unlike lastComparison, ignore the backoff that
-		// suppresses requests for all tags.
+		// Skip the request to upstream only if this tag was recently compared successfully. Read
+		// the tag's own backoff entry for that, because isBackingOff would also report the backoff
+		// that suppresses requests for all tags during an outage.
 		m.mu.Lock()
 		failed, checked := m.up.backoffs.Get(key)
 		isCurrent := checked && !failed && m.updates[key] == nil

@@ -9,9 +9,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
 )
 
-// refusalIn returns the error as a *remote.Error if upstream has deliberately refused a manifest,
-// as a pull rule does, and otherwise nil. An expired password can cause the same response, but
-// counts as an outage, so upstream must still accept the login.
+// refusalIn returns err as a *remote.Error if upstream has deliberately refused to serve a
+// manifest, for example because of a vulnerability policy. Otherwise it returns nil. An expired
+// password can cause the same response, but should be treated like an outage. refusalIn therefore
+// also checks that upstream still accepts the mirror's login.
 func (m *Mirror) refusalIn(ctx context.Context, repository string, err error) *remote.Error {
 	var failed *remote.Error
 	if !errors.As(err, &failed) || failed.Refusal == "" || !m.up.AcceptsLogin(ctx, repository) {
@@ -47,8 +48,9 @@ func passOn(refusal *remote.Error) *images.PolicyError {
 	return &images.PolicyError{Rule: "upstream", Message: message}
 }
 
-// guardedTTL is how long pulls by digest are checked after upstream has refused a request for a
-// manifest of their repository.
+// guardedTTL is how long the mirror distrusts its cached images of a repository after upstream has
+// refused a manifest of that repository. During this time, even a pull by digest is checked with
+// upstream.
 const guardedTTL = 7 * 24 * time.Hour
 
 // noteRefusal remembers that upstream refuses some images of a repository. The refusal of a tag
@@ -60,8 +62,9 @@ func (m *Mirror) noteRefusal(repository string, err error) {
 	}
 }
 
-// checkDigest asks upstream whether a cached image may still be served, if noteRefusal has noted
-// its repository. It fails only if upstream refuses the image.
+// checkDigest asks upstream whether a cached image may still be served. It asks only if upstream
+// has recently refused some image of the same repository. It fails only if upstream refuses this
+// image or ctx ends, so an outage does not block the pull.
 func (m *Mirror) checkDigest(ctx context.Context, repository string, cached *images.Manifest) error {
 	if _, isGuarded := m.guarded.Get(repository); !isGuarded || m.cache.isPushed(cached) {
 		return nil
@@ -91,7 +94,7 @@ func (m *Mirror) checkDigest(ctx context.Context, repository string, cached *ima
 		return err
 	}
 	var failed *remote.Error
-	errors.As(err, &failed) // It stays nil if upstream serves or has deleted the image.
+	errors.As(err, &failed) // failed stays nil if upstream serves or has deleted the image.
 	m.up.backOff(key, m.opt.CheckInterval, failed)
 	return nil
 }

@@ -29,7 +29,7 @@ type Registry struct {
 type Registries struct {
 	*images.Store
 	mirrors []*mirrored
-	own     []string // names of this registry
+	own     []string // the host names of this registry
 }
 
 type mirrored struct {

@@ -103,7 +103,8 @@ func (m *Mirror) lastComparison(key string) (c comparison) {
 	return c
 }
 
-// reuse resolves a tag from the result of its last comparison.
+// reuse resolves a tag from the outcome of its last comparison with upstream, without sending a
+// request.
 func (m *Mirror) reuse(last comparison, cached *images.Manifest) resolved {
 	if u := last.update; u != nil && !last.failed && u.from == cached.Digest {
 		return resolved{u.to, u}

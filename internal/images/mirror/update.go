@@ -19,8 +19,8 @@ const (
 	// attempt started continue after the timeout, and the next attempt waits for the same
 	// downloads.
 	updateTimeout = time.Hour
-	// progressWindow is a period in which upstream must send some data in order to count as
-	// working; see isServable.
+	// progressWindow is the length of the periods in which isServable checks whether upstream is
+	// still sending data.
 	progressWindow = time.Second
 )
 
@@ -31,7 +31,7 @@ const (
 // that image stays tagged, restarts, garbage collection and other registries on the same storage
 // need to know nothing about updates.
 type update struct {
-	from   digest.Digest // the value of the stored tag
+	from   digest.Digest // the digest that the stored tag pointed to when the update began
 	to     *images.Manifest
 	cancel context.CancelFunc
 	done   chan struct{}
@@ -148,7 +148,8 @@ func (m *Mirror) fetchPlatforms(ctx context.Context, repository string, image *i
 	return m.checkStored(ctx, repository, list)
 }
 
-// endUpdate removes a finished update, and decides what the next request for the tag gets.
+// endUpdate removes a finished update, and adjusts the tag's backoff. If upstream has failed,
+// clients get the previous image until the backoff ends.
 func (m *Mirror) endUpdate(repository, tag string, u *update) {
 	key := repository + ":" + tag
 	m.mu.Lock()

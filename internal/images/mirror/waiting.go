@@ -12,8 +12,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/delay"
 )
 
-// Waiting lists the images that wait in a repository, or in all repositories if it is "". The
-// images of a tag are adjacent, the oldest first.
+// Waiting lists the images that a tag points to upstream, or has pointed to, but that are not
+// served yet because of Options.Delay. It covers one repository, or all repositories if repository
+// is "". The images of each tag are listed together, the oldest first.
 func (r *Registries) Waiting(ctx context.Context, repository string) ([]delay.Image, error) {
 	list := []delay.Image{}
 	for _, m := range r.mirrors {
@@ -44,9 +45,9 @@ func (r *Registries) Waiting(ctx context.Context, repository string) ([]delay.Im
 // ErrNotWaiting means that there is no image to release.
 var ErrNotWaiting = errors.New("no such image waits; \"mirror waiting\" lists the waiting images")
 
-// Release ends the delay of a tag's waiting image, and moves the cached tag. Without a digest, it
-// releases the image that the tag points to upstream. It returns the released digest, even if the
-// image then cannot be downloaded.
+// Release ends the delay of a tag's waiting image, and moves the cached tag. If image.Digest is "",
+// it releases the image that the tag points to upstream. It returns the released digest, even if
+// the image then cannot be downloaded.
 func (r *Registries) Release(ctx context.Context, image Image) (digest.Digest, error) {
 	if _, err := r.Mirrored(image.Repository); err != nil {
 		return "", err
@@ -80,13 +81,15 @@ func (m *Mirror) release(ctx context.Context, repository, tag string, d digest.D
 		if !old.Damaged || d != "" {
 			return "", ErrNotWaiting
 		}
-		// The tag's state may be lost, so only an operator can accept the tag as new.
+		// Storage damage may have destroyed the tag's delay state, so the tag is not automatically
+		// treated as new. This release is the operator's decision to serve upstream's image.
 		if d, err = m.resolve(ctx, repository, tag); err != nil {
 			return "", err
 		}
 		return d, m.writeDelayed(ctx, old, old.Serve(d))
 	}
-	// No client may have pulled the tag since it moved, or upstream may have taken the image back.
+	// Compare the tag with upstream first, because the stored state can be outdated. The tag may
+	// have moved without anyone pulling it since, or upstream may have withdrawn the image.
 	now, err := m.advance(ctx, repository, tag)
 	if err := errors.Join(err, now.upstreamErr); err != nil {
 		return "", err

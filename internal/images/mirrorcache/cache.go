@@ -40,8 +40,10 @@ type Options struct {
 // and running images are never evicted.
 //
 // Any number of registries may run a Cache on the same storage. They share the mirror list
-// (db.MirroredList), and each adds an item to the list before fetching it. Of several registries
-// that add items concurrently, at least the last one to read the list sees all of them.
+// (db.MirroredList), which holds the size and last use of every cached manifest and blob. Each
+// registry adds an item to the list before fetching the item, and then reads the list to check the
+// limit. If several registries add items concurrently, at least the last registry to read the list
+// sees all of the items.
 //
 // The methods of a nil Cache do nothing.
 type Cache struct {
@@ -159,7 +161,9 @@ func (c *Cache) Release(ctx context.Context, p Part) {
 	defer cancel()
 	item, ts := p.item(), c.records.Now()
 	_, is, err := c.isMirrored(ctx, &item)
-	if err == nil && !is { // keep the entry if another registry fetched the part, or it is deleted but still takes space
+	if err == nil && !is {
+		// Drop the entry only if the part takes no space. Another registry may have fetched the
+		// part, or a deleted copy may still be stored.
 		err = c.records.Append(ctx, db.MirroredList, format.Drop(item.Entry(), ts))
 	}
 	c.account(p, err)
@@ -220,7 +224,7 @@ type Stats struct {
 	Removed int64 // images that this process has removed
 }
 
-// Stats says how full the cache is.
+// Stats reports how full the cache is.
 func (c *Cache) Stats() Stats {
 	if c == nil {
 		return Stats{}

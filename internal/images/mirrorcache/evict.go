@@ -81,7 +81,7 @@ type eviction struct {
 }
 
 // evict runs an eviction and returns the bytes that it dropped from the mirror list. c.evicting
-// must be held. Every group must answer.
+// must be held. The eviction fails unless every replica group of the storage is reachable.
 func (c *Cache) evict(ctx context.Context, e eviction) (freed int64, err error) {
 	ctx = kv.Reclaim(ctx)
 	if err := c.records.VerifyBalanced(ctx); err != nil {
@@ -131,8 +131,9 @@ func (e *eviction) readList(ctx context.Context) (err error) {
 	return err
 }
 
-// consider evicts the image that a manifest belongs to. It keeps the image if another manifest of
-// the image was pulled more recently, runs, or was pushed rather than mirrored.
+// consider evicts the image that a manifest belongs to. It keeps the image if any of the image's
+// manifests was pulled more recently than the given entry says, is reported as running, or was
+// pushed rather than mirrored.
 func (e *eviction) consider(ctx context.Context, entry *format.ListEntry, t *db.QuotaItem) error {
 	if err := e.readList(ctx); err != nil { // read the list again, because clients keep pulling during a long pass
 		return err
@@ -311,7 +312,7 @@ func (e *eviction) remove(ctx context.Context, repository string, parts []part) 
 			if i == 0 {
 				return false, nil
 			}
-		case errors.Is(err, gc.ErrPushInProgress), errors.Is(err, db.ErrConflict), errors.Is(err, kv.ErrStale): // a review will finish the removal
+		case errors.Is(err, gc.ErrPushInProgress), errors.Is(err, db.ErrConflict), errors.Is(err, kv.ErrStale): // garbage collection will finish the removal later
 		case err != nil:
 			return false, fmt.Errorf("remove the mirrored image %s@%s: %w", repository, p.digest, err)
 		}
@@ -320,8 +321,8 @@ func (e *eviction) remove(ctx context.Context, repository string, parts []part) 
 	return true, e.unlist(ctx, repository, parts...)
 }
 
-// unlist removes the given manifests and their blobs from the mirror list. It keeps the entries for
-// which isMirrored is still true.
+// unlist removes the given manifests and their blobs from the mirror list. It keeps the entries of
+// items that were used recently, or that are still stored as mirrored content.
 func (e *eviction) unlist(ctx context.Context, repository string, parts ...part) error {
 	var drops []format.ListEntry
 	look := func(t db.QuotaItem) error {

@@ -19,8 +19,9 @@ import (
 )
 
 // An attachment is a signature, an attestation, an SBOM, or another referrer. It is served without
-// a signature of its own, so that clients can verify images for themselves. Nothing that a client
-// can run or install may therefore count as one. Tools write attachments in three forms:
+// a signature of its own, so that clients can verify images for themselves. Content that a client
+// can run or install must therefore never be classified as an attachment. Tools write attachments
+// in three forms:
 //
 //   - An artifact has a subject and the configuration {}, and has no media type that would make a
 //     client treat it as an image or a chart.
@@ -35,7 +36,8 @@ type attachmentWalk struct {
 	images     *images.Store
 	repository string
 	reads      int
-	// The sets hold the manifests and the layers that have already passed.
+	// attachments holds the manifests that were found to be attachments, and texts holds the layers
+	// that were found to be text, so that neither is checked twice.
 	attachments, texts map[digest.Digest]bool
 }
 
@@ -51,13 +53,16 @@ func (c *Checker) isExempt(ctx context.Context, p Pull) (ok bool, err error) {
 		ok, err = w.manifest(ctx, p.Manifest, 0)
 	}
 	if errors.Is(err, images.ErrManifestUnknown) || errors.Is(err, images.ErrBlobUnknown) {
-		return false, nil // A client could get the missing content from another source.
+		// Missing content cannot be shown to be harmless, and a client could get it from another
+		// registry, so the pull is not exempt.
+		return false, nil
 	}
 	return ok && err == nil, err
 }
 
-// decodeStrictly rejects unknown fields, because Go clients would read a field such as "Layers"
-// instead of the field "layers" that was checked.
+// decodeStrictly decodes JSON, and reports false if it is invalid or has unknown fields. Go clients
+// match field names case-insensitively, so they might use a field "Layers" instead of the field
+// "layers" that this package has checked.
 func decodeStrictly(content []byte, v any) bool {
 	return json.Unmarshal(content, v, json.RejectUnknownMembers(true)) == nil
 }
@@ -71,7 +76,8 @@ func (w *attachmentWalk) manifest(ctx context.Context, m *images.Manifest, depth
 		return false, nil
 	}
 	isEmpty := doc.Config.Digest == v1.DescriptorEmptyJSON.Digest
-	// podman ignores the type of the configuration in a Docker manifest.
+	// Accept an artifact only in an OCI manifest. In a Docker manifest, podman ignores the media
+	// type of the configuration, and would treat the artifact as an image.
 	if m.MediaType == v1.MediaTypeImageManifest && doc.Subject != nil && isEmpty && !mayBeImageConfig(doc.Config.MediaType) {
 		return true, nil
 	}
@@ -125,7 +131,7 @@ const chartConfigType = "application/vnd.cncf.helm.config.v1+json"
 
 // isChart reports whether a manifest is a Helm chart that no runtime can use as an image. Docker
 // 20.10 and containerd unpack an image whatever the type of its configuration, so the configuration
-// must also name no file system.
+// must also list no file system layers.
 func (w *attachmentWalk) isChart(ctx context.Context, m *images.Manifest) (bool, error) {
 	var doc v1.Manifest
 	if m.MediaType != v1.MediaTypeImageManifest || !decodeStrictly(m.Content, &doc) || doc.Config.MediaType != chartConfigType {
@@ -147,14 +153,15 @@ func mayBeImageConfig(mediaType string) bool {
 	return !strings.HasPrefix(t, "application/vnd.") || strings.HasPrefix(t, "application/vnd.oci.image.") || strings.HasPrefix(t, "application/vnd.docker.")
 }
 
-// documentTypes are parts of the media types of signatures, attestations, and SBOMs.
+// documentTypes are substrings of the media types of signatures, attestations, and SBOMs.
 var documentTypes = []string{"cosign.simplesigning", "sigstore.bundle", "in-toto", "dsse", "spdx", "cyclonedx", "syft"}
 
 func isDocumentType(mediaType string) bool {
 	return slices.ContainsFunc(documentTypes, func(part string) bool { return strings.Contains(mediaType, part) })
 }
 
-// textPrefixes begin JSON, XML, and SPDX's tag-value format. None of them begins a compressed file.
+// textPrefixes are the strings with which JSON, XML, and SPDX's tag-value format can begin. No
+// compressed file begins with any of them.
 var textPrefixes = []string{"{", "[", "<", "#", "SPDX"}
 
 const tarHeaderSize = 512
@@ -163,7 +170,8 @@ const tarHeaderSize = 512
 // system.
 func (w *attachmentWalk) isText(ctx context.Context, layer v1.Descriptor) (bool, error) {
 	for name := range layer.Annotations {
-		// These annotations point to a table of contents, with which a runtime skips the beginning.
+		// These annotations point to a table of contents inside the layer. A runtime that uses the
+		// table skips the beginning of the layer, so a text prefix would prove nothing.
 		if strings.Contains(name, "zstd-chunked") || strings.Contains(name, "stargz") {
 			return false, nil
 		}
@@ -182,14 +190,16 @@ func (w *attachmentWalk) isText(ctx context.Context, layer v1.Descriptor) (bool,
 	return w.texts[layer.Digest], nil
 }
 
-// These are the limits of a document's configuration, which has a few entries for each layer.
+// These constants limit the configuration blob of a signature, an attestation, or an SBOM. Such a
+// configuration has only a few JSON values for each layer.
 const (
 	maxConfigBytes  = 256 << 10
 	maxConfigValues = 20_000
 )
 
-// namesOnlyTextLayers reports whether every layer in the configuration's root file system has
-// passed isText. The digests are equal because text layers are not compressed.
+// namesOnlyTextLayers reports whether every layer that the manifest's configuration lists in
+// rootfs.diff_ids has passed isText. Text layers are not compressed, so their diff IDs equal their
+// blob digests.
 func (w *attachmentWalk) namesOnlyTextLayers(ctx context.Context, doc *v1.Manifest) (bool, error) {
 	content, err := w.readBlob(ctx, doc.Config.Digest, maxConfigBytes+1)
 	if err != nil {

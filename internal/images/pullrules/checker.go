@@ -19,7 +19,8 @@ import (
 )
 
 const (
-	// Notice is how long before a refusal the pages and the metrics announce it.
+	// Notice is how far in advance the web pages and the metrics warn that an image will be
+	// refused.
 	Notice = 14 * 24 * time.Hour
 	// timeout limits the check of one manifest.
 	timeout = 15 * time.Second
@@ -31,8 +32,9 @@ const (
 
 // Options configure a Checker.
 type Options struct {
-	// Mirrored reports whether a repository caches another registry. Rules only report there,
-	// because containerd would pull a refused image from upstream. By default, none does.
+	// Mirrored reports whether a repository is a cache of another registry. In such a repository,
+	// violations are reported but not enforced, because containerd would pull a refused image from
+	// upstream instead. If Mirrored is nil, no repository is mirrored.
 	Mirrored func(repository string) bool
 	// Now returns the time. The default is time.Now.
 	Now func() time.Time
@@ -49,7 +51,7 @@ type Checker struct {
 	signedIndexes memo.Cache[manifestKey, digest.Digest] // the index through which an image was last found signed
 	entries       memo.Cache[indexEntry, bool]           // whether an index lists a manifest
 	fixable       memo.Cache[scanKey, []vulnerability]
-	scanned       memo.Cache[string, string] // the fingerprint at which a repository was last found fully scanned
+	scanned       memo.Cache[string, string] // each repository's fingerprint when it last had no unscanned images to report
 	decoding      ctxlock.Mutex              // held while a scan report is decoded
 }
 
@@ -127,8 +129,9 @@ type Violation struct {
 	From time.Time `json:"from,omitzero"`
 	// Reason is a clause about the image, such as "it is not signed by release".
 	Reason string `json:"reason"`
-	// Vulnerabilities are the items of the list in Reason, and Platforms name the images of an index
-	// that have them. Both let a table show the reason briefly, and may be empty.
+	// Vulnerabilities lists the vulnerability IDs that Reason names. Platforms lists the platforms
+	// of an index that have these vulnerabilities. Tables show these fields as a short form of
+	// Reason. Both may be empty.
 	Platforms       []string `json:"-"`
 	Vulnerabilities []string `json:"-"`
 	// Err is the storage error that prevented a decision, or nil. It is only for the log.
@@ -145,17 +148,20 @@ type Pull struct {
 	Manifest   *images.Manifest
 	// User is the client. The zero value stands for a client that no rule names as exempt.
 	User policy.User
-	// MayPush is true if the client may push to the repository. Such a client gets any chart by
-	// digest, because Helm uploads a chart by digest, and then downloads its manifest to tag it.
+	// MayPush is true if the client may push to the repository. Such a client may pull any Helm
+	// chart by digest despite the rules, because "helm push" uploads a chart by digest and then
+	// downloads its manifest in order to tag it.
 	MayPush bool
 	// MayScan is true if the client has the scan permission, which exempts it from all rules.
 	MayScan bool
-	// Within includes the violations that begin within this period from now.
+	// Within, if positive, makes Check also return the violations that will begin within this
+	// period from now.
 	Within time.Duration
 }
 
 // Check returns the violations of the rules that apply to a pull, the most severe first. A failure
-// of the storage is reported as a violation too, so that it cannot be mistaken for a permission.
+// of the storage is reported as a violation too, so that a caller cannot allow a pull that was not
+// checked.
 func (c *Checker) Check(ctx context.Context, p Pull) (list []Violation) {
 	config := c.config.Load()
 	rules := config.rulesFor(p)
@@ -203,24 +209,26 @@ type check struct {
 // failure is a requirement of a rule that an image does not meet.
 type failure struct {
 	rule   *policy.PullRule
-	from   time.Time // when the image stops meeting it
+	from   time.Time // when the image stops meeting the requirement
 	reason string
-	err    error // why it is unknown whether the image meets it, or nil
+	err    error // the error that prevented checking the requirement, or nil
 
 	platforms       []string // the platforms of an index that have the vulnerabilities
 	vulnerabilities []string
 }
 
-// undecided is the error of a check that the state of an image keeps from finishing. Unlike an
-// error of the storage, its text is shown to clients.
+// undecided is the error for a check that cannot be completed because of the image itself, for
+// example because the image has not been scanned yet. Unlike the text of a storage error, its text
+// is shown to clients.
 type undecided string
 
 func (e undecided) Error() string { return string(e) }
 
 const errTooDeep = undecided("its indexes are nested too deeply to be checked")
 
-// fail applies the exceptions for the manifest d to a failure. The result is empty if the failure
-// begins after the horizon.
+// fail postpones the start of a failure until the rule's exceptions for the manifest d have
+// expired. It returns the failure as a one-element slice, or nil if the failure then begins after
+// k.horizon.
 func (k *check) fail(ctx context.Context, d digest.Digest, f failure) []failure {
 	if f.from.After(k.horizon) {
 		return nil
@@ -239,8 +247,9 @@ func (k *check) fail(ctx context.Context, d digest.Digest, f failure) []failure 
 	return []failure{f}
 }
 
-// exceptedUntil returns the end of the exceptions for a manifest and for the indexes that list it.
-// An exception for an index would be useless if it did not cover the index's platforms.
+// exceptedUntil returns the time until which the rule has an exception for a manifest, or for an
+// index that lists the manifest. An exception for an index would be useless if it did not cover the
+// index's platforms.
 func (k *check) exceptedUntil(ctx context.Context, d digest.Digest) (until time.Time, err error) {
 	mayApply := func(e policy.Exception) bool {
 		return e.IsForImage() && e.Until.After(k.now) && e.AppliesTo(k.repository)

@@ -4,7 +4,8 @@
 // A check stores nothing. It reads the current signatures and scan results, and caches only facts
 // about immutable content, so every machine gives the same answer as soon as a change is stored.
 //
-// Anyone who may push can arrange manifests and blobs at will, so no claim in a manifest exempts
-// it. Signatures and other attachments are exempt only because no client can run or install them
-// (attachment.go). A check that reaches one of its limits is undecided, and never passes.
+// Anyone who may push can craft arbitrary manifests and blobs, so a manifest is never exempt from
+// the rules merely because of what it claims to be. Signatures and other attachments are exempt
+// only after a check that no client can run or install them (attachment.go). If a check reaches one
+// of its limits, the result is "undecided", which never counts as passing.
 package pullrules

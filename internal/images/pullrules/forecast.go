@@ -27,7 +27,8 @@ type Forecast struct {
 	Images []Image
 	// Truncated is true if Images is incomplete because there are too many.
 	Truncated bool
-	// Counts holds the number of all such images by the name of each rule, and by status.
+	// Counts holds the number of violating images by rule name and status. It includes the images
+	// that were left out of Images.
 	Counts map[string]map[Status]int
 }
 
@@ -41,8 +42,8 @@ type Image struct {
 	Violations []Violation `json:"violations"`
 }
 
-// Forecast checks the recently pulled images of all repositories that have rules. It costs a few
-// reads for each image, and fails if the storage does.
+// Forecast checks the recently pulled images of all repositories that have rules. It needs a few
+// reads for each image, and returns an error if the storage fails.
 func (c *Checker) Forecast(ctx context.Context) (Forecast, error) {
 	rules := c.config.Load().rules
 	f := Forecast{Counts: make(map[string]map[Status]int)}
@@ -72,7 +73,8 @@ func (c *Checker) Forecast(ctx context.Context) (Forecast, error) {
 
 func (f *Forecast) add(list []Image) {
 	for _, image := range list {
-		counted := make(map[string]bool) // An image can lack a signature and be vulnerable too.
+		// Count an image once per rule, even if it both lacks a signature and is vulnerable.
+		counted := make(map[string]bool)
 		for _, v := range image.Violations {
 			if counts := f.Counts[v.Rule]; counts != nil && !counted[v.Rule] { // The rules may have been reloaded.
 				counts[v.Status]++
@@ -119,7 +121,8 @@ func (c *Checker) forecastRepository(ctx context.Context, repository string) (li
 			}
 		}
 	}
-	// A client pulls an index and one of its platforms, but people think of them as one image.
+	// A client pulls an index and one of its platforms, but users think of the two as one image.
+	// Omit an untagged platform image if its index is listed with the same status.
 	list = slices.DeleteFunc(list, func(image Image) bool {
 		return len(image.Tags) == 0 && slices.Contains(parentStatus[image.Digest], image.Violations[0].Status)
 	})

@@ -33,8 +33,9 @@ type scanKey struct {
 	scanned int64 // in Unix nanoseconds
 }
 
-// severity requires that no platform of a manifest has an overdue vulnerability. Of several
-// failures, it returns the one that matters most.
+// severity checks that no platform of a manifest has a fixable vulnerability of the rule's severity
+// whose grace period has ended. If several platforms fail, it returns only one failure. It prefers
+// a definite failure that already applies, and otherwise the failure that begins first.
 func (k *check) severity(ctx context.Context, m *images.Manifest) []failure {
 	platforms, err := k.platforms(ctx, k.repository, m)
 	if err != nil {
@@ -85,7 +86,8 @@ func (p platform) noun() string {
 	return "its " + p.name + " image"
 }
 
-// entryName returns the platform of an index's entry, or else the start of its digest.
+// entryName returns a short name for an entry of an index: its platform, or the start of its digest
+// if it has no platform.
 func entryName(entry v1.Descriptor) string {
 	p := entry.Platform
 	if p == nil || p.OS == "" {
@@ -95,8 +97,9 @@ func entryName(entry v1.Descriptor) string {
 	return fmt.Sprintf("%.40s", scan.CleanText(name))
 }
 
-// platforms returns m itself or the images that it lists, without the artifacts that are not
-// scanned.
+// platforms returns the images that need a scan for the manifest m. That is m itself, or, if m is
+// an index, the images that it lists. Artifacts that are never scanned, such as attestations, are
+// left out.
 func (c *Checker) platforms(ctx context.Context, repository string, m *images.Manifest) (list []platform, err error) {
 	seen := make(map[digest.Digest]bool)
 	var visit func(m *images.Manifest, name string, depth int) error
@@ -146,7 +149,8 @@ func (k *check) checkResult(ctx context.Context, p platform, result scans.Result
 	}
 	f, failed = k.checkFindings(ctx, p, result)
 	isOverdue := failed && !f.from.After(k.now)
-	// The expiry of a result is not announced, because the next scan normally prevents it.
+	// Refuse a scan result that is already too old. Unlike other failures, this one is not
+	// announced in advance, because a rescan normally replaces the result in time.
 	scanned := result.Summary.Scanned
 	if !isOverdue && k.rule.MaxScanAge != 0 && k.now.Sub(scanned) > k.rule.MaxScanAge {
 		return needsScan(p, result, "has not been scanned since "+scanned.UTC().Format("2 January 2006")), true
@@ -197,8 +201,9 @@ func (k *check) checkFindings(ctx context.Context, p platform, result scans.Resu
 	return f, len(ids) > 0
 }
 
-// predatesScans reports whether an image is accepted without a scan result, because turning scans
-// on must not block existing images. The argument began is the result of scans.Store.Began.
+// predatesScans reports whether an image was pushed before the registry's first scan, whose time is
+// began. A zero began means that nothing has been scanned yet. Such an image is accepted without a
+// scan result, because turning scans on must not block existing images.
 func predatesScans(pushed, began time.Time) bool { return began.IsZero() || pushed.Before(began) }
 
 // vulnerabilities returns the fixable findings of a scan, the most severe first.
@@ -208,7 +213,8 @@ func (k *check) vulnerabilities(ctx context.Context, d digest.Digest, result sca
 	if ok {
 		return list, nil
 	}
-	// A report can be large, and many nodes pull a new image at the same moment.
+	// Decode one report at a time to bound memory, because a report can be large, and many nodes
+	// pull a new image at the same moment.
 	if err := k.decoding.LockContext(ctx); err != nil {
 		return nil, err
 	}

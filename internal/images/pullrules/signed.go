@@ -19,14 +19,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/signatures"
 )
 
-// These are the limits of one search for a signature; see signatures.Query.
+// These constants limit how many referrers one search for a signature lists, and how many signature
+// manifests it reads.
 const (
 	maxReferrers      = 5000
 	maxSignatureReads = 200
 )
 
-// signature requires that one of the rule's signers has signed the manifest d, or an index that
-// lists it.
+// signature checks that one of the rule's signers has signed the manifest d, or an index that lists
+// it.
 func (k *check) signature(ctx context.Context, signers *signature.TrustStore, d digest.Digest) []failure {
 	var problem string
 	var expires time.Time
@@ -65,8 +66,8 @@ func (k *check) signature(ctx context.Context, signers *signature.TrustStore, d 
 	return k.fail(ctx, d, f)
 }
 
-// explainIncomplete converts signatures.Result.Incomplete to undecided, unless it is an error of
-// the storage.
+// explainIncomplete converts the reason why a search for signatures was incomplete into an
+// undecided error, whose text clients see. It returns storage errors unchanged.
 func explainIncomplete(err error) error {
 	var limit signatures.LimitError
 	switch {
@@ -81,8 +82,9 @@ func explainIncomplete(err error) error {
 }
 
 // lineage yields the manifest d, and every live index of the repository that lists it, directly or
-// through other indexes. It starts with the index that was found signed last time, which usually
-// ends the walk. An error is the last item.
+// through other indexes. If an earlier check found a signature on one of these indexes, that index
+// comes first, so that the caller can usually stop there. After yielding an error, lineage yields
+// nothing more.
 func (c *Checker) lineage(ctx context.Context, repository string, d digest.Digest) iter.Seq2[digest.Digest, error] {
 	return func(yield func(digest.Digest, error) bool) {
 		if index, ok := c.signedIndexes.Get(manifestKey{repository, d}); ok {
@@ -136,9 +138,9 @@ func (c *Checker) eachAncestor(ctx context.Context, repository string, d digest.
 	return nil
 }
 
-// lists reports whether a live index has an entry for child. A back-reference does not prove that:
-// it also comes from a push that failed, and from an image that uses the child's digest for a
-// layer.
+// lists reports whether an index exists and has an entry for child. A back-reference from child to
+// the index is not enough proof, because a failed push can leave such a back-reference, and so can
+// an image that uses the child's digest as a layer.
 func (c *Checker) lists(ctx context.Context, repository string, index, child digest.Digest) (bool, error) {
 	m, err := c.images.Manifest(ctx, repository, index)
 	if errors.Is(err, images.ErrManifestUnknown) {

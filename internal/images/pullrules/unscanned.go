@@ -18,13 +18,14 @@ import (
 // or after an import, that can be every image, including those that the original registry refuses.
 // This file finds such images, so that the status can report them.
 
-// MaxUnscanned limits the result of Checker.Unscanned.
+// MaxUnscanned is the maximum number of images that Checker.Unscanned returns.
 const MaxUnscanned = 100
 
 func mayAcceptUnscanned(r *policy.PullRule) bool { return r.LimitsSeverity() && !r.RequireScan }
 
 // AcceptedUnscanned returns the names of the severity rules that accept a pull without knowing the
-// image's vulnerabilities. An exception for the image counts as a deliberate decision.
+// image's vulnerabilities. A rule that has an exception for the image is left out, because it
+// accepts the image on purpose.
 func (c *Checker) AcceptedUnscanned(ctx context.Context, p Pull) (names []string, err error) {
 	rules := slices.DeleteFunc(c.config.Load().rulesFor(p), func(r *policy.PullRule) bool { return !mayAcceptUnscanned(r) })
 	if len(rules) == 0 {
@@ -54,8 +55,8 @@ func (c *Checker) AcceptedUnscanned(ctx context.Context, p Pull) (names []string
 }
 
 // Unscanned returns up to MaxUnscanned images, as REPOSITORY@DIGEST, that an enforced severity rule
-// accepts without knowing their vulnerabilities. A repository that was fully scanned costs almost
-// nothing until it changes.
+// accepts without knowing their vulnerabilities. A repository that has no such images is not
+// examined again until it changes.
 func (c *Checker) Unscanned(ctx context.Context) (list []string, err error) {
 	config := c.config.Load().rules
 	isIrrelevant := func(r *policy.PullRule) bool { return !r.Enforce || !mayAcceptUnscanned(r) }
@@ -89,7 +90,8 @@ func (c *Checker) Unscanned(ctx context.Context) (list []string, err error) {
 	return list, nil
 }
 
-// unscannedIn applies acceptedUnscanned to all manifests of a repository.
+// unscannedIn returns the images of a repository that have no scan result and were pushed before
+// the registry's first scan. An empty result is cached until the repository changes.
 func (c *Checker) unscannedIn(ctx context.Context, r images.RepositorySummary) ([]digest.Digest, error) {
 	if known, ok := c.scanned.Get(r.Name); ok && known == r.Fingerprint {
 		return nil, nil

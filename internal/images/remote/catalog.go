@@ -25,10 +25,10 @@ const (
 // Repositories returns the registry's catalog, sorted but not validated.
 //
 // Many registries show their catalog only to administrators. Harbor and Google's registries can
-// still list the repositories below a name, so Repositories then returns those below the given
-// parents, which must be valid repository names. It fails with ErrNoCatalog if there are no parents
-// or if a parent cannot be listed, and then also returns the names that it has found. If a list
-// breaks off, that error is ErrPartialCatalog.
+// still list the repositories below a name. Without a catalog, Repositories therefore returns the
+// repositories below the given parents, which must be valid repository names. If there are no
+// parents, or if a parent cannot be listed, it returns ErrNoCatalog together with the names that it
+// has found. If a parent could be listed only in part, the error is ErrPartialCatalog.
 func (c *Client) Repositories(ctx context.Context, parents ...string) ([]string, error) {
 	names, noCatalog := c.catalog(ctx)
 	if len(names) > 0 || len(parents) == 0 || noCatalog != nil && !errors.Is(noCatalog, ErrNoCatalog) {
@@ -64,8 +64,9 @@ func (c *Client) Repositories(ctx context.Context, parents ...string) ([]string,
 	return slices.Compact(names), cmp.Or(partial, incomplete)
 }
 
-// catalog reads the catalog. It fails with ErrNoCatalog unless all other requests would fail too,
-// because the catalog of a large registry can time out although everything else works.
+// catalog reads the catalog. It reports most failures as ErrNoCatalog, because the catalog of a
+// large registry can time out although all other requests work. The exceptions are failures that
+// affect every request: an unavailable registry and an untrusted certificate.
 func (c *Client) catalog(ctx context.Context) ([]string, error) {
 	names, err := c.list(ctx, "", "_catalog", func(content []byte) ([]string, error) {
 		var page struct{ Repositories json.RawMessage }

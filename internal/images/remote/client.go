@@ -46,14 +46,14 @@ var (
 	// ErrNoCatalog means that a registry does not list its repositories, either at all or for the
 	// credentials in use.
 	ErrNoCatalog = errors.New("the registry does not list its repositories")
-	// ErrPartialCatalog means that a registry has listed only some of its repositories. It matches
+	// ErrPartialCatalog means that a registry has listed only some of its repositories. It wraps
 	// ErrNoCatalog.
 	ErrPartialCatalog = fmt.Errorf("%w completely", ErrNoCatalog)
 	// ErrUnavailable means that other requests to the registry would fail too. Use errors.Is to
 	// test whether an error from a Client matches ErrUnavailable.
 	ErrUnavailable = errors.New("the registry is unavailable")
-	// ErrRateLimited means that a rate limit lasts longer than a request waits. It matches
-	// ErrUnavailable.
+	// ErrRateLimited means that a rate limit lasts longer than a Client is willing to wait. It
+	// wraps ErrUnavailable.
 	ErrRateLimited = fmt.Errorf("%w", ErrUnavailable)
 	// ErrTooLong means that a response exceeds the limit that was passed to Client.Get.
 	ErrTooLong = errors.New("the response is too long")
@@ -77,13 +77,15 @@ type ClientOptions struct {
 }
 
 // Client reads from any registry without caching, and implements transfer.Source. It authenticates,
-// respects rate limits, and refuses redirects to private addresses in the same way as a Mirror. It
-// also limits the duration and the size of every response. It is safe for concurrent use.
+// respects rate limits, and refuses redirects to private addresses by sending its requests through
+// an Endpoint. It also limits the duration and the size of every response. It is safe for
+// concurrent use.
 type Client struct {
 	up       *Endpoint
 	attempts int
 	hint     string // ClientOptions.LoginHint
-	// These fields describe the product. They are nil until a response has revealed their value.
+	// harbor says whether the registry is Harbor. hasInventory says whether it serves the inventory
+	// endpoint of elliptics-registry. Each is nil until a response has revealed the answer.
 	harbor, hasInventory atomic.Pointer[bool]
 }
 
@@ -249,7 +251,9 @@ func (c *Client) Size(ctx context.Context, repository string, blob images.Refere
 // than 16 KiB arrive within 30 seconds, or if the blob is longer than its reference states.
 func (c *Client) Blob(ctx context.Context, repository string, blob images.Reference, offset int64) (io.ReadCloser, error) {
 	var content io.ReadCloser
-	err := c.call(ctx, requestTimeout, func(context.Context) (err error) { // The content has its own deadlines.
+	err := c.call(ctx, requestTimeout, func(context.Context) (err error) {
+		// Ignore the context with the request timeout, because reading the blob may take longer.
+		// The returned reader detects stalls itself.
 		content, err = c.up.Blob(ctx, repository, blob.Digest, offset, 0)
 		return err
 	})
@@ -339,8 +343,7 @@ func (c *Client) GetWithPassword(ctx context.Context, path string, query url.Val
 	return content, err
 }
 
-// call runs the function that the caller passes with a deadline, and repeats the call after
-// temporary failures.
+// call runs the function request with the given timeout, and retries it after temporary failures.
 func (c *Client) call(ctx context.Context, timeout time.Duration, request func(context.Context) error) error {
 	var limitedFor time.Duration
 	for failures, pause := 0, firstRetryPause; ; pause = min(2*pause, maxRetryPause) {

@@ -82,11 +82,11 @@ type Endpoint struct {
 	loginHint    string               // tells the user how to supply a password
 	minProgress  int                  // the minimum number of bytes of a blob that must arrive within StallTimeout
 	lastResponse atomic.Int64         // Unix time in ns of the last response
-	retryAfter   expiring.Map[string] // the last Retry-After by URL; see retryAfterTransport
+	retryAfter   expiring.Map[string] // the last Retry-After header for each URL, recorded by retryAfterTransport
 	limits       limits
 
 	mu     sync.Mutex
-	login  auth.Credential // the credentials that the field client uses
+	login  auth.Credential // the credentials with which u.client was created
 	client *auth.Client    // caches bearer tokens
 }
 

@@ -127,7 +127,7 @@ func IsFinal(err error) bool {
 	return errors.As(err, &e) && e.IsFinal()
 }
 
-// IsDenied reports whether the registry refuses the credentials, or requires some.
+// IsDenied reports whether the registry has rejected the credentials, or requires a login.
 func (e *Error) IsDenied() bool {
 	return e.Status == http.StatusUnauthorized || e.Status == http.StatusForbidden
 }

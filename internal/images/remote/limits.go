@@ -22,7 +22,7 @@ const (
 
 // Limit is a registry's rate limit for pulls.
 type Limit struct {
-	Registry         string // the name of the registry; left to the caller
+	Registry         string // the name of the registry; set by the caller, not by Endpoint
 	Total, Remaining int64
 }
 
@@ -52,14 +52,15 @@ func kindOf(path string) requestKind {
 
 // limits tracks the rate limits of a registry. The zero value is ready to use.
 type limits struct {
-	// ignoreQuota sends requests for tags and lists even if no pulls remain. A Client resolves tags
-	// with HEAD, which Docker Hub does not count as a pull.
+	// ignoreQuota, if true, allows requests for tags and lists even if the registry reports that no
+	// pulls remain. A Client sets it, because a Client resolves tags with HEAD requests, which
+	// Docker Hub does not count as pulls.
 	ignoreQuota bool
 
 	mu             sync.Mutex
 	until          [requestKinds]time.Time // no request of a kind is sent before this time
 	reported       Limit
-	reportedUntil  time.Time // when the field reported becomes outdated
+	reportedUntil  time.Time // when the rate limit that the registry last reported becomes outdated
 	exhaustedUntil time.Time // the end of the pause after the registry has reported that no pulls remain
 }
 

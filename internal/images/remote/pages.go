@@ -43,7 +43,7 @@ func (u *Endpoint) pages(ctx context.Context, repository, path string, add func(
 
 // cursor is a position in a paginated list. The zero value is the start.
 type cursor struct {
-	query string // of the next page
+	query string // the URL query that requests the next page
 	pages int    // the number of pages read
 	bytes int64  // their total size
 }

@@ -41,8 +41,9 @@ func (u *Endpoint) Resolve(ctx context.Context, repository, tag string) (digest.
 	return d, nil
 }
 
-// AcceptsLogin reports whether the registry answers a request for its API's base path, with the
-// login that is used for a repository. A 404 counts as an answer, because proxies may hide the path.
+// AcceptsLogin reports whether the registry accepts the login that is used for a repository, by
+// requesting the base path of the API. A 404 counts as acceptance, because proxies may hide that
+// path.
 func (u *Endpoint) AcceptsLogin(ctx context.Context, repository string) bool {
 	resp, err := u.send(ctx, http.MethodGet, u.Name(repository), u.URL.JoinPath("v2/"), nil)
 	if err == nil {
@@ -180,7 +181,7 @@ type body struct {
 	timer *time.Timer // runs only during Read
 	up    *Endpoint
 	// The fields waited and received measure the time spent waiting for data and the number of
-	// bytes that have arrived. Both are reset whenever upstream.minProgress bytes have arrived.
+	// bytes that have arrived. Both are reset whenever Endpoint.minProgress bytes have arrived.
 	waited   time.Duration
 	received int
 }

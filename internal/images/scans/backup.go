@@ -27,8 +27,8 @@ type Saved struct {
 	FixSeen  map[string]time.Time `json:"fixSeen,omitempty"`
 }
 
-// Save returns the scan status of a manifest, given the manifest's entry in db.ScansList. A report
-// that is lost counts as missing.
+// Save returns the scan status of a manifest, given the manifest's entry in db.ScansList. If the
+// stored report is damaged or lost, the status is saved without a report.
 func (s *Store) Save(ctx context.Context, repository string, attempt format.ListEntry) (*Saved, error) {
 	d, err := db.UnpackDigest(attempt.Name)
 	if err != nil {
@@ -52,7 +52,8 @@ func (s *Store) Save(ctx context.Context, repository string, attempt format.List
 	return saved, nil
 }
 
-// Load adds the result of Save to the store of a Loader, unless that store lacks the manifest.
+// Load restores a scan status that Save has returned into the Loader's store. It does nothing if
+// that store lacks the scanned manifest.
 func Load(ctx context.Context, l *images.Loader, saved *Saved) error {
 	s := New(l.Store())
 	manifest, err := s.records.Read(ctx, db.ManifestKey(saved.Repository, saved.Digest))

@@ -31,7 +31,7 @@ type Result struct {
 type Summary struct {
 	Scanned  time.Time   `json:"scanned"`
 	Scanner  string      `json:"scanner"`
-	Database time.Time   `json:"database,omitzero"` // see scan.Report
+	Database time.Time   `json:"database,omitzero"` // the date of the scanner's vulnerability database
 	Packages int         `json:"packages"`
 	Findings scan.Counts `json:"findings"`
 	Fixable  scan.Counts `json:"fixable"` // the findings that have a fix
@@ -121,7 +121,8 @@ func (s *Store) Report(ctx context.Context, r Result) (*Report, error) {
 	}
 	plain, err := gzip.NewReader(bytes.NewReader(content))
 	if err == nil {
-		// The limit leaves room for FixSeen, and for escapes that the upload did not have.
+		// The stored report can be larger than the uploaded report, because it includes FixSeen and
+		// may use more JSON escapes. The limit allows for that.
 		err = json.UnmarshalRead(io.LimitReader(plain, 4*scan.MaxBytes), report)
 	}
 	if err != nil {

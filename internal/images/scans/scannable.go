@@ -20,8 +20,9 @@ var artifactTypes = []string{
 }
 
 // Scannable reports whether a manifest needs a scan. Indexes and known kinds of artifacts need
-// none. A manifest of an unknown kind does, so that an unusual media type cannot avoid scans. The
-// fields artifactType and subject are ignored, because runtimes ignore them too.
+// none. A manifest of an unknown kind needs a scan, so that an image cannot evade scanning by using
+// an unusual media type. The fields artifactType and subject are ignored, because runtimes ignore
+// them too.
 func Scannable(doc *db.Document) bool {
 	isArtifact := func(d v1.Descriptor) bool {
 		mediaType := strings.ToLower(d.MediaType)
@@ -30,6 +31,7 @@ func Scannable(doc *db.Document) bool {
 	if doc.IsIndex() || doc.Config == nil || doc.Config.Digest == v1.DescriptorEmptyJSON.Digest || isArtifact(*doc.Config) {
 		return false
 	}
-	// cosign, BuildKit, and Ollama give their artifacts the configuration type of an image.
+	// cosign, BuildKit, and Ollama give their artifacts the configuration type of an image, so
+	// check the media types of the layers too.
 	return len(doc.Layers) == 0 || slices.ContainsFunc(doc.Layers, func(layer v1.Descriptor) bool { return !isArtifact(layer) })
 }

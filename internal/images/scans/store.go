@@ -19,11 +19,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// Header is the HTTP header that marks the pulls of a scanner, which do not count for retention. It
-// identifies a scanner in a registry without access rules, and grants no permission.
+// Header is the HTTP header that marks the pulls of a scanner, which do not count for retention.
+// The header lets a registry without access rules recognize a scanner. It grants no permission.
 const Header = "Elliptics-Scanner"
 
-// ErrNotScannable is wrapped by the error for a result whose manifest is not Scannable.
+// ErrNotScannable means that a scan result was submitted for a manifest that needs no scan, such as
+// an index or a signature.
 var ErrNotScannable = errors.New("the manifest is an index or an artifact, and only platform images are scanned")
 
 // Store reads and writes scan results. It has no state of its own, and is safe for concurrent use.
@@ -46,7 +47,7 @@ func (s *Store) Began(ctx context.Context) (time.Time, error) {
 }
 
 // Put normalizes a report and stores it as the result of a manifest. It returns the critical
-// findings that the previous result did not have at that level. It fails with scan.ErrInvalid,
+// findings that the previous result did not list as critical. It fails with scan.ErrInvalid,
 // images.ErrManifestUnknown, or ErrNotScannable if the caller is at fault.
 func (s *Store) Put(ctx context.Context, repository string, d digest.Digest, report *scan.Report) (newCritical []scan.Finding, err error) {
 	if err := report.Normalize(); err != nil {
@@ -97,8 +98,8 @@ func (s *Store) attempt(ctx context.Context, repository string, d digest.Digest,
 	if err := writeResult(ctx); err != nil {
 		return err
 	}
-	// Reading the list advances the clock past the previous attempt, which another machine may have
-	// stored.
+	// Another machine may have stored the previous attempt. Reading the list advances the logical
+	// clock past that attempt's timestamp, so that the new entry supersedes it.
 	if _, err := s.records.List(ctx, db.ScansList(repository)); err != nil {
 		return err
 	}
@@ -139,9 +140,9 @@ func (s *Store) newCritical(ctx context.Context, report *scan.Report, previous R
 	return scan.Subtract(found, critical(before.Findings)), nil
 }
 
-// recordFixes adds the fixable vulnerabilities to db.FixesList, and returns the value for
-// Report.FixSeen. Entries are never renewed. If two scans add the same entry concurrently, the
-// later timestamp wins, which only moves the date by seconds.
+// recordFixes records in db.FixesList when a fix for each vulnerability was first seen, and returns
+// these times for Report.FixSeen. It never updates an existing entry. If two scans add the same
+// entry concurrently, the later timestamp wins, which moves the time only by seconds.
 func (s *Store) recordFixes(ctx context.Context, findings []scan.Finding) (map[string]time.Time, error) {
 	known, err := s.records.List(ctx, db.FixesList)
 	if err != nil {

@@ -13,7 +13,8 @@ type Backlog struct {
 	LastAttempt time.Time // when the newest result or failure was stored; zero if there is none
 }
 
-// Backlog counts the images that Due would return. It fails if the index is incomplete.
+// Backlog counts the images that need a scan, in the repositories for which visible returns true.
+// It fails if some of these repositories are not indexed yet.
 func (x *Index) Backlog(ctx context.Context, visible func(repository string) bool, delay time.Duration) (b Backlog, err error) {
 	v, err := x.view(ctx, visible)
 	if err != nil {

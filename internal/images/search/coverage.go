@@ -16,7 +16,8 @@ type Coverage struct {
 	// OldestScan is the time of the oldest result among the scanned images. That result cannot
 	// include vulnerabilities that were published later.
 	OldestScan time.Time `json:"oldest_scan,omitzero"`
-	// Omitted is the number of images with a list that did not fit into the index.
+	// Omitted is the number of images whose packages or findings were left out because the index
+	// had reached its memory limit.
 	Omitted int `json:"omitted"`
 	// PendingRepositories is the number of repositories that are not indexed yet, or could not be
 	// checked for changes. Their hits and counts may be missing.

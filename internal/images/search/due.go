@@ -16,8 +16,9 @@ import (
 
 const (
 	rescanInterval = 24 * time.Hour
-	// retryInterval applies to a failed scan during the first rescanInterval after the push,
-	// because a pull rule may be waiting for the result.
+	// retryInterval is how soon a failed scan is retried if the image was pushed less than
+	// rescanInterval ago. The retry is early because a pull rule may block the image until it has a
+	// result.
 	retryInterval = time.Hour
 	// activePeriod is how long after its last push or pull an image is rescanned.
 	activePeriod = 30 * 24 * time.Hour
@@ -29,8 +30,8 @@ type DueImages struct {
 	Count  int        `json:"count"` // the number of all due images
 	// Repositories is the number of repositories that the caller may scan.
 	Repositories int `json:"repositories"`
-	// PendingRepositories is the number of repositories that may have further due images. See
-	// Coverage.
+	// PendingRepositories is the number of repositories that are not indexed yet or could not be
+	// checked for changes. They may have further due images.
 	PendingRepositories int `json:"pending_repositories"`
 }
 
@@ -44,9 +45,9 @@ type DueImage struct {
 // true. Images that were never scanned come first, starting with the newest. They are followed by
 // the images whose last attempt is oldest.
 //
-// A scanned image is due daily while it or its index runs, or was pushed or pulled in the last 30
-// days, and while its scans fail. If maxAge is not zero, every image whose last attempt is older is
-// also due.
+// A scanned image is due again every day if the image or its index is running, or was pushed or
+// pulled in the last 30 days. An image whose last scan failed is also due at least daily. If maxAge
+// is not zero, every image whose last scan attempt is older than maxAge is due too.
 func (x *Index) Due(ctx context.Context, visible func(repository string) bool, maxAge time.Duration, limit int) (*DueImages, error) {
 	v, err := x.view(ctx, visible)
 	if err != nil {
@@ -111,7 +112,8 @@ func (x *Index) eachImage(ctx context.Context, v *view, f func(image found, used
 }
 
 // expiresSoon reports whether the last scan of an image has reached half the age that a pull rule
-// allows. Without another scan, the first pull of an idle image would fail.
+// allows. Such an image is rescanned even if nobody uses it, because the rule would refuse its next
+// pull once the result is too old.
 func (x *Index) expiresSoon(f found, now time.Time) bool {
 	waited := now.Sub(f.manifest.scan.attempted.Time())
 	if waited <= rescanInterval {
@@ -132,7 +134,8 @@ func (m *manifest) isDue(now time.Time, maxAge time.Duration, used activity) boo
 	case waited <= rescanInterval:
 		return false
 	}
-	// A client that has the image cached requests only the index.
+	// Pulls of a parent index count too, because a client that already has the image requests only
+	// the index.
 	isActive := func(m *manifest) bool {
 		last, _ := used.pulled.Get(db.PackDigest(m.digest))
 		return age(max(m.version, last.Timestamp)) < activePeriod || slices.ContainsFunc(m.tags, func(t *tag) bool { return age(t.version) < activePeriod })

@@ -45,18 +45,20 @@ type Index struct {
 	stop context.CancelFunc
 	wg   sync.WaitGroup
 
-	mu            sync.Mutex
-	dictionary    *dictionary
-	built         time.Time // when the dictionary was created
-	repositories  map[string]entry
-	updates       int           // the number of updates that have started
-	running, next chan struct{} // closed when the running or the requested update ends; nil if there is none
+	mu           sync.Mutex
+	dictionary   *dictionary
+	built        time.Time // when the dictionary was created
+	repositories map[string]entry
+	updates      int // the number of updates that have started
+	// running is closed when the current update ends, and next is closed when the update queued
+	// after it ends. Each is nil if there is no such update.
+	running, next chan struct{}
 }
 
 // entry is an indexed repository.
 type entry struct {
 	*repository
-	verified int // the last update that found the repository to be current
+	verified int // the number of the last update that found the entry to be current
 }
 
 // New returns an empty Index of the images in s. It does no I/O. The caller must call Close.
@@ -145,9 +147,9 @@ func (x *Index) catalog(ctx context.Context) ([]string, error) {
 	return names, err
 }
 
-// requestUpdate returns a channel that is closed when an update that starts after this call has
-// ended. Concurrent callers share that update. It also returns the number of the update that is
-// running now.
+// requestUpdate starts an update of the index, or queues one if an update is already running. The
+// returned channel is closed when the requested update has ended. Concurrent callers share the
+// queued update. The second result is the number of the update that is running now.
 func (x *Index) requestUpdate() (done <-chan struct{}, running int) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -199,7 +201,8 @@ type update struct {
 	dictionary *dictionary
 }
 
-// run continues after an error in one repository, and returns the first error.
+// run brings the index up to date for all repositories. If one repository cannot be indexed, run
+// continues with the others, and returns the first error.
 func (u *update) run(ctx context.Context) error {
 	names, err := u.catalog(ctx)
 	if err != nil {
@@ -225,7 +228,8 @@ func (u *update) run(ctx context.Context) error {
 	return first
 }
 
-// findChanged returns the named repositories that must be indexed, and marks the rest as verified.
+// findChanged returns those of the named repositories that must be indexed again. It records that
+// this update has found the other repositories to be current.
 func (u *update) findChanged(ctx context.Context, names []string) (changed []string, err error) {
 	current, err := u.changes.Fingerprints(ctx, names)
 	if err != nil {

@@ -32,10 +32,10 @@ type manifest struct {
 
 // content is the part of a manifest that is read from the manifest itself.
 type content struct {
-	version  format.Timestamp // of the manifest's list entry; 0 if the manifest does not exist
+	version  format.Timestamp // the timestamp in the repository's manifest list; 0 if the manifest does not exist
 	pushed   format.Timestamp
-	isImage  bool // see scans.Scannable
-	retry    bool // an SBOM was missing, as it is in a mirror until a client pulls it
+	isImage  bool // the manifest is a container image, not an index or an artifact
+	retry    bool // read the manifest again, because an SBOM's blob was missing, as in a mirror before it is pulled
 	children []child
 	sbom     *attachedSBOM // nil unless the manifest contains an SBOM
 }
@@ -47,7 +47,8 @@ type child struct {
 	subject  digest.Digest // the image that a BuildKit attestation describes
 }
 
-// packageList holds the terms from a scan or from the SBOMs in one manifest.
+// packageList holds the indexed packages and findings from one scan, or the packages from the SBOMs
+// in one manifest.
 type packageList struct {
 	terms    termList
 	complete bool // the list has packages, and none were left out
@@ -69,14 +70,16 @@ type scanState struct {
 // isIndexed reports whether the index has the result of a scan.
 func (s *scanState) isIndexed() bool { return s.succeeded != 0 && !s.omitted }
 
-// These constants limit the work for one manifest, whose content a pusher controls.
+// These constants limit the work for one manifest, because anyone who may push can make a manifest
+// arbitrarily complex.
 const (
 	maxChildren = 1000
 	maxSBOMs    = 8
 )
 
-// readManifest reads the parts of m that are older than the given entries of the lists of manifests
-// and scans.
+// readManifest brings the indexed manifest m up to date. It reads the content again if version, the
+// timestamp in the repository's manifest list, has changed. It reads the scan result again if
+// attempt, the entry in the list of scan attempts, has changed.
 func (u *update) readManifest(ctx context.Context, repository string, m *manifest, version format.Timestamp, attempt format.ListEntry) (err error) {
 	if m.version != version || m.retry {
 		if m.content, err = u.readContent(ctx, repository, m.digest); isMissing(err) {
@@ -122,7 +125,7 @@ func (u *update) readContent(ctx context.Context, repository string, d digest.Di
 func (u *update) readSBOMs(ctx context.Context, repository string, doc *db.Document, c *content) error {
 	var terms []term
 	complete, read := false, 0
-	for i, layer := range slices.Backward(doc.Layers) { // cosign appends newer attestations.
+	for i, layer := range slices.Backward(doc.Layers) { // Go backward, because cosign appends newer attestations.
 		declared := sbom.IsType(cmp.Or(signatures.PredicateType(doc.Annotations, &layer), layer.MediaType)) || i == 0 && sbom.IsType(doc.ArtifactType)
 		if !declared || read == maxSBOMs {
 			continue

@@ -103,7 +103,8 @@ var prose = []struct {
 	{regexp.MustCompile(`\((\d[\w.-]*)\s*,`), " >$1 ,"},
 	{regexp.MustCompile(`,\s*(\d[\w.-]*)\]`), " <=$1"},
 	{regexp.MustCompile(`,\s*(\d[\w.-]*)\)`), " <$1"},
-	// An operator begins a word, which includes the version after it.
+	// These rules put a space before each comparison operator and remove the spaces after it, so
+	// that the operator and its version form one word.
 	{regexp.MustCompile(`@?([<>!~]=|[<>^]|={2,3})\s*`), " $1"},
 	{regexp.MustCompile(`(^[^:]*[^\s<>=!~]|\s)=\s*`), "$1 ="},
 }
@@ -126,7 +127,8 @@ func splitWords(text string) (words []string) {
 	return words
 }
 
-// addIdentifier adds a word to the query if its form shows what it identifies.
+// addIdentifier adds a word to the query if the word has the form of a digest, a vulnerability ID,
+// a package URL, or a package with a version. It reports whether the word has such a form.
 func (q *Query) addIdentifier(word string) (known bool, err error) {
 	if m := digestReference.FindStringSubmatch(word); m != nil {
 		q.digests = append(q.digests, m[1])
@@ -212,7 +214,8 @@ func parsePackage(name string, versions []string) (q Query, err error) {
 	return q, err
 }
 
-// parseName parses a word that can name anything.
+// parseName parses a query of a single word, which may name a repository, a tag, a package, a
+// vulnerability, a severity, or a digest.
 func parseName(word string) Query {
 	q := Query{repository: word, tag: word}
 	if word == "critical" || word == "high" {
@@ -220,7 +223,7 @@ func parseName(word string) Query {
 	} else if !strings.Contains(word, "/") {
 		q.vulnerabilities = []string{word}
 	}
-	_ = q.addPackage(word) // It fails only for versions.
+	_ = q.addPackage(word) // addPackage fails only for invalid versions, and none are passed.
 	if colon := strings.LastIndexByte(word, ':'); colon > strings.LastIndexByte(word, '/') {
 		q.tagRepository, q.tag = word[:colon], cmp.Or(word[colon+1:], "*")
 		if !strings.Contains(q.tagRepository, ".") { // This is more likely an image than a Maven package.

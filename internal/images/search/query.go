@@ -19,8 +19,9 @@ type Query struct {
 	vulnerabilities    []string // complete names, which may contain wildcards
 	severity           string   // the severity of a finding
 
-	// ifEmpty is not nil if the text was taken literally, although it may be in an unknown
-	// notation. A search without results then fails with this error.
+	// ifEmpty is the error that Search returns if it finds nothing. It is set if part of the text
+	// may be in an unsupported notation and was searched for literally, so that an empty result
+	// could mislead.
 	ifEmpty error
 }
 
@@ -82,8 +83,8 @@ func contains(name, part string) bool {
 	return part != ""
 }
 
-// containsRepository is like contains, but part may also be the complete name after a host, as it
-// is in a pull command.
+// containsRepository reports whether a repository's name contains part. It also matches if part is
+// the complete name with a registry host in front, as in a pull command.
 func containsRepository(name, part string) bool {
 	host, rest, _ := strings.Cut(part, "/")
 	return contains(name, part) || rest == name && (strings.ContainsAny(host, ".:") || host == "localhost")
@@ -130,7 +131,8 @@ func matchesPackage(packages []packageQuery, name, version string) bool {
 	})
 }
 
-// matchesVulnerability reports whether the query has one of the names, which spaces separate.
+// matchesVulnerability reports whether the query asks for any of the space-separated vulnerability
+// names.
 func (q *Query) matchesVulnerability(names string) bool {
 	for name := range strings.SplitSeq(names, " ") {
 		for _, wanted := range q.vulnerabilities {

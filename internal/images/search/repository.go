@@ -21,8 +21,8 @@ type lists struct{ manifests, tags, scans *store.List }
 type repository struct {
 	name        string
 	fingerprint string
-	// settled is false if a list was ahead of a record, as happens during a push. The next update
-	// then reads that record again.
+	// settled is false if a manifest or tag was already listed but its record was not written yet,
+	// as happens during a push. The next update then reads that record again.
 	settled   bool
 	manifests []manifest // sorted by digest
 	tags      []tag      // sorted by name
@@ -30,7 +30,7 @@ type repository struct {
 
 type tag struct {
 	name    string
-	version format.Timestamp // of the tag's record
+	version format.Timestamp // the timestamp of the tag's record
 	digest  digest.Digest
 }
 
@@ -43,7 +43,8 @@ func (r *repository) find(d digest.Digest) *manifest {
 	return &r.manifests[i]
 }
 
-// parallelReads limits the manifests that an update reads at a time, each with a report or an SBOM.
+// parallelReads limits the manifests that an update reads concurrently. Each read may also load a
+// scan report or an SBOM.
 const parallelReads = 4
 
 // readRepository indexes a repository. It reuses the parts of old that have not changed.
@@ -95,7 +96,7 @@ func (u *update) readTags(ctx context.Context, r *repository, list *store.List, 
 			changed = append(changed, e.Name)
 		}
 	}
-	for batch := range slices.Chunk(changed, 1000) { // A tag's record includes its history.
+	for batch := range slices.Chunk(changed, 1000) { // Read in batches, because each tag's record includes its history.
 		tags, err := u.images.ReadTags(ctx, r.name, batch)
 		if err != nil {
 			return err
@@ -113,8 +114,9 @@ func (u *update) readTags(ctx context.Context, r *repository, list *store.List, 
 	return nil
 }
 
-// link sets the relations of the manifests. Tools attach an SBOM in three ways: as a referrer, with
-// one of cosign's tags, or with an annotation in the index (BuildKit).
+// link connects each manifest to its tags, to the indexes that list it, and to its SBOMs. Tools
+// attach an SBOM in three ways: as a referrer, with one of cosign's tags, or with an annotation in
+// the index (BuildKit).
 func (r *repository) link() {
 	attach := func(artifact *manifest, subject digest.Digest) {
 		if m := r.find(subject); m != nil && artifact.sbom != nil {
@@ -124,7 +126,7 @@ func (r *repository) link() {
 	for i := range r.tags {
 		t := &r.tags[i]
 		if m := r.find(t.digest); m != nil {
-			t.digest = m.digest // Share the string.
+			t.digest = m.digest // Use the manifest's copy of the string to save memory.
 			if subject := images.AttachedTo(t.name); subject != "" {
 				attach(m, subject)
 			} else {

@@ -14,10 +14,11 @@ import (
 
 // Results are one page of the answer to a query.
 type Results struct {
-	// Interpretation says how the text was read. See Query.String.
+	// Interpretation describes how the query was understood, in a phrase that can follow "Searched
+	// for".
 	Interpretation string `json:"interpretation"`
 	// Repositories are the first 100 repositories whose names match, and RepositoryCount is the
-	// number of all of them.
+	// total number of matching repositories.
 	Repositories    []string `json:"repositories"`
 	RepositoryCount int      `json:"repository_count"`
 	// Hits are sorted by repository, and within a repository the newest is first. HitCount is the
@@ -64,7 +65,8 @@ const (
 	maxPerHit       = 10 // tags or matches
 )
 
-// found is a hit before it is verified and described.
+// found is a manifest that was selected from the index. Search checks it against the storage before
+// turning it into a Hit.
 type found struct {
 	repository *repository
 	manifest   *manifest
@@ -120,7 +122,8 @@ func (x *Index) Search(ctx context.Context, q Query, visible func(repository str
 	return results, nil
 }
 
-// search returns the manifests that match a query, whose matching terms are in set.
+// search returns the repository's manifests that match a query. The argument set says, by term
+// number, which packages and findings match the query.
 func (r *repository) search(q *Query, set []bool) (hits []found) {
 	sboms := make(map[*packageList]bool) // One SBOM can apply to many images, but is read only once.
 	hasTerm := func(list *packageList, source string) bool {

@@ -80,8 +80,9 @@ func newDictionary(bytes int) *dictionary {
 	return &dictionary{numbers: make(map[term]uint32), limit: bytes, free: bytes}
 }
 
-// encode returns the list for some terms, or false if the dictionary is full. If the list equals
-// previous, it uses no additional memory.
+// encode adds the terms to the dictionary, and returns the list of their numbers. It returns false
+// if the dictionary is full. If the new list equals previous, encode returns previous, so that no
+// additional memory is used.
 func (d *dictionary) encode(terms []term, previous termList) (termList, bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

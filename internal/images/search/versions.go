@@ -96,7 +96,8 @@ func (s versionSet) includes(version string) bool {
 }
 
 // admits reports whether a version may be on the given side of the bound: -1 is below, and +1 is
-// above. If the order is unknown, the answer is yes, because a missed package is the worse error.
+// above. If the order is unknown, the answer is yes, because missing an affected package is worse
+// than listing an unaffected one.
 func (b bound) admits(version string, side int) bool {
 	if b.version == "" {
 		return true
@@ -134,9 +135,9 @@ func compareNumbers(a, b string) int {
 	return 0
 }
 
-// hasVersionPrefix matches whole numbers, so 2.1 finds 2.1.3 and 2.1-r0, but not 2.14. The prefix
-// may omit an epoch such as "1:", and the prefixes "v" and "go". It may have more trailing zeros
-// than the version.
+// hasVersionPrefix reports whether a version begins with prefix. It matches only whole numbers, so
+// 2.1 matches 2.1.3 and 2.1-r0, but not 2.14. The prefix may omit the version's epoch, such as
+// "1:", or its leading "v" or "go". The prefix may also have more trailing zeros than the version.
 func hasVersionPrefix(version, prefix string) bool {
 	_, withoutEpoch, _ := strings.Cut(version, ":")
 	want := strings.TrimPrefix(prefix, "v")

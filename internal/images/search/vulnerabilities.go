@@ -14,12 +14,13 @@ import (
 
 // Overview lists the vulnerabilities of all images that a caller may see.
 type Overview struct {
-	// List has the vulnerabilities of running images first. Each part is sorted by severity, and
-	// then by whether a fix exists and by the number of images.
+	// List has the vulnerabilities of running images first. Both these and the remaining
+	// vulnerabilities are sorted by severity, then by whether a fix exists, and then by the number
+	// of images.
 	List     []*Vulnerability `json:"-"`
 	Coverage Coverage         `json:"coverage"`
-	// Running is the number of platform images that run in an environment. The findings of
-	// RunningUnscanned of them are unknown.
+	// Running is the number of platform images that run in an environment. RunningUnscanned is the
+	// number of running images whose scan result is missing from the index.
 	Running          int `json:"running"`
 	RunningUnscanned int `json:"running_unscanned"`
 }
@@ -30,7 +31,7 @@ type Vulnerability struct {
 	ID       string        `json:"id"`
 	Aliases  []string      `json:"aliases,omitempty"`
 	Severity scan.Severity `json:"severity"`
-	// Fixes are up to 10 affected packages, with those that have a fix first.
+	// Fixes lists up to 10 affected packages. Packages that have a fix come first.
 	Fixes     []Fix `json:"fixes"`
 	MoreFixes bool  `json:"more_fixes,omitempty"`
 	// Images is the number of affected platform images, and Running is how many of them run.
@@ -101,10 +102,11 @@ func (x *Index) Overview(ctx context.Context, visible func(repository string) bo
 type deployment struct {
 	found
 	environments []string // may have duplicates
-	tag          string   // preferably the tag that was reported
+	tag          string   // a tag of the image or its index, preferably one that is reported as running
 }
 
-// locate finds the reports of the image, of the indexes above it, and of their tags.
+// locate sets d.environments and d.tag from the list of running images. An image runs in an
+// environment if the list names the image, or an index that contains it, by digest or by tag.
 func (d *deployment) locate(list *running.List) {
 	lineage := []*manifest{d.manifest}
 	for i := 0; i < len(lineage) && i < maxChildren; i++ {
@@ -121,8 +123,9 @@ func (d *deployment) locate(list *running.List) {
 	}
 }
 
-// tally groups the terms of findings by vulnerability. It decodes a term only when an image has
-// it, because the dictionary also has the terms of hidden and deleted images.
+// tally groups the findings in the dictionary by vulnerability. It decodes a finding only when a
+// counted image has it, because the dictionary also holds the findings of deleted images and of
+// images that the caller may not see.
 type tally struct {
 	terms     []term
 	isFinding []bool           // by term number
@@ -161,7 +164,8 @@ func (t *tally) vulnerability(number int) *Vulnerability {
 	return v
 }
 
-// count adds an image, unless another of its packages has the same vulnerability.
+// count records that an image has the vulnerability. It counts the image only once, even if several
+// of the image's packages are affected.
 func (v *Vulnerability) count(image *deployment) {
 	if v.last == image.manifest {
 		return

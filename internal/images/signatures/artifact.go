@@ -57,7 +57,7 @@ type Images interface {
 type Verifier struct {
 	images Images
 	now    func() time.Time
-	memory *semaphore.Weighted // see maxMemory
+	memory *semaphore.Weighted // limits the bytes in use for verification to maxMemory
 
 	artifacts    memo.Cache[cacheKey, cachedArtifact]
 	lastVerified memo.Cache[cacheKey, digest.Digest] // the referrer that verified a subject
@@ -107,7 +107,8 @@ func (a *Artifact) Weight() int {
 	return n
 }
 
-// Location is the set of places in which an artifact is attached to its subject.
+// Location is a bit set that says how an artifact is attached to its subject: as a referrer,
+// through cosign's signature tag, or both.
 type Location uint8
 
 // The places in which cosign and notation look for signatures.
@@ -116,7 +117,8 @@ const (
 	InSignatureTag          // sha256-HEX.sig
 )
 
-// LocationOfTag returns the Location that an attached tag stands for.
+// LocationOfTag returns InSignatureTag if an attached tag is cosign's signature tag
+// (sha256-HEX.sig), and otherwise 0.
 func LocationOfTag(name string) Location {
 	if strings.HasSuffix(name, ".sig") {
 		return InSignatureTag
@@ -129,7 +131,8 @@ func IsSignatureType(artifactType string) bool {
 	return artifactType == TypeCosignReferrer || artifactType == TypeNotation || strings.HasPrefix(artifactType, TypeBundle)
 }
 
-// FormatOf returns the format that the media types promise for a layer, or 0.
+// FormatOf returns the signature format that the artifact type and the layer's media type indicate,
+// or 0 if they do not indicate a signature.
 func FormatOf(artifactType string, layer *v1.Descriptor) signature.Format {
 	switch t := layer.MediaType; {
 	case t == TypeCosign:
@@ -151,7 +154,8 @@ func PredicateType(manifestAnnotations map[string]string, layer *v1.Descriptor) 
 // Read verifies the signatures in the layers of the manifest m.
 func (v *Verifier) Read(ctx context.Context, trust *signature.TrustStore, repository string, m *images.Manifest, layers []v1.Descriptor) Artifact {
 	a := Artifact{Skipped: max(len(layers)-MaxPerArtifact, 0), isCosignReferrer: m.ArtifactType == TypeCosignReferrer}
-	// Skip the oldest signatures. cosign appends, so signing again always has an effect.
+	// If there are too many layers, skip the oldest. cosign appends new signatures, so the newest
+	// signature is always checked.
 	for i := a.Skipped; i < len(layers); i++ {
 		layer := &layers[i]
 		format := FormatOf(m.ArtifactType, layer)
@@ -180,7 +184,8 @@ func (v *Verifier) Read(ctx context.Context, trust *signature.TrustStore, reposi
 	return a
 }
 
-// verifyLayer returns nil if the content of a layer is not a signature.
+// verifyLayer reads and verifies the signature in a layer. It returns nil if the layer's content is
+// not a signature.
 func (v *Verifier) verifyLayer(ctx context.Context, trust *signature.TrustStore, repository string, format signature.Format, layer *v1.Descriptor) (s *signature.Signature, err error) {
 	err = v.withBlob(ctx, repository, layer.Digest, func(content []byte) {
 		switch now := v.now(); format {
@@ -195,7 +200,8 @@ func (v *Verifier) verifyLayer(ctx context.Context, trust *signature.TrustStore,
 	if s == nil || s.Verified == "" || format != signature.FormatNotation {
 		return s, err
 	}
-	// notation signs a whole descriptor, not only a digest.
+	// notation signs a whole descriptor, not only a digest, so the size and the media type must
+	// match the image too.
 	signed, err := v.images.Manifest(ctx, repository, s.Images[0])
 	if err != nil {
 		return nil, err
@@ -227,7 +233,9 @@ func (v *Verifier) withBlob(ctx context.Context, repository string, d digest.Dig
 	return err
 }
 
-// Verdicts returns the current verdicts on the artifact's signatures for a subject.
+// Verdicts returns the artifact's signatures as they apply to the given subject at the time now. A
+// signature counts as verified only if it names that subject, and if cosign or notation would find
+// it at the location where.
 func (a *Artifact) Verdicts(now time.Time, subject digest.Digest, where Location) (list []Signature) {
 	for _, s := range a.Signatures {
 		s.Signature = s.At(now)

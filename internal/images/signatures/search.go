@@ -24,7 +24,8 @@ type Query struct {
 	// NoTag saves a read if the caller knows that cosign's signature tag does not exist.
 	NoTag bool
 	// MaxReferrers limits the referrers that are listed, and MaxReads limits the artifacts that are
-	// verified. Cached artifacts do not count, so a repeated search gets further.
+	// verified. Cached artifacts do not count towards MaxReads, so repeating a search checks
+	// further artifacts.
 	MaxReferrers, MaxReads int
 }
 
@@ -43,7 +44,7 @@ type Result struct {
 	Incomplete error
 }
 
-// LimitError is a value of Result.Incomplete: the search reached a limit.
+// LimitError is the value of Result.Incomplete if the search has reached one of its limits.
 type LimitError string
 
 func (e LimitError) Error() string { return string(e) }
@@ -66,8 +67,8 @@ type cachedArtifact struct {
 	read time.Time
 }
 
-// rereadAfter is how long a rejection is cached. A certificate that was not valid yet, because the
-// signer's clock is ahead, is accepted afterwards.
+// rereadAfter is how long the rejection of a signature is cached. Rejections must expire, because a
+// certificate can be rejected only for not being valid yet, if the signer's clock is ahead.
 const rereadAfter = 10 * time.Minute
 
 // Search looks for a signature of a manifest that the trust store accepts. It caches the results of
@@ -123,7 +124,9 @@ func (r *Result) add(a *Artifact, verdicts []Signature) {
 			}
 		case s.Err == nil:
 			r.Problem = cmp.Or(r.Problem, s.Problem)
-		case !errors.Is(s.Err, images.ErrManifestUnknown): // That error means that it signs another image.
+		case !errors.Is(s.Err, images.ErrManifestUnknown):
+			// ErrManifestUnknown is ignored, because it means that the signature is for another
+			// image.
 			r.Incomplete = s.Err
 		}
 	}
@@ -183,7 +186,7 @@ func (v *Verifier) artifact(ctx context.Context, q *Query, d digest.Digest) (Art
 	if err != nil {
 		return Artifact{}, err
 	}
-	// Decoding needs several times the size of a manifest.
+	// Reserve memory for decoding the manifest, which needs several times the manifest's size.
 	weight := min(4*m.Size, maxMemory)
 	if v.memory.Acquire(ctx, weight) != nil {
 		return Artifact{}, ErrBusy

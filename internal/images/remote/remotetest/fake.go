@@ -22,14 +22,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// A Fake accepts only this login, which may pull the repositories below Project.
+// User and Password are the only login that a Fake accepts. This login may pull the repositories
+// below Project.
 const (
 	User     = "robot$shop+move"
 	Password = "secret"
 	Project  = "shop"
 )
 
-// Fake serves the images of a store in the way of a Product. It is read-only.
+// Fake is a read-only registry that serves the images of a store, and imitates the behavior of a
+// Product.
 type Fake struct {
 	Product
 	Store *images.Store
@@ -74,7 +76,8 @@ func (f *Fake) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// admit applies the rate limit. It responds to a request that it refuses.
+// admit applies the rate limit, and reports whether the request may proceed. If not, admit has
+// already sent the error response.
 func (f *Fake) admit(w http.ResponseWriter, r *http.Request) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -126,7 +129,8 @@ func (f *Fake) challenge(w http.ResponseWriter, r *http.Request, scope string) {
 	refuse(w, http.StatusUnauthorized, "UNAUTHORIZED")
 }
 
-// lacks reports whether a missing manifest gets the code MissingTag.
+// lacks reports whether a manifest is missing and the imitated product would respond with the error
+// code in f.MissingTag. Only Harbor uses that code for missing digests as well as tags.
 func (f *Fake) lacks(ctx context.Context, repository, reference string) bool {
 	if images.CheckTag(reference) == nil {
 		_, err := f.Store.Tag(ctx, repository, reference)
@@ -138,7 +142,7 @@ func (f *Fake) lacks(ctx context.Context, repository, reference string) bool {
 
 // below returns the repositories below a name.
 func (f *Fake) below(ctx context.Context, parent string) []string {
-	names, _, _ := f.Store.Repositories(ctx, "", math.MaxInt) // A test fails if repositories are missing.
+	names, _, _ := f.Store.Repositories(ctx, "", math.MaxInt) // An error shows up in the test as missing repositories.
 	return slices.DeleteFunc(names, func(name string) bool { return !strings.HasPrefix(name, parent+"/") })
 }
 

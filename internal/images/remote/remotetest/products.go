@@ -9,7 +9,8 @@ import (
 
 // Product describes where a product differs from the distribution specification, or makes a choice
 // that the specification leaves open. The zero value follows the specification, and uses bearer
-// tokens. None of the products was run: each entry is based on the documents in Sources.
+// tokens. The descriptions are based on the documents in Sources, and were not checked against the
+// real products.
 type Product struct {
 	Name    string
 	Sources []string
@@ -18,8 +19,8 @@ type Product struct {
 	Unverified string
 
 	BasicAuth bool // the password is sent with each request
-	// CatalogStatus is the response to a request for the catalog by a login for one project. 0
-	// means that the catalog is served.
+	// CatalogStatus is the HTTP status with which the product refuses its catalog to a login that
+	// is limited to one project. 0 means that the catalog is served.
 	CatalogStatus int
 	PageSize      int    // the default length of a page of a list; 0 means unlimited
 	CursorName    string // if set, links are absolute, and have an opaque cursor with this name
@@ -27,11 +28,12 @@ type Product struct {
 	NoReferrers   bool   // there is no referrers API
 	NullTag       bool   // tag lists contain null
 	DigestTags    bool   // tag lists contain digests
-	// Nested tag lists name the child repositories and describe every manifest. A parent path has
-	// such a list too.
+	// Nested means that a tag list also names the child repositories and describes every manifest.
+	// A path that only contains other repositories has such a tag list too.
 	Nested bool
-	// Harbor serves /api/v2.0, uses the code NOT_FOUND for everything that is missing, responds to
-	// unknown paths below /v2/ with 401, and refuses names without a project.
+	// Harbor means that the product behaves like Harbor: it serves /api/v2.0, uses the code
+	// NOT_FOUND for everything that is missing, responds to unknown paths below /v2/ with 401, and
+	// refuses names without a project.
 	Harbor bool
 	Limit  Limit
 }
