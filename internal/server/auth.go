@@ -149,8 +149,9 @@ func newExternalTokens(c *config.Config, log *slog.Logger) (func(*http.Request, 
 		case errors.As(err, &challenge):
 			h := header{}
 			challenge.SetHeaders(r, h)
-			// The token is valid, but lacks the permission. Distribution cannot verify this kind of
-			// token and reports it as invalid, so correct the error code in the challenge.
+			// If this package's own verifier has accepted the token, then the token is valid but
+			// lacks the permission. Distribution cannot verify a token without a certificate chain,
+			// and reports it as invalid, so correct the error code in the challenge.
 			if known {
 				h.Header().Set("WWW-Authenticate", strings.Replace(h.Header().Get("WWW-Authenticate"), "invalid_token", "insufficient_scope", 1))
 			}

@@ -13,8 +13,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/systemd"
 )
 
-// startBackup runs the backup in the background. The returned function must be called after the
-// drain. It backs up the last changes, and waits until the backup has ended.
+// startBackup runs the backup in the background. Call the returned function at shutdown, after the
+// last requests have finished. That function backs up the remaining changes, and waits until the
+// backup has stopped.
 func (s *Server) startBackup(ctx context.Context) (stop func()) {
 	b := s.host.backup
 	if b == nil {
@@ -32,7 +33,9 @@ func (s *Server) startBackup(ctx context.Context) (stop func()) {
 		defer close(announced)
 		ctx, cancel := context.WithTimeout(running, announceTimeout)
 		defer cancel()
-		_ = b.AnnounceStop(ctx) // Without a quorum, the last round fails too, and logs the cause.
+		// The error is ignored. If the storage has no quorum, the final backup fails too, and logs
+		// the cause.
+		_ = b.AnnounceStop(ctx)
 	})
 	return func() {
 		if !skipAnnouncement() {
@@ -46,7 +49,8 @@ func (s *Server) startBackup(ctx context.Context) (stop func()) {
 
 const announceTimeout = 2 * time.Second
 
-// finishBackup runs the last round, and logs what the bucket lacks.
+// finishBackup backs up the last changes before a shutdown, and logs whether the bucket now has all
+// changes.
 func (s *Server) finishBackup(ctx context.Context, b *bucket.Backup) {
 	timeout := cmp.Or(s.config.Bucket.StopTimeout, config.DefaultStopTimeout)
 	ctx, cancel := context.WithTimeout(ctx, timeout)

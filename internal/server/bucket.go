@@ -23,7 +23,8 @@ import (
 // status of the backup.
 const firstStatusTimeout = 3 * time.Second
 
-// attachBucket lets the host read evicted blobs from a bucket, which may be nil.
+// attachBucket sets up reads of evicted blobs, which exist only in the bucket, and a local disk
+// cache for them. It does nothing if b is nil.
 func (h *host) attachBucket(s *config.Settings, b *layout.Bucket, storage *backend.Storage) error {
 	if b == nil || s.Storage.Embedded == "" { // Elliptics groups never evict.
 		return nil
@@ -57,12 +58,14 @@ func unavailable(err error) string {
 	return backend.Reason(err)
 }
 
-// newBackup creates the backup to a bucket, which may be nil. It does not start the backup. It
-// fails if the store must not be served.
+// newBackup creates the backup to the bucket b, but does not start it. b is nil if no bucket is
+// configured. In that case, newBackup fails if a single server has evicted layers to a bucket,
+// because it could not serve these layers.
 func (s *Server) newBackup(ctx context.Context, b *layout.Bucket) error {
 	h, standalone := s.host, s.storage.Cluster == nil && s.storage.Node != nil
 	if standalone && b == nil {
-		// A status that cannot be read is empty, and requests then fail by themselves.
+		// The error is ignored. If the storage cannot be read, the status is empty and passes the
+		// checks below, but requests to the storage then fail anyway.
 		status, _ := bucket.ReadStatus(ctx, h.store)
 		if status.Evicts {
 			return fmt.Errorf(`some layers are only in the bucket; restore the configuration's bucket section, with the url %s and with bucket.local`, status.URL)
@@ -89,7 +92,8 @@ func (s *Server) newBackup(ctx context.Context, b *layout.Bucket) error {
 	return nil
 }
 
-// suspended returns the reason why the state of the backup makes the registry read-only, or "".
+// suspended returns the reason why the backup currently makes the registry read-only, for example
+// during a trial restore. It returns "" if the backup permits writes.
 func (h *host) suspended() string {
 	if h.backup == nil {
 		return h.drill

@@ -48,7 +48,8 @@ func newBundleTokens(t *config.Token) (*bundleTokens, error) {
 }
 
 // authorize returns the subject of the request's bearer token, and reports whether the token grants
-// all permissions. A token that is not verified here must be passed to Distribution.
+// all permissions. If verified is false, the caller must pass the request to Distribution's
+// verifier.
 func (b *bundleTokens) authorize(r *http.Request, permissions []api.Access) (user string, allowed, verified bool) {
 	if b == nil {
 		return "", false, false

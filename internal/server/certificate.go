@@ -44,7 +44,8 @@ func (c *certificate) refresh() {
 	if times == c.changed && c.failure == nil {
 		return
 	}
-	// A failed load is repeated, because a repair such as chown does not change the times.
+	// Retry a failed load even if the modification times are unchanged, because a repair such as
+	// chown does not change them.
 	c.failure = c.load(times)
 	if c.failure != nil && times != c.changed {
 		c.log.Warn("cannot load the changed certificate; still using the old one", "error", c.failure)

@@ -15,8 +15,9 @@ var (
 	renewalFailing      = problem.Define("certificate-renewal-failing", problem.Warning)
 )
 
-// maxExpiryWarning is how early an expiring certificate file is reported. For a short-lived
-// certificate, the period is a sixth of its lifetime, by which time any tool has renewed it.
+// maxExpiryWarning is how long before its expiry a certificate from a file is reported as a
+// problem. A short-lived certificate is reported only in the last sixth of its lifetime, because
+// renewal tools normally replace it before then.
 const maxExpiryWarning = 14 * 24 * time.Hour
 
 func (s *Server) certificateProblems(context.Context) ([]problem.Problem, error) {

@@ -11,9 +11,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
-// clockIsSet returns a check that refuses writes while the clock is before images.ClockFloor, as on
-// a machine without a clock battery that has not synchronized yet. Records written then would lose
-// every last-write-wins comparison, and would look old enough for garbage collection.
+// clockIsSet returns a check that refuses writes while the system time is earlier than
+// images.ClockFloor, the earliest plausible time. This happens on a machine without a clock battery
+// before it has synchronized its clock. Records with such old timestamps would lose every
+// last-write-wins comparison, and would look old enough for garbage collection.
 func clockIsSet(now func() time.Time) check {
 	return func(r *http.Request) *api.Problem {
 		changes := r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodOptions

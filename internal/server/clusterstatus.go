@@ -11,7 +11,8 @@ import (
 // The health check, the metrics, and the web page show the same cluster status. The status passed
 // to the functions in this file is nil until this member has polled its peers for the first time.
 
-// clusterNumbers converts the cluster status for the metrics, if the status is known.
+// clusterNumbers converts the cluster status to the values of the cluster metrics. known is false
+// if s is nil, which means that this member has not polled its peers yet.
 func clusterNumbers(s *cluster.Status) (c metrics.Cluster, known bool) {
 	if s == nil {
 		return c, false

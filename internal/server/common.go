@@ -31,10 +31,13 @@ func commonSettings(running *config.Settings) map[string]string {
 		"users": users, "auth": auth, "policy": c.Policy, "mirror": []any{c.Mirror, c.Proxy}, "validation": c.Validation,
 		"signatures": c.Signatures,
 	}
-	if len(c.Follow) > 0 { // earlier versions have no such section
+	// Omit an empty follow section, so that the digests match those of older versions, which do not
+	// have this section.
+	if len(c.Follow) > 0 {
 		parts["follow"] = c.Follow
 	}
-	// The running values count, because they cannot be reloaded, and --bucket is not in the file.
+	// Take the bucket settings from the running configuration instead of the file. A reload cannot
+	// change them, and the URL may come from the --bucket flag.
 	if b := running.Config.Bucket; b.URL != "" {
 		parts["bucket.url"] = b.URL
 		parts["bucket.history"] = options.BucketHistory(running.Config)
@@ -43,8 +46,9 @@ func commonSettings(running *config.Settings) map[string]string {
 	return digestsOf(parts)
 }
 
-// loadedSettings is like commonSettings, but covers what is in effect: the policy and the content
-// of the trusted keys as of the last successful reload, and the other sections as of the start.
+// loadedSettings returns digests of the settings that are in effect in this process, which may
+// differ from the current configuration file. The policy and the trusted keys are taken from the
+// last successful reload, and the other sections from the start of the process.
 func loadedSettings(started, reloaded *config.Settings, trust *signature.TrustStore) map[string]string {
 	c := started.Config
 	auth := c.Auth

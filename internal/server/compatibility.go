@@ -70,6 +70,8 @@ func isCompatible(run func(context.Context) error, log *slog.Logger) check {
 			log.Error(err.Error())
 			return api.Unavailable("incompatible storage: see the log of the registry", nil)
 		}
-		return nil // the API reports unavailable storage
+		// Let the request through after any other error. If the storage is unavailable, the API
+		// handler reports that itself.
+		return nil
 	}
 }

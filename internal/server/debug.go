@@ -28,7 +28,7 @@ type debugServer struct {
 	ready    *readiness
 }
 
-// debugState is the state of the storage for /debug/health.
+// debugState holds the functions with which /debug/health checks the storage.
 type debugState struct {
 	storage       func(ctx context.Context) error // checks that a majority of the groups answers
 	missingGroups func() []uint32
@@ -61,7 +61,9 @@ func newDebugServer(settings *config.Settings, checks *health.Registry, state de
 		if len(failing) > 0 {
 			status = http.StatusServiceUnavailable
 		}
-		for _, g := range state.missingGroups() { // These do not change the status, because a minority of groups may be missing.
+		// List the missing groups without changing the HTTP status, because the registry still
+		// works if a minority of the groups is missing.
+		for _, g := range state.missingGroups() {
 			failing[fmt.Sprintf("group %d", g)] = "no reachable node has it"
 		}
 		w.Header().Set("Content-Type", "application/json")

@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// storeTimeout limits how long the requests that a shutdown has aborted may take to store the
-	// data that they have received. Healthy storage needs only a moment, and unavailable storage
-	// must not block the shutdown.
+	// storeTimeout limits how long a shutdown waits for aborted uploads to store the data that they
+	// have already received. Healthy storage needs only a moment for this. The limit keeps
+	// unavailable storage from blocking the shutdown.
 	storeTimeout = 15 * time.Second
 	// drainLogInterval is how often a shutdown logs which requests it is still waiting for.
 	drainLogInterval = 2 * time.Second

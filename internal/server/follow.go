@@ -25,7 +25,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
-// newFollowers creates the followers. It does not start them; startFollowers does.
+// newFollowers creates one follower for each source registry, to copy repositories from that
+// registry. It does not start the followers. A read-only registry gets none.
 func (s *Server) newFollowers(sources []follow.Options) error {
 	h := s.host
 	if options.ReadOnly(s.config) {
@@ -70,7 +71,8 @@ func (s *Server) newFollowers(sources []follow.Options) error {
 	return nil
 }
 
-// mergeTokens returns the function for follow.Options.Tokens.
+// mergeTokens returns a function that merges the robot tokens exported by a source registry into
+// the local tokens. The function writes an audit record for each token that it adds or revokes.
 func (h *host) mergeTokens(source string) func(context.Context, []byte) error {
 	return func(ctx context.Context, document []byte) error {
 		return h.tokens.MergeRobots(ctx, document, func(t *tokens.Token, revoked bool) {
@@ -83,8 +85,9 @@ func (h *host) mergeTokens(source string) func(context.Context, []byte) error {
 	}
 }
 
-// serveTokens sends the tokens of robots to a follower. They contain no secrets, but reveal what
-// the web page shows only to administrators.
+// serveTokens sends the tokens of robots to a follower registry. The response contains no secrets.
+// It still requires the admin permission, because the web pages show the same information only to
+// administrators.
 func (h *host) serveTokens(w http.ResponseWriter, r *http.Request) {
 	var document []byte
 	id, err := h.authorizer.Identify(r)
@@ -93,7 +96,9 @@ func (h *host) serveTokens(w http.ResponseWriter, r *http.Request) {
 	case err != nil:
 	case id.Name == "":
 		err = &api.Refusal{Status: http.StatusUnauthorized, Message: "a login is required", Header: http.Header{"Www-Authenticate": {`Basic realm="tokens"`}}}
-	case !isAdmin || !h.authorizer.HasRules(): // Replicating tokens needs an explicit grant.
+	// Without access rules, every user counts as an administrator. That is not enough here: a rule
+	// must grant the permission explicitly.
+	case !isAdmin || !h.authorizer.HasRules():
 		err = &api.Refusal{Status: http.StatusForbidden, Message: "no rule in policy.access grants admin to this login, or its token does not allow it"}
 	default:
 		document, err = h.tokens.ExportRobots(r.Context())
@@ -113,7 +118,8 @@ func (h *host) serveTokens(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write(document)
 }
 
-// startFollowers runs the followers in the background. Stopping them waits until they have ended.
+// startFollowers runs the followers in the background. The returned function stops them, and waits
+// until they have ended.
 func (h *host) startFollowers(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -131,10 +137,10 @@ func (h *host) followStatus() (list []follow.Status) {
 	return list
 }
 
-// checkUpload returns a function that refuses an upload to a followed repository before the client
-// sends its layers. The function reads the repository's owner only if the configuration's follow
-// section selects the repository's name, so that other uploads cost no read. This check is only an
-// optimization, because the store refuses the manifest in any case.
+// checkUpload returns a function that refuses blob uploads to a repository that is copied from
+// another registry. This is only an optimization, which spares the client from sending its layers:
+// the store would refuse the manifest in any case. To keep other uploads free of an extra read, the
+// function consults the store only if the configuration's follow section matches the repository.
 func (h *host) checkUpload(c *config.Config) func(context.Context, string) error {
 	return func(ctx context.Context, repository string) error {
 		if !slices.ContainsFunc(c.Follow, func(f config.FollowedRegistry) bool { return f.Selects(repository) }) {

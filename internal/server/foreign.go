@@ -26,8 +26,8 @@ func foreignImages(dataDir, distributionRoot string) string {
 	if HasDistributionImages(dataDir) {
 		return fmt.Sprintf("%s contains images of registry:2 or registry:3, %s%[1]s (and then move %[3]s elsewhere)", dataDir, advice, filepath.Join(dataDir, "docker"))
 	}
-	// The checks below provide only weak evidence, so run them only when a new store is being
-	// created.
+	// The remaining checks find only weak evidence of a mistake. Skip them if the data directory
+	// already holds a store, so that they warn only on the first start.
 	if groups, _ := node.Groups(dataDir); len(groups) > 0 {
 		return ""
 	}

@@ -71,8 +71,8 @@ func registerChecks(ctx context.Context, c *config.Config, registry *health.Regi
 	}
 }
 
-// publicURL returns a URL without its login and query. The name of a failing check is shown to
-// clients that have not logged in.
+// publicURL returns a URL without its credentials and query. The result is used as the name of a
+// health check, which unauthenticated clients see when the check fails.
 func publicURL(address string) string {
 	address, _, _ = strings.Cut(address, "?")
 	return config.WithoutLogin(address)

@@ -44,15 +44,18 @@ type host struct {
 	mirror     func() mirror.Stats // nil without a mirror
 	registries *mirror.Registries  // nil without a mirror section
 	cache      *mirrorcache.Cache  // nil without a mirror section
-	// waiting lists the images that the mirror delays. It is nil without a delay.
+	// waiting lists the upstream images that the mirror holds back until a configured delay has
+	// passed. It is nil if no delay is configured.
 	waiting   func(ctx context.Context, repository string) ([]delay.Image, error)
 	notifier  *webhook.Notifier // nil without notification endpoints
 	followers []*follow.Follower
 	backup    *bucket.Backup // nil without a bucket
-	drill     string         // without a bucket, the reason why a restored copy is read-only
-	audit     *access.Audit
-	event     func(method string, e api.Event) // called for each pull and change; set before requests arrive
-	closers   []func()
+	// drill says why the registry is read-only if its data comes from a trial restore. It is set
+	// only if no bucket is configured.
+	drill   string
+	audit   *access.Audit
+	event   func(method string, e api.Event) // called for each pull and change; set before requests arrive
+	closers []func()
 }
 
 // hostParts are the parts of a host that need no storage.
@@ -99,7 +102,9 @@ func newHostParts(s *config.Settings, log *slog.Logger) (p hostParts, err error)
 	if p.logins, err = newLogins(c, log); err != nil {
 		return p, err
 	}
-	if s.Policy.Access != nil && config.NeedsHost(c) { // --listen may have changed the address
+	// Repeat this check of the configuration, because --listen may have changed the address since
+	// the file was validated.
+	if s.Policy.Access != nil && config.NeedsHost(c) {
 		return p, fmt.Errorf("http.host: missing; with policy.access, clients of %s need this setting to log in", c.HTTP.Addr)
 	}
 	if p.audit, err = access.OpenAudit(c.Log.Audit, log); err != nil {
@@ -235,7 +240,9 @@ func (h *host) onEvent(r *http.Request, e api.Event) {
 		h.event(r.Method, e)
 	}
 	changesImage := !e.Blob && (e.Action == api.ActionPush || e.Action == api.ActionDelete)
-	if h.notifier != nil && !changesImage { // The store reports such changes; see notifyOfChange.
+	// Skip changes of manifests and tags here. The image store reports them to notifyOfChange,
+	// which sends their webhook events.
+	if h.notifier != nil && !changesImage {
 		h.notifier.Notify(r, e)
 	}
 	audit(h.audit, r, e)
@@ -283,7 +290,8 @@ func (h *host) close() {
 	for _, f := range h.closers {
 		f()
 	}
-	if h.notifier != nil { // Close it last, because the background work causes events.
+	// Close the notifier last, because the background work that was stopped above can send events.
+	if h.notifier != nil {
 		h.notifier.Close()
 	}
 }

@@ -19,7 +19,8 @@ import (
 // A website can reach it by making its own name resolve to 127.0.0.1 (DNS rebinding). Such requests
 // carry the website's name in the Host header, which is how hostGuard detects them.
 
-// authenticates reports whether clients must authenticate, or whether rules limit anonymous access.
+// authenticates reports whether the registry restricts access in any way: with logins, with
+// required client certificates, or with access rules.
 func authenticates(s *config.Settings) bool {
 	c := s.Config
 	kind := c.Auth.Type()

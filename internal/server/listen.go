@@ -57,7 +57,8 @@ func listen(c *config.Config, t *serverTLS) (net.Listener, error) {
 	return ln, nil
 }
 
-// listenError adds a remedy to the error of listening on the address of a key.
+// listenError returns the error for a failure to listen on an address. The message names the
+// configuration key that holds the address, and suggests a remedy.
 func listenError(key, address string, err error, remedy string) error {
 	if failed, ok := errors.AsType[*net.OpError](err); ok && failed.Net == "tcp" && errors.Is(err, fs.ErrPermission) {
 		remedy = `for a port below 1024, run as root or use "setcap cap_net_bind_service=+ep PROGRAM", or ` + remedy
@@ -112,7 +113,8 @@ func newServerTLS(c *config.Config, log *slog.Logger) (_ *serverTLS, err error) 
 	return s, nil
 }
 
-// reload reads the certificate files again, or repeats failed requests to the authority.
+// reload reads the certificate files again. With ACME, it instead retries the certificate orders
+// that have failed.
 func (s *serverTLS) reload() error {
 	if s.acme != nil {
 		s.acme.Retry()

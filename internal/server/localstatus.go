@@ -13,16 +13,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 )
 
-// LocalStatusPath serves the status to a client that can read the data directory, which it proves
-// by sending the result of ReadStatusKey as its password. Such a client needs neither a login nor
-// working storage. Like the health checks, the path ignores http.prefix.
+// LocalStatusPath is the URL path that serves the registry's status to local commands. A client
+// proves that it can read the data directory by sending the key from ReadStatusKey as its password.
+// It then needs no user account, and the storage need not be working. Like the health check paths,
+// this path is not affected by http.prefix.
 const LocalStatusPath = "/statusz"
 
 // statusKeyFile is the file in the data directory with the secret for LocalStatusPath. Each start
 // generates a new secret.
 const statusKeyFile = "status.key"
 
-// ReadStatusKey returns the secret of the registry that runs on a data directory.
+// ReadStatusKey returns the password for LocalStatusPath, which the running registry has written to
+// its data directory dir.
 func ReadStatusKey(dir string) (string, error) {
 	key, err := os.ReadFile(filepath.Join(dir, statusKeyFile))
 	return string(key), err

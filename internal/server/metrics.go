@@ -116,7 +116,8 @@ func (n *registryMetrics) lastChecks() []metrics.Check {
 	return slices.Clone(n.last)
 }
 
-// lastViolations returns the numbers of images that violate pull rules, as of the last forecast.
+// lastViolations returns the numbers of images that violate pull rules, by rule and status. The
+// numbers come from the last run of forecastProblems, and are nil before its first run.
 func (n *registryMetrics) lastViolations() map[string]map[pullrules.Status]int {
 	if counts := n.violations.Load(); counts != nil {
 		return *counts

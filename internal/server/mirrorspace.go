@@ -11,9 +11,9 @@ const (
 	// pushes. It leaves 1/pushShare of each disk, but at most maxPushShare bytes.
 	pushShare    = 50
 	maxPushShare = 8 << 30
-	// After a write has failed for lack of space, the cache keeps trying to free refusedBytes for
-	// the duration refusedTime. When the disks are on other machines, such a failure is the only
-	// sign that they are full.
+	// If the storage has refused a write for lack of space within the last refusedTime, the cache
+	// tries to free at least refusedBytes. When the disks are on other machines, such a refusal is
+	// the only sign that they are full.
 	refusedTime  = time.Minute
 	refusedBytes = 1 << 30
 )

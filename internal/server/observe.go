@@ -18,7 +18,7 @@ type exchange struct {
 	request    *http.Request
 	id         string
 	client     string // address without the port
-	route      string // see api.Classify
+	route      string // the kind of path, such as "manifest" or "blob"
 	repository string // "" if there is none
 	user       string // "" without authentication
 	refused    string // why the credentials or permissions were not sufficient, or ""
@@ -29,7 +29,7 @@ type exchange struct {
 	digest  string // the digest of the manifest that was sent or stored, or ""
 	in, out int64
 	took    time.Duration
-	cut     bool // the request was incomplete
+	cut     bool // the request's body ended prematurely
 	aborted bool // the response was incomplete
 }
 
@@ -141,7 +141,7 @@ func (w *countingResponse) Write(p []byte) (int, error) {
 	return n, err
 }
 
-// Unwrap is for http.ResponseController.
+// Unwrap returns the underlying ResponseWriter, so that http.ResponseController can reach it.
 func (w *countingResponse) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 
 // Flush implements http.Flusher.

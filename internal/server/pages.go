@@ -122,7 +122,7 @@ func (s *Server) cluster(ctx context.Context) web.Cluster {
 // as in the API.
 type sessions struct {
 	config     *config.Config
-	suspended  func() string      // see host.suspended
+	suspended  func() string      // returns why the backup makes the registry read-only, or ""
 	authorizer *access.Authorizer // nil if there are no users
 	issuers    *oidc.Source       // may be nil
 	host       *url.URL
@@ -131,7 +131,7 @@ type sessions struct {
 
 const sessionCookie = "elliptics-registry"
 
-// publicPath returns the path before /ui/ in the browser's URL.
+// publicPath returns the part of the URL path that precedes /ui/, as the browser sees it.
 func (s *sessions) publicPath(r *http.Request) string {
 	return api.PublicPath(r, s.host, s.config.HTTP.Prefix)
 }

@@ -14,7 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 )
 
-// problemSources lists everything that can be wrong with this registry. A feature adds one line.
+// problemSources returns the checks whose results make up the registry's status. A feature that can
+// have problems adds its check to this list.
 func (s *Server) problemSources() []problem.Source {
 	return []problem.Source{
 		{Name: "the storage", Check: s.storageProblems},
@@ -36,18 +37,21 @@ func (s *Server) problemSources() []problem.Source {
 }
 
 const (
-	// statusTimeout limits how long a request for the status waits for the checks. It suffices for
-	// the survey of a cluster, followed by cluster.ReportTimeout.
+	// statusTimeout limits how long a request for the status waits for the checks. In a cluster, it
+	// leaves enough time to poll the state of all members, and then to wait up to
+	// cluster.ReportTimeout for their lists of problems.
 	statusTimeout = 12 * time.Second
-	// recentTimeout limits how long a page or a scrape waits for outdated checks.
+	// recentTimeout limits how long a web page or a metrics scrape waits for the checks that are
+	// run again because their cached results are too old.
 	recentTimeout = 250 * time.Millisecond
 )
 
-// gracePeriods say how long a state may last before it is a problem. Tests shorten them.
+// gracePeriods holds how long each kind of temporary condition may last before it is reported as a
+// problem. Tests shorten these periods.
 type gracePeriods struct {
-	startup time.Duration // states that a healthy registry passes through when it starts
+	startup time.Duration // conditions that are normal just after a start
 	task    time.Duration // a failing background task
-	scan    time.Duration // images that await a scan, while no scan arrives
+	scan    time.Duration // images await a scan, but no scan result arrives
 }
 
 // monitor computes the status of the registry.
@@ -105,7 +109,8 @@ func (m *monitor) status(ctx context.Context, timeout time.Duration, list func(*
 	return problem.NewStatus(problems, []problem.Machine{{Version: m.version}})
 }
 
-// report answers another member of the cluster.
+// report returns this machine's version and its own problems, for another cluster member that is
+// computing the status of the whole cluster.
 func (m *monitor) report(ctx context.Context) cluster.Report {
 	return cluster.Report{Version: m.version, Problems: m.local.Check(ctx)}
 }
@@ -115,7 +120,8 @@ func (m *monitor) close() {
 	m.local.Close()
 }
 
-// clusterProblems reports the problems of the cluster, and those of the other members.
+// clusterProblems reports the problems of the cluster as a whole, and the local problems of each
+// other member.
 func (s *Server) clusterProblems(ctx context.Context) ([]problem.Problem, error) {
 	if s.storage.Cluster == nil {
 		return nil, nil

@@ -21,7 +21,8 @@ var (
 	followDiffers    = problem.Define("follow-differs", problem.Warning)
 )
 
-// maxCopyLag is how far a backup or a follower that is making progress may be behind.
+// maxCopyLag is how far a backup or a follower may lag behind, while it is still copying, before
+// the lag is reported as a problem.
 const maxCopyLag = 15 * time.Minute
 
 func (s *Server) backupProblems(context.Context) (list []problem.Problem, _ error) {

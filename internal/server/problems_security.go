@@ -24,7 +24,7 @@ var (
 // the same data.
 
 // tokenProblems reports the tokens that expire soon. A token with a short lifetime is reported only
-// in the last third of it.
+// in the last third of that lifetime.
 func (s *Server) tokenProblems(ctx context.Context) ([]problem.Problem, error) {
 	if s.host.authorizer == nil {
 		return nil, nil
@@ -48,12 +48,14 @@ func (s *Server) tokenProblems(ctx context.Context) ([]problem.Problem, error) {
 	return []problem.Problem{tokenExpiring.New("Tokens expire soon: "+examples(expiring), `Replace each token, and then run "token revoke ID".`)}, nil
 }
 
-// abandonedScans is the time without a scan after which a registry without access rules or pull
-// rules no longer expects any. Such a registry has no setting that says whether scans are wanted.
+// abandonedScans is how long after the last vulnerability scan the registry assumes that scanning
+// was discontinued on purpose, and stops warning about it. It applies only if there are neither
+// access rules nor pull rules, because no setting then says whether scans are wanted.
 const abandonedScans = 30 * 24 * time.Hour
 
-// scanProblems reports a scanner that has stopped. It ignores the repositories that nobody may
-// scan, and a registry that has never had a scanner.
+// scanProblems reports a problem if images await a vulnerability scan, but scan results have
+// stopped arriving. It ignores repositories in which no rule grants the scan permission. It reports
+// nothing if the registry has never had a scanner.
 func (s *Server) scanProblems(ctx context.Context) ([]problem.Problem, error) {
 	began, err := scans.New(s.host.store).Began(ctx)
 	if err != nil || began.IsZero() {

@@ -36,11 +36,13 @@ const (
 	maxCheckAge = 45 * 24 * time.Hour
 )
 
-// storageProblems adds names and remedies to the condition that /readyz reports.
+// storageProblems reports the problems of the storage. It starts from the same state as /readyz,
+// and adds remedies and the addresses of unreachable nodes, which that public endpoint omits.
 func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _ error) {
 	const freeSpace = `Enlarge the disk, or delete images and run "garbage-collect --now".`
 	c := s.ready.condition(ctx)
-	if c.Status == statusUnavailable && (s.storage.Cluster == nil || !c.noQuorum) { // A cluster reports its own quorum.
+	// Skip a cluster's missing quorum here, because clusterProblems reports it.
+	if c.Status == statusUnavailable && (s.storage.Cluster == nil || !c.noQuorum) {
 		list = append(list, Unavailable.New("The registry is unavailable: "+strings.Join(c.Reasons, "; "),
 			"Start any storage that is down, and fix any failing check of the configuration's health section."))
 	}
@@ -77,8 +79,9 @@ func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _
 	return list, nil
 }
 
-// newContentCheck returns a check that reports content that this process has found to be lost,
-// until a later run of fsck takes over that report.
+// newContentCheck returns a check that reports a problem once this process has found content
+// without an intact copy. The problem ends when a later run of fsck has completed, because
+// maintenanceProblems then reports any damage that remains.
 func (s *Server) newContentCheck() func(context.Context) ([]problem.Problem, error) {
 	var known uint64      // the number of quarantined records at the last check
 	var noticed time.Time // when that number last rose; zero if fsck has run since then

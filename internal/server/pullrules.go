@@ -45,8 +45,9 @@ func loadTrust(s *config.Settings, log *slog.Logger) (*signature.TrustStore, err
 // checkPull returns the callback api.Options.CheckPull, which applies the pull rules.
 func checkPull(checker *pullrules.Checker, authorizer *access.Authorizer, log *slog.Logger) func(*http.Request, api.Pull) error {
 	return func(r *http.Request, p api.Pull) error {
-		// A push comes before the signature and the scan, and begins with a HEAD request for the
-		// manifest.
+		// Do not apply pull rules to the reads that belong to a push. A pushing client first sends
+		// a HEAD request for the manifest, and may read the manifest back afterwards. At that time,
+		// the image cannot have a signature or a scan result yet.
 		if !checker.HasRules() || p.Grant.Pusher && (r.Method == http.MethodHead || isReadBack(r, p)) {
 			return nil
 		}
@@ -59,8 +60,9 @@ func checkPull(checker *pullrules.Checker, authorizer *access.Authorizer, log *s
 			return r.Context().Err()
 		}
 		v := violations[0]
-		// Many clients send their credentials only after a challenge. In a public repository,
-		// scanners and exempt clients would otherwise never be recognized.
+		// Challenge an anonymous client before refusing the pull. Many clients send their
+		// credentials only after a challenge, which a public repository does not normally send.
+		// Scanners and clients that are exempt from the rule would then never be recognized.
 		if challenge := authorizer.Challenge(r, p.Repository); challenge != nil && v.Blocks() {
 			message := fmt.Sprintf("the pull rule %q serves this image only to exempt clients: %s", v.Rule, v.Reason)
 			return &api.Refusal{Status: http.StatusUnauthorized, Header: challenge, Message: message}
@@ -73,26 +75,32 @@ func checkPull(checker *pullrules.Checker, authorizer *access.Authorizer, log *s
 			log.Info("a pull rule would refuse this pull", attrs...)
 			return nil
 		}
-		log.Warn("a pull rule has refused a pull", attrs...) // containerd does not show the response.
+		// Log the refusal, because containerd does not show the response's message to its user.
+		log.Warn("a pull rule has refused a pull", attrs...)
 		return pullRefusal(r.Context(), v)
 	}
 }
 
-// readBackPeriod is how long a client may read back a manifest that it has pushed.
+// readBackPeriod is how long after a push the pushing user may read the manifest back without being
+// subject to pull rules.
 const readBackPeriod = 10 * time.Minute
 
-// isReadBack reports whether a client requests a manifest that it has just pushed, as "oras copy"
-// does before it copies the signature. Such a response reveals nothing. A runtime that has the same
-// login does not get it by accident, because runtimes accept several media types.
+// isReadBack reports whether a client requests, by digest, a manifest that the same user has just
+// pushed. "oras copy" does this before it copies the image's signature. Pull rules need not apply,
+// because the client already has the manifest. The request must accept only the manifest's own
+// media type. That excludes container runtimes with the same login, which accept several types.
 func isReadBack(r *http.Request, p api.Pull) bool {
 	m := p.Manifest
 	isOwn := p.Grant.User != "" && m.By == images.Author(p.Grant.User) && time.Since(m.Pushed) < readBackPeriod
 	return isOwn && p.Tag == "" && slices.Equal(r.Header.Values("Accept"), []string{m.MediaType})
 }
 
-// pullRefusal returns the error for a client. It is temporary unless the verdict is certain.
+// pullRefusal returns the error that a client gets when a pull rule blocks its pull. If the verdict
+// may still change, the error is a 503, so that the client retries.
 func pullRefusal(ctx context.Context, v pullrules.Violation) error {
-	if cause := kv.StaleReadsOf(ctx).Used(); cause != nil { // Another member may have the signature.
+	// This cluster member has no quorum, and has used local data that may be out of date. Another
+	// member may have the signature that the rule requires.
+	if cause := kv.StaleReadsOf(ctx).Used(); cause != nil {
 		return api.Unavailable(fmt.Sprintf("the pull rule %q cannot be checked: %v", v.Rule, cause), nil)
 	}
 	if v.Status == pullrules.Undecided {

@@ -10,7 +10,8 @@ import (
 
 var servesUnscanned = problem.Define("pull-rule-unscanned", problem.Warning)
 
-// unscannedProblems reports the images that an enforced severity rule accepts without a scan.
+// unscannedProblems reports images that pass an enforced pull rule on vulnerability severity only
+// because they have no scan result.
 func (s *Server) unscannedProblems(ctx context.Context) ([]problem.Problem, error) {
 	list, err := s.host.pullRules.Unscanned(ctx)
 	if err != nil || len(list) == 0 {

@@ -40,7 +40,7 @@ const (
 	groupPartial     = "partial"     // some of its nodes are missing
 )
 
-// GroupState is a group in /readyz.
+// GroupState is the state of one Elliptics group (a replica) in the response of /readyz.
 type GroupState struct {
 	Group uint32 `json:"group"`
 	State string `json:"state"` // up, backfilling, partial, full, read-only, or away
@@ -59,8 +59,10 @@ type Condition struct {
 	// affect Status, because requests do not depend on them.
 	FailingTasks []string `json:"failing_tasks,omitempty"`
 
-	backfillObstacle string // see the function of that name
-	noQuorum         bool   // Metrics must report this as not ready, even if stale pulls work.
+	backfillObstacle string // why a needed backfill cannot proceed, or ""
+	// noQuorum is true if this cluster member cannot confirm its data with a quorum. The metrics
+	// then report the registry as not ready, even if it still serves stale pulls.
+	noQuorum bool
 }
 
 // ready reports whether /readyz should succeed. A member that is catching up is not ready, so that
@@ -91,7 +93,7 @@ type readiness struct {
 	tasks    *task.Runner
 	stopping atomic.Bool
 
-	servesStale bool // the result of the function servesStale
+	servesStale bool // whether this cluster member may serve pulls without a quorum
 	readOnly    bool // whether the registry is in read-only mode
 
 	mu     sync.Mutex // held during a probe, so that concurrent callers share its result
@@ -113,7 +115,8 @@ func (r *readiness) groups() []quorum.Probe {
 	return r.probes
 }
 
-// staleProbe is the result of a probe that a cluster member could answer only from its local state.
+// staleProbe is the error of a storage probe that a cluster member could answer only from its local
+// data, because it has no quorum.
 type staleProbe struct{ *kv.NoQuorumError }
 
 func (r *readiness) probeGroups(ctx context.Context) []quorum.Probe {
@@ -122,15 +125,16 @@ func (r *readiness) probeGroups(ctx context.Context) []quorum.Probe {
 	}
 	var reads kv.StaleReads
 	probes := r.probe(kv.WithStaleReads(ctx, &reads))
-	// This check applies only to cluster members. A cluster member presents its storage as a single
-	// group, so there is exactly one probe, probes[0].
+	// Treat a probe that needed stale reads as failed. Only cluster members get here, and a cluster
+	// presents its storage as a single group, so probes has exactly one element.
 	if cause := reads.Used(); cause != nil && probes[0].Err == nil {
 		probes[0].Err = staleProbe{cause}
 	}
 	return probes
 }
 
-// clusterUnreadable returns the status and the reason for a cluster member whose probe has failed.
+// clusterUnreadable returns the status and the reason that /readyz reports when a cluster member's
+// storage probe has failed with the given error.
 func clusterUnreadable(probe error) (status, reason string) {
 	if stale, ok := errors.AsType[staleProbe](probe); ok {
 		return statusDegraded, stale.Error() + "; only pulls of this machine's data work"
@@ -240,8 +244,9 @@ func (r *readiness) condition(ctx context.Context) Condition {
 	return c
 }
 
-// failingTasks returns the value of Condition.FailingTasks. It omits targets and errors, which can
-// name other hosts.
+// failingTasks returns the names of the background tasks that have been failing for longer than
+// taskGrace. It omits their targets and errors, because these can name other hosts and /readyz is
+// public.
 func failingTasks(statuses []task.Status) (names []string) {
 	for _, s := range statuses {
 		if s.FailingFor() > taskGrace {
@@ -270,8 +275,9 @@ const (
 	pathStartup = "/startupz"
 )
 
-// parameterQuorum makes pathReady fail on a cluster member that serves only stale reads. Kubernetes
-// needs this, because it stops one pod as soon as the other pods are ready.
+// parameterQuorum is a query parameter that makes /readyz fail on a cluster member without a
+// quorum, even if that member still serves stale reads. Kubernetes probes need this, because
+// Kubernetes stops the next pod as soon as the other pods report that they are ready.
 const parameterQuorum = "quorum"
 
 var healthPaths = []string{pathLive, pathReady, pathStartup}

@@ -7,8 +7,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// backfillObstacle returns the reason why a backfill that is needed cannot proceed, or "" if none
-// is needed or nothing is known to hold it up.
+// backfillObstacle explains why the backfill of a new or wiped group cannot proceed. It returns ""
+// if no group needs a backfill, or if no obstacle is known. refusingGroups are the groups that
+// refuse writes.
 func backfillObstacle(probes []quorum.Probe, refusingGroups []uint32, readOnlyRegistry bool) string {
 	if !slices.ContainsFunc(probes, quorum.Probe.Backfilling) {
 		return ""
@@ -21,7 +22,8 @@ func backfillObstacle(probes []quorum.Probe, refusingGroups []uint32, readOnlyRe
 			return fmt.Sprintf("the backfill waits until group %d accepts writes", p.Group)
 		}
 	}
-	// The advised command needs every node too, so the obstacles above come first.
+	// Check this after the obstacles above, because the recommended "scrub --accept-loss" also
+	// needs every node to be running.
 	if quorum.MajorityLost(probes) {
 		return "no backfill can run, because too many groups have new or wiped disks; " +
 			"mount the old disks or, if they are gone permanently, run 'elliptics-registry scrub --accept-loss'"

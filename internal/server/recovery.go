@@ -23,14 +23,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// An empty registry must not serve before its bucket has answered, because it would respond with
-// 404 for images that its backup has. The functions in this file run while Server.starting still
-// handles all requests.
+// An empty registry must not serve requests until it has checked whether its bucket holds a backup.
+// Otherwise it would respond with 404 for images that are in the backup. The functions in this file
+// make that check during startup, while Server.starting still handles all requests.
 
 const (
 	// maxStartPause limits the pause between two attempts to start.
 	maxStartPause = 8 * time.Second
-	// slowAnswer is the time after which a bucket that has not answered is reported.
+	// slowAnswer is how long a starting registry waits for its bucket to respond before it logs a
+	// warning.
 	slowAnswer = 5 * time.Second
 	// recoveryReportInterval is how often the progress of a recovery is reported.
 	recoveryReportInterval = 2 * time.Second
@@ -38,13 +39,16 @@ const (
 
 const waitsForBucket = "the registry is empty, and waits for its bucket"
 
-// errNoQuorum means that the local records of a member are empty, but may be out of date.
+// errNoQuorum means that a cluster member has no records, and cannot reach a quorum to learn
+// whether the rest of the cluster is empty too.
 var errNoQuorum = errors.New("this machine is empty, and cannot reach a quorum")
 
 // errNoGroups means that too few Elliptics groups have answered to tell whether they are empty.
 var errNoGroups = errors.New("cannot check whether the groups are empty")
 
-// checkOpened returns when the open storage may be served. The bucket may be nil.
+// checkOpened blocks until it is safe to serve from the opened storage. It fails if the storage is
+// empty although the bucket b holds a backup, unless a single server can restore that backup. b is
+// nil if no bucket is configured.
 func (s *Server) checkOpened(ctx context.Context, b *layout.Bucket) error {
 	if s.storage.Node != nil && s.storage.Cluster == nil {
 		return s.prepare(ctx, s.storage, b)
@@ -52,8 +56,10 @@ func (s *Server) checkOpened(ctx context.Context, b *layout.Bucket) error {
 	if b == nil {
 		return nil
 	}
-	// Other processes share this storage, so it is too late to fill it. A cluster gets here empty
-	// if it formed without this bucket, or with an earlier version.
+	// The storage is a running cluster or a set of Elliptics groups. Other processes already use
+	// it, so this process cannot restore a backup into it, and can only tell the operator what to
+	// do. A cluster can be empty at this point if it was formed without this bucket, or by an
+	// earlier version.
 	remedy := `empty the data directories of all machines, and start them with --restore (bucket.restore)`
 	if s.storage.Cluster == nil {
 		remedy = fmt.Sprintf(`run "restore %s --claim --tokens" with this configuration`, b)
@@ -72,21 +78,23 @@ func (s *Server) checkOpened(ctx context.Context, b *layout.Bucket) error {
 		case images.IsUnavailable(err) && s.storage.Cluster == nil:
 			return fmt.Errorf("%w: %w", errNoGroups, err)
 		}
-		// A member that cannot read its records must start, so that it can be repaired. The other
-		// members run this check too.
+		// Ignore any other error. A cluster member that cannot read its records must still start,
+		// so that it can be repaired. This is safe because the other members run the same check.
 		return nil
 	})
 }
 
-// prepare returns when the data directory of a single server may be served, or when a member may
-// bootstrap a new cluster with its data directory. With bucket.restore, it fills an empty
-// directory. The bucket may be nil.
+// prepare checks a data directory against the bucket b, which may be nil, before a single server
+// serves from the directory or a member bootstraps a cluster with it. If the directory is empty and
+// the bucket holds a backup, prepare restores the backup if bucket.restore is set, and fails
+// otherwise. It waits while the bucket is unavailable.
 func (s *Server) prepare(ctx context.Context, storage *backend.Storage, b *layout.Bucket) error {
 	return s.awaitStore(ctx, storage, func(records *store.Records, store *images.Store) error {
 		if upgrade.Check(ctx, records) != nil {
 			return nil // The store is not empty, and newHost reports the error.
 		}
-		// Only an empty registry contacts the bucket, which can take a minute to fail.
+		// If the registry is empty, CheckUnused contacts the bucket, and an unreachable bucket can
+		// take a minute to cause an error. Report the wait in the meantime.
 		slow := time.AfterFunc(slowAnswer, func() {
 			s.starting.say(waitsForBucket)
 			s.log.Warn(waitsForBucket)
@@ -100,7 +108,9 @@ func (s *Server) prepare(ctx context.Context, storage *backend.Storage, b *layou
 			return usedBucketError(b, fmt.Sprintf(`add --restore (bucket.restore), or run "restore %s --claim --tokens" on this data directory`, b))
 		}
 		if images.IsLost(err) {
-			return nil // A damaged store is not empty, and fsck may need it to be running.
+			// A damaged store is not empty. Let the registry start, because fsck may need a running
+			// registry to repair the store.
+			return nil
 		}
 		return err
 	})
@@ -110,7 +120,8 @@ func usedBucketError(b *layout.Bucket, remedy string) error {
 	return fmt.Errorf("this registry is empty, but %s already holds a backup; to recover it, %s; to begin a new backup, choose another prefix", b, remedy)
 }
 
-// awaitStore repeats an attempt for as long as it fails for a reason that can pass by itself.
+// awaitStore calls attempt with a temporary store, and retries with backoff for as long as the
+// error is temporary, such as an unavailable bucket or a missing quorum.
 func (s *Server) awaitStore(ctx context.Context, storage *backend.Storage, attempt func(*store.Records, *images.Store) error) error {
 	defer s.starting.blocked.Store(nil)
 	var logged string
@@ -123,7 +134,8 @@ func (s *Server) awaitStore(ctx context.Context, storage *backend.Storage, attem
 		if reason == "" {
 			return err
 		}
-		// Clients have not logged in yet, so only the log and the local status show the error.
+		// Show the error itself only in the log and in the local status. Clients cannot be
+		// authenticated during startup, so they get only the general reason.
 		s.starting.blocked.Store(s.blockedStatus(reason, err))
 		s.starting.say(reason + "; the log has the details")
 		if err.Error() != logged {
@@ -136,8 +148,8 @@ func (s *Server) awaitStore(ctx context.Context, storage *backend.Storage, attem
 	}
 }
 
-// waitReason says what an empty registry waits for after an error, or returns "" if waiting does
-// not help.
+// waitReason returns a message that says what the startup must wait for after err. It returns "" if
+// err is nil, or if a retry would not help.
 func waitReason(err error) string {
 	switch {
 	case errors.Is(err, s3.ErrUnavailable):
@@ -152,8 +164,9 @@ func waitReason(err error) string {
 	return ""
 }
 
-// withOwnStore calls f with a store that has no caches yet. It has no policies either, because they
-// must not refuse images that they once accepted.
+// withOwnStore calls f with a new, temporary store, so that f sees no cached data. The store
+// enforces no policies, because the current policies must not prevent the restore of images that
+// were accepted earlier.
 func (s *Server) withOwnStore(storage *backend.Storage, f func(*store.Records, *images.Store) error) (err error) {
 	opt, err := options.Images(s.settings, s.log)
 	if err != nil {

@@ -16,8 +16,8 @@ var (
 	recoveryIncomplete = problem.Define("recovery-incomplete", problem.Warning)
 )
 
-// incompleteFor is how long the images that a recovery has left out are a problem, unless they are
-// pushed again.
+// incompleteFor is how long after a recovery from the bucket the status warns about images that
+// could not be restored. The warning ends earlier if all of them are pushed again.
 const incompleteFor = 24 * time.Hour
 
 // recoveryProblems reports what a recovery from the bucket has not brought back yet.

@@ -11,7 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 )
 
-// listenForRedirects serves http.tls.redirect, if it is set.
+// listenForRedirects starts a plain HTTP server that redirects all requests to HTTPS. It listens on
+// the address in http.tls.redirect, and does nothing if that key is not set.
 func (s *Server) listenForRedirects() error {
 	c := &s.config.HTTP
 	if c.TLS.Redirect == "" || s.tls == nil {

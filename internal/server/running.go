@@ -25,7 +25,8 @@ var (
 	runningRefused     = problem.Define("running-image-refused", problem.Warning)
 )
 
-// runningOptions configures the routes for reports of running images.
+// runningOptions returns the options for the HTTP endpoints through which clients report the images
+// that are running in their environments.
 func (s *Server) runningOptions(parts hostParts) web.RunningOptions {
 	opt := web.RunningOptions{Store: s.host.store, Hosts: slices.Concat(s.config.HTTP.TLS.LetsEncrypt.Hosts, s.settings.Storage.Hosts)}
 	if parts.url != nil {
@@ -43,7 +44,9 @@ func (s *Server) runningOptions(parts hostParts) web.RunningOptions {
 	return opt
 }
 
-// mirroredRepository implements web.RunningOptions.Mirrored.
+// mirroredRepository returns the local name under which the mirror caches the repository path of an
+// upstream registry, or "" if that repository is not mirrored. If upstream is empty, path is a name
+// as a client of this registry would write it.
 func (h *host) mirroredRepository(ctx context.Context, upstream, path string) string {
 	known := h.registries != nil
 	if known && upstream != "" {
@@ -56,7 +59,9 @@ func (h *host) mirroredRepository(ctx context.Context, upstream, path string) st
 	return name
 }
 
-// runningProblems reports broken reporters, and running images that a node could not pull again.
+// runningProblems checks the lists of running images that clients have reported. It reports lists
+// that are out of date or have shrunk suspiciously. It also reports running images that could not
+// be pulled again, because they were deleted or a pull rule refuses them.
 func (s *Server) runningProblems(ctx context.Context) (list []problem.Problem, err error) {
 	l, err := running.Read(ctx, s.host.store)
 	switch {
@@ -86,7 +91,8 @@ func (s *Server) runningProblems(ctx context.Context) (list []problem.Problem, e
 			`Check the input and the permissions of "running report". If the images no longer run, run "running confirm URL ENVIRONMENT".`))
 	}
 
-	// A pull fetches a mirrored image again, and pull rules do not refuse it.
+	// Leave out mirrored images. If such an image is deleted, the next pull fetches it from
+	// upstream again, and pull rules do not refuse it.
 	pushed := slices.DeleteFunc(l.All(), func(i running.Image) bool { return s.host.mirroredRepository(ctx, "", i.Repository) != "" })
 	deleted, err := s.deletedRunningImages(ctx, pushed)
 	if err != nil {

@@ -46,7 +46,7 @@ type Server struct {
 	debug     *debugServer // nil if not configured
 	version   string       // version of the program
 	statusKey string       // the secret for LocalStatusPath; "" without a data directory
-	announced string       // path of listeningFile; "" if it was not written
+	announced string       // the file that holds the registry's address; "" if not written
 
 	tls          *serverTLS   // nil without TLS
 	redirects    *http.Server // nil without http.tls.redirect
@@ -74,9 +74,10 @@ const (
 
 // New starts listening and opens the storage. Requests that arrive before Run is called wait. If
 // the startup takes long, they receive a 503 that reports its progress. Unreachable storage is not
-// an error: the registry responds with 503 until the storage is available. The server outlives ctx,
-// because requests that are in progress when ctx is canceled still need it. Distribution's packages
-// use another logger; see Logging.
+// an error: the registry responds with 503 until the storage is available. Canceling ctx after New
+// has returned does not close the server, because requests in progress must be able to finish. The
+// packages of CNCF Distribution do not write to log, but to the global logger that Logging
+// configures.
 func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, err error) {
 	if len(s.Ignored) > 0 {
 		log.Warn("the configuration file is from docker-registry; unsupported keys are ignored, see elliptics-registry convert-config",

@@ -47,7 +47,9 @@ func newSignIn(c *config.Config, parts hostParts, a *access.Authorizer, stored *
 	if parts.logins.issuers == nil {
 		return nil
 	}
-	host := new(url.URL) // Only interactive sign-in uses the URL, and that requires http.host.
+	// An empty URL suffices if http.host is not set. Only browser sign-in uses the URL, and browser
+	// sign-in requires http.host.
+	host := new(url.URL)
 	if parts.url != nil {
 		host = parts.url
 		if strings.Trim(host.Path, "/") == "" {

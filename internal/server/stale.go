@@ -48,10 +48,11 @@ func withStaleReads(next http.Handler, p *config.Parameters) http.Handler {
 	})
 }
 
-// mayBeStale reports whether a request may be served without a quorum. Logins and pulls by digest
-// may always be served. With includeTags, every other step of a pull may be served too, except to a
-// follower, which must not see a tag move backward. Only the end of the path is examined, because
-// it does not depend on http.prefix or on the base path of a mirrored registry.
+// mayBeStale reports whether a request may be served without a quorum. That is always true for
+// logins and for pulls by digest. With includeTags, it is also true for pulls by tag and for
+// listings of tags and referrers. A follower registry's pull by tag is excluded, because a follower
+// must not see a tag move backward. Only the end of the path is examined, because the beginning
+// depends on http.prefix and on the base path of a mirrored registry.
 func mayBeStale(r *http.Request, includeTags bool) bool {
 	p := strings.TrimSuffix(r.URL.Path, "/")
 	kind, reference := path.Base(path.Dir(p)), path.Base(p)
@@ -103,5 +104,5 @@ func (w *staleResponse) Write(p []byte) (int, error) {
 	return w.ResponseWriter.Write(p)
 }
 
-// Unwrap is for http.ResponseController.
+// Unwrap returns the underlying ResponseWriter, so that http.ResponseController can reach it.
 func (w *staleResponse) Unwrap() http.ResponseWriter { return w.ResponseWriter }

@@ -17,7 +17,8 @@ const (
 	// startWait is the time, from the beginning of startup, during which requests wait instead of
 	// being rejected. A start usually takes less than a second, so clients notice nothing.
 	startWait = 10 * time.Second
-	// startExtension is how long the service manager waits for the next progress report.
+	// startExtension is how long each progress report asks the service manager to extend its
+	// startup timeout.
 	startExtension = 2 * time.Minute
 )
 
@@ -65,8 +66,9 @@ func (s *starting) condition(context.Context) Condition {
 	return Condition{Status: statusUnavailable, Needed: len(s.groups)/2 + 1, Groups: []GroupState{}, Reasons: []string{s.reason()}}
 }
 
-// before returns a handler that responds by itself during startup. It calls finalHandler only once
-// the registry is serving.
+// before returns a handler for use from the beginning of startup. Until startWait has passed, it
+// makes requests wait, and after that it responds with 503. Only /livez succeeds immediately. Once
+// the registry is serving, it passes all requests to the handler that finalHandler returns.
 func (s *starting) before(finalHandler func() http.Handler) http.Handler {
 	checks := healthChecks(s.condition)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

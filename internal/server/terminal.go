@@ -15,7 +15,7 @@ const (
 	// visitTimeout is how long a client must be idle before its pull is considered finished. The
 	// protocol does not mark the last request of a pull.
 	visitTimeout = time.Second
-	// maxVisits limits the number of visits that are kept in memory.
+	// maxVisits limits how many pushes and pulls in progress the terminal summary tracks.
 	maxVisits = 1000
 )
 
@@ -104,7 +104,9 @@ func (t *terminal) ended(x *exchange) {
 			}
 			fmt.Fprintf(t.out, "%s  deleted %s%s from %s\n", t.now().Format(time.TimeOnly), v.repository, printable(reference), v.client)
 		}
-		v.reset(t.now()) // clients read a manifest before they delete it
+		// Clients read a manifest before they delete it. Reset the visit, so that this read is not
+		// printed as a pull.
+		v.reset(t.now())
 	case x.route == "manifest" && x.status < 300:
 		v.manifest(x, t)
 	}
@@ -113,7 +115,8 @@ func (t *terminal) ended(x *exchange) {
 	}
 }
 
-// manifest records a successful request for a manifest.
+// manifest adds a successful manifest request to the visit. A push by tag is printed immediately,
+// and starts a new visit.
 func (v *visit) manifest(x *exchange, t *terminal) {
 	reference := baseName(x.request.URL.Path)
 	byDigest := strings.Contains(reference, ":")

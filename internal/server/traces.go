@@ -40,7 +40,8 @@ func tracingWanted() bool {
 // startTraces enables tracing according to the environment. The returned function flush sends the
 // remaining traces.
 func startTraces(ctx context.Context, version string) (flush func() error, err error) {
-	// Use a context that stops the exporter's retries, because a shutdown must not wait for them.
+	// Give the exporter a context that flush cancels. This stops the exporter's retries, so that a
+	// shutdown does not wait for them.
 	retryCtx, stopRetrying := context.WithCancel(context.WithoutCancel(ctx))
 	defer func() {
 		if err != nil {
@@ -52,7 +53,7 @@ func startTraces(ctx context.Context, version string) (flush func() error, err e
 		return nil, err
 	}
 	about, err := resource.New(ctx, resource.WithAttributes(semconv.ServiceName("elliptics-registry"), semconv.ServiceVersion(version)),
-		resource.WithFromEnv()) // OTEL_SERVICE_NAME
+		resource.WithFromEnv()) // lets OTEL_SERVICE_NAME override the name
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("tracing (OTEL_* in the environment): %w", err), exporter.Shutdown(ctx))
 	}
@@ -100,7 +101,7 @@ func newExporter(ctx context.Context) (exporter sdktrace.SpanExporter, err error
 
 const tracerName = "github.com/elliptics-registry/elliptics-registry"
 
-// traceGroups creates a span for each request to a group.
+// traceGroups returns a tracer that creates a span for each request to an Elliptics group.
 func traceGroups() kv.Tracer {
 	tracer := otel.Tracer(tracerName)
 	return func(ctx context.Context, op string, group uint32, kind string) (context.Context, func(error)) {

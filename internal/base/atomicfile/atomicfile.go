@@ -66,7 +66,8 @@ func CheckWritable(name string) error {
 	return errors.Join(f.Close(), os.Remove(f.Name()))
 }
 
-// createTemp does not use os.CreateTemp, because that always creates files with mode 0600.
+// createTemp creates a temporary file next to the named file, with the mode perm. It does not use
+// os.CreateTemp, which always creates files with mode 0600.
 func createTemp(name string, perm os.FileMode) (*os.File, error) {
 	return os.OpenFile(fmt.Sprintf("%s.%d.tmp", name, rand.Uint32()), os.O_WRONLY|os.O_CREATE|os.O_EXCL, perm)
 }

@@ -1,8 +1,8 @@
 // Package fsync flushes files to stable storage, unless a test binary has turned that off.
 //
-// A sync on the real file system matters only after a power failure, which a test cannot cause, and
-// a new node needs about fifty of them. The tests of durability simulate power failures on their
-// own file systems, which this package does not affect.
+// Tests skip syncs to save time: a new Elliptics node needs about fifty of them. Skipping is safe
+// because a sync matters only after a power failure, which a test cannot cause. Durability tests
+// simulate power failures on their own file systems, which this package does not affect.
 package fsync
 
 import (
@@ -14,8 +14,8 @@ import (
 
 var skipped atomic.Bool
 
-// SkipInTests turns syncs off for the whole process, unless it runs benchmarks, which must measure
-// them. Only TestMain may call it.
+// SkipInTests turns syncs off for the whole process. It has no effect if the process runs
+// benchmarks, because they must include the cost of syncs. Only TestMain may call it.
 func SkipInTests() {
 	skipped.Store(!slices.ContainsFunc(os.Args, func(arg string) bool { return strings.HasPrefix(arg, "-test.bench") }))
 }

@@ -10,7 +10,8 @@ import (
 
 var errBadRedirect = errors.New("the response redirects to a malformed URL")
 
-// WithoutURL returns the cause of a failed request. It returns other errors unchanged.
+// WithoutURL returns the cause that a *url.Error wraps, so that the message omits the request's
+// URL. It returns other errors unchanged.
 func WithoutURL(err error) error {
 	failed, ok := errors.AsType[*url.Error](err)
 	switch {

@@ -22,7 +22,8 @@ func (c *Cache[K, V]) Get(key K) (value V, ok bool) {
 	return value, ok
 }
 
-// Put sets the value of a key. The weight of a replaced value counts until the cache is cleared.
+// Put sets the value of a key, and adds weight to the total that Capacity limits. Replacing a value
+// does not subtract the old value's weight from the total.
 func (c *Cache[K, V]) Put(key K, value V, weight int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

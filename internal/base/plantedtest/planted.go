@@ -1,6 +1,6 @@
 // Package plantedtest compiles deliberate bugs into a package, so that a test can check that a
-// simulation finds them. It uses the -overlay flag of the go command, so the product code needs no
-// switches.
+// simulation finds them. It uses the -overlay flag of the go command, so the production code needs
+// no switches for these bugs.
 package plantedtest
 
 import (
@@ -25,7 +25,8 @@ type Edit struct{ File, Old, New string }
 // Sources holds the changed source files, by their paths.
 type Sources map[string]string
 
-// Plant adds a bug. It fails the test if an edit no longer applies.
+// Plant adds a bug with the given name by applying the edits to s. It fails the test unless the old
+// text of each edit occurs exactly once in its file.
 func (s Sources) Plant(t *testing.T, bug string, edits ...Edit) {
 	for _, e := range edits {
 		if s[e.File] == "" {

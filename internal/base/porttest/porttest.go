@@ -10,8 +10,9 @@ import (
 	"testing"
 )
 
-// The ports are below the ephemeral range. The kernel could give an ephemeral port to another
-// socket before the server has started, or while it restarts.
+// The reserved ports are below the ephemeral range. An ephemeral port would be unsafe, because the
+// kernel could give it to another socket before the test's server has started, or while that server
+// restarts.
 const firstPort, ports = 10_000, 10_000
 
 // Address returns a loopback address whose TCP port is unused. No other call, in any process,
@@ -37,8 +38,9 @@ func reserve(address string) (lock net.PacketConn, err error) {
 	if lock, err = net.ListenPacket("udp4", address); err != nil {
 		return nil, err
 	}
-	// A child process that was forked during the check would keep the listener open until it called
-	// exec. On macOS, net.Listen takes the same lock, so holding it could deadlock.
+	// Block forks during the check. A forked child would inherit the TCP listener, and keep the
+	// port busy until it called exec. This is done only on Linux: on macOS, net.Listen takes
+	// ForkLock itself, so holding the lock here could deadlock.
 	if runtime.GOOS == "linux" {
 		syscall.ForkLock.RLock()
 		defer syscall.ForkLock.RUnlock()

@@ -17,12 +17,13 @@ type Source struct {
 	// Interval is how long Monitor.Recent reuses a result. Leave it at 0 if Check only reads
 	// memory.
 	Interval time.Duration
-	// Shared is true if the problems belong to the whole registry, so that it suffices to ask one
-	// member of a cluster. By default, every member is asked.
+	// Shared is true if the problems concern the whole registry rather than one machine. In a
+	// cluster, only one member then needs to run the check. Otherwise every member runs it.
 	Shared bool
 }
 
-// checkTimeout limits one call of Source.Check, which continues when its caller stops waiting.
+// checkTimeout limits one call of Source.Check. The call runs in the background, and continues even
+// if the Monitor's caller stops waiting for it.
 const checkTimeout = 5 * time.Minute
 
 // Incomplete is reported when some checks could not run, so the status may omit problems.
@@ -68,8 +69,9 @@ func (m *Monitor) Close() {
 	m.wg.Wait()
 }
 
-// Check runs all sources concurrently, and waits for them until ctx ends. A source that fails is a
-// problem. So is a source that has not finished by then, unless it has a recent result.
+// Check runs all sources concurrently, waits for them until ctx ends, and returns their problems.
+// It adds an Incomplete problem for each source that fails. It also adds such a problem for each
+// source that is still running when ctx ends, unless that source has a recent result.
 func (m *Monitor) Check(ctx context.Context) []Problem {
 	m.refresh(ctx, func(*check) bool { return true })
 	return m.results(ctx.Err() != nil)
@@ -82,7 +84,7 @@ func (m *Monitor) Recent(ctx context.Context) []Problem {
 	return m.results(false)
 }
 
-// retryInterval is how long Recent reuses an error, at most.
+// retryInterval is the longest time that Recent waits before it runs a failed check again.
 const retryInterval = 15 * time.Second
 
 // refresh runs the selected checks, and waits until they or ctx have ended. Concurrent callers

@@ -44,7 +44,8 @@ func Define(code string, severity Severity) Kind {
 // Kinds returns all kinds that the program defines.
 func Kinds() []Kind { return slices.Clone(kinds) }
 
-// maxText limits a cause and a remedy, in bytes, because they can quote another server.
+// maxText limits the length of a problem's cause and of its remedy, in bytes. These texts can quote
+// a long response from another server.
 const maxText = 1000
 
 // New returns a problem of this kind. The cause says what is wrong, and the remedy says what to do.
@@ -76,7 +77,7 @@ type Problem struct {
 	Remedy   string   `json:"remedy"`
 }
 
-// Machine is a process that a Status covers.
+// Machine identifies one of the registry processes whose problems a Status includes.
 type Machine struct {
 	Name    string `json:"name,omitempty"`    // empty unless the machine is a member of a cluster
 	Version string `json:"version,omitempty"` // empty if the machine has not reported its version
@@ -93,8 +94,9 @@ type Status struct {
 // OK is the verdict of a registry without problems.
 const OK = "ok"
 
-// NewStatus lists the critical problems first, and merges a problem that several machines have
-// reported. Beside a critical problem, it omits Incomplete, which is then merely a symptom.
+// NewStatus returns a Status with the critical problems first. It merges identical problems from
+// several machines into one entry. If there is a critical problem, it omits problems of the kind
+// Incomplete, because the failed checks are then merely a symptom.
 func NewStatus(problems []Problem, machines []Machine) Status {
 	problems = slices.SortedStableFunc(slices.Values(problems), compare)
 	if len(problems) > 0 && problems[0].Severity == Critical {

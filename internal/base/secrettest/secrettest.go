@@ -17,7 +17,8 @@ const Marker = "s3cr3t"
 // Password returns the password of a user in tests.
 func Password(user string) string { return Marker + "-of-" + user }
 
-// marked matches Marker, also at each of the three possible offsets in base64.
+// marked matches Marker in plain text and in base64. The base64 form depends on the marker's offset
+// in the encoded data, so there are three variants.
 var marked = regexp.MustCompile(Marker + `|czNjcjN0|MzY3Izd|zM2NyM3`)
 
 // generated matches the secrets that cannot contain Marker: the registry's tokens, cluster secrets,

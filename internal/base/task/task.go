@@ -1,5 +1,5 @@
 // Package task keeps the outcome of each background task of a process for the log, the metrics, and
-// the status page. A task that reports to a Runner cannot fail unseen.
+// the status page. This makes every failure that a task reports visible to operators.
 //
 // Each task has its own loop, and calls Task.Report after each attempt.
 package task
@@ -116,8 +116,9 @@ func (t *Task) Report(ctx context.Context, err error) {
 	}
 }
 
-// Skip records that this process has no work to do, for example because another process holds the
-// lease. It ends a series of failures without claiming a success.
+// Skip records that this process has no work to do for the task, for example because another
+// process holds the task's lease. It clears the task's failing state, but does not count as a
+// success.
 func (t *Task) Skip() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -126,7 +127,8 @@ func (t *Task) Skip() {
 	t.warnedError = ""
 }
 
-// recordSuccess reports whether the success ends a series of failures that was logged.
+// recordSuccess counts a success. It reports whether the task has recovered from a failure for
+// which a warning was logged.
 func (t *Task) recordSuccess() (recovered bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -139,7 +141,8 @@ func (t *Task) recordSuccess() (recovered bool) {
 	return recovered
 }
 
-// recordFailure returns the new status, and whether a warning is due.
+// recordFailure counts a failure. It returns the new status, and whether the caller should log a
+// warning.
 func (t *Task) recordFailure(err error) (_ Status, warn bool) {
 	message, now := oneLine(err.Error()), time.Now()
 	t.mu.Lock()

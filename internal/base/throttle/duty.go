@@ -8,8 +8,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
-// Duty limits a long computation to half of the time. It is safe for concurrent use, and its zero
-// value is ready to use.
+// Duty limits a long computation to a duty cycle of 50%, by pausing it for as long as it has run.
+// It is safe for concurrent use, and its zero value is ready to use.
 type Duty struct {
 	mu      sync.Mutex
 	resumed time.Time // the end of the last pause, which may be in the future

@@ -20,7 +20,8 @@ func New(bytesPerSecond, burst int64) *Limiter {
 	return &Limiter{rate.NewLimiter(rate.Limit(bytesPerSecond), int(max(burst, 1)))}
 }
 
-// Wait blocks until n bytes may pass. It fails if ctx ends, or would expire, before then.
+// Wait blocks until n bytes may pass. It fails if ctx ends first, or if the wait would exceed the
+// deadline of ctx.
 func (l *Limiter) Wait(ctx context.Context, n int) error {
 	for l != nil && n > 0 {
 		part := min(n, l.bucket.Burst())

@@ -43,8 +43,8 @@ type Record struct {
 	Tags       []string      `json:"tags,omitempty"`
 	Digest     digest.Digest `json:"digest,omitempty"`
 	Credential string        `json:"credential,omitempty"` // ID of the password or token
-	For        string        `json:"for,omitempty"`        // a changed user, or the owner of a token
-	Source     string        `json:"source,omitempty"`     // the registry that a follow command concerns
+	For        string        `json:"for,omitempty"`        // the user who was changed, or a token's owner
+	Source     string        `json:"source,omitempty"`     // the source registry of a "follow" command
 	Rule       string        `json:"rule,omitempty"`       // the name of the rule in policy.access
 	Reason     string        `json:"reason,omitempty"`     // why the action was denied or failed
 	Request    string        `json:"request,omitempty"`    // request ID in the access log

@@ -17,7 +17,7 @@ const (
 	auditReadBlock = 256 << 10
 )
 
-// Errors of Backward.
+// Audit.Backward returns these errors.
 var (
 	ErrNoAuditFile = errors.New("the audit log is not written to a file")
 	ErrAuditLimit  = errors.New("only 8 MiB of the audit log were read")

@@ -24,23 +24,26 @@ type Options struct {
 	// Rules are the access rules. If they are nil, every user has full access, and clients send
 	// their password with each request.
 	Rules *policy.Access
-	// Sources are tried in order to verify a password. Passwords must be last.
+	// Sources are tried in order to verify a password. A *Passwords source must be last, so that
+	// tokens are not throttled as wrong passwords.
 	Sources []Source
 	// External checks the tokens of another token server. If nil, the Authorizer issues tokens
 	// itself.
 	External func(r *http.Request, access []api.Access) (user string, err error)
 	// Secret returns the secret that all registries of a cluster share.
 	Secret func(ctx context.Context) ([]byte, error)
-	// SignOuts is required for sessions of the web pages.
+	// SignOuts stores the web sessions that users have signed out of. It is required if the
+	// Authorizer is used for the web pages.
 	SignOuts SignOuts
 	// Host is the public address of the registry. If it is nil, the address is derived from each
-	// request; see api.Direct.
+	// request.
 	Host *url.URL
-	// Prefix is a path before /v2/.
+	// Prefix is the part of the registry's URL path that precedes /v2/.
 	Prefix string
 	// Realm is the realm of Basic authentication, which is used when there are no rules.
 	Realm string
-	// Client returns the address of a client, and ID the request's ID in the access log.
+	// Client returns the address of a request's client. ID returns the request's ID in the access
+	// log.
 	Client, ID func(r *http.Request) string
 	// Forwarded returns the unverified client address from a forwarding header, or "". It may be
 	// nil.
@@ -107,8 +110,9 @@ func (a *Authorizer) IssuesTokens() bool {
 // HasRules reports whether the configuration has policy.access.
 func (a *Authorizer) HasRules() bool { return a.opt.Rules != nil }
 
-// May applies Permissions.May with the current rules. A nil Authorizer stands for a registry that
-// has neither logins nor rules.
+// May reports whether the current rules let an identity perform an action in a repository, and
+// returns the name of the rule that permits it. A nil Authorizer stands for a registry that has
+// neither logins nor rules.
 func (a *Authorizer) May(id Identity, repository string, action policy.Action) (rule string, ok bool) {
 	if a == nil {
 		return Permissions{NoLogins: true}.May(id, repository, action)
@@ -116,8 +120,8 @@ func (a *Authorizer) May(id Identity, repository string, action policy.Action) (
 	return Permissions{Rules: a.rules.Load()}.May(id, repository, action)
 }
 
-// Manages returns the robot rules under which an identity manages tokens. Like admin, that right
-// does not pass to a restricted token.
+// Manages returns the rules in policy.robots that let an identity manage the tokens of robots. It
+// returns nil if the identity has logged in with a token whose limits exclude the admin permission.
 func (a *Authorizer) Manages(id Identity) []policy.RobotRule {
 	if !id.Limits.Allow("", policy.Admin) {
 		return nil
@@ -133,9 +137,9 @@ type authentication struct {
 	scopes []Scope // the token's scopes
 }
 
-// Identify authenticates a request with a password. It refuses the bearer tokens that ServeHTTP
-// issues, because they are valid only for certain API requests. If the client is at fault, the
-// error is a *api.Refusal.
+// Identify authenticates a request by its password. It refuses the bearer tokens that ServeHTTP
+// issues, because each of them is valid only for the API requests in its scopes. If the client is
+// at fault, the error is a *api.Refusal.
 func (a *Authorizer) Identify(r *http.Request) (Identity, error) {
 	s, err := a.authenticate(r)
 	if err == nil && s.token {
@@ -147,8 +151,8 @@ func (a *Authorizer) Identify(r *http.Request) (Identity, error) {
 	return s.Identity, nil
 }
 
-// SecretPrefix starts the secret of a robot's or user's token. Most clients send such a secret as a
-// password, but some send it as a bearer token.
+// SecretPrefix is the prefix of the secret of every robot token and personal token. Most clients
+// send such a secret as a password, but some send it as a bearer token.
 const SecretPrefix = "ellreg_"
 
 // homebrewPlaceholder is the bearer token that Homebrew sends when it has no credentials.
@@ -270,7 +274,9 @@ func (a *Authorizer) Authorize(r *http.Request, access []api.Access) (api.Grant,
 	for _, want := range access {
 		rule, ok := a.permits(s.Identity, want)
 		if !ok {
-			for _, more := range access { // A push also needs pull access, but its denial is reported as a push.
+			// Report the last access that the request needs for this repository. A push needs both
+			// pull and push access, and its denial should name the push.
+			for _, more := range access {
 				if more.Type == want.Type && more.Name == want.Name {
 					want = more
 				}
@@ -352,10 +358,13 @@ func (a *Authorizer) permits(id Identity, want api.Access) (rule string, ok bool
 	if want == api.PullAny {
 		return "", a.opt.Rules == nil && id.Name != "" && id.Limits == nil
 	}
-	return "", a.opt.Rules != nil || id.Name != "" // the catalog lists only what the user may pull
+	// What remains is the catalog. With rules, every client may request it, because it lists only
+	// the repositories that the client may pull.
+	return "", a.opt.Rules != nil || id.Name != ""
 }
 
-// visible returns the function for api.Grant.Visible.
+// visible returns a function that reports whether an identity may pull a repository, for
+// api.Grant.Visible. It returns nil if the identity may see every repository.
 func (a *Authorizer) visible(id Identity) func(string) bool {
 	if a.opt.Rules == nil && id.Limits == nil {
 		return nil
@@ -393,15 +402,17 @@ var (
 	// errScheme refuses a request without credentials, or with an unsupported scheme.
 	errScheme = errors.New("authentication is required: log in with an account that has the required permission")
 	errScope  = errors.New("the token was requested for a different scope")
-	// errAnonymous refuses a token that was issued to an anonymous client. The response must state
-	// a reason, because containerd would otherwise repeat the request.
+	// errAnonymous refuses a token that was issued to an anonymous client. It is separate from
+	// errScheme so that the challenge gets an error code, because containerd would otherwise repeat
+	// the request.
 	errAnonymous = errors.New(errScheme.Error())
 )
 
 // refusal converts an error that the client has caused into a response that tells the client how to
 // log in.
 func (a *Authorizer) refusal(r *http.Request, access []api.Access, err error) error {
-	if !errors.Is(err, errScheme) { // Every client starts with a request without credentials.
+	// Do not report missing credentials, because every client sends its first request without them.
+	if !errors.Is(err, errScheme) {
 		a.opt.Refused(r, err.Error())
 	}
 	var wait throttledError
@@ -458,7 +469,8 @@ func (a *Authorizer) host(r *http.Request) *url.URL {
 	kept := r.Clone(r.Context())
 	kept.Close = false
 	// If the client connects through a tunnel, such as ssh -L, the requested host and the local
-	// address are both on loopback, but have different ports.
+	// address are both on loopback, but have different ports. Substitute the local address, so that
+	// api.Direct treats the connection as direct.
 	if local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr); ok && local.IP.IsLoopback() && isLoopback(r.Host) {
 		kept.Host = local.String()
 	}

@@ -22,7 +22,8 @@ type Identity struct {
 	// Expires is when the identity expires, even if its credential is still valid. The zero value
 	// means never.
 	Expires time.Time
-	// GroupsProblem explains why some or all of the user's groups are unknown, or is "".
+	// GroupsProblem explains why some or all of the user's groups are unknown. It is empty if there
+	// is no such problem.
 	GroupsProblem string
 }
 
@@ -38,7 +39,7 @@ func PersonOf(issuer, subject string) string {
 	return PersonPrefix + hex.EncodeToString(sum[:16])
 }
 
-// Limits restrict a token.
+// Limits restrict a token to certain repositories and actions.
 type Limits struct {
 	Repositories policy.Patterns // empty: all
 	Actions      []policy.Action // empty: all
@@ -63,8 +64,8 @@ var (
 	ErrRefused = errors.New("wrong user or password")
 )
 
-// ExplainedRefusal is an ErrRefused whose cause the client may learn. A wrong password never is
-// one, because the response must not reveal which users exist.
+// ExplainedRefusal is an ErrRefused with a message that may be sent to the client. It is never used
+// for a wrong password, because the response must not reveal which users exist.
 type ExplainedRefusal struct {
 	Message string // for the client
 	Detail  string // only for the logs; may be ""

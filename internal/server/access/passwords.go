@@ -59,8 +59,8 @@ func (p *Passwords) current() (credentials.Passwords, error) {
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	// The version is taken before the file is read. If the file changes during the read, the next
-	// request therefore reads it again.
+	// Take the file's modification time and size before reading it. If the file changes during the
+	// read, the next request then sees a different version, and reads the file again.
 	if version := (fileVersion{info.ModTime(), info.Size()}); p.users == nil || version != p.of {
 		users, ignored, err := credentials.ReadPasswords(p.file)
 		if err != nil {
@@ -119,9 +119,9 @@ func (p *Passwords) Credential(user string) (string, error) {
 // debounceDelay is how long a file must be unchanged before it is assumed to be completely written.
 const debounceDelay = time.Second
 
-// Removed reports whether a user who existed at the given time has since been removed. If the file
-// is older than that time, or has no users, Removed assumes that the file is wrong and returns
-// false.
+// Removed reports whether a user who existed at the given time has since been removed from the
+// file. It returns false if the file has no users or was last written before that time, because the
+// file is then probably the wrong one.
 func (p *Passwords) Removed(user string, since time.Time) bool {
 	users, err := p.current()
 	if err != nil || len(users) == 0 || users[user] != nil {

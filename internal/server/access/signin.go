@@ -26,7 +26,8 @@ type Session struct {
 	Expires time.Time
 }
 
-// SignOuts stores the sessions that were signed out. All registries on a storage share it.
+// SignOuts stores the sessions that were signed out. All registries that use the same storage share
+// this state.
 type SignOuts interface {
 	SignOut(ctx context.Context, s Session) error
 	SignedOut(ctx context.Context, s Session) (bool, error)

@@ -29,9 +29,9 @@ var (
 )
 
 const (
-	// proxyFactor multiplies the limits for an untrusted address that claims to forward requests.
-	// Such an address can invent any number of client addresses, so the address itself needs a
-	// limit too.
+	// proxyFactor multiplies the limits for an address that sends forwarding headers but is not a
+	// trusted proxy. Each client that these headers name has its own limit. The sender can invent
+	// any number of such clients, so the sending address also has this larger, overall limit.
 	proxyFactor = 10
 	// refusalDelay is how long the refusal of a login takes. It is longer than a bcrypt comparison,
 	// so that response times do not reveal which users exist.
@@ -51,12 +51,14 @@ const (
 //   - other users, until perClient is reached. Names that do not exist never count against those
 //     that do.
 //
-// A refusal does not tell whether the user exists.
+// A refusal does not reveal whether the user exists.
 type throttle struct {
-	log              *slog.Logger
-	accepted         *secretCache[struct{}]
-	users            attempts
-	unknownUsers     attempts      // for unknown names; its perClient bucket counts all names
+	log      *slog.Logger
+	accepted *secretCache[struct{}]
+	users    attempts
+	// unknownUsers tracks logins with unknown user names. Its perClient buckets also count the
+	// wrong passwords of existing users.
+	unknownUsers     attempts
 	checks           chan struct{} // semaphore for bcrypt comparisons
 	lastProxyWarning atomic.Int64  // in Unix seconds
 

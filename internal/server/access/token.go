@@ -81,9 +81,9 @@ type tokens struct {
 	opened *secretCache[claims] // verified tokens: clients send the same one many times
 }
 
-// temporaryKey signs tokens while the shared secret does not exist, and full or read-only storage
-// refuses to create it. Pulls then keep working. Only this process accepts such tokens, and only
-// until the secret exists; clients then request new tokens.
+// temporaryKey signs tokens if the shared secret does not exist yet and cannot be created, because
+// the storage is full or read-only. This keeps pulls working. Only this process accepts such
+// tokens, and only until the shared secret exists. Clients then request new tokens.
 var temporaryKey = []byte(rand.Text() + rand.Text())
 
 func (t *tokens) signingKey(ctx context.Context) ([]byte, error) {

@@ -11,8 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
-// TokenPath is where clients request tokens, relative to the registry's address. Proxies that
-// forward /v2/ also forward this path.
+// TokenPath is where clients request tokens, relative to the registry's address. It is below /v2/,
+// so that a proxy that forwards only /v2/ needs no extra rule.
 const TokenPath = "/v2/token"
 
 // minTokenLifetime is the minimum lifetime of a token in Docker's specification. Clients use a
@@ -22,9 +22,9 @@ const minTokenLifetime = time.Minute
 // maxForm limits the body of a token request.
 const maxForm = 64 << 10
 
-// tokenResponse has the fields of both Docker's token authentication and OAuth 2. It has no refresh
-// token, because Docker would store that token instead of the password, and Kubernetes could not
-// use it.
+// tokenResponse has the fields of both Docker's token authentication and OAuth 2. It omits the
+// refresh token. Docker would save a refresh token in place of the password, and Kubernetes could
+// not use the saved credentials.
 type tokenResponse struct {
 	Token       string    `json:"token"`
 	AccessToken string    `json:"access_token"`

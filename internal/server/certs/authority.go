@@ -103,8 +103,8 @@ func isRegistered(err error) bool {
 	return errors.Is(err, acme.ErrAccountAlreadyExists) || ok && refusal.StatusCode == http.StatusConflict
 }
 
-// retryBackoff implements acme.Client.RetryBackoff. The default would silently wait for the end of
-// a rate limit, which can take days.
+// retryBackoff implements acme.Client.RetryBackoff, and does not retry after HTTP 429. The default
+// backoff would silently wait for the end of a rate limit, which can take days.
 func retryBackoff(attempt int, _ *http.Request, response *http.Response) time.Duration {
 	if attempt > maxRetries || response.StatusCode == http.StatusTooManyRequests {
 		return 0
@@ -129,8 +129,9 @@ func (a *authority) authorize(ctx context.Context, client *acme.Client, url, nam
 	}
 	a.challenges.Store(name, &answer)
 	defer a.challenges.Delete(name)
-	// Store the answer in the cache, because the CA may connect to another machine that shares it.
-	// A single machine does not need this file, so an error such as a full disk is ignored.
+	// Store the challenge certificate in the cache directory, because the CA may connect to another
+	// machine that shares the directory. A single machine does not need this file, so an error such
+	// as a full disk is ignored.
 	_ = a.store(ctx, name+challengeSuffix, &answer)
 	defer func() { _ = a.cache.Delete(context.WithoutCancel(ctx), name+challengeSuffix) }()
 	if _, err := client.Accept(ctx, challenge); err != nil {
@@ -140,7 +141,8 @@ func (a *authority) authorize(ctx context.Context, client *acme.Client, url, nam
 	return err
 }
 
-// challengeCertificate returns the answer to the pending challenge for a name.
+// challengeCertificate returns the certificate that answers the pending tls-alpn-01 challenge for a
+// name.
 func (a *authority) challengeCertificate(ctx context.Context, name string) (*tls.Certificate, error) {
 	if answer, ok := a.challenges.Load(name); ok {
 		return answer.(*tls.Certificate), nil
@@ -154,8 +156,9 @@ func finalize(ctx context.Context, client *acme.Client, order *acme.Order, csr [
 	if _, refused := errors.AsType[*acme.Error](err); err == nil || refused {
 		return chain, err
 	}
-	// The library polls the URL in the response's Location header, which RFC 8555 does not require.
-	// Poll the order's known URL instead.
+	// The CA has not refused the request, so the error may come from polling. CreateOrderCert polls
+	// the URL in the response's Location header, but RFC 8555 does not require the CA to send that
+	// header. Poll the order's own URL instead.
 	issued, waitErr := client.WaitOrder(ctx, order.URI)
 	if waitErr != nil {
 		return nil, waitErr

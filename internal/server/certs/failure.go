@@ -10,11 +10,12 @@ import (
 	"golang.org/x/crypto/acme"
 )
 
-// maxReason limits the length of the authority's reason in characters. A proxy may respond with an
-// entire web page.
+// maxReason limits how many characters of the CA's error message are reported. A proxy in front of
+// the CA may respond with an entire web page.
 const maxReason = 400
 
-// Failure explains why an attempt failed. Both texts are single lines that start in lower case.
+// Failure explains why an attempt to obtain a certificate failed. Cause and Remedy are single lines
+// that start in lower case.
 type Failure struct {
 	Cause  string
 	Remedy string
@@ -60,13 +61,15 @@ func problemOf(err error) *acme.Error {
 
 func remedy(problem *acme.Error, name string) string {
 	kind := strings.TrimPrefix(problem.ProblemType, "urn:ietf:params:acme:error:")
-	if strings.Contains(problem.Detail, "lookup "+name) { // Pebble passes on the error of Go's resolver.
+	// Pebble, the ACME test server, reports a DNS failure by quoting the error of Go's resolver.
+	if strings.Contains(problem.Detail, "lookup "+name) {
 		kind = "dns"
 	}
 	switch kind {
 	case "dns":
 		return "create an A or AAAA record for " + name + " with the public address of this machine"
-	case "connection", "tls", "unauthorized", "incorrectResponse": // Authorities use these types differently.
+	// These types share one remedy, because CAs differ in which of them they report.
+	case "connection", "tls", "unauthorized", "incorrectResponse":
 		return "check that the DNS records of " + name + " point to this machine, that its port 443 is open to the internet, and that no proxy terminates TLS"
 	case "rateLimited":
 		return "wait until the rate limit ends, and keep http.tls.letsencrypt.cachefile on a disk that survives restarts"

@@ -1,9 +1,10 @@
 // Package certs obtains TLS certificates from an ACME authority such as Let's Encrypt, renews them,
 // and explains failures. It also creates self-signed certificates.
 //
-// The package golang.org/x/crypto/acme implements the protocol. Its own manager, autocert, is not
-// used because it discards the authority's reason for a failed validation, and every error of a
-// renewal. The cache directory has autocert's format, so earlier versions can read it.
+// The package golang.org/x/crypto/acme implements the protocol. Its subpackage autocert is not used
+// to manage certificates, because autocert discards all renewal errors and the authority's reason
+// for a failed validation. The cache directory has autocert's format, so that earlier versions of
+// the registry can read it.
 package certs
 
 import (
@@ -108,7 +109,8 @@ func (m *Manager) Start() (stop func()) {
 	}
 }
 
-// Retry repeats every failed attempt now, instead of after its backoff.
+// Retry immediately orders each certificate whose last order has failed, without waiting for the
+// backoff.
 func (m *Manager) Retry() {
 	for _, r := range m.renewers() {
 		if r.status().Failure != nil {
@@ -139,7 +141,8 @@ func (m *Manager) Statuses() []Status {
 
 // GetCertificate implements tls.Config.GetCertificate. A client that sends no known name, such as a
 // health check, gets the first valid certificate. Without a valid certificate, the handshake
-// succeeds with a placeholder, so that local commands can still ask the registry for the reason.
+// succeeds with a placeholder, so that local commands can still connect and ask the registry why it
+// has no certificate.
 func (m *Manager) GetCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	name := strings.ToLower(hello.ServerName)
 	i := m.find(name)

@@ -16,9 +16,10 @@ const (
 	// validations per hour that Let's Encrypt allows.
 	firstBackoff = time.Minute
 	maxBackoff   = time.Hour
-	// maxRetryAfter limits the delay that a rate limit can ask for.
+	// maxRetryAfter limits how long a renewer waits when the CA's rate limit asks for a delay.
 	maxRetryAfter = 24 * time.Hour
-	// checkInterval limits each sleep, because timers ignore a suspension or a change of the clock.
+	// checkInterval is the longest sleep between two checks of a valid certificate. A single long
+	// timer could fire too late, because timers do not account for system suspend or clock changes.
 	checkInterval  = time.Hour
 	attemptTimeout = 5 * time.Minute
 )
@@ -45,7 +46,8 @@ func newRenewer(a *authority, name string, rsa bool, log *slog.Logger) *renewer 
 		authority: a, name: name, rsa: rsa, log: log, jitter: rand.Float64(),
 		wake: make(chan struct{}, 1), attempted: make(chan struct{}),
 	}
-	r.current, _ = a.load(context.Background(), r.cacheKey()) // The first attempt replaces an unusable file.
+	// Ignore the error: if the cached certificate is missing or unusable, run obtains a new one.
+	r.current, _ = a.load(context.Background(), r.cacheKey())
 	return r
 }
 
@@ -62,7 +64,7 @@ func (r *renewer) run(ctx context.Context) {
 	defer endFirstAttempt()
 	if r.rsa {
 		select {
-		case <-r.wake: // A client needs the certificate.
+		case <-r.wake: // An RSA certificate is ordered only once a client needs it.
 		case <-ctx.Done():
 			return
 		}
@@ -95,7 +97,8 @@ func (r *renewer) run(ctx context.Context) {
 	}
 }
 
-// refresh makes sure that the certificate is not due for renewal, and that it is in the cache.
+// refresh obtains a new certificate if the current one is missing or due for renewal, and makes
+// sure that the certificate is stored in the cache directory.
 func (r *renewer) refresh(ctx context.Context) (*x509.Certificate, error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
@@ -131,7 +134,8 @@ func (r *renewer) untilRenewal(leaf *x509.Certificate) time.Duration {
 	return time.Until(leaf.NotAfter) - margin + jitter
 }
 
-// await returns the certificate, or nil if there is no valid one after the first attempt.
+// await returns the current certificate, or nil if there is no valid certificate. If the first
+// attempt to obtain one has not finished yet, await waits for that attempt until ctx ends.
 func (r *renewer) await(ctx context.Context) *tls.Certificate {
 	select {
 	case <-r.attempted:

@@ -7,14 +7,15 @@ import (
 	"time"
 )
 
-// selfSignedLifetime is just below the 825 days that macOS accepts.
+// selfSignedLifetime is just below 825 days, the longest certificate lifetime that macOS accepts.
 const selfSignedLifetime = 820 * 24 * time.Hour
 
 // maxCommonName is the limit of RFC 5280 for a common name, in bytes.
 const maxCommonName = 64
 
 // SelfSigned creates a certificate and its key in PEM, for a domain name or an IP address. The
-// certificate is not a CA, so a client that trusts it trusts no other name.
+// certificate is not a CA certificate, so its key cannot be used to impersonate other hosts to a
+// client that trusts it.
 func SelfSigned(host string) (certPEM, keyPEM []byte, err error) {
 	key, err := newKey(false)
 	if err != nil {

@@ -8,9 +8,10 @@ import (
 )
 
 const (
-	// allowance is the number of buffered bytes below which a connection is never paused, so that
-	// every connection makes progress. The value must exceed 4 KiB, because net/http can consume
-	// that many bytes without reporting them in a WINDOW_UPDATE frame.
+	// allowance is how many bytes each connection may buffer even when the shared budget is
+	// exhausted, so that every connection makes progress. The value must exceed 4 KiB, because
+	// handlers can consume that many bytes before net/http sends a WINDOW_UPDATE frame, and until
+	// then the bytes still count as buffered.
 	allowance = 32 << 10
 	// recheckInterval is how often a paused connection checks whether other connections have freed
 	// memory. If the connection's own handlers free memory, the connection resumes immediately.
@@ -46,7 +47,9 @@ type conn struct {
 	writing    sync.Mutex  // guards the fields below, and is held during writes
 	flushTimer *time.Timer // created on first use
 	out        frameScanner
-	opening    int    // credit still expected for opening the window, not for consumed bytes
+	// opening is the window credit that net/http has yet to send to enlarge the initial window.
+	// Unlike later credit, it does not mean that buffered bytes were consumed.
+	opening    int
 	held       []byte // WINDOW_UPDATE frames that have not been sent yet
 	heldCredit int
 

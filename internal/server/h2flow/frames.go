@@ -19,7 +19,8 @@ type frameScanner struct {
 	seen  int // bytes of the current frame
 }
 
-// want returns the number of bytes up to the end of the next header or payload.
+// want returns how many more bytes complete the frame header or the payload that is being scanned.
+// After a complete frame, it returns the size of the next header.
 func (s *frameScanner) want() int {
 	switch {
 	case s.complete():

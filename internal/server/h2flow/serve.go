@@ -28,7 +28,8 @@ const (
 	window = 16 << 20
 	// initialWindow is the window before the server's first WINDOW_UPDATE frame.
 	initialWindow = 65535
-	// bufferLimit is the total of buffered bytes above which connections are paused.
+	// bufferLimit is how many bytes of request bodies all connections together may buffer before
+	// connections are paused.
 	bufferLimit = 32 << 20
 
 	// Large frames need less CPU time, but each connection keeps a buffer for the largest frame
@@ -78,8 +79,9 @@ type handler struct {
 	largeFrames *semaphore.Weighted
 }
 
-// carrier wraps any connection so that it can be passed as the *tls.Conn parameter of a
-// protocolHandler. net/http and golang.org/x/net/http2 use the same convention between each other.
+// carrier wraps a net.Conn so that it can be passed inside the *tls.Conn parameter of a
+// protocolHandler. The handler unwraps it by calling UnencryptedNetConn. net/http uses the same
+// technique to pass unencrypted connections to golang.org/x/net/http2.
 type carrier struct{ net.Conn }
 
 func (c carrier) UnencryptedNetConn() net.Conn { return c.Conn }

@@ -118,7 +118,8 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (c *collector) Collect(ch chan<- prometheus.Metric) {
-	if c.s.Problems != nil { // This comes first, because the checks also refresh other metrics.
+	// Collect the problems first, because their checks also update the values of other metrics.
+	if c.s.Problems != nil {
 		collectProblems(ch, c.s.Problems())
 	}
 	collectScans(ch, c.scans.Load())

@@ -25,7 +25,7 @@ func newDistribution() *distribution {
 	histogram := func(name, help string, buckets []float64, labels ...string) *prometheus.HistogramVec {
 		return prometheus.NewHistogramVec(prometheus.HistogramOpts{Namespace: "registry", Subsystem: "http", Name: name, Help: help, Buckets: buckets}, labels)
 	}
-	sizes := prometheus.ExponentialBuckets(1<<10, 2, 22) // to 2 GiB
+	sizes := prometheus.ExponentialBuckets(1<<10, 2, 22) // from 1 KiB to 2 GiB
 	return &distribution{
 		requests: prometheus.NewCounterVec(prometheus.CounterOpts{
 			Namespace: "registry", Subsystem: "http", Name: "requests_total", Help: "Completed requests.",

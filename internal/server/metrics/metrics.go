@@ -26,7 +26,8 @@ import (
 // namespace is the prefix of every metric.
 const namespace = "elliptics_registry"
 
-// Sources are the functions that provide values at each scrape. A nil function provides none.
+// Sources are the functions that provide values at each scrape. If a function is nil, the metrics
+// that depend on it are omitted.
 type Sources struct {
 	Version, Commit string
 	Problems        func() []problem.Problem
@@ -72,7 +73,7 @@ type GroupHealth struct {
 	Up, Full, ReadOnly, Backfilling bool
 }
 
-// Check is the last run of fsck or scrub.
+// Check is the result of the last run of the maintenance command fsck or scrub.
 type Check struct {
 	Command        string // fsck or scrub
 	Ended          time.Time
@@ -83,7 +84,7 @@ type Check struct {
 
 // Request is a completed request.
 type Request struct {
-	Route   string // one of a fixed set
+	Route   string // the kind of path, such as "manifest"; one of a fixed set of names
 	Method  string
 	Status  int // sent to the client
 	Aborted bool
@@ -104,7 +105,8 @@ type Metrics struct {
 	scans                   atomic.Pointer[scanBacklog] // nil until scanning has begun
 }
 
-// New returns a new Metrics, in which the most used repositories get their own time series.
+// New returns a Metrics that reads its values from s. At most maxRepositories of the most used
+// repositories get their own time series.
 func New(s Sources, maxRepositories int) *Metrics {
 	counter := func(name, help string, labels ...string) *prometheus.CounterVec {
 		return prometheus.NewCounterVec(prometheus.CounterOpts{Namespace: namespace, Name: name, Help: help}, labels)

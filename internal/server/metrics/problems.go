@@ -19,7 +19,9 @@ func collectProblems(ch chan<- prometheus.Metric, problems []problem.Problem) {
 	for _, kind := range problem.Kinds() {
 		counts[kind] = 0
 	}
-	for _, p := range problems { // Another member of a cluster can report a kind that this version lacks.
+	// This may add kinds to the map, because a cluster member with another version can report a
+	// problem code that this version does not define.
+	for _, p := range problems {
 		counts[problem.Kind{Code: p.Code, Severity: p.Severity}]++
 	}
 	for kind, n := range counts {
@@ -27,7 +29,8 @@ func collectProblems(ch chan<- prometheus.Metric, problems []problem.Problem) {
 	}
 }
 
-// scanBacklog is the state of the scans.
+// scanBacklog holds the number of images that await a vulnerability scan, and the time of the last
+// scan.
 type scanBacklog struct {
 	due  int
 	last time.Time

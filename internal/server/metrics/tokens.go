@@ -14,13 +14,14 @@ var (
 	tokenCreatedDesc = desc("token_created_timestamp_seconds", "Creation of a token of a robot or a local user, for the tokens that expire first.", "owner", "id")
 )
 
-// Token is a working token with an expiry. Its ID is not secret.
+// Token describes an access token that is still valid and has an expiry date. Its ID is not secret.
 type Token struct {
 	Owner, ID        string
 	Created, Expires time.Time
 }
 
-// SetTokens sets the tokens that expire first.
+// SetTokens sets the tokens whose creation and expiry times are exported. The caller should pass
+// the tokens that expire first.
 func (m *Metrics) SetTokens(tokens []Token) {
 	m.repositories.mu.Lock()
 	defer m.repositories.mu.Unlock()

@@ -31,8 +31,9 @@ func Bucket(s *config.Settings) (*layout.Bucket, error) {
 	return BucketAt(s.Config, section.URL)
 }
 
-// BucketAt returns the bucket at a URL. The settings of the bucket section apply unless that
-// section names another bucket, which may be on another server.
+// BucketAt returns the bucket at a URL. It uses the endpoint, the credentials, and the other S3
+// settings of the configuration's bucket section. If that section names a different bucket, these
+// settings are ignored, because the two buckets may be on different servers.
 func BucketAt(c *config.Config, url string) (*layout.Bucket, error) {
 	location, err := s3.ParseURL(url)
 	if err != nil {
@@ -58,8 +59,9 @@ func BucketHistory(c *config.Config) time.Duration {
 	return cmp.Or(c.Bucket.History, config.DefaultHistory)
 }
 
-// BucketLocal divides bucket.local into the bytes for blobs that were not evicted, and the bytes
-// for the cache of evicted blobs.
+// BucketLocal splits the disk budget bucket.local into two parts, in bytes. resident is for the
+// blobs that stay on the local disk. cache is for temporary copies of evicted blobs, which are
+// otherwise only in the bucket.
 func BucketLocal(c *config.Config) (resident, cache int64) {
 	cache = int64(c.Bucket.Local) / 4
 	return int64(c.Bucket.Local) - cache, cache

@@ -12,8 +12,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
 )
 
-// Images returns the options for package images. Commands must use the same options as the command
-// serve.
+// Images returns the options for package images. Every command that opens the image store must use
+// this function, so that it treats the store in the same way as the server does.
 func Images(s *config.Settings, log *slog.Logger) (opt images.Options, err error) {
 	opt = images.Options{Rules: s.Policy, Logger: log, Grace: s.Storage.KeepDeleted, ReadOnly: ReadOnly(s.Config)}
 	if s.Config.Proxy.RemoteURL != "" {
@@ -48,6 +48,7 @@ func validation(c *config.Config) (v images.Validation, err error) {
 	return v, err
 }
 
+// ReadOnly reports whether the configuration puts the registry into read-only mode.
 func ReadOnly(c *config.Config) bool { return c.Storage.Maintenance.ReadOnly.Enabled }
 
 // uploadExpiry returns how long an idle upload can be resumed. The result is the value of

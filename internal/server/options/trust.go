@@ -7,9 +7,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/signature"
 )
 
-// TrustStore reads the keys and CAs that the signatures section names. The store is nil without
-// that section. The mistakes are settings of an entry that cannot have their apparent effect; they
-// do not prevent a start. Each mistake and the error begin with their key.
+// TrustStore reads the keys and CAs that the configuration's signatures section names. trust is nil
+// if there is no such section. mistakes lists the settings that do not have the effect that they
+// appear to have. Unlike err, they do not prevent the registry from starting. Every message begins
+// with the configuration key that it is about.
 func TrustStore(c *config.Config) (trust *signature.TrustStore, mistakes []error, err error) {
 	for i, authority := range c.Signatures {
 		entry, err := signature.New([]signature.Source{signature.Source(authority)})

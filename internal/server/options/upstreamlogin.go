@@ -71,8 +71,8 @@ func (l upstreamLogin) warn(log *slog.Logger) {
 	}
 }
 
-// credentials returns the function for mirror.Options.Credentials, or nil if no login is
-// configured.
+// credentials returns a function that provides the user name and password for the upstream
+// registry, or nil if no login is configured.
 func (l upstreamLogin) credentials() func(ctx context.Context, refused bool) (user, password string, err error) {
 	switch {
 	case l.Exec != nil:

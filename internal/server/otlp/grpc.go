@@ -24,7 +24,9 @@ func setGRPC(t *http.Transport, header http.Header, s settings) {
 	t.Protocols = new(http.Protocols)
 	if s.url.Scheme == "http" {
 		t.Protocols.SetUnencryptedHTTP2(true)
-		t.Proxy = nil // A proxy would require HTTP/1.
+		// Bypass any proxy, because an unencrypted request through a proxy would have to use
+		// HTTP/1.
+		t.Proxy = nil
 	} else {
 		t.Protocols.SetHTTP2(true)
 	}
@@ -72,7 +74,8 @@ var retryable = map[string]bool{
 	"15": true, // DATA_LOSS
 }
 
-// exhausted is RESOURCE_EXHAUSTED, which is retryable only if the collector sends a retry delay.
+// exhausted is the gRPC status code RESOURCE_EXHAUSTED, which is retryable only if the collector
+// sends a retry delay.
 const exhausted = "8"
 
 func (c *client) exportGRPC(ctx context.Context, body []byte) error {

@@ -24,10 +24,11 @@ import (
 const (
 	// maxQueued limits the queue of an endpoint, in bytes.
 	maxQueued = 8 << 20
-	// defaultTimeout leaves time for receivers that act on an event before they respond.
+	// defaultTimeout is the default time limit for one delivery. It is long enough for receivers
+	// that act on an event before they respond.
 	defaultTimeout = 10 * time.Second
-	// maxRetryTime is how long an event is repeated if the response does not tell whether the event
-	// or the receiver is at fault.
+	// maxRetryTime is how long an event is retried after an ambiguous status such as 500, which
+	// does not say whether the event or the receiver is at fault. The event is then dropped.
 	maxRetryTime = 5 * time.Minute
 )
 
@@ -206,8 +207,9 @@ func (s statusError) blamesReceiver() bool {
 	}, s)
 }
 
-// blamesEvent reports whether the receiver will never accept this event. The three exceptions also
-// occur while a receiver is being deployed, or while its secret is being replaced.
+// blamesEvent reports whether the status means that the receiver will never accept this event. That
+// is assumed for 4xx statuses other than 401, 403, and 404. These three also occur while a receiver
+// is being deployed, or while its secret is being replaced.
 func (s statusError) blamesEvent() bool {
 	return s/100 == 4 && s != http.StatusUnauthorized && s != http.StatusForbidden && s != http.StatusNotFound
 }
@@ -223,7 +225,8 @@ func (e *endpoint) send(body []byte) error {
 	for key, values := range e.Headers {
 		r.Header[http.CanonicalHeaderKey(key)] = values
 	}
-	r.Host = cmp.Or(r.Header.Get("Host"), r.Host) // net/http ignores this header
+	// Copy a configured Host header to r.Host, because net/http ignores it in r.Header.
+	r.Host = cmp.Or(r.Header.Get("Host"), r.Host)
 	resp, err := e.client.Do(r)
 	if failed, ok := errors.AsType[*url.Error](err); ok { // Do returns no other type of error.
 		if failed.Timeout() {

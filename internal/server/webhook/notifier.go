@@ -31,7 +31,8 @@ type Notifier struct {
 	lost      atomic.Uint64
 }
 
-// New returns a Notifier, or nil if no endpoint is enabled. The URL is http.host, and may be nil.
+// New returns a Notifier, or nil if no endpoint is enabled. public is the registry's public URL
+// from http.host, and may be nil.
 func New(c *config.Config, public *url.URL, tasks *task.Runner, log *slog.Logger) *Notifier {
 	n := &Notifier{public: public, prefix: c.HTTP.Prefix, scheme: "http"}
 	if c.HTTP.TLS.Certificate != "" || c.HTTP.TLS.LetsEncrypt.CacheFile != "" {
@@ -41,7 +42,9 @@ func New(c *config.Config, public *url.URL, tasks *task.Runner, log *slog.Logger
 		if e.Disabled {
 			continue
 		}
-		// Names need not be unique, but one endpoint's successes must not hide another's failures.
+		// Make the name unique. The configuration allows duplicates, but endpoints with the same
+		// name would share one task status, so that one endpoint's successes would hide another's
+		// failures.
 		if slices.ContainsFunc(n.endpoints, func(other *endpoint) bool { return other.Name == e.Name }) {
 			e.Name = fmt.Sprintf("%s[%d]", e.Name, i)
 		}
@@ -66,8 +69,8 @@ const maxFindings = 100
 // Notify queues an event for every endpoint that selects it, without blocking. An event with
 // several tags is sent once for each tag. The request is nil if the registry acted on its own.
 //
-// Both formats carry any action. To add one, declare it beside api.ActionPush, and list it in
-// package config, which validates ignore.actions.
+// A new kind of action needs no change in this package. Declare its constant next to
+// api.ActionPush, and add it to the list with which package config validates ignore.actions.
 func (n *Notifier) Notify(r *http.Request, e api.Event) {
 	out := event{blob: e.Blob, Findings: e.Findings[:min(len(e.Findings), maxFindings)]}
 	out.Action = e.Action

@@ -27,8 +27,8 @@ type Registry struct {
 }
 
 // Rehearse waits until the registry reports a problem with the code, calls remedy, and waits until
-// the problem is gone. The function remedy should do what the problem advises. Every code needs a
-// test that passes it to Rehearse as a string literal.
+// the problem is gone. The function remedy should do what the problem advises. For every problem
+// code, some test must call Rehearse with that code as a string literal.
 func (r Registry) Rehearse(t testing.TB, code string, remedy func(problem.Problem)) {
 	t.Helper()
 	remedy(r.Await(t, code))
@@ -53,7 +53,8 @@ func (r Registry) RequireHealthy(t testing.TB) {
 	require.True(t, isHealthy(status), "problems: %+v", status.Problems)
 }
 
-// isHealthy tolerates a nearly full disk, which depends on the machine that runs the test.
+// isHealthy reports whether a status has no problems. It ignores a nearly full disk, because free
+// space depends on the machine that runs the test.
 func isHealthy(status problem.Status) bool {
 	return !slices.ContainsFunc(status.Problems, func(p problem.Problem) bool { return p.Code != "storage-nearly-full" })
 }
@@ -76,7 +77,8 @@ func index(status problem.Status, code string) int {
 	return slices.IndexFunc(status.Problems, func(p problem.Problem) bool { return p.Code == code })
 }
 
-// await tolerates failed requests, because a remedy may restart the registry.
+// await polls the status until done returns true, and fails the test after the timeout. It ignores
+// failed requests, because a remedy may restart the registry.
 func (r Registry) await(t testing.TB, message string, done func(problem.Status) bool) problem.Status {
 	t.Helper()
 	for deadline := time.Now().Add(timeout); ; time.Sleep(100 * time.Millisecond) {

@@ -36,7 +36,8 @@ type saved struct {
 // Errors are only logged.
 func (p *provider) save(ctx context.Context, d *metadata) {
 	m := p.cache()
-	// Do not cache keys from Issuer.JWKS: other entries for the same issuer may use different keys.
+	// Do not cache keys that come from the Issuer.JWKS setting. The cache is indexed by the
+	// issuer's URL, and another configured issuer with the same URL may use different keys.
 	if m == nil || p.jwks != "" {
 		return
 	}
@@ -68,7 +69,7 @@ func (p *provider) loadSaved(ctx context.Context, m Cache) *saved {
 	return &last
 }
 
-// load returns the cached metadata of the issuer, or nil.
+// load returns the issuer's metadata from the Cache, or nil if there is no usable entry.
 func (p *provider) load() *metadata {
 	m := p.cache()
 	if m == nil || p.jwks != "" {

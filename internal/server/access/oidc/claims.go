@@ -57,8 +57,9 @@ func (c claims) groups(name string) (groups []string, problem string) {
 		return nil, fmt.Sprintf("the token lacks the groups claim %q", name)
 	}
 	groups, entries := c.texts(name), len(c.items(name))
-	// Zitadel sends roles as the keys of an object, each with the organizations that granted it. A
-	// key with any other value, such as "admin": false, is not a membership.
+	// The issuer Zitadel sends roles as a JSON object, which maps each role to the organizations
+	// that have granted it. A key with any other kind of value, such as "admin": false, does not
+	// count as a group.
 	var roles claims
 	if json.Unmarshal(c.find(name), &roles) == nil {
 		entries = len(roles)
@@ -76,8 +77,9 @@ func (c claims) groups(name string) (groups []string, problem string) {
 	return groups, problem
 }
 
-// isDistributed reports whether the token refers to another server for a claim (OpenID Connect
-// Core, 5.6.2). Entra ID does that for a user with more than 200 groups.
+// isDistributed reports whether the token omits a claim, and instead names another server that
+// provides it (OpenID Connect Core, 5.6.2). Entra ID sends the groups claim in this way for a user
+// with more than 200 groups.
 func (c claims) isDistributed(name string) bool {
 	return c.find(name) == nil && c.find("_claim_names."+name) != nil
 }

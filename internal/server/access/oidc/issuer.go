@@ -13,9 +13,11 @@ import (
 
 // Issuer configures an issuer, and which of its tokens are accepted.
 type Issuer struct {
-	// Name prefixes its users and groups; see policy.CheckIssuer.
+	// Name is the prefix of the names of the issuer's users and groups, as in "github:acme". It
+	// must pass policy.CheckIssuer.
 	Name string
-	// URL is the iss claim of its tokens, and the base URL for discovery.
+	// URL is the value of the iss claim in the issuer's tokens, and the base URL for OpenID Connect
+	// discovery.
 	URL string
 	// JWKS is the file or URL of the issuer's JSON Web Key Set. If it is empty, the keys are
 	// discovered. It cannot be combined with SignIn, which needs discovery.
@@ -27,8 +29,8 @@ type Issuer struct {
 	Claims map[string][]string
 	// CAs verify the issuer's certificate. If it is nil, the system's roots are used.
 	CAs *x509.CertPool
-	// User is the claim with the user name, by default "sub", and Groups the one with the groups,
-	// by default none.
+	// User names the claim that holds the user name, and defaults to "sub". Groups names the claim
+	// that holds the user's groups. If Groups is empty, users have no groups.
 	User, Groups string
 
 	// SignIn enables sign-in with a browser.
@@ -80,7 +82,8 @@ func (i *Issuer) refusal(reason string) error {
 
 func (i *Issuer) userClaim() string { return cmp.Or(i.User, "sub") }
 
-// needs returns the names of the claims that the method identity reads.
+// needs returns the names of the claims that are needed to identify a user: the required claims,
+// the user claim, and the groups claim.
 func (i *Issuer) needs() []string {
 	names := append(slices.Collect(maps.Keys(i.Claims)), i.userClaim())
 	if i.Groups != "" {

@@ -35,7 +35,7 @@ const (
 // provider reads and caches the keys and endpoints of an issuer.
 type provider struct {
 	url      string
-	jwks     string // see Issuer.JWKS
+	jwks     string // file or URL of the key set; empty if it is found by discovery
 	client   *http.Client
 	now      func() time.Time
 	log      *slog.Logger
@@ -123,8 +123,8 @@ func (p *provider) refresh(now time.Time) {
 	p.done = nil
 }
 
-// unavailableError means that an issuer is currently unusable. Package api calls its Failure
-// method.
+// unavailableError means that an issuer is currently unusable. Package api calls the error's
+// Failure method to build the HTTP response.
 type unavailableError struct {
 	issuer string
 	reason string // may quote a web page

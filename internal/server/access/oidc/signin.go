@@ -50,7 +50,7 @@ func (s *Source) Start(ctx context.Context, name, callback string) (address stri
 
 // Finish completes a sign-in with the code and the state that the browser has brought back. The
 // error wraps access.ErrRefused if the issuer does not authenticate the user. The identity's
-// Credential is computed with access.PersonOf.
+// Credential identifies the person by the issuer's URL and the subject claim.
 func (s *Source) Finish(ctx context.Context, flow Flow, callback, code, state string) (id access.Identity, err error) {
 	if flow.State == "" || flow.Nonce == "" || subtle.ConstantTimeCompare([]byte(flow.State), []byte(state)) == 0 {
 		return id, fmt.Errorf("%w: the state belongs to another sign-in", access.ErrRefused)

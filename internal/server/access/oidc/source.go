@@ -46,7 +46,7 @@ type Source struct {
 type issuer struct {
 	Issuer
 	provider provider
-	warned   atomic.Int64 // the minute of the last warning, since 1970
+	warned   atomic.Int64 // the time of the last warning, in minutes since 1970
 }
 
 // New returns a Source for the issuers, whose names must be distinct. It does not contact an issuer
@@ -91,8 +91,8 @@ func (s *Source) Login(ctx context.Context, _, password string) (access.Identity
 	if !ok {
 		return access.Identity{}, access.ErrUnknown
 	}
-	// Try all matching entries, because several entries may have the same issuer with different
-	// claims.
+	// Try every configured issuer with the token's URL, because the configuration may list the same
+	// URL several times with different required claims.
 	var err error = &access.ExplainedRefusal{Message: refusedToken, Detail: fmt.Sprintf("issuer %q is not in auth.oidc", clip(url))}
 	for _, i := range s.issuers {
 		if i.URL != url {
@@ -102,8 +102,8 @@ func (s *Source) Login(ctx context.Context, _, password string) (access.Identity
 		if ierr == nil {
 			return id, nil
 		}
-		// Once an entry has failed temporarily, keep its error, because that entry might accept the
-		// token later.
+		// Replace the previous error only if it was a refusal. Any other error is temporary, and
+		// takes precedence because that issuer might accept the token later.
 		if errors.Is(err, access.ErrRefused) {
 			err = ierr
 		}
@@ -124,7 +124,8 @@ func (i *issuer) identify(token *oidc.IDToken, c claims) (access.Identity, error
 	if err == nil {
 		id.Expires = token.Expiry.Add(leeway)
 	}
-	// Many issuers omit the claim for a user without groups, so that is not worth a warning.
+	// Warn about ignored groups, unless the groups claim is simply absent. Many issuers omit that
+	// claim for a user without groups.
 	if id.GroupsProblem != "" && (c.find(i.Groups) != nil || c.isDistributed(i.Groups)) && i.mayWarn() {
 		i.provider.log.Warn("groups of a user were ignored", "user", id.Name, "reason", id.GroupsProblem)
 	}

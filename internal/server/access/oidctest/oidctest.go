@@ -43,7 +43,8 @@ type Issuer struct {
 	// Person returns the claims of the user who signs in with a browser, excluding the protocol's
 	// own claims.
 	Person func() Claims
-	// Info, if not nil, are the claims of the user info endpoint.
+	// Info holds the claims that the user info endpoint returns. If it is nil, the issuer does not
+	// advertise that endpoint.
 	Info Claims
 
 	t        testing.TB

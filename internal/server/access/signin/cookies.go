@@ -15,7 +15,7 @@ const flowLifetime = 10 * time.Minute
 // pending is the state of a sign-in that has not finished yet.
 type pending struct {
 	oidc.Flow
-	Pages bool   `json:"pages,omitempty"` // for the web pages: no token is needed
+	Pages bool   `json:"pages,omitempty"` // sign in to the web pages, and issue no token
 	Next  string `json:"next,omitempty"`  // the path of the web page to return to
 }
 

@@ -26,7 +26,9 @@ const (
 // The response is plain text for docker login --password-stdin, or JSON if the client asks for
 // JSON.
 func (h *Handler) exchange(w http.ResponseWriter, r *http.Request) {
-	if r.URL.RawQuery != "" { // The caller may expect a parameter to restrict the token.
+	// Refuse query parameters instead of ignoring them, because the caller may believe that they
+	// restrict the new token.
+	if r.URL.RawQuery != "" {
 		refuse(w, http.StatusBadRequest, "this request takes no query string; the new token has the permissions of the job")
 		return
 	}

@@ -21,8 +21,8 @@ type Options struct {
 	// Host is the public address of the registry, with the path before /v2/. The redirect URIs
 	// begin with it.
 	Host *url.URL
-	// Identify authenticates a request with a password; see access.Authorizer. The error is a
-	// *api.Refusal if it is the client's fault.
+	// Identify authenticates a request by its password, and is normally access.Authorizer.Identify.
+	// If the client is at fault, the error is a *api.Refusal.
 	Identify func(r *http.Request) (access.Identity, error)
 	// Session signs a user in to the web pages. It may be nil.
 	Session func(w http.ResponseWriter, r *http.Request, person access.Identity) error
@@ -31,7 +31,7 @@ type Options struct {
 	Logger  *slog.Logger
 }
 
-// Path is the root of all pages, relative to the registry's address.
+// Path is the common prefix of the paths that a Handler serves, relative to the registry's address.
 const Path = "/login"
 
 // Handler serves the paths listed in the package comment.
@@ -62,7 +62,8 @@ func New(opt Options) *Handler {
 	return h
 }
 
-// ServeHTTP expects paths relative to the registry's address.
+// ServeHTTP serves the sign-in pages and the token exchange. The request's path must be relative to
+// the registry's address.
 func (h *Handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	header := w.Header()
 	header.Set("Cache-Control", "no-store")
@@ -87,7 +88,8 @@ func (h *Handler) issuers() (list []link) {
 	return list
 }
 
-// These query parameters mark a sign-in for the web pages, and name the page to return to.
+// These are query parameters of the URL that starts a sign-in. forPages requests a session of the
+// web pages instead of a token, and nextPage is the path of the page to show afterwards.
 const (
 	forPages = "pages"
 	nextPage = "next"

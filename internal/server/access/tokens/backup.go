@@ -50,7 +50,8 @@ func (s *Store) Restore(ctx context.Context, stored []byte) (restored bool, err 
 	if err != nil || old != nil {
 		return false, err
 	}
-	if revoked, err := s.records.List(ctx, revokedList); err != nil || revoked.Has(id) { // The tombstone may have expired.
+	// Also check the list of revocations, because a revoked token's tombstone may have expired.
+	if revoked, err := s.records.List(ctx, revokedList); err != nil || revoked.Has(id) {
 		return false, err
 	}
 	entry := format.Add(id, s.records.Now())

@@ -2,8 +2,9 @@
 // to robots, to people who have signed in with an issuer, and to CI jobs whose own token expires
 // too soon.
 //
-// Their hashes are kept in the storage, so every registry on it accepts a new token at once and
-// refuses a revoked one within seconds. format.go defines these records:
+// The hashes of the tokens are kept in the storage. Every registry that shares the storage
+// therefore accepts a new token at once, and refuses a revoked token within seconds. The package
+// stores these records and lists:
 //
 //	token:<id>        a token, named by the beginning of its hash
 //	signin:<name>     the last sign-in with this name: who it was, when, and the groups

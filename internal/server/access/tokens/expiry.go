@@ -11,8 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// expiryNotice is how long before its expiry a token is marked. deploy/monitoring/alerts.yml uses
-// the same period.
+// expiryNotice is how long before its expiry a token is shown as expiring soon. The alert in
+// deploy/monitoring/alerts.yml uses the same period.
 const expiryNotice = 14 * 24 * time.Hour
 
 // ExpiresSoon reports whether a token still works, but expires within 14 days.

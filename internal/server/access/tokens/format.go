@@ -28,19 +28,24 @@ const version = 1
 
 // storedToken is the content of a token's record, in JSON.
 type storedToken struct {
-	Version         int             `json:"version"`
-	Hash            string          `json:"hash"` // SHA-256 of the secret
-	For             string          `json:"for"`
-	OwnerCredential string          `json:"owner_credential,omitempty"` // older programs ignore it, and check only that the user exists
-	Groups          []string        `json:"groups,omitempty"`
-	SignIn          bool            `json:"signin,omitempty"` // the token expires with its owner's sign-in
-	Repositories    []string        `json:"repositories,omitempty"`
-	Actions         []policy.Action `json:"actions,omitempty"`
-	Created         time.Time       `json:"created"`
-	By              string          `json:"by,omitempty"`
-	Creator         Role            `json:"creator,omitempty"` // older programs ignore it, and give the token all rights of its robot
-	Expires         time.Time       `json:"expires,omitzero"`
-	Name            string          `json:"name,omitempty"`
+	Version int    `json:"version"`
+	Hash    string `json:"hash"` // SHA-256 of the secret
+	For     string `json:"for"`
+	// OwnerCredential identifies the owner's password or OIDC identity. Older versions of the
+	// program ignore it, and check only that the user exists.
+	OwnerCredential string   `json:"owner_credential,omitempty"`
+	Groups          []string `json:"groups,omitempty"`
+	// SignIn is true if the token expires SignInLifetime after its owner's last sign-in.
+	SignIn       bool            `json:"signin,omitempty"`
+	Repositories []string        `json:"repositories,omitempty"`
+	Actions      []policy.Action `json:"actions,omitempty"`
+	Created      time.Time       `json:"created"`
+	By           string          `json:"by,omitempty"`
+	// Creator is the role of the user who has created a robot's token. Older versions of the
+	// program ignore it, and give the token all rights of its robot.
+	Creator Role      `json:"creator,omitempty"`
+	Expires time.Time `json:"expires,omitzero"`
+	Name    string    `json:"name,omitempty"`
 }
 
 // dayOf returns the number of days since 1970. The day of a token's last use is stored in a
@@ -54,11 +59,11 @@ type storedSignIn struct {
 	Version int       `json:"version"`
 	At      time.Time `json:"at"`
 	Groups  []string  `json:"groups,omitempty"`
-	// Person is the result of access.PersonOf. Earlier versions store it neither here nor in
-	// tokens.
+	// Person identifies who has signed in, by the hash that access.PersonOf returns. It is empty in
+	// records from older versions of the program, which also left it out of tokens.
 	Person string `json:"person,omitempty"`
-	// Earlier is true if this user name's tokens that have no OwnerCredential belong to this
-	// person.
+	// Earlier is true if this person also owns the older tokens under this user name. Such tokens
+	// have no OwnerCredential, so they do not say which person they belong to.
 	Earlier bool `json:"earlier,omitempty"`
 }
 

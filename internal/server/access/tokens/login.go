@@ -32,7 +32,8 @@ var robotName = regexp.MustCompile(`^robot:[A-Za-z0-9][A-Za-z0-9._/-]{0,99}$`)
 // IsRobot reports whether a name is a valid robot name, such as robot:shop-ci.
 func IsRobot(name string) bool { return robotName.MatchString(name) }
 
-// CredentialPrefix starts the access.Identity.Credential of a login with a token.
+// CredentialPrefix precedes the token's ID in the access.Identity.Credential of a client that has
+// logged in with a token.
 const CredentialPrefix = "token:"
 
 // Credential returns the string that identifies the token in access.Identity and in the audit log.
@@ -67,7 +68,9 @@ func (s *Store) Check(ctx context.Context, id access.Identity) error {
 	return err
 }
 
-// identity returns the owner of a token. An empty hash means that the secret was already verified.
+// identity returns the owner of the token with the given ID, and fails if the token is no longer
+// valid. hash is the hash of the secret that the client has sent, or "" if the secret was verified
+// earlier.
 func (s *Store) identity(ctx context.Context, id, hash string) (access.Identity, error) {
 	refused := func(why string) (access.Identity, error) {
 		return access.Identity{}, &access.ExplainedRefusal{Message: "token " + id + " " + why}

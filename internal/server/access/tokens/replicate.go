@@ -10,9 +10,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// robotTokens is what a follower copies from its source. Both parts only grow until tokens expire,
-// so two sites can merge them in both directions and in any order. A token that is merely absent is
-// never revoked, because the source may have lost its data.
+// robotTokens holds the robots' tokens and revocations, which a follower registry copies from its
+// source registry. Entries leave these two sets only when a token expires, so two registries can
+// merge them in both directions and in any order. A token is never revoked merely because the
+// source lacks it, since the source may have lost its data.
 type robotTokens struct {
 	Tokens []json.RawMessage `json:"tokens"` // in the form of storedToken, which has no secret
 	// Revoked maps the ID of each revoked token to its expiry in Unix seconds, or to 0 if it has
@@ -98,7 +99,9 @@ func (s *Store) mergeRevocations(ctx context.Context, revoked map[string]uint64,
 			}
 			fallthrough
 		case !lists[0].Has(id):
-			if isID(id) && !lists[1].Has(id) && !s.hasExpired(expires) { // A third site may have the token.
+			// This registry lacks the token, but still records the revocation, because a third
+			// registry may have the token.
+			if isID(id) && !lists[1].Has(id) && !s.hasExpired(expires) {
 				failed = cmp.Or(failed, s.appendRevocation(ctx, id, expires))
 			}
 		}
@@ -106,13 +109,15 @@ func (s *Store) mergeRevocations(ctx context.Context, revoked map[string]uint64,
 	return failed
 }
 
-// hasExpired reports whether an expiry in Unix seconds has passed. 0 never expires.
+// hasExpired reports whether an expiry in Unix seconds has passed. An expiry of 0 means that the
+// token never expires.
 func (s *Store) hasExpired(expires uint64) bool {
 	return expires != 0 && expires <= uint64(s.opt.Now().Unix())
 }
 
-// recordRevocation remembers that a robot's token is being revoked. It must precede the tombstone,
-// because a follower would never learn of a revocation that a crash has left unrecorded.
+// recordRevocation adds a robot's token to the list of revocations, which follower registries copy.
+// Call it before writing the token's tombstone. In the opposite order, a crash between the two
+// writes would revoke the token here, but never on the followers.
 func (s *Store) recordRevocation(ctx context.Context, t *Token) error {
 	var expires uint64
 	if !t.Expires.IsZero() {

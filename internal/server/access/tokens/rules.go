@@ -23,8 +23,8 @@ func (t *Token) LimitLifetime(rules *policy.Access, now time.Time) error {
 	return nil
 }
 
-// Warnings explains where a token does less than its restrictions suggest, or lasts longer than the
-// rules allow.
+// Warnings returns messages about mismatches between a token and the rules. For example, the token
+// may list a permission that no rule gives to its owner, or last longer than the rules allow.
 func (t *Token) Warnings(all *policy.Rules) (warnings []string) {
 	var patterns []string
 	var actions []policy.Action
@@ -69,8 +69,9 @@ func (t *Token) Warnings(all *policy.Rules) (warnings []string) {
 	return warnings
 }
 
-// mayBeDelegated reports whether a manager may have created a token with an older version, which
-// did not store the creator's role.
+// mayBeDelegated reports whether a token may have been created by a team's manager rather than by
+// an administrator. It applies only to tokens from older versions of the program, which did not
+// store the creator's role.
 func (t *Token) mayBeDelegated(rules *policy.Access) bool {
 	_, isAdmin := rules.Allows(policy.User{Name: t.By}, "", policy.Admin)
 	return t.Creator == "" && t.By != "" && t.By != ByCommand && !isAdmin && rules.IsManaged(t.For.Name)

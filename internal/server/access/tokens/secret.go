@@ -12,12 +12,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
-// A secret is
+// A secret looks like this:
 //
 //	ellreg_ABCDEFGHIJKLMNOPQRSTUVWXYZ2345672
 //
-// the prefix, 26 random characters (130 bits), and a checksum of both. Scanners for leaked secrets
-// find it with ellreg_[A-Z2-7]{33}, without false positives.
+// It consists of the prefix, 26 random characters (130 bits), and a checksum of these two parts.
+// Scanners for leaked secrets can find it with the pattern ellreg_[A-Z2-7]{33}, without false
+// positives.
 const (
 	secretPrefix = access.SecretPrefix
 	sumLength    = 7 // the length of a 32-bit checksum in base32
@@ -39,7 +40,8 @@ func isSecret(s string) bool {
 	return len(s) == secretLength && strings.HasPrefix(s, secretPrefix) && checksum(s[:secretLength-sumLength]) == s[secretLength-sumLength:]
 }
 
-// idLength is the length of an ID: 64 bits of the hash.
+// idLength is the number of hexadecimal digits in a token's ID, which is the first 64 bits of the
+// secret's hash.
 const idLength = 16
 
 // hashOf returns the ID and the hash of a secret. Secrets are random enough that the hash needs no

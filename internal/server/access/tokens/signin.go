@@ -10,9 +10,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// SignedIn records that a person (see access.PersonOf) has just signed in with an issuer. All of
-// the person's tokens that have Token.SignIn set get the given groups, and stay valid for another
-// SignInLifetime. Tokens of a previous owner of this user name are no longer valid.
+// SignedIn records that a person has just signed in with an OIDC issuer. All of the person's tokens
+// that have Token.SignIn set get the given groups, and stay valid for another SignInLifetime.
+// Tokens of a previous owner of this user name are no longer valid.
 func (s *Store) SignedIn(ctx context.Context, person access.Identity) error {
 	ctx, cancel := s.records.Detach(ctx)
 	defer cancel()
@@ -27,7 +27,9 @@ func (s *Store) SignedIn(ctx context.Context, person access.Identity) error {
 		}
 		now := storedSignIn{Version: version, At: s.opt.Now().UTC(), Groups: person.Groups, Person: person.Credential}
 		switch {
-		case last == nil: // There was no earlier sign-in, so any tokens may be from a backup.
+		// No earlier sign-in is recorded. Existing tokens may have been restored from a backup,
+		// which omits sign-ins, so assume that they belong to this person.
+		case last == nil:
 			now.Earlier = true
 		case last.Person == "":
 			now.Earlier = now.At.Sub(last.At) < SignInLifetime

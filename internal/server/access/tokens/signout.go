@@ -20,8 +20,9 @@ type storedSignOuts struct {
 	Until time.Time `json:"until,omitzero"`
 }
 
-// maxSignOuts limits the sessions in a record. When the limit is exceeded, the oldest entries are
-// dropped and Until is advanced instead, which also invalidates all older sessions.
+// maxSignOuts limits the number of signed-out sessions in a user's record. Above the limit, the
+// oldest session is dropped, and storedSignOuts.Until is set to its expiry. That keeps the dropped
+// session invalid, but also signs out all of the user's older sessions.
 const maxSignOuts = 100
 
 // SignOut implements access.SignOuts.

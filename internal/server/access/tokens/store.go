@@ -30,9 +30,10 @@ type Token struct {
 	// For is the token's owner: a robot, a local user, or a user of an OIDC issuer. In the last
 	// case, it includes the user's groups as the issuer reported them.
 	For policy.User
-	// OwnerCredential is the owner's access.Identity.Credential. The token becomes invalid when
-	// that changes, because the password was changed or the name was reassigned. It is empty for
-	// robots and for tokens of older versions, which are valid as long as the name exists.
+	// OwnerCredential is the owner's access.Identity.Credential. The token becomes invalid when the
+	// owner's credential changes, which happens when the password is changed or the user name is
+	// reassigned. The field is empty for robots and for tokens from older versions of the program.
+	// Such tokens are valid as long as the name exists.
 	OwnerCredential string
 	// SignIn makes the token expire SignInLifetime after its owner's last sign-in, and gives it the
 	// groups of that sign-in.
@@ -40,7 +41,7 @@ type Token struct {
 	Limits  *access.Limits // nil: whatever the rules permit
 	Created time.Time
 	By      string    // creator; "" if unknown
-	Creator Role      // the right with which By has created a robot's token on the web page
+	Creator Role      // the creator's role, if a robot's token was created on the web page
 	Expires time.Time // zero if the token never expires, or expires with the sign-in
 	Used    time.Time // the day of the last use, in UTC; zero if the token was never used
 	// Ended is true if the token has expired, or if its owner was removed or has a new password.
@@ -55,10 +56,10 @@ const ByCommand = "(token create)"
 // for tokens that older versions have created.
 type Role string
 
-// The values of Role are stored.
+// These values are written to the storage, so they must not change.
 const (
 	Administrator Role = "admin"
-	Manager       Role = "manager" // a team's manager; see policy.User.Delegated
+	Manager       Role = "manager" // a user whom policy.robots lets manage the robot
 )
 
 // SignInLifetime is how long a person's tokens work after the last sign-in.
@@ -73,8 +74,8 @@ var (
 
 // Options configure a Store; the zero value of each field is its default.
 type Options struct {
-	// Check reports whether a user other than a robot still exists; see access.Source. Default:
-	// every user does.
+	// Check returns an error unless the owner of a token still exists and still has the same
+	// credential. It is not called for robots. By default, every owner is valid.
 	Check func(ctx context.Context, id access.Identity) error
 	// Removed reports whether a user who existed at the given time has been removed. That user's
 	// tokens are then revoked, so that a new user with the same name does not inherit them. Removed
@@ -235,7 +236,8 @@ func (s *Store) List(ctx context.Context) ([]Token, error) {
 			if err != nil || t == nil || t.pastRetention(s.opt.Now()) {
 				return err
 			}
-			// Ignore an error: the owner's issuer may be unreachable.
+			// If the owner cannot be checked, for example because the owner's OIDC issuer is
+			// unreachable, list the token anyway.
 			if why, err := s.whyInvalid(gctx, &t.Token); err == nil {
 				t.Ended = why != ""
 			}
@@ -271,7 +273,8 @@ func (s *Store) Revoke(ctx context.Context, idOrSecret string) (Token, error) {
 		return Token{}, err
 	case t == nil && id != idOrSecret:
 		return Token{}, fmt.Errorf("%w: this secret was revoked, or belongs to another registry", ErrTokenUnknown)
-	case t == nil && strings.Contains(id, secretPrefix): // Most of it may be right, so it must not be repeated.
+	// Do not quote a mistyped secret in the error, because most of its characters may be correct.
+	case t == nil && strings.Contains(id, secretPrefix):
 		return Token{}, fmt.Errorf("%w: this secret is incomplete or mistyped", ErrTokenUnknown)
 	case t == nil:
 		return Token{}, fmt.Errorf("%w: %s", ErrTokenUnknown, id)
