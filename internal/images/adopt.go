@@ -131,9 +131,10 @@ func (s *Store) AdoptManifest(ctx context.Context, repository string, d digest.D
 	return err
 }
 
-// AdoptTag sets a tag with its history, newest first. It does not overwrite a more recent change of
-// the tag. Retention rules measure the tag's age from now. It fails with ErrManifestUnknown if the
-// manifest is missing.
+// AdoptTag sets a tag and its history. The slice states holds the tag's current state, followed by
+// its earlier states, newest first. It does not overwrite a more recent change of the tag.
+// Retention rules measure the tag's age from now. It fails with ErrManifestUnknown if the manifest
+// is missing.
 func (s *Store) AdoptTag(ctx context.Context, repository, tag string, states []db.TagChange) error {
 	if err := errors.Join(CheckRepository(repository), CheckTag(tag)); err != nil {
 		return err
@@ -177,7 +178,8 @@ func (s *Store) AdoptTag(ctx context.Context, repository, tag string, states []d
 	})
 }
 
-// AdoptUpload converts an old record into an upload that its client can resume.
+// AdoptUpload converts the record of an unfinished upload in an older storage layout into an upload
+// that the client can resume.
 func (s *Store) AdoptUpload(ctx context.Context, repository, id string, old *format.Record, started time.Time) error {
 	if err := CheckRepository(repository); err != nil {
 		return err

@@ -40,9 +40,9 @@ func (p *put) announceAll(ctx context.Context, ts format.Timestamp) (old *format
 	}
 }
 
-// announce is the first round of writes. It schedules a review of the manifest, adds the manifest
-// to the back-references of each reference, and adds the tags to the back-references of the
-// manifest.
+// announce performs the first round of writes of a manifest push. It schedules a garbage collection
+// review of the manifest, adds a back-reference from each of the given references to the manifest,
+// and adds a back-reference from the manifest to each tag of the request.
 func (p *put) announce(ctx context.Context, ts format.Timestamp, references []db.Reference) error {
 	s := p.store
 	lists := []store.Entries{s.db.ReviewEntries(ts, db.Review{Kind: db.ReviewManifest, Repository: p.repository, Digest: p.Digest})}
@@ -58,7 +58,9 @@ func (p *put) announce(ctx context.Context, ts format.Timestamp, references []db
 			e := format.Add(db.TagBackref(name), ts)
 			e.Value = db.TagEntryValue(p.Pushed)
 			if p.restore != nil {
-				e.Value = db.TagEntryValue(p.restore.tagPushed[name]) // see db.DB.LastPush
+				// Keep the time of the tag's last real push, so that an undelete does not count as
+				// a push in db.DB.LastPush.
+				e.Value = db.TagEntryValue(p.restore.tagPushed[name])
 			}
 			entries = append(entries, e)
 		}
@@ -99,8 +101,9 @@ func (p *put) hasSeen(r db.Reference) bool {
 		p.store.catalogued.get(db.ManifestKey(p.repository, r.Digest)) != 0
 }
 
-// check reads and validates the references, the manifest, and its tags. Once the references are
-// announced, it also revives those that are marked for deletion.
+// check reads and validates the given references, the manifest's current record, and the tags of
+// the request. The parameter announced says that the back-references have already been written. In
+// that case, check also revives the referenced objects that are marked for deletion.
 func (p *put) check(ctx context.Context, references []db.Reference, announced bool) (old *format.Record, tags []*db.Tag, err error) {
 	names := []string{p.key, db.OwnerKey(p.repository)}
 	for _, name := range p.Tags {
@@ -185,9 +188,10 @@ func (p *put) checkOwner(rec *format.Record) error {
 	return o.check(p.repository, p.By)
 }
 
-// findChild reports whether a child of an index exists. Once the child is announced, it restores a
-// child that is being deleted. rec is the child's manifest record. The child may also be a blob,
-// because BuildKit lists blobs in indexes.
+// findChild reports whether a child of an index exists. rec is the child's manifest record. If
+// announced is true, the child already has a back-reference to the index, and findChild restores a
+// child that is being deleted. The child may also be a blob, because BuildKit lists blobs in
+// indexes.
 func (p *put) findChild(ctx context.Context, r db.Reference, rec *format.Record, announced bool) (_ bool, err error) {
 	s := p.store
 	if announced && rec != nil && rec.State == format.StateDeleting {
@@ -205,8 +209,8 @@ func (p *put) findChild(ctx context.Context, r db.Reference, rec *format.Record,
 	return p.findBlob(ctx, r, link, blob, announced)
 }
 
-// findBlob reports whether a blob exists. Once the blob is announced, it revives a blob that is
-// marked for deletion.
+// findBlob reports whether a blob exists in the repository. If announced is true, the blob already
+// has a back-reference to the manifest, and findBlob revives a blob that is marked for deletion.
 func (p *put) findBlob(ctx context.Context, r db.Reference, link, blob *format.Record, announced bool) (_ bool, err error) {
 	s := p.store
 	there := func(rec *format.Record) bool { return db.Visible(rec) || !announced && db.Revivable(rec) }

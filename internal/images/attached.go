@@ -77,8 +77,9 @@ func CountTags(tags *store.List) (n int) {
 	return n
 }
 
-// UntagAttached deletes the tags attached to a deleted manifest. rec is the manifest's record after
-// the deletion; tags must have been read after that.
+// UntagAttached deletes the tags that are attached to a deleted manifest, such as sha256-HEX.sig.
+// rec is the manifest's record after the deletion, and tags is the repository's tag list, which the
+// caller must also have read after the deletion.
 func (s *Store) UntagAttached(ctx context.Context, repository string, d digest.Digest, rec *format.Record, tags *store.List, actor string) error {
 	for _, name := range AttachedTags(d) {
 		if !tags.Has(name) {
@@ -109,7 +110,9 @@ func (s *Store) untagAttached(ctx context.Context, repository, tag string, d dig
 		}
 	}
 	reviews := []db.Review{{Kind: db.ReviewManifest, Repository: repository, Digest: t.Digest}}
-	for _, c := range t.History { // each signature is added in a new manifest
+	// Also review the tag's earlier manifests, because each added signature replaces the tag's
+	// manifest with a new manifest.
+	for _, c := range t.History {
 		if c.Digest != "" {
 			reviews = append(reviews, db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: c.Digest})
 		}

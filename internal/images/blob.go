@@ -68,7 +68,8 @@ func (s *Store) Blob(ctx context.Context, repository string, d digest.Digest) (*
 	return s.found(ctx, repository, d, link, blob)
 }
 
-// found is like Blob, but takes a link and a blob record that were already read.
+// found implements the method Blob for a caller that has already read the two records: the link,
+// which makes the blob readable in the repository, and the blob's own record.
 func (s *Store) found(ctx context.Context, repository string, d digest.Digest, link, blob *format.Record) (*Blob, error) {
 	there, err := s.used(link, func() (db.Uses, error) {
 		u, err := s.db.ManifestUses(ctx, repository, d)
@@ -109,9 +110,10 @@ func (s *Store) used(rec *format.Record, find func() (db.Uses, error)) (bool, er
 	return u.Current != "", err
 }
 
-// commitBlob is the second round of a blob push, after DB.Announce has added the back-reference. It
-// writes the link, and writes the blob's record unless the record already exists. The result kept
-// is true if the blob's record refers to the given content and inline data.
+// commitBlob performs the final writes of a blob push, after DB.Announce has added the
+// back-reference. It links the blob to the repository, and writes the blob's record unless the
+// record already exists. The result kept is true if the blob's record refers to the given content
+// and inline data.
 func (s *Store) commitBlob(
 	ctx context.Context, repository string, d digest.Digest, content format.Content, inline []byte, actor string,
 ) (b *Blob, kept bool, err error) {
@@ -146,8 +148,9 @@ func (s *Store) PutBlob(ctx context.Context, repository string, r io.Reader, d d
 	return s.receive(ctx, repository, d, actor, r, s.records.NewWriter(ctx, db.BlobKey(d)), nil)
 }
 
-// receive stores the remaining data of a blob and commits the blob. The record upload is nil unless
-// the blob completes an upload.
+// receive stores the remaining data of a blob from r, verifies the digest, and commits the blob. If
+// the call completes an upload that has already stored data, upload is the record of that upload.
+// Otherwise, upload is nil.
 func (s *Store) receive(
 	ctx context.Context, repository string, d digest.Digest, actor string, r io.Reader, w *store.ContentWriter, upload *format.Record,
 ) (_ *Blob, err error) {
@@ -238,7 +241,8 @@ func (s *Store) deleteBlob(ctx context.Context, repository string, d digest.Dige
 	}
 	if err := unused(); err != nil {
 		// A push has just added a back-reference, so the deletion fails. The link stays marked for
-		// deletion, which is harmless (see the method found).
+		// deletion, which is harmless, because a marked link is still served while a manifest
+		// refers to it.
 		return err
 	}
 	if rec, err = s.db.SetState(ctx, rec, format.StateTombstone, db.StepRemoved); err != nil {

@@ -33,8 +33,8 @@ func (s *Store) BlobRecords(ctx context.Context, digests []digest.Digest) ([]*fo
 	return s.records.ReadAll(ctx, names...)
 }
 
-// KnowsBlob reports whether garbage collection has not yet removed a blob. That includes damaged
-// blobs, and deleted blobs that an undelete can bring back.
+// KnowsBlob reports whether a blob has a record that garbage collection has not removed yet. The
+// result is also true for a damaged blob, and for a deleted blob that an undelete can bring back.
 func (s *Store) KnowsBlob(ctx context.Context, d digest.Digest) (bool, error) {
 	rec, err := s.BlobRecord(ctx, d)
 	if IsLost(err) {
@@ -43,13 +43,15 @@ func (s *Store) KnowsBlob(ctx context.Context, d digest.Digest) (bool, error) {
 	return rec != nil && rec.State != format.StateTombstone, err
 }
 
-// EvictBlob removes the content of a blob from the disk. The object with the given ID must hold
-// that content.
+// EvictBlob removes the content of a blob from the disk. The bucket must already hold that content,
+// in the object with the given ID. The result changed is false if rec is no longer the blob's
+// current record.
 func (s *Store) EvictBlob(ctx context.Context, rec *format.Record, object string) (changed bool, err error) {
 	return swapped(s.records.Evict(ctx, rec, object))
 }
 
-// SetObject makes an evicted blob name the object with the given ID, and ends any quarantine.
+// SetObject points the record of an evicted blob to the bucket object with the given ID. If the
+// blob was quarantined (hidden because it had no intact copy), the blob becomes readable again.
 func (s *Store) SetObject(ctx context.Context, rec *format.Record, object string) (changed bool, err error) {
 	next := *rec
 	next.Evicted = &format.Evicted{Size: rec.Size(), Object: object}
@@ -59,14 +61,16 @@ func (s *Store) SetObject(ctx context.Context, rec *format.Record, object string
 	return swapped(s.records.Replace(kv.UseReserve(ctx), &next, rec))
 }
 
-// QuarantineEvicted hides an evicted blob that has no intact object, so that clients push it again.
+// QuarantineEvicted hides an evicted blob whose object in the bucket is missing or damaged. The
+// blob then counts as missing, so that clients push it again.
 func (s *Store) QuarantineEvicted(ctx context.Context, rec *format.Record) (changed bool, err error) {
 	next := *rec
 	next.State = format.StateQuarantined
 	return swapped(s.records.Replace(kv.UseReserve(ctx), &next, rec))
 }
 
-// swapped converts the result of a compare-and-swap, for which a lost race is not a failure.
+// swapped reports whether a compare-and-swap that returned err has changed the record. A lost race
+// (kv.ErrStale) is not an error, and results in false and nil.
 func swapped(err error) (bool, error) {
 	if errors.Is(err, kv.ErrStale) {
 		return false, nil

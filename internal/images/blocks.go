@@ -35,15 +35,15 @@ type Block struct {
 const (
 	// MaxReason bounds Block.Reason in bytes.
 	MaxReason = 200
-	// maxBlocks limits the number of blocks, (denylist entries), because servers keep all of them
-	// in memory.
+	// maxBlocks limits the number of denylist entries, because servers keep all of them in memory.
 	maxBlocks = 10_000
 	// maxBlockedParts bounds Block.Parts.
 	maxBlockedParts = 1000
 )
 
-// BlockOf returns the block that keeps a manifest or tag out of a repository, or nil. tag and d may
-// be "". For mirrored content, digests that are blocked in other repositories also match.
+// BlockOf returns the denylist entry that keeps a manifest or tag out of a repository, or nil if
+// there is none. The tag and the digest d may be "". If mirrored is true, the content comes from an
+// upstream registry, and an entry that blocks the same digest in another repository also matches.
 func BlockOf(blocks []Block, repository, tag string, d digest.Digest, mirrored bool) *Block {
 	for i := range blocks {
 		b := &blocks[i]

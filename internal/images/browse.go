@@ -82,8 +82,9 @@ func (s *Store) TagList(ctx context.Context, repository string) ([]TagEntry, err
 	return list, nil
 }
 
-// ManifestBackrefs returns the manifests of a repository that have announced a reference to the
-// blob or manifest d, newest first. They may have been deleted, and their push may have failed.
+// ManifestBackrefs returns the manifests of a repository that the back-references of the blob or
+// manifest d name, newest first. These manifests need not exist: they may have been deleted, or
+// their push may have failed.
 func (s *Store) ManifestBackrefs(ctx context.Context, repository string, d digest.Digest) (manifests []digest.Digest, err error) {
 	backrefs, err := s.records.List(ctx, db.BackrefList(repository, d))
 	if err != nil {
@@ -127,7 +128,8 @@ func (s *Store) Sharing(ctx context.Context, repository string, d digest.Digest,
 	for i, e := range page {
 		names[i] = e.Name
 	}
-	// A back-reference outlives its link.
+	// Read each repository's link to the blob, because a back-reference remains after its link was
+	// removed.
 	err = s.eachRecord(ctx, names, func(name string) string { return db.LinkKey(name, d) }, func(name string, link *format.Record) error {
 		if db.Visible(link) || db.Revivable(link) {
 			sharing.Repositories = append(sharing.Repositories, name)

@@ -38,8 +38,9 @@ func (s *Store) DeleteManifestForPurge(ctx context.Context, repository string, d
 	return s.deleteManifestWith(ctx, repository, d, actor, func(tag string) error { return s.db.CheckDeletable(repository, tag) })
 }
 
-// deleteManifestWith deletes a manifest whose digest and writer the caller has checked. checkTag is
-// called for each tag that points to the manifest, and returns an error to prevent the deletion.
+// deleteManifestWith deletes a manifest. The caller must have checked that the digest is valid and
+// that the actor may change the repository. checkTag is called for each tag that points to the
+// manifest, and returns an error to prevent the deletion.
 func (s *Store) deleteManifestWith(ctx context.Context, repository string, d digest.Digest, actor string, checkTag func(tag string) error) error {
 	client := ctx
 	ctx, cancel := s.db.DetachFreeing(ctx)
@@ -62,7 +63,9 @@ func (s *Store) deleteManifestWith(ctx context.Context, repository string, d dig
 		if err := s.records.Observe(rec.Timestamp, rec.Name); err != nil {
 			return err
 		}
-		if client.Err() != nil { // the client has disconnected; see put.attempt
+		// Stop if the client has disconnected, because it may since have pushed something newer
+		// through another registry.
+		if client.Err() != nil {
 			return context.Cause(client)
 		}
 		return s.DeleteUnless(ctx, repository, d, rec, actor, checkTag)
@@ -90,11 +93,13 @@ func (s *Store) DeleteUntagged(ctx context.Context, repository string, d digest.
 // for a tag that points to the manifest. It fails with db.ErrConflict if the manifest was pushed
 // again, because the tags may belong to that push.
 //
-// DeleteUnless marks the manifest before it reads the back-references, and a push sets its tag
-// before it last reads the manifest, so one of the two sees the other. A tag's tombstone has a
-// timestamp just above the tag's, so that every other push wins. If the deletion is refused, the
-// mark stays and has no effect. The mark is not cleared, because a concurrent deletion may rely on
-// it.
+// A concurrent push is safe. DeleteUnless marks the manifest as being deleted before it reads the
+// back-references, whereas a push sets its tag before it reads the manifest for the last time. At
+// least one of the two operations therefore sees the other. The tombstone of a tag gets a timestamp
+// just above the timestamp of the deleted version, so that any other push of the tag wins.
+//
+// If the deletion is refused, the mark stays and has no effect. The mark is not cleared, because a
+// concurrent deletion may rely on it.
 func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Digest, rec *format.Record, actor string, checkTag func(tag string) error) error {
 	backrefs := func() (tags []string, err error) {
 		u, tags, err := s.db.Backrefs(ctx, repository, d)
@@ -140,7 +145,9 @@ func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Di
 		}
 	}
 	version := rec.Timestamp.Step(0)
-	if len(tags) > 0 { // a push writes the manifest before its tags
+	// A push writes the manifest before its tags. If one of these tags belongs to a newer push,
+	// reading the manifest again therefore reveals that push.
+	if len(tags) > 0 {
 		now, err := s.records.Read(ctx, rec.Name)
 		if err != nil {
 			return err
@@ -194,9 +201,10 @@ func (s *Store) ReadTags(ctx context.Context, repository string, names []string)
 	return tags, err
 }
 
-// DeletedBy returns the user who deleted a manifest, or began to, according to the tags that the
-// deletion has removed. The result found is false if it has removed no tag. For a record in
-// StateDeleting, this means that the deletion had no effect or was refused.
+// DeletedBy returns the user who deleted a manifest, or who began to delete it. It takes the name
+// from the tags that the deletion has removed. The result found is false if the deletion has
+// removed no tag. If rec is in StateDeleting, a false result means that the deletion had no effect
+// or was refused.
 func (s *Store) DeletedBy(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (actor string, found bool, err error) {
 	names, err := s.db.TagsEverSet(ctx, repository, d)
 	if err != nil {
@@ -264,8 +272,9 @@ func (s *Store) unlist(ctx context.Context, repository string, d digest.Digest, 
 	return s.cleanUpAfterDeletion(ctx, repository, d, rec, actor)
 }
 
-// cleanUpAfterDeletion releases the quota of an unlisted manifest, deletes its attached tags, and
-// removes the repository from the catalog if it is now empty.
+// cleanUpAfterDeletion runs after a deleted manifest was removed from the repository's lists. It
+// releases the manifest's quota, deletes its attached tags, and removes the repository from the
+// catalog if it is now empty.
 func (s *Store) cleanUpAfterDeletion(ctx context.Context, repository string, d digest.Digest, rec *format.Record, actor string) error {
 	if err := s.db.RemoveFromLedgers(ctx, db.QuotaItem{Kind: db.ItemManifest, Repository: repository, Digest: d}, rec.Timestamp); err != nil {
 		return err
@@ -280,9 +289,10 @@ func (s *Store) cleanUpAfterDeletion(ctx context.Context, repository string, d d
 	return s.db.RemoveIfEmpty(ctx, repository)
 }
 
-// unlistEntries returns the list entries for a deleted manifest. The entries that remove the
-// manifest have the timestamp of the deletion, which is just above the timestamp of the deleted
-// version. Every entry of a later push is therefore newer.
+// unlistEntries returns the list entries that remove a deleted manifest from its lists and that
+// schedule reviews of its references. The entries that remove the manifest have the timestamp of
+// the deletion, which is just above the timestamp of the deleted version. Every entry of a later
+// push is therefore newer.
 func (s *Store) unlistEntries(ctx context.Context, repository string, d digest.Digest, rec *format.Record) ([]store.Entries, error) {
 	var a db.ManifestAttr
 	if err := json.Unmarshal(rec.Attrs[db.AttrManifest], &a); err != nil {

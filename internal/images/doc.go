@@ -30,10 +30,9 @@
 // # Operations
 //
 // A PUT of a blob (blob.go, upload.go) announces the link and schedules a review. It then writes
-// the blob's record and the link, and the client gets
-// 201. A completed upload keeps its digest, so that a repeated request
-// succeeds. A mount takes the same steps without transferring content. If the replicas of a chunked
-// upload differ, the longest one wins.
+// the blob's record and the link, and the client gets the status 201. A completed upload keeps its
+// digest, so that a repeated request succeeds. A mount takes the same steps without transferring
+// content. If the replicas of a chunked upload differ, the longest replica wins.
 //
 // A PUT of a manifest (put.go) announces its references and its tags, and then reads them. It
 // revives records that are marked for deletion, and fails if a reference is missing. It writes the

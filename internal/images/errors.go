@@ -58,7 +58,8 @@ func (e *MissingError) Error() string {
 type InUseError struct {
 	Digest digest.Digest // the blob or manifest to be deleted
 	User   string        // the digest of a manifest or index that refers to it, or a tag
-	// Pending is true if User does not exist, but a push that may be unfinished has announced it.
+	// Pending is true if the manifest named by User does not exist yet, but a push that may still
+	// be in progress has added a back-reference for it.
 	Pending bool
 }
 

@@ -16,25 +16,27 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Bucket holds the content of evicted blobs. Package evict implements it.
+// Bucket gives access to evicted blobs, whose content has left the disk and is only in the S3
+// bucket. Package evict implements the interface.
 type Bucket interface {
 	// Open returns a reader for a range of an evicted blob. The range must lie within the blob.
 	Open(ctx context.Context, d digest.Digest, rec *format.Record, offset, length int64) BlobReader
 	// Used notes a push or a read of a blob that is on the disk. It must not block.
 	Used(d digest.Digest, size int64, pushed bool)
-	// Check fails with ErrBucketUnavailable unless the evicted blobs are known to have their
-	// objects.
+	// Check fails with ErrBucketUnavailable unless the bucket is known to hold the objects of the
+	// evicted blobs.
 	Check(ctx context.Context) error
 }
 
 // ErrBucketUnavailable means that a request needs an evicted blob, and that the bucket cannot
-// provide it at the moment. It says nothing about the blob.
+// provide it at the moment. The error does not mean that the blob is lost or damaged.
 var ErrBucketUnavailable = errors.New("the bucket is unavailable")
 
 // SetBucket lets the Store read evicted blobs. It must be called before the first request.
 func (s *Store) SetBucket(b Bucket) { s.bucket = b }
 
-// checkEvicted returns an error if a new manifest must not rely on a blob yet.
+// checkEvicted returns an error if a blob is evicted and the bucket is not known to hold its
+// content. A push must not store a manifest that refers to such a blob.
 func (s *Store) checkEvicted(ctx context.Context, blob *format.Record) error {
 	if blob.Evicted == nil || s.bucket == nil {
 		return nil
@@ -42,7 +44,8 @@ func (s *Store) checkEvicted(ctx context.Context, blob *format.Record) error {
 	if err := s.bucket.Check(ctx); err != nil {
 		return err
 	}
-	// The check may have succeeded only because the blob has just been quarantined.
+	// Read the record again. The check may have succeeded only because it found that this blob's
+	// object is lost, and quarantined the blob.
 	now, err := s.records.Read(ctx, blob.Name)
 	if err == nil && db.Unreadable(now) {
 		err = db.ErrConflict
@@ -50,7 +53,8 @@ func (s *Store) checkEvicted(ctx context.Context, blob *format.Record) error {
 	return err
 }
 
-// ReadRecord returns a reader for a range of a blob's record, wherever its content is.
+// ReadRecord returns a reader for a range of the blob whose record is rec. It reads from the disk
+// or, if the blob is evicted, from the bucket. A negative length reads to the end.
 func (s *Store) ReadRecord(ctx context.Context, d digest.Digest, rec *format.Record, offset, length int64) BlobReader {
 	if s.bucket == nil {
 		return s.records.Reader(ctx, rec, offset, length)
@@ -63,7 +67,8 @@ func (s *Store) ReadRecord(ctx context.Context, d digest.Digest, rec *format.Rec
 	return r
 }
 
-// movingReader continues from the bucket if its blob is evicted during the read.
+// movingReader reads a blob whose content may move during the read. For example, if the blob is
+// evicted from the disk, the reader continues from the bucket.
 type movingReader struct {
 	BlobReader
 	store              *Store
@@ -87,13 +92,16 @@ func (r *movingReader) open(rec *format.Record, offset int64) {
 	r.BlobReader = r.store.records.Reader(r.ctx, rec, offset, r.end-offset)
 }
 
-// reopen replaces a reader that has failed because its record has changed. Otherwise, it returns
-// the error.
+// reopen handles an error of the embedded reader. If the reader failed because the blob's content
+// has moved, reopen replaces it with a reader of the new location, at the same offset. Any other
+// error is returned unchanged.
 func (r *movingReader) reopen(failure error) error {
 	if !errors.Is(failure, store.ErrEvicted) {
 		return failure
 	}
-	// Bytes that came from an object are unverified, so that no other source may complete them.
+	// Bytes from a bucket object are verified only when the whole object has been read. If such
+	// bytes were already returned, fail instead of continuing from another source, because they
+	// would never be verified.
 	r.moves++
 	if r.moves > maxMoves || r.evicted && r.offset > r.start {
 		return fmt.Errorf("%w: the object of %s was replaced during the download", ErrBucketUnavailable, r.digest)
@@ -139,7 +147,8 @@ func (r *movingReader) WriteTo(w io.Writer) (total int64, err error) {
 	}
 }
 
-// Reload copies the content of a blob back to the disk if it is evicted, and returns its size.
+// Reload copies the content of an evicted blob from the bucket back to the disk, and returns the
+// blob's size. It does nothing and returns 0 if the blob is not evicted.
 func (s *Store) Reload(ctx context.Context, d digest.Digest) (size int64, err error) {
 	rec, err := s.records.Read(ctx, db.BlobKey(d))
 	if err != nil || !rec.Exists() || rec.Evicted == nil {
@@ -163,8 +172,8 @@ func (s *Store) Reload(ctx context.Context, d digest.Digest) (size int64, err er
 	return rec.Size(), s.records.Replace(ctx, &next, rec)
 }
 
-// EachBlobRecord calls f for the record of each blob, in any state. It reads all records of a
-// single server or a cluster.
+// EachBlobRecord calls f for the record of each blob, in any state. It scans all records in the
+// storage, and is meant for a single server or a cluster.
 func (s *Store) EachBlobRecord(ctx context.Context, f func(digest.Digest, *format.Record) error) error {
 	return s.records.Each(ctx, func(rec *format.Record) error {
 		if d, ok := strings.CutPrefix(rec.Name, db.BlobKey("")); ok && CheckDigest(digest.Digest(d)) == nil {

@@ -14,30 +14,35 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Fingerprinter tells which repositories have changed: a caller keeps the fingerprint of what it
-// has read, and reads a repository again when its fingerprint differs. The summary for followers,
-// the search index, and the backup all work in this way. A Fingerprinter is safe for concurrent
-// use.
+// Fingerprinter detects which repositories have changed. A caller stores the fingerprint of each
+// repository that it has read, and reads the repository again when the current fingerprint differs.
+// Replication to followers, the search index, and the backup all detect changes in this way. A
+// Fingerprinter is safe for concurrent use.
 //
-// A fingerprint is a hash of the repository's lists. A push changes it before writing the records,
-// so a caller must not keep a fingerprint while db.Pending is true for any entry.
+// A fingerprint is a hash of the repository's lists. A push adds its list entries before it writes
+// its records, so the fingerprint does not change again when the records arrive. A caller must
+// therefore not store a fingerprint while any list entry still lacks its record, as db.Pending
+// reports.
 type Fingerprinter struct {
 	store *Store
-	lists []func(repository string) string // return the names of the lists
+	lists []func(repository string) string // each function returns the key of one list of a repository
 	cache memo.Cache[string, cachedFingerprint]
 }
 
 // maxFingerprints limits the memory of a Fingerprinter to about 35 MiB.
 const maxFingerprints = 200_000
 
-// cachedFingerprint is valid while the lists have the given revisions; see kv.Watcher.
+// cachedFingerprint is a fingerprint together with the revisions of the lists that it was computed
+// from. The storage changes a list's revision whenever the list changes, so the fingerprint is
+// valid while all revisions are the same.
 type cachedFingerprint struct {
 	fingerprint
 	revisions []uint64
 }
 
-// NewFingerprinter returns a Fingerprinter for the list of manifests, the list of tags, and any
-// further lists of each repository, in that order.
+// NewFingerprinter returns a Fingerprinter that hashes each repository's list of manifests, its
+// list of tags, and any further lists, in that order. Each function in further returns the key of
+// one additional list of a repository.
 func (s *Store) NewFingerprinter(further ...func(repository string) string) *Fingerprinter {
 	f := &Fingerprinter{store: s, lists: append([]func(string) string{db.ManifestsList, db.TagsList}, further...)}
 	f.cache.Capacity = maxFingerprints
@@ -92,7 +97,9 @@ func (f *Fingerprinter) current(ctx context.Context, repositories []string) (map
 }
 
 func (f *Fingerprinter) remember(repository string, c cachedFingerprint) {
-	if slices.Contains(c.revisions, 0) { // 0 would not reveal a change.
+	// A backend without revisions always returns 0, so a cached fingerprint would never be
+	// invalidated.
+	if slices.Contains(c.revisions, 0) {
 		return
 	}
 	weight := 1
@@ -117,11 +124,12 @@ func (f *Fingerprinter) keys(repositories []string) (keys []string) {
 	return keys
 }
 
-// Fingerprint returns the fingerprint of a repository with the given lists, which are in the order
-// of NewFingerprinter.
+// Fingerprint returns the fingerprint of a repository with the given lists. The caller must pass
+// the list of manifests first, then the list of tags, and then any further lists in the order in
+// which they were given to NewFingerprinter.
 func Fingerprint(lists ...*store.List) string { return fingerprintOf(lists).String() }
 
-// fingerprint condenses the lists of a repository.
+// fingerprint is a hash of a repository's lists, together with the time of their newest entry.
 type fingerprint struct {
 	hash   [16]byte
 	newest format.Timestamp // when the newest entry was added

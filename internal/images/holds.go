@@ -42,14 +42,17 @@ type Holds struct {
 	// Orphaned reports whether the manifest has no holder, and belonged to a deleted index or
 	// image.
 	Orphaned bool
-	// Parents are these deleted manifests, without the indexes whose push never succeeded.
+	// Parents lists the deleted indexes and images that the manifest belonged to. It omits indexes
+	// whose push never succeeded.
 	Parents []Parent
 	// OtherTags are the tags that have pointed to the manifest, but do not keep it.
 	OtherTags []*db.Tag
-	// Announced is the time of the newest back-reference whose tag or index may still be written,
-	// or 0.
+	// Announced is the time of the newest back-reference from a push that may still be in progress,
+	// and that may therefore still write a tag or index for the manifest. It is 0 if there is no
+	// such back-reference.
 	Announced format.Timestamp
-	// Repushed is the result of the function Repushed.
+	// Repushed is the time at which the manifest was pushed again by digest, if that happened after
+	// a tag or an index last referred to it. Otherwise, it is 0.
 	Repushed format.Timestamp
 }
 
@@ -60,7 +63,8 @@ type Parent struct {
 	Record *format.Record
 }
 
-// Holds determines what keeps a manifest.
+// Holds finds the tag, index, or subject that keeps a manifest from being garbage collected. If
+// there is none, the result says whether the manifest belonged to a deleted index or image.
 func (s *Store) Holds(ctx context.Context, q HoldQuery) (Holds, error) {
 	f := &holdFinder{HoldQuery: q, store: s, read: s.records.Read}
 	readList := s.records.List
@@ -95,9 +99,9 @@ func Repushed(rec *format.Record, backrefs *store.List) format.Timestamp {
 	return pushed
 }
 
-// pushTime returns the time of the last recorded push of an existing manifest. Neither field of the
-// record suffices: a mark for deletion changes Mtime, and a repeated push may change only
-// Timestamp.
+// pushTime returns the time of the last recorded push of an existing manifest. It uses the earlier
+// of the record's Mtime and Timestamp, because either field can advance alone: marking the manifest
+// for deletion changes Mtime, and a repeated push may change only Timestamp.
 func pushTime(rec *format.Record) format.Timestamp { return min(rec.Mtime, rec.Timestamp).Step(0) }
 
 // holdFinder holds the state of a running HoldQuery.
@@ -178,7 +182,9 @@ func (f *holdFinder) addIndex(ctx context.Context, index digest.Digest, announce
 		return nil
 	}
 	if rec != nil && rec.State == format.StateTombstone && rec.Mtime < pushTime(f.Record) {
-		return nil // the manifest was pushed again after the index was erased, so it is not a part of it
+		// The manifest was pushed again after the index was erased, so the manifest does not belong
+		// to that index.
+		return nil
 	}
 	if !db.Superseded(rec, announced) {
 		f.Announced = max(f.Announced, announced)

@@ -43,8 +43,8 @@ func (s *Store) Repositories(ctx context.Context, after string, n int) (page []s
 	return page, more, nil
 }
 
-// IsUnused reports whether the list of repositories has no entry, not even that of a deleted
-// repository.
+// IsUnused reports whether the registry has never had a repository. A deleted repository leaves an
+// entry in the catalog, so it also makes the result false.
 func (s *Store) IsUnused(ctx context.Context) (bool, error) {
 	list, err := s.records.List(ctx, db.CatalogList)
 	return list.Empty(), err

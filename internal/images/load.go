@@ -18,8 +18,8 @@ import (
 )
 
 // Loader fills a store from a backup. It writes the records and list entries that the original
-// pushes left behind, with their original timestamps, because retention, garbage collection, and
-// the scanner decide by those.
+// pushes left behind, with their original timestamps, because retention rules, garbage collection,
+// and the scanner base their decisions on these timestamps.
 //
 // A Loader reads nothing, and writes in large unordered batches. Nothing else may therefore use the
 // store until Flush has returned. Loading the same backup again completes an interrupted load. A
@@ -55,7 +55,9 @@ const maxBatchAttempts = 5
 // NewLoader returns a Loader. It does no I/O.
 func (s *Store) NewLoader() *Loader { return &Loader{store: s, blobs: make(map[string]bool)} }
 
-// SkipEarlierPurges spares the loaded store the work of Store.ListEarlierPurges.
+// SkipEarlierPurges marks the store's list of purged content as complete. Without this mark,
+// Store.ListEarlierPurges would scan all records for purges that earlier releases did not add to
+// the list.
 func (l *Loader) SkipEarlierPurges(ctx context.Context) error {
 	return l.AddEntry(ctx, db.PurgedList, format.ListEntry{Type: format.ListFence, Timestamp: l.Timestamp(0)})
 }
@@ -63,8 +65,9 @@ func (l *Loader) SkipEarlierPurges(ctx context.Context) error {
 // Store returns the store that is being filled.
 func (l *Loader) Store() *Store { return l.store }
 
-// Timestamp returns the timestamp to use for one from a backup. It replaces 0 by the current time.
-// It also replaces a timestamp from the future, which no later write could supersede.
+// Timestamp converts a timestamp from a backup into the timestamp to write. It normally returns the
+// original. It returns the current time if the original is 0, or if the original is in the future,
+// because no later write could supersede a record with such a timestamp.
 func (l *Loader) Timestamp(original format.Timestamp) format.Timestamp {
 	if original == 0 || l.store.records.FromTheFuture(original) || l.store.records.Observe(original, "the backup") != nil {
 		return l.store.records.Now()
@@ -72,27 +75,32 @@ func (l *Loader) Timestamp(original format.Timestamp) format.Timestamp {
 	return original
 }
 
-// AddRecord adds a record, whose timestamp must come from Timestamp.
+// AddRecord queues a record for writing. The record's timestamp must be a result of
+// Loader.Timestamp.
 func (l *Loader) AddRecord(ctx context.Context, rec *format.Record) error {
 	return l.add(ctx, func(b *batch) { b.write(rec) })
 }
 
-// AddEntry adds an entry to a list. Its timestamp must come from Timestamp.
+// AddEntry queues an entry for appending to a list. The entry's timestamp must be a result of
+// Loader.Timestamp.
 func (l *Loader) AddEntry(ctx context.Context, list string, e format.ListEntry) error {
 	return l.add(ctx, func(b *batch) { b.append(list, e) })
 }
 
-// AddPull records that a manifest was pulled at a time, which must come from Timestamp.
+// AddPull records that a manifest was pulled at the given time, which must be a result of
+// Loader.Timestamp.
 func (l *Loader) AddPull(ctx context.Context, repository string, d digest.Digest, at format.Timestamp) error {
 	return l.AddEntry(ctx, db.PulledList(repository), format.Add(db.PackDigest(d), at))
 }
 
-// AddDeletedTagName lists the name of a tag as deleted, without adding a record for it.
+// AddDeletedTagName adds an entry to the repository's tag list that marks the tag as deleted. It
+// writes no record for the tag.
 func (l *Loader) AddDeletedTagName(ctx context.Context, repository, tag string) error {
 	return l.AddEntry(ctx, db.TagsList(repository), format.Drop(tag, l.Timestamp(0)))
 }
 
-// Flush writes everything that was added by the calls that have returned.
+// Flush waits for any batch that is being written, and then writes all records and list entries
+// that are still queued.
 func (l *Loader) Flush(ctx context.Context) error {
 	return l.sendIf(ctx, func(*batch) bool { return true })
 }
@@ -167,14 +175,16 @@ func (l *Loader) Repository(name string) (*RepositoryLoader, error) {
 	return &RepositoryLoader{Loader: l, name: name, links: make(map[string]bool)}, CheckRepository(name)
 }
 
-// LoadedManifest is a manifest from a backup. The caller stores its children, and every blob that
-// is not in Evicted.
+// LoadedManifest is a manifest from a backup. Adding it to a RepositoryLoader stores only the
+// manifest and the records of the blobs in Evicted. The caller must store the manifest's children
+// and all of its other blobs.
 type LoadedManifest struct {
 	Digest   digest.Digest
 	Content  []byte
 	Document *db.Document
 	ManifestTimes
-	// Evicted holds the objects of the blobs that stay in the bucket.
+	// Evicted maps each blob that stays in the bucket, instead of being copied to the disk, to the
+	// object that holds its content.
 	Evicted map[digest.Digest]*format.Evicted
 	// Absent lists the children that an index lacks.
 	Absent []digest.Digest
@@ -193,8 +203,8 @@ func (l *Loader) ParseLoaded(d digest.Digest, content []byte, mediaType string) 
 	return &LoadedManifest{Digest: d, Content: content, Document: doc, Evicted: make(map[digest.Digest]*format.Evicted)}, err
 }
 
-// AddManifest adds a manifest with its evicted blobs. If its times are unknown, the manifest counts
-// as just pushed.
+// AddManifest adds a manifest, and the records of its blobs that stay in the bucket (m.Evicted). If
+// m.ManifestTimes is zero, the manifest counts as just pushed.
 func (r *RepositoryLoader) AddManifest(ctx context.Context, m *LoadedManifest) error {
 	p := &put{
 		PutManifest: PutManifest{Content: m.Content, Digest: m.Digest, By: m.By},
@@ -213,13 +223,17 @@ func (r *RepositoryLoader) AddManifest(ctx context.Context, m *LoadedManifest) e
 	}
 	now := r.store.records.Now()
 	backref := format.Add(db.ManifestBackref(m.Digest), ts)
-	backref.Size = uint64(now) // Blobs that were just copied no longer await a manifest; see db.Announced.
+	// Store the current time in Size, where db.Announced reads it. The entry's own timestamp is
+	// older than the blobs that were just copied, so these blobs would otherwise look like an
+	// unfinished push that still awaits its manifest.
+	backref.Size = uint64(now)
 	return r.add(ctx, func(b *batch) {
 		b.write(rec)
 		b.append(db.ManifestsList(r.name), p.manifestEntry(ts))
 		if subject := m.Document.Subject; subject != "" {
 			b.append(db.ReferrersList(r.name, subject), p.referrerEntry(ts))
-			// Only a referrer can be garbage, because its subject may have been purged.
+			// Schedule a garbage collection review, because the referrer's subject may have been
+			// purged. No other kind of loaded manifest can be garbage.
 			review := r.store.db.ReviewEntries(now, db.Review{Kind: db.ReviewManifest, Repository: r.name, Digest: m.Digest})
 			b.append(review.List, review.Entries...)
 		}
@@ -250,9 +264,11 @@ func (r *RepositoryLoader) addEvicted(b *batch, d digest.Digest, e *format.Evict
 	}
 }
 
-// AddTag adds a tag with its states, newest first. The tag is deleted if the first state has no
-// digest. If its times are unknown, the tag counts as just pushed, in the order of the calls. The
-// function exists reports whether a manifest was loaded. AddTag fails with ErrTagInvalid.
+// AddTag adds a tag. The slice states holds the tag's current state, followed by its earlier
+// states, newest first. If the current state has no digest, the tag is added as deleted. If times
+// is zero, the tag counts as just pushed, so such tags are ordered by the calls of AddTag. The
+// function exists must report whether a manifest was loaded. AddTag fails with ErrTagInvalid if the
+// name is not a valid tag.
 func (r *RepositoryLoader) AddTag(ctx context.Context, name string, states []TagChange, times TagTimes, exists func(digest.Digest) bool) error {
 	if err := CheckTag(name); err != nil {
 		return err
@@ -273,7 +289,8 @@ func (r *RepositoryLoader) AddTag(ctx context.Context, name string, states []Tag
 		rec.State = format.StateTombstone
 		entry = format.Drop(name, ts)
 	}
-	// The back-references of earlier states tell retention since when a manifest has been untagged.
+	// Also add back-references for the manifests that the tag pointed to earlier. Retention rules
+	// follow them to find out how long a manifest has been untagged.
 	backrefs := make(map[digest.Digest]format.ListEntry)
 	for _, state := range slices.Backward(states) {
 		if state.Digest != "" && exists(state.Digest) {
@@ -292,7 +309,8 @@ func (r *RepositoryLoader) AddTag(ctx context.Context, name string, states []Tag
 	})
 }
 
-// entryWithTime returns a list entry with the timestamp ts, for which db.TagSet returns set.
+// entryWithTime returns a list entry with the timestamp ts. The entry also stores the time at which
+// its tag was set, which db.TagSet reads back.
 func entryWithTime(name string, ts format.Timestamp, set time.Time) format.ListEntry {
 	e := format.Add(name, ts)
 	e.Value = db.TagEntryValue(unlessEqual(set, ts.Time()))

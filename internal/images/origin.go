@@ -15,9 +15,9 @@ import (
 // images.
 var ErrOrigin = errors.New("a mirror needs its own data directory or namespace")
 
-// CheckOrigin returns ErrOrigin unless the stored images come from Options.Origin. Empty storage is
-// assigned to the first mirror that uses it. The assignment ends when a registry that accepts
-// pushes uses the storage.
+// CheckOrigin returns ErrOrigin if this registry mirrors an upstream registry (Options.Origin), but
+// the storage holds images from anywhere else. Empty storage is assigned to the first mirror that
+// uses it. The assignment ends when a registry that accepts pushes uses the storage.
 func (s *Store) CheckOrigin(ctx context.Context) error {
 	if s.originKnown.Load() {
 		return nil
@@ -64,7 +64,7 @@ type LegacyUpstream struct {
 	Until  time.Time // content older than this time was mirrored from Origin
 }
 
-// LegacyUpstream returns the legacy upstream of the storage.
+// LegacyUpstream returns the registry that this storage mirrored before it accepted pushes.
 func (s *Store) LegacyUpstream(ctx context.Context) (LegacyUpstream, error) {
 	if f := s.legacy.Load(); f != nil {
 		return *f, nil

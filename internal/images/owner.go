@@ -27,8 +27,8 @@ type Owner struct {
 	Since time.Time `json:"since"`
 	// Promoted is set after a failover. The repository then accepts pushes.
 	Promoted bool `json:"promoted,omitempty"`
-	// Repair asks the follower to fetch lost layers and manifests again. The follower clears it
-	// when it has done so.
+	// Repair asks the follower to fetch lost layers and manifests from the source again. The
+	// follower clears the flag after it has fetched them.
 	Repair bool `json:"repair,omitempty"`
 
 	record *format.Record
@@ -70,7 +70,8 @@ func parseOwner(rec *format.Record) (Owner, error) {
 	return o, nil
 }
 
-// vias returns Owner.Via for each of the given repositories that follows another registry.
+// vias returns, for each of the given repositories that is replicated from another registry, the
+// IDs of the registries that its images have passed through.
 func (s *Store) vias(ctx context.Context, repositories []string) (map[string][]string, error) {
 	followed, err := s.records.List(ctx, db.FollowedList)
 	if err != nil {
@@ -87,7 +88,8 @@ func (s *Store) vias(ctx context.Context, repositories []string) (map[string][]s
 	})
 }
 
-// Owner returns the owner of a repository.
+// Owner returns the source registry from which a repository is replicated. The fields of the result
+// are empty if the repository has never had a source.
 func (s *Store) Owner(ctx context.Context, repository string) (Owner, error) {
 	rec, err := s.records.Read(ctx, db.OwnerKey(repository))
 	if err != nil {
@@ -119,8 +121,9 @@ func (s *Store) CheckWriter(ctx context.Context, repository, actor string) error
 	return o.check(repository, actor)
 }
 
-// Recheck adds a repository to db.FollowedList, or renews its entry, so that the follower compares
-// the repository with its source in the next pass. It returns the timestamp of the entry.
+// Recheck makes the follower compare a repository with its source registry in the next pass. It
+// does so by adding the repository to db.FollowedList, or by renewing the existing entry. It
+// returns the timestamp of the entry.
 func (s *Store) Recheck(ctx context.Context, repository string) (format.Timestamp, error) {
 	ctx, cancel := s.db.DetachFreeing(ctx)
 	defer cancel()

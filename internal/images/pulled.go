@@ -82,8 +82,9 @@ func (s *Store) StorePulls(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// PulledSince returns the manifests of a repository that were pulled after a time, with the time of
-// their last pull; see db.PulledPrecision. Some of them may have been deleted since.
+// PulledSince returns the manifests of a repository that were pulled after a time, each with the
+// time of its last pull. A returned time may be up to db.PulledPrecision too early. Some of the
+// manifests may have been deleted since.
 func (s *Store) PulledSince(ctx context.Context, repository string, since time.Time) (map[digest.Digest]time.Time, error) {
 	list, err := s.records.List(ctx, db.PulledList(repository))
 	if err != nil {
@@ -119,7 +120,9 @@ func (s *Store) hasUnstoredPull(repository string, d digest.Digest) bool {
 
 func (s *Store) storePullsOf(ctx context.Context, repository string, digests map[digest.Digest]bool) error {
 	ts := s.records.Now()
-	maps.DeleteFunc(digests, func(d digest.Digest, _ bool) bool { // most pulls need no request
+	// Skip the manifests whose pull is already stored for today according to the cached list. Most
+	// calls then need no storage request.
+	maps.DeleteFunc(digests, func(d digest.Digest, _ bool) bool {
 		e, ok := s.records.Known(db.PulledList(repository), db.PackDigest(d))
 		return ok && day(e.Timestamp.Time()) == day(ts.Time())
 	})
@@ -149,7 +152,8 @@ func (s *Store) storePullsOf(ctx context.Context, repository string, digests map
 func day(t time.Time) int64 { return t.Unix() / (24 * 3600) }
 
 // LastPull returns the time of the last pull of a manifest, or zero if none was recorded. The
-// result may be up to db.PulledPrecision too early. A pull of a child counts for its index.
+// result may be up to db.PulledPrecision too early. If the manifest is an index, a pull of one of
+// its children counts as a pull of the index.
 func (s *Store) LastPull(ctx context.Context, repository string, d digest.Digest) (time.Time, error) {
 	pulled, err := s.records.List(ctx, db.PulledList(repository))
 	if err != nil {

@@ -14,8 +14,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// ByPurge is the user name under which an operator's purge is recorded. Evictions and immediate
-// garbage collection erase records in the same way, but under other names.
+// ByPurge is the user name under which an operator's purge is recorded. Evictions from the mirror
+// cache and immediate garbage collection also erase records without a grace period, but they record
+// other user names.
 const ByPurge = "(purge)"
 
 // ErrPurged means that an operator has purged a manifest or blob from a repository.
@@ -37,8 +38,8 @@ func (s *Store) CheckNotPurged(ctx context.Context, repository string, d digest.
 	return nil
 }
 
-// PurgeMarker says that an operator has purged a manifest or blob from a repository. Backups store
-// it in JSON.
+// PurgeMarker records that an operator has purged a manifest or blob from a repository. Backups
+// store the marker as JSON.
 type PurgeMarker struct {
 	Repository string        `json:"repository"`
 	Digest     digest.Digest `json:"digest"`
@@ -46,7 +47,8 @@ type PurgeMarker struct {
 	Erased     time.Time     `json:"erased"`
 }
 
-// purgeMarkerOf returns the marker that a record represents, if any. The record may be nil.
+// purgeMarkerOf returns the PurgeMarker for a tombstone that an operator's purge has left in place
+// of a manifest or a blob's link. The result ok is false for any other record, and for nil.
 func purgeMarkerOf(rec *format.Record) (m PurgeMarker, ok bool) {
 	if rec == nil || rec.State != format.StateTombstone || string(rec.Attrs[db.AttrPurged]) != ByPurge {
 		return m, false
@@ -66,8 +68,8 @@ func (m *PurgeMarker) key() string {
 	return db.ManifestKey(m.Repository, m.Digest)
 }
 
-// ListPurge adds a tombstone to db.PurgedList if it is a purge marker. It must precede the write of
-// the tombstone.
+// ListPurge adds the key of a tombstone to the list of purged content (db.PurgedList) if the
+// tombstone results from an operator's purge. It must be called before the tombstone is written.
 func (s *Store) ListPurge(ctx context.Context, tombstone *format.Record) error {
 	if _, ok := purgeMarkerOf(tombstone); !ok {
 		return nil
@@ -75,8 +77,9 @@ func (s *Store) ListPurge(ctx context.Context, tombstone *format.Record) error {
 	return s.records.Append(ctx, db.PurgedList, format.Add(tombstone.Name, s.records.Now()))
 }
 
-// ListEarlierPurges adds the purges of earlier versions to db.PurgedList. The first successful call
-// for a store reads all records.
+// ListEarlierPurges completes the list of purged content (db.PurgedList) with the purges of earlier
+// releases, which did not maintain the list. It reads all records to find these purges. After one
+// call has succeeded for a store, later calls do nothing.
 func (s *Store) ListEarlierPurges(ctx context.Context) error {
 	list, err := s.records.List(ctx, db.PurgedList)
 	if err != nil || list.Fence() != 0 || s.opt.ReadOnly {
@@ -88,7 +91,8 @@ func (s *Store) ListEarlierPurges(ctx context.Context) error {
 	return s.records.Append(ctx, db.PurgedList, format.ListEntry{Type: format.ListFence, Timestamp: s.records.Now()})
 }
 
-// EachPurge calls f for each marker in db.PurgedList that no later push has lifted.
+// EachPurge calls f for each manifest or blob that an operator has purged and that has not been
+// pushed again since.
 func (s *Store) EachPurge(ctx context.Context, f func(PurgeMarker) error) error {
 	list, err := s.records.List(ctx, db.PurgedList)
 	if err != nil {
@@ -109,8 +113,9 @@ func (s *Store) EachPurge(ctx context.Context, f func(PurgeMarker) error) error 
 	return nil
 }
 
-// AddPurge adds a purge marker, unless the store has the content. All images must have been
-// flushed.
+// AddPurge restores the tombstone of a purged manifest or blob, unless the repository has that
+// content. AddPurge reads the store to check this, so the caller must have added all images and
+// called Flush first.
 func (l *Loader) AddPurge(ctx context.Context, m PurgeMarker) error {
 	if err := errors.Join(CheckRepository(m.Repository), CheckDigest(m.Digest)); err != nil {
 		return err

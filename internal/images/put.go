@@ -33,18 +33,20 @@ type PutManifest struct {
 	//
 	// Of several requests whose conditions hold for the same state of a tag, one succeeds.
 	IfNoneMatch []digest.Digest
-	// IfUnchanged, if not nil, is the state of the single tag as it was read earlier. Unlike
-	// IfMatch, it also fails if the tag has since been moved away and back.
+	// IfUnchanged, if not nil, is an earlier read of the request's single tag. The request fails
+	// with ErrPrecondition if the tag has changed since that read. Unlike IfMatch, this condition
+	// also detects a tag that was moved to another manifest and back.
 	IfUnchanged *db.Tag
-	// Pushed is when the tags were pushed to the registry that they are copied from. Retention
-	// rules order tags by it. Default: now.
+	// Pushed is used for tags that are copied from another registry: it is the time at which they
+	// were pushed to that registry. Retention rules order tags by this time. The default is the
+	// current time.
 	Pushed time.Time
 	By     string
 	// Imported relaxes validation to accept what other registries and earlier versions accepted:
 	// duplicate keys, wrong sizes, and indexes with missing children.
 	Imported bool
-	// Origin is the upstream registry of a mirrored manifest, whose references may be missing; ""
-	// for a push.
+	// Origin is the upstream registry from which the manifest was mirrored, or "" if a client
+	// pushes the manifest. The references of a mirrored manifest may be missing.
 	Origin string
 }
 
@@ -56,9 +58,11 @@ type put struct {
 	doc        *db.Document
 	key        string
 	client     context.Context //nolint:containedctx // the request's context, which ends when the client disconnects
-	// skipsBackrefs is true while the request expects to find the manifest, and to leave its record
-	// unchanged. Each new version of the record needs back-references with its own timestamp,
-	// because a deletion of the previous version supersedes the older ones.
+	// skipsBackrefs is true while the request expects that the manifest already exists and that its
+	// record needs no change. The request then does not add back-references to the manifest's
+	// layers and children. If the record must be written after all, the request is retried with
+	// back-references, because the deletion of an earlier version makes the older back-references
+	// obsolete.
 	skipsBackrefs bool
 
 	content   format.Content // the chunks of a manifest that is too large to store inline
@@ -66,7 +70,7 @@ type put struct {
 	set       map[string]bool // tags that were set by this or an earlier attempt
 	restore   *restoration    // nil for a push
 	adoptedAt time.Time       // when an adopted manifest was pushed; otherwise zero
-	absent    []digest.Digest // see db.Manifest.Absent
+	absent    []digest.Digest // the children that an index lacked when it was imported
 
 	written bool // something may have been written
 	quota   putQuota
@@ -84,7 +88,8 @@ type put struct {
 //  3. It writes the tags, which therefore never point to a missing manifest.
 //  4. It reads the manifest again, and restores it if a deletion missed the tags.
 func (s *Store) PutManifest(ctx context.Context, repository string, request PutManifest) (*db.Manifest, error) {
-	// Use the current time, because the body may have arrived long after the request began.
+	// Make the following reads reflect the current time rather than the start of the HTTP request,
+	// because the body may have arrived long after the request began.
 	ctx = kv.AsOf(ctx, time.Now())
 	if err := CheckRepository(repository); err != nil {
 		return nil, err
@@ -214,8 +219,9 @@ func (p *put) conditional() bool {
 	return p.restore != nil || p.IfUnchanged != nil || len(p.IfMatch)+len(p.IfNoneMatch) > 0
 }
 
-// byDigest reports whether a client pushes the manifest without a tag. The manifest's record notes
-// every such push, because an index that needs the manifest may follow; see Repushed.
+// byDigest reports whether a client pushes the manifest without a tag. Every such push updates the
+// time in the manifest's record. The client may be about to push an index that needs the manifest,
+// and the new time keeps the manifest from being deleted before that index arrives.
 func (p *put) byDigest() bool { return len(p.Tags) == 0 && p.fromClient() }
 
 // fromClient reports whether the request is a push, as opposed to an undelete or a copy.
@@ -367,7 +373,9 @@ func (p *put) changeTags(ts format.Timestamp, tags []*db.Tag, exists bool) ([]ta
 func (p *put) entry(c tagChange) format.ListEntry {
 	e := format.Add(c.tag.Name, c.rec.Timestamp)
 	if p.conditional() {
-		e.Size = uint64(p.store.records.Now()) // Size holds the time of this push; see db.Announced.
+		// The entry's timestamp can be old after a conditional write, so store the time of this
+		// push in Size, where db.Announced reads it.
+		e.Size = uint64(p.store.records.Now())
 	}
 	switch {
 	case c.tag.Digest == p.Digest:
@@ -397,8 +405,9 @@ func (p *put) manifestEntry(version format.Timestamp) format.ListEntry {
 }
 
 // write writes the manifest's record, unless the record already exists, and the manifest's list
-// entries. It then writes the unconditional changes of tags, which are either all changes or none.
-// It also makes sure that the repository is in the catalog.
+// entries. It then writes the tag records in unconditional. That slice either equals changes, or is
+// empty if the caller writes the tags separately. write also makes sure that the repository is in
+// the catalog.
 func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag, changes, unconditional []tagChange) error {
 	s := p.store
 	name := db.PackDigest(p.Digest)
@@ -431,10 +440,11 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 		switch {
 		case t.Digest != p.Digest || slices.ContainsFunc(changes, func(c tagChange) bool { return c.tag == t }):
 		case p.fromClient():
-			// The tag stays the same, but now counts as just pushed; see db.DB.LastPush. A renewed
-			// entry changes the repository's fingerprint, so that the backup notices this.
+			// The tag's record stays the same, but the tag now counts as just pushed. Renew its
+			// list entry, which changes the repository's fingerprint, so that the backup notices
+			// the new push time.
 			e := p.entry(tagChange{t, t.Record})
-			e.Size = uint64(s.records.Now()) // see db.Announced
+			e.Size = uint64(s.records.Now()) // Size holds the time of this push
 			names = append(names, e)
 		case !p.isListed(db.TagsList(p.repository), t.Name, t.Record.Timestamp):
 			names = append(names, format.Add(t.Name, t.Record.Timestamp))

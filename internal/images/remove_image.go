@@ -54,7 +54,9 @@ func (s *Store) RemoveImage(ctx context.Context, request RemoveImage) (done Remo
 	if request.Tag != "" {
 		t, err := s.Tag(ctx, request.Repository, request.Tag)
 		if errors.Is(err, ErrTagUnknown) {
-			// Finish an interrupted deletion. The condition protects a tag that was just pushed.
+			// The tag does not exist, but an interrupted deletion may have left it in the tag list,
+			// so finish that deletion. The deletion is conditional, so that it cannot remove a tag
+			// that was pushed in the meantime.
 			if failed := s.DeleteUnchangedTag(ctx, request.Repository, &db.Tag{Name: request.Tag}, request.By); !errors.Is(failed, ErrPrecondition) {
 				err = failed
 			}

@@ -190,8 +190,9 @@ func (r *remover) run(ctx context.Context) error {
 	}
 }
 
-// removeManifests deletes all unreferenced manifests, or only the indexes. The result used is an
-// *InUseError if a manifest was skipped because it is still referenced.
+// removeManifests deletes the repository's unreferenced manifests. If indexes is true, it deletes
+// only indexes. The result used is an *InUseError if a manifest was skipped because it is still
+// referenced.
 func (r *remover) removeManifests(ctx context.Context, indexes bool) (used error, err error) {
 	after := ""
 	for {
@@ -230,7 +231,8 @@ func (r *remover) removeManifests(ctx context.Context, indexes bool) (used error
 	}
 }
 
-// removeManifest deletes the manifest of a list's entry.
+// removeManifest deletes the manifest that the list entry e names. If indexes is true, it skips a
+// manifest that is not an index.
 func (r *remover) removeManifest(ctx context.Context, e format.ListEntry, indexes bool) error {
 	d, err := db.UnpackDigest(e.Name)
 	if err != nil {

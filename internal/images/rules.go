@@ -158,8 +158,9 @@ type putQuota struct {
 	blobs      []db.QuotaItem              // blobs that the manifest refers to
 }
 
-// claimQuota claims quota for the manifest, its tags, and its blobs. The ledger already includes
-// the blobs, unless they were pushed before the quota existed.
+// claimQuota reserves quota for the manifest, its tags, and its blobs. The blobs usually need no
+// additional quota, because they were counted when they were pushed. They are included in case they
+// were pushed before the quota existed.
 func (p *put) claimQuota(ctx context.Context) (err error) {
 	q := &p.quota
 	if q.claimed || len(p.store.db.Rules().Scopes(p.repository)) == 0 {
@@ -180,7 +181,8 @@ func (p *put) tagItem(name string) db.QuotaItem {
 	return db.QuotaItem{Kind: db.ItemTag, Repository: p.repository, Tag: name}
 }
 
-// countTags records the timestamps of the tags for their ledger entries.
+// countTags remembers the timestamps of the tags' records. confirmQuota later gives the tags'
+// entries in the quota ledger the same timestamps.
 func (p *put) countTags(tags []*db.Tag, changes []tagChange) {
 	q := &p.quota
 	q.mu.Lock()
@@ -223,7 +225,8 @@ func (p *put) countBlob(d digest.Digest, link, blob *format.Record) {
 	}
 }
 
-// confirmQuota confirms the claims.
+// confirmQuota replaces the request's quota reservation with permanent ledger entries, after the
+// manifest and its tags were written.
 func (p *put) confirmQuota(ctx context.Context, rec *format.Record) error {
 	q := &p.quota
 	q.mu.Lock()

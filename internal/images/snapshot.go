@@ -36,8 +36,9 @@ func (e BusyTagError) Error() string {
 	return fmt.Sprintf("tag %s:%s changes too frequently", e.Repository, e.Tag)
 }
 
-// Snapshot returns a snapshot of the present state. The busy tags are read immediately, before
-// further changes can push the needed state out of their histories.
+// Snapshot returns a snapshot of the present state. The argument busy names the tags for which an
+// earlier snapshot failed with BusyTagError. These tags are read immediately, before further
+// changes can push the needed state out of their histories.
 func (s *Store) Snapshot(ctx context.Context, busy ...BusyTagError) (*Snapshot, error) {
 	// Reading the lists advances this process's clock past the timestamps that any registry has
 	// written.
@@ -88,7 +89,7 @@ func (s *Snapshot) Repositories(ctx context.Context) (names []string, err error)
 	return names, nil
 }
 
-// Damaged reports whether the list of repositories is incomplete.
+// Damaged reports whether the list of repositories is damaged, and may therefore lack entries.
 func (s *Snapshot) Damaged(ctx context.Context) (bool, error) {
 	list, err := s.records.List(ctx, db.CatalogList)
 	return list.Damaged(), err
@@ -100,9 +101,11 @@ type TagSnapshot struct {
 	// States holds the tag's state at the time of the snapshot, followed by its earlier states,
 	// newest first. It is empty if the tag did not exist.
 	States []db.TagChange
-	// Pushed is when the tag was last pushed, if it exists; see db.DB.LastPush.
+	// Pushed is when the tag was last pushed, even if that push did not change the tag's manifest.
+	// It is zero if the tag did not exist.
 	Pushed time.Time
-	// Decided is the manifest that was chosen for an immutable tag, or "".
+	// Decided is the manifest that the Paxos vote for an immutable tag has chosen as the tag's
+	// permanent target. It is "" if no manifest was chosen.
 	Decided digest.Digest
 	// Lost is true if the tag's record is unreadable, or its manifest's record is missing.
 	Lost bool
@@ -128,8 +131,9 @@ func (r *RepositorySnapshot) Damaged(ctx context.Context) (bool, error) {
 	if err != nil || manifests.Damaged() || tags.Damaged() || manifests.Empty() == tags.Empty() {
 		return manifests.Damaged() || tags.Damaged(), err
 	}
-	// A push adds to both lists before it writes a tag, so an existing tag proves that an empty list
-	// was lost. The lists are read again, because that push may have happened just now.
+	// Exactly one of the two lists is empty. A push adds entries to both lists before it writes a
+	// tag's record, so if a tag exists, the empty list must have been lost. Read the lists again
+	// before reporting that, because the push may have happened after the first read.
 	if tagged, err := r.hasTag(ctx, manifests, tags); err != nil || !tagged {
 		return false, err
 	}
@@ -156,8 +160,9 @@ func (r *RepositorySnapshot) hasTag(ctx context.Context, manifests, tags *store.
 	return false, nil
 }
 
-// Tags calls f for each tag, one at a time and in any order. It skips deleted tags unless
-// TagSnapshot.Decided is set. It includes lost tags.
+// Tags calls f for each tag, one at a time and in any order. It skips a deleted tag, unless the tag
+// is immutable and its target is still recorded (TagSnapshot.Decided). It includes tags whose data
+// is lost (TagSnapshot.Lost).
 func (r *RepositorySnapshot) Tags(ctx context.Context, f func(TagSnapshot) error) error {
 	list, err := r.records.List(ctx, db.TagsList(r.name))
 	if err != nil {
@@ -252,8 +257,10 @@ func (r *RepositorySnapshot) manifest(ctx context.Context, d digest.Digest, notB
 
 // readManifest returns the record of a manifest without its content, or nil.
 //
-// A refused or abandoned deletion leaves its mark, although the manifest is still served. A mark
-// takes effect only with the deletion of a tag, so until then it counts as newer than the snapshot.
+// A refused or abandoned deletion leaves the manifest in StateDeleting, although the manifest is
+// still served. A deletion takes effect only when it deletes its first tag. If it has deleted no
+// tag, readManifest moves the returned Mtime past the snapshot, so that the manifest counts as
+// existing in the snapshot.
 func (r *RepositorySnapshot) readManifest(ctx context.Context, d digest.Digest) (*format.Record, error) {
 	stored, err := r.records.Read(ctx, db.ManifestKey(r.name, d))
 	if err != nil || stored == nil {
@@ -270,8 +277,9 @@ func (r *RepositorySnapshot) readManifest(ctx context.Context, d digest.Digest) 
 	return rec, err
 }
 
-// deletedSince reports whether the deletion of a manifest, which wrote tagDeletion, finished after
-// the snapshot was taken. A deletion of a later version of the manifest is ignored.
+// deletedSince reports whether a manifest's deletion finished after the snapshot was taken.
+// tagDeletion is the state of a tag that was deleted together with that manifest. A deletion of a
+// later version of the manifest is ignored.
 func (r *RepositorySnapshot) deletedSince(ctx context.Context, tagDeletion db.TagChange) (bool, error) {
 	rec, err := r.manifest(ctx, tagDeletion.With, time.Time{})
 	if err != nil || rec == nil || rec.State != format.StateDeleting && rec.State != format.StateDeleted {
@@ -281,8 +289,8 @@ func (r *RepositorySnapshot) deletedSince(ctx context.Context, tagDeletion db.Ta
 }
 
 // target returns the record of the manifest that a tag state points to. The manifest may already
-// have been deleted at the time of the snapshot, because a deletion removes the manifest before its
-// tags.
+// have been deleted at the time of the snapshot, because a deletion marks the manifest before it
+// deletes the manifest's tags.
 func (r *RepositorySnapshot) target(ctx context.Context, state db.TagChange) (*format.Record, error) {
 	rec, err := r.manifest(ctx, state.Digest, time.Time{})
 	if err == nil && !r.existed(rec) { // the manifest may just have been pushed with the tag

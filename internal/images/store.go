@@ -39,9 +39,9 @@ type Store struct {
 	db      *db.DB
 	opt     *Options
 	records *store.Records
-	watcher func(context.Context, Change) // see Watch; may be nil
+	watcher func(context.Context, Change) // called after each change; nil unless Watch has set it
 
-	bucket Bucket // see SetBucket; may be nil
+	bucket Bucket // holds the content of evicted blobs; nil unless SetBucket has set it
 
 	originKnown atomic.Bool
 	legacy      atomic.Pointer[LegacyUpstream]
@@ -65,9 +65,9 @@ func New(records *store.Records, opt Options) (*Store, error) {
 	return s, nil
 }
 
-// DB returns the underlying database. Only the packages below this one, and tests, may call it, as
-// architecture_test.go enforces. Other packages get a method for what they need, or receive the
-// store.Records if they have records of their own.
+// DB returns the underlying database. Only the subpackages of images, and tests, may call it, as
+// architecture_test.go enforces. Any other package must use the methods of Store, or must be given
+// the store.Records if it keeps records of its own.
 func (s *Store) DB() *db.DB { return s.db }
 
 // Now returns the time according to Options.Now.
@@ -76,7 +76,7 @@ func (s *Store) Now() time.Time { return s.opt.Now() }
 // Logger returns Options.Logger, which is never nil.
 func (s *Store) Logger() *slog.Logger { return s.opt.Logger }
 
-// Tasks returns the runner to which background work reports.
+// Tasks returns the task.Runner to which background tasks report their successes and failures.
 func (s *Store) Tasks() *task.Runner { return s.records.Tasks() }
 
 // Rules returns the current policies.

@@ -21,10 +21,11 @@ const FollowerHeader = "Elliptics-Follower"
 
 // Summary is a page of the repositories that a registry offers to a follower.
 type Summary struct {
-	Registry     string              `json:"registry"` // see Store.ID
+	Registry     string              `json:"registry"` // the ID of the registry that offers the repositories
 	Repositories []RepositorySummary `json:"repositories"`
 	Next         string              `json:"next,omitempty"` // the next page begins after this name
-	// Probe is the last result of Store.NewProbe. It is set only if the follower has the same ID.
+	// Probe is the random value that Store.NewProbe stored last. It is set only if the follower has
+	// the same ID as this registry, and lets the follower tell whether it is talking to itself.
 	Probe string `json:"probe,omitempty"`
 }
 
@@ -34,7 +35,7 @@ type RepositorySummary struct {
 	// Fingerprint is a hash of the lists of tags and manifests, including their timestamps.
 	Fingerprint string   `json:"fingerprint,omitempty"`
 	Age         int64    `json:"age"`           // seconds since the newest list entry was added
-	Via         []string `json:"via,omitempty"` // see Owner.Via
+	Via         []string `json:"via,omitempty"` // the IDs of the registries that the images have passed through
 }
 
 // Inventory is the part of a repository's state that a follower compares with its own copy.
@@ -96,8 +97,9 @@ func (s *Store) Summarize(ctx context.Context, repositories []string, followerID
 	return summary, nil
 }
 
-// NewProbe stores and returns a random value. A copy of a data directory has the ID of the
-// original, so only this value shows whether a summary with this registry's ID comes from this
+// NewProbe stores and returns a random value with which a follower can detect that its source is
+// the follower's own registry. The registry ID cannot show this, because a copy of a data directory
+// has the same ID as the original. A summary that contains the new value must come from this
 // registry.
 func (s *Store) NewProbe(ctx context.Context) (string, error) {
 	probe := rand.Text()

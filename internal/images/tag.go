@@ -82,7 +82,9 @@ func (s *Store) deleteTag(ctx context.Context, repository, tag, actor string, co
 		if err := s.db.ScheduleReviews(ctx, s.records.Now(), db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: t.Digest}); err != nil {
 			return err
 		}
-		if client.Err() != nil { // the client has disconnected; see put.attempt
+		// Stop if the client has disconnected, because it may since have pushed something newer
+		// through another registry.
+		if client.Err() != nil {
 			return context.Cause(client)
 		}
 		if condition == nil {
@@ -117,7 +119,8 @@ func (s *Store) Untag(ctx context.Context, repository string, t *db.Tag, c db.Ta
 // untagSteps returns the steps that write the tombstones of tags, and then remove the tags from the
 // tag list and the quota ledgers.
 func (s *Store) untagSteps(repository string, removals ...tagChange) []store.Step {
-	slices.SortStableFunc(removals, func(a, b tagChange) int { return cmp.Compare(b.rec.Timestamp, a.rec.Timestamp) }) // see store.Entries
+	// store.Entries needs the newest entry first.
+	slices.SortStableFunc(removals, func(a, b tagChange) int { return cmp.Compare(b.rec.Timestamp, a.rec.Timestamp) })
 	var tombstones []*format.Record
 	var names, items []format.ListEntry
 	for _, c := range removals {

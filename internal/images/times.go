@@ -15,7 +15,8 @@ import (
 type ManifestTimes struct {
 	By     string    `json:"by,omitempty"`
 	Pushed time.Time `json:"pushed,omitzero"`
-	// Renewed is the Mtime of the manifest's record, or zero if that equals Pushed.
+	// Renewed is when the manifest's record was last modified (its Mtime), for example by a
+	// repeated push. It is zero if that time equals Pushed.
 	Renewed time.Time `json:"renewed,omitzero"`
 	// Version is the timestamp of the manifest's record.
 	Version format.Timestamp `json:"version,omitempty"`
@@ -26,11 +27,12 @@ func ManifestTimesOf(m *db.Manifest, rec *format.Record) ManifestTimes {
 	return ManifestTimes{By: m.By, Pushed: m.Pushed.UTC(), Renewed: unlessEqual(rec.Mtime.Time(), m.Pushed), Version: rec.Timestamp.Step(0)}
 }
 
-// TagTimes holds the times of a tag that its history lacks. The zero value means that they are
-// unknown.
+// TagTimes holds the times that a backup must store for a tag in addition to the tag's history. The
+// zero value means that these times are unknown.
 type TagTimes struct {
-	// Listed is the result of db.TagSet, and Pushed is the result of db.DB.LastPush. Each is zero
-	// if it equals the time of the tag's newest state.
+	// Listed is the time at which the tag was set, according to its entry in the tag list. Pushed
+	// is the time of the tag's last push, even if that push did not change the tag. Each field is
+	// zero if it equals the time of the tag's newest state.
 	Listed time.Time `json:"listed,omitzero"`
 	Pushed time.Time `json:"pushed,omitzero"`
 	// Version is the timestamp of the tag's record.
@@ -49,7 +51,7 @@ func (s *Store) TagTimes(ctx context.Context, repository string, t *db.Tag, e fo
 	return times, err
 }
 
-// unlessEqual returns t, or the zero time if t equals the default.
+// unlessEqual returns t in UTC, or the zero time if t equals byDefault.
 func unlessEqual(t, byDefault time.Time) time.Time {
 	if t.Equal(byDefault) {
 		return time.Time{}
@@ -57,7 +59,7 @@ func unlessEqual(t, byDefault time.Time) time.Time {
 	return t.UTC()
 }
 
-// orDefault is the inverse of unlessEqual.
+// orDefault returns t, or byDefault if t is zero. It reverses unlessEqual.
 func orDefault(t, byDefault time.Time) time.Time {
 	if t.IsZero() {
 		return byDefault

@@ -20,7 +20,8 @@ func (s *Store) LoadToolState(ctx context.Context, name string) ([]byte, error) 
 	return state.Content(), err
 }
 
-// ToolState is one version of a tool's value.
+// ToolState is one version of a small named value that a tool keeps in the registry's storage, such
+// as the tool's progress.
 type ToolState struct {
 	name   string
 	record *format.Record // nil if the value has never existed
@@ -54,8 +55,9 @@ func (s *Store) ReadToolState(ctx context.Context, name string) (ToolState, erro
 	return ToolState{name, rec}, nil
 }
 
-// ReplaceToolState stores the version that follows old, even if the disk is full. It fails with
-// kv.ErrStale if old is no longer current.
+// ReplaceToolState replaces the version old of a tool's value with new content, as a
+// compare-and-swap. It fails with kv.ErrStale if old is no longer the current version. It works
+// even if the disk is full.
 func (s *Store) ReplaceToolState(ctx context.Context, old ToolState, content []byte) (ToolState, error) {
 	ctx, cancel := s.db.DetachFreeing(ctx)
 	defer cancel()

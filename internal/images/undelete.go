@@ -61,11 +61,15 @@ type restoration struct {
 	by     string                 // the user name to record in tag histories
 	pushed time.Time              // when the manifest was first pushed
 	wanted func(now *db.Tag) bool // reports whether a tag is to be set, given its present state
-	// tagPushed holds the time of each tag's last push, which an undelete must not renew.
+	// tagPushed holds the time of each tag's last push. An undelete keeps these times, so that the
+	// restored tags do not count as newly pushed.
 	tagPushed map[string]time.Time
-	// requested is true for an undelete, and false if a push or a pull repairs a race. An undelete
-	// gives the manifest the timestamp of its new back-references, as a push does. Otherwise, the
-	// next deletion would not supersede them, and they would look like a push in progress.
+	// requested is true if a user has asked for an undelete. It is false if a push or a pull
+	// restores the manifest because it raced with a deletion.
+	//
+	// Like a push, an undelete gives the manifest's record the same timestamp as the
+	// back-references that it adds. If the record were older, the next deletion would also be older
+	// than these back-references, and they would look like a push in progress.
 	requested bool
 }
 
@@ -165,7 +169,8 @@ func (u *undeletion) restoreTag(ctx context.Context) error {
 		return fmt.Errorf("%s: %w: the tag exists", &u.request, ErrNotDeleted)
 	}
 	if want := u.request.IfMatch; want != "" && want != t.Digest {
-		// The push method detects any change that happens after this check.
+		// If the tag changes after this check, undeletion.push detects the change and does not set
+		// the tag.
 		return fmt.Errorf("%s:%s: %w: the tag points to %s", u.request.Repository, u.request.Tag, ErrPrecondition, cmp.Or(string(t.Digest), "nothing"))
 	}
 	d := u.request.Digest
@@ -401,7 +406,9 @@ func (u *undeletion) restoreAttached(ctx context.Context, d digest.Digest, subje
 		if err != nil {
 			return err
 		}
-		if before, ok := t.DeletedWith(d, subject); ok && before != d { // the manifest's own tags come last
+		// Skip a tag that pointed to d itself. The caller restores such tags later, together with
+		// d.
+		if before, ok := t.DeletedWith(d, subject); ok && before != d {
 			if err := u.restoreManifest(ctx, before, t); err != nil {
 				return err
 			}

@@ -43,13 +43,14 @@ func uploadVersion(base *format.Record, ts format.Timestamp) format.Timestamp {
 	return ts
 }
 
-// minIdle is the idle time after which a collector may remove an upload. It equals gc.minUploadIdle
-// minus a safety margin, in case the collector's clock is ten minutes ahead.
+// minIdle is the shortest idle time after which a garbage collector might remove an upload. A
+// collector waits for gc.minUploadIdle, but its clock may be up to ten minutes ahead, so minIdle is
+// shorter by a safety margin.
 const minIdle = timescale.Hour / 15
 
 // uploadRenewalInterval is how often the record of an upload is renewed while the upload receives
-// data. It is a third of gc.minUploadIdle, after which an idle upload may be removed from a full
-// disk.
+// data. The interval is a third of gc.minUploadIdle, which is the idle time after which an upload
+// may be removed from a full disk.
 const uploadRenewalInterval = timescale.Hour / 12
 
 // renewingReader reads the body of a request. While it receives data, however slowly, it renews the
@@ -101,8 +102,9 @@ func (s *Store) renewUpload(ctx context.Context, rec *format.Record) (*format.Re
 }
 
 // checkNotEnded returns ErrUploadUnknown if garbage collection ended an idle upload after the
-// caller read the upload's record. Call it only after the upload's content has been claimed for a
-// blob.
+// caller read the upload's record. Call it only after the blob was registered as a future owner of
+// the upload's content, so that garbage collection keeps the content if it ends the upload after
+// this check.
 func (s *Store) checkNotEnded(ctx context.Context, upload *format.Record) error {
 	if upload == nil || upload.Content.Empty() || upload.Mtime.Time().Add(minIdle).After(s.opt.Now()) {
 		return nil
@@ -114,8 +116,9 @@ func (s *Store) checkNotEnded(ctx context.Context, upload *format.Record) error 
 	return err
 }
 
-// StartUpload returns the ID of a new upload. Nothing is stored before the upload receives data, so
-// package api signs upload URLs in order to recognize the IDs that it has issued.
+// StartUpload returns the ID of a new upload. Nothing is stored until the upload receives data, so
+// the Store cannot tell which IDs it has issued. Package api signs the upload URLs for that
+// purpose.
 func (*Store) StartUpload(context.Context, string) (id string, err error) {
 	return NewUploadID(), nil
 }

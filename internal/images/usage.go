@@ -19,7 +19,7 @@ func (s *Store) RepositoryCount(ctx context.Context) (int, error) {
 
 // Usage is the size of a repository. Deleted images are not included.
 type Usage struct {
-	Tags      int // see CountTags
+	Tags      int // the number of tags, without attached tags such as sha256-HEX.sig
 	Manifests int
 	Bytes     int64 // manifests and their blobs, each counted once
 	Partial   bool  // Bytes is too low, because not all manifests were read
@@ -69,9 +69,11 @@ func (sizes partSizes) total() (bytes int64) {
 }
 
 // EachPartIn calls f for the manifests of several repositories and for their blobs, in the order of
-// the repositories. It passes the index of the repository, and may pass a blob more than once.
-// Small repositories share their requests. The field Bytes of each result is zero, because the
-// caller adds up the sizes.
+// the repositories. The first argument of f is the index in repositories. A blob may be passed more
+// than once. The manifests of small repositories are read together, to save storage requests.
+//
+// The result has one Usage for each repository. Its field Bytes is zero, because the caller adds up
+// the sizes in f.
 func (s *Store) EachPartIn(ctx context.Context, repositories []string, f func(int, Part) error) ([]Usage, error) {
 	keys := make([]string, 0, 2*len(repositories))
 	for _, name := range repositories {

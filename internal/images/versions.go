@@ -2,8 +2,8 @@ package images
 
 import "strings"
 
-// CompareVersions compares tags as versions: numbers by their value, so 1.10 follows 1.9, and a
-// release follows its candidates.
+// CompareVersions compares two tags as version numbers. It compares runs of digits by their numeric
+// value, so 1.10 sorts after 1.9. A release sorts after its release candidates.
 func CompareVersions(a, b string) int {
 	isDigit := func(c byte) bool { return c >= '0' && c <= '9' }
 	afterNumber := false

@@ -31,9 +31,9 @@ func (a *AwaitedBlobs) Add(size int64, until time.Time) {
 // ListReader is store.Records.List or store.Records.ListEverywhere.
 type ListReader func(ctx context.Context, name string) (*store.List, error)
 
-// AwaitedUntil returns the time until which a blob is kept for the manifest of its push. The result
-// is zero if that time has passed, or if a manifest of the repository has referred to the blob
-// since the push.
+// AwaitedUntil returns the time until which a recently pushed blob is kept because the manifest
+// that refers to it may still arrive. The result is zero if that time has passed, or if a manifest
+// of the repository has referred to the blob since the push.
 func (db *DB) AwaitedUntil(ctx context.Context, repository string, d digest.Digest, readList ListReader) (time.Time, error) {
 	links, err := readList(ctx, BlobBackrefList(d))
 	if err != nil {
@@ -50,8 +50,8 @@ func (db *DB) AwaitedUntil(ctx context.Context, repository string, d digest.Dige
 	return db.pendingUntil(pushed.Timestamp), nil
 }
 
-// pendingUntil returns how long a reference may still be written, given the time of its
-// back-reference.
+// pendingUntil returns the time until which a push may still write a reference, given the time at
+// which the push added the back-reference.
 func (db *DB) pendingUntil(announced format.Timestamp) time.Time {
 	return announced.Time().Add(min(PendingUseTimeout, db.opt.Grace))
 }
@@ -65,12 +65,12 @@ func hasEntryAfter(list *store.List, ts format.Timestamp) bool {
 	return false
 }
 
-// maxAwaitedChecks limits how many blobs a refused push examines, because a client may retry in a
-// loop.
+// maxAwaitedChecks limits how many blobs are examined to build the error message for a push that
+// exceeds a quota. The work must be bounded, because a client may retry in a loop.
 const maxAwaitedChecks = 256
 
-// awaitedIn adds up the blobs of unfinished pushes in a quota's ledger. It examines the largest of
-// the recent blobs, so the result may be too low.
+// awaitedIn adds up the blobs of unfinished pushes in a quota's ledger. It examines only the
+// maxAwaitedChecks largest of the recent blobs, so the result may be too low.
 func (db *DB) awaitedIn(ctx context.Context, scope *policy.Scope) (awaited AwaitedBlobs, err error) {
 	ledger, err := db.records.List(ctx, LedgerList(scope))
 	if err != nil {

@@ -29,6 +29,8 @@ func (db *DB) mayStillRefer(rec *format.Record, ts format.Timestamp) bool {
 	return Revivable(rec) || db.pendingUntil(ts).After(db.opt.Now()) && !Superseded(rec, ts)
 }
 
+// MayArrive reports whether a push that added a back-reference or list entry at ts may still write
+// its record. That is assumed for one grace period.
 func (db *DB) MayArrive(ts format.Timestamp) bool {
 	return ts.Time().Add(db.opt.Grace).After(db.opt.Now())
 }

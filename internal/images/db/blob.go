@@ -19,9 +19,10 @@ func (db *DB) ReadBlob(ctx context.Context, repository string, d digest.Digest) 
 	return both[0], both[1], nil
 }
 
-// Announce adds a repository to the back-references of a blob, and schedules a review of the link.
-// It must precede every write of a link. uploadKey is empty unless the content was uploaded under a
-// key other than the blob's.
+// Announce adds a repository to the back-references of a blob, and schedules a garbage collection
+// review of the link between the two. It must be called before every write of a link. uploadKey is
+// the key of the upload record that holds the content so far, or "" if the content was written for
+// the blob's own record.
 func (db *DB) Announce(ctx context.Context, ts format.Timestamp, repository string, d digest.Digest, content format.ContentID, uploadKey string) error {
 	return Concurrently(
 		func() error {
@@ -49,7 +50,7 @@ const (
 	AttrStarted    = "started"
 	AttrPurged     = "purged"   // on a tombstone: removed without a grace period
 	AttrRefused    = "refused"  // on a manifest's tombstone: the manifest never existed
-	AttrMirrored   = "mirrored" // on a manifest's tombstone: see WasMirrored
+	AttrMirrored   = "mirrored" // the manifest was mirrored from an upstream registry
 	attrExpired    = "expired"  // on a deleted manifest: a retention rule deleted it
-	AttrVersion    = "version"  // on a deleted manifest: see DeletedVersion
+	AttrVersion    = "version"  // the timestamp of the version that was deleted
 )

@@ -38,8 +38,8 @@ func (db *DB) AddToCatalog(ctx context.Context, repository string) error {
 	return db.records.Append(ctx, CatalogList, format.Add(repository, db.records.Now()))
 }
 
-// RemoveIfEmpty removes a repository that has neither manifests nor tags from the catalog. See
-// AddToCatalog.
+// RemoveIfEmpty removes a repository that has neither manifests nor tags from the catalog. It is
+// safe against a concurrent push, as the comment of AddToCatalog explains.
 func (db *DB) RemoveIfEmpty(ctx context.Context, repository string) error {
 	if empty, err := db.isEmpty(ctx, repository); err != nil || !empty {
 		return err

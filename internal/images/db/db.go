@@ -33,8 +33,8 @@ type Options struct {
 	Grace time.Duration
 	// Origin is the registry that this one mirrors; "" if images are pushed.
 	Origin string
-	// Renewal is the minimum age at which an existing record is rewritten when it is pushed again.
-	// Default and maximum: a twentieth of Grace.
+	// Renewal is how old a manifest's record must be before a repeated push rewrites the record to
+	// reset its age. Default and maximum: a twentieth of Grace.
 	Renewal time.Duration
 	// ReadOnly disables garbage collection in the background.
 	ReadOnly bool

@@ -71,6 +71,7 @@ func ValidateDigest(d digest.Digest) error {
 	return d.Validate()
 }
 
+// PackDigest returns the compact binary form in which lists store a digest.
 func PackDigest(d digest.Digest) string {
 	hash, err := hex.DecodeString(d.Encoded())
 	if code, ok := algorithms[d.Algorithm()]; ok && err == nil {
@@ -79,6 +80,7 @@ func PackDigest(d digest.Digest) string {
 	return "\x00" + string(d) // an algorithm that another package registered
 }
 
+// UnpackDigest reverses PackDigest.
 func UnpackDigest(s string) (digest.Digest, error) {
 	if s != "" && s[0] == 0 {
 		d := digest.Digest(s[1:])
@@ -105,6 +107,8 @@ const (
 func ManifestBackref(d digest.Digest) string { return manifestBackrefPrefix + PackDigest(d) }
 func TagBackref(tag string) string           { return TagBackrefPrefix + tag }
 
+// ParseBackref returns the manifest or the tag that the name of a back-reference denotes. The other
+// result is "".
 func ParseBackref(name string) (manifest digest.Digest, tag string, err error) {
 	if tag, ok := strings.CutPrefix(name, TagBackrefPrefix); ok {
 		return "", tag, nil
@@ -128,12 +132,13 @@ const AttrLegacyUpstream = "former"
 // BlocksList is the key of the list of blocked upstream images.
 const BlocksList = "blocks:"
 
-// DelayedList is the key of the list of the digests that delayed tags of a mirror serve or wait
-// for. Package delay defines its entries.
+// DelayedList is the key of the list in which a mirror tracks its delayed tags. A delayed tag keeps
+// serving its old digest for a while after it has moved upstream. The list holds the digests that
+// these tags serve or are waiting to serve. Package delay defines its entries.
 const DelayedList = "delayed:"
 
 // PulledList returns the key of the list that records when each manifest of a repository was last
-// pulled. See PulledPrecision.
+// pulled. The recorded times may be up to PulledPrecision too early.
 func PulledList(repo string) string { return "pulled:" + repo }
 
 // PulledPrecision is the resolution of recorded pull times. The last pull may be up to this much
@@ -168,32 +173,36 @@ func OwnerKey(repository string) string { return "source:" + repository }
 // source registry. An entry is renewed when an operator changes the repository.
 const FollowedList = "followed:"
 
-// ImportedList is the key of the list of repositories into which an export was imported. An entry's
-// Size is the time of the newest such export, in nanoseconds since 1970.
+// ImportedList is the key of the list of repositories into which an export was imported. The Size
+// field of an entry holds the time of the newest export that was imported into the repository, in
+// nanoseconds since 1970.
 const ImportedList = "imported:"
 
 // PurgedList is the key of the list of the manifests and links that an operator has purged. Entries
-// are named by the keys of their tombstones, and stay even if the content is pushed again. A fence
-// means that the list also has the purges of earlier versions, which did not write it.
+// are named by the keys of their tombstones, and stay even if the content is pushed again. Earlier
+// releases did not write this list. A fence (a timestamp marker) in the list means that their
+// purges have since been added.
 const PurgedList = "purged:"
 
 // RetentionPauseKey is the key of the record whose Mtime is when retention was last paused.
 const RetentionPauseKey = "retention-pause:"
 
-// RunningList is the key of the list of environments and of the images that run in them. See
-// package running.
+// RunningList is the key of the list that records the deployment environments, and which images
+// each environment reports as running. Package running defines its entries.
 const RunningList = "running:"
 
 // FollowStatusKey returns the key under which the follower of a source registry stores its lease
 // and its status.
 func FollowStatusKey(source string) string { return "follower:" + source }
 
-// FollowProbeKey is the key of a random value by which a follower recognizes its own registry.
+// FollowProbeKey is the key of a random value with which a follower detects that the source that it
+// is configured to replicate from is its own registry.
 const FollowProbeKey = "follow-probe"
 
-// FollowDifferencesList returns the key of the list of differences between this registry and a
-// source, which an operator can acknowledge.
+// FollowDifferencesList returns the key of the list of the differences between this registry and a
+// source registry that it replicates from. An operator can acknowledge these differences.
 func FollowDifferencesList(source string) string { return "differences:" + source }
 
-// FollowChangesList returns the key of the list of tags that a source has moved or deleted.
+// FollowChangesList returns the key of the list of tags that a source registry has moved or
+// deleted.
 func FollowChangesList(source string) string { return "changes:" + source }

@@ -116,7 +116,8 @@ func ClaimID(name string) string {
 // Tally is the sum of the entries of a ledger.
 type Tally struct{ Bytes, Tags int64 }
 
-// Count returns the totals of a ledger. Claims count only if includeClaim accepts them.
+// Count returns the totals of a ledger. An entry that is a claim (a reservation by a push in
+// progress) counts only if includeClaim returns true for it.
 func Count(list *store.List, includeClaim func(name, claim string) bool) (sum Tally) {
 	last, size := "", int64(0)
 	for e := range list.All() {

@@ -140,7 +140,8 @@ type reconcileLimiter struct {
 	last map[string]time.Time
 }
 
-// begin reports whether a ledger is due for reconciliation.
+// begin reports whether a ledger is due for reconciliation. If so, it records now as the time of
+// the ledger's last reconciliation.
 func (r *reconcileLimiter) begin(list string, now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

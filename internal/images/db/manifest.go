@@ -78,9 +78,11 @@ func (m *Manifest) AllowMissing(doc *Document) {
 
 // Manifest is a manifest or an index as it was pushed.
 type Manifest struct {
-	Digest       digest.Digest
-	MediaType    string
-	ArtifactType string        // artifactType, or else the media type of the config, as the specification defines it for referrers
+	Digest    digest.Digest
+	MediaType string
+	// ArtifactType is the manifest's artifactType field or, if that is empty, the media type of its
+	// config. The OCI specification defines this fallback for referrers.
+	ArtifactType string
 	Subject      digest.Digest // "" for none
 	Annotations  map[string]string
 	Size         int64

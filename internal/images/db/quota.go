@@ -31,7 +31,8 @@ func (db *DB) quotaError(ctx context.Context, r *refusal) *PolicyError {
 	return &PolicyError{Rule: r.quota.Name, Message: fmt.Sprintf("rule %q: quota exceeded for %s: %s", r.quota.Name, r.scope, detail)}
 }
 
-// spaceRemedy says how to make room for a push that exceeds a limit on bytes.
+// spaceRemedy returns advice for the error message on how to make room for a push that exceeds a
+// quota of bytes.
 func (db *DB) spaceRemedy(ctx context.Context, r *refusal) string {
 	const (
 		raise  = "ask an administrator to raise the quota"

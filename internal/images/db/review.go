@@ -16,16 +16,19 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// A Review is a scheduled task of garbage collection: when it is due, the collector removes its
-// subject if nothing refers to it. Reviews are scheduled before the write that they cover, so the
-// collector misses no garbage. A superfluous review does no harm.
+// A Review is a scheduled task of garbage collection: when it is due, the collector removes the
+// object that the review names if nothing refers to that object. An operation schedules its reviews
+// before the write that may leave garbage, so the collector misses no garbage. A superfluous review
+// does no harm.
 //
 // Reviews are listed by hour and shard. The name of an entry encodes the whole review, so
-// duplicates collapse.
+// scheduling the same review twice in one list leaves only one entry.
 type Review struct {
 	Kind       ReviewKind
 	Repository string
-	// Name is a tag, or the ID of an upload or removal. The other kinds have a Digest.
+	// Name identifies the object in the review of a tag, an upload, or a repository's removal: it
+	// is the tag's name, or the ID of the upload or removal. All other kinds of review use Digest
+	// instead.
 	Name   string
 	Digest digest.Digest
 	// Content identifies the content that was uploaded for the blob in a ReviewLink. That content

@@ -29,8 +29,9 @@ const ScanningKey = "scanning:"
 // RemoveScan removes the scan result of a manifest, if there is one. The result's chunks go to the
 // trash, unless destroy is true, in which case they are removed immediately.
 //
-// Callers delete the manifest first, and a scan reads the manifest again after it has written its
-// result, so at least one of the two removes the result.
+// RemoveScan is safe against a concurrent scan. Callers delete the manifest before they call
+// RemoveScan, and a scan checks that the manifest still exists after it has written its result.
+// Either RemoveScan or the scan therefore removes the result.
 func (db *DB) RemoveScan(ctx context.Context, repository string, d digest.Digest, destroy bool) error {
 	rec, err := db.records.Read(ctx, ScanKey(repository, d))
 	if err != nil {

@@ -5,13 +5,14 @@ import (
 	"encoding/binary"
 )
 
-// ShortHash identifies a digest or a key in the large in-memory sets of a measurement. A collision
-// is very unlikely, and would only make the measurement omit one blob.
+// ShortHash is a 64-bit hash that stands for a digest or a key in the large in-memory sets that
+// measure the use of space. A collision is very unlikely, and would only make the measurement omit
+// one blob.
 type ShortHash uint64
 
 // MaxShortHashes is the number of hashes that a measurement keeps in memory, at about 50 bytes
-// each. With more names than that, it works in partitions, and repeats its reads for each
-// partition.
+// each. If there are more digests or keys, the measurement partitions them by hash, and repeats its
+// reads for each partition.
 const MaxShortHashes = 5_000_000
 
 // ShortHashOf returns the hash of a name, and the partition that the name belongs to.

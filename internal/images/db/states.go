@@ -68,8 +68,9 @@ func (db *DB) NeedsRefresh(r *format.Record) bool {
 	return r.Mtime.Time().Add(db.opt.Renewal).Before(db.opt.Now())
 }
 
-// Link links a blob to a repository. The caller must have read oldLink and the blob's record after
-// Announce.
+// Link makes a blob readable in a repository by writing a link record, and returns that record.
+// oldLink is the repository's current link record, or nil. The caller must first call Announce, and
+// must read oldLink and the blob's record only afterwards.
 func (db *DB) Link(ctx context.Context, repository string, d digest.Digest, oldLink *format.Record, actor string) (*format.Record, error) {
 	if Visible(oldLink) {
 		return oldLink, nil
@@ -151,8 +152,9 @@ func (db *DB) StoreAndLink(
 	return blob, link, db.records.WriteAll(ctx, changed)
 }
 
-// blobVersion returns the record for a pushed blob, and whether it still has to be written. A push
-// of an evicted blob keeps its bytes, because the object may be damaged.
+// blobVersion returns the record for a pushed blob, and whether it still has to be written. If the
+// existing blob is evicted, the new record stores the pushed bytes on the disk, because the blob's
+// object in the bucket may be damaged.
 func (db *DB) blobVersion(
 	ctx context.Context, d digest.Digest, old *format.Record, content format.Content, inline []byte,
 ) (rec *format.Record, isNew bool, err error) {

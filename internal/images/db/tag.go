@@ -33,7 +33,7 @@ type Tag struct {
 	History []TagChange
 
 	Record *format.Record
-	rule   int // see tagValue.Rule
+	rule   int // the version of the timestamp rule that the tag's writer followed
 }
 
 // TagChange is a state of a tag. Digest is "" if the tag was deleted.
@@ -44,7 +44,8 @@ type TagChange struct {
 	With   digest.Digest `json:"w,omitempty"` // the manifest whose deletion deleted the tag
 	// Undeleted is true if an undelete set the tag. Earlier releases set By to ByUndelete instead.
 	Undeleted bool `json:"u,omitempty"`
-	// Version is the timestamp of the deleted version of With.
+	// Version is set if the tag was deleted together with the manifest With. It is the timestamp of
+	// the version of that manifest that was deleted.
 	Version format.Timestamp `json:"v,omitempty"`
 }
 
@@ -56,8 +57,9 @@ const MaxHistory = 50
 type tagValue struct {
 	TagChange
 	History []TagChange `json:"h,omitempty"`
-	// Rule is the version of the timestamp rule (see the constant rule) that the tag's writer
-	// followed. Releases that do not set Rule can undo the pushes of other registries.
+	// Rule is the version of the rules for assigning timestamps that the tag's writer followed. It
+	// is 0 if an earlier release wrote the tag. Such a release can undo the pushes of other
+	// registries on the same storage.
 	Rule int `json:"r,omitempty"`
 }
 
@@ -78,8 +80,8 @@ func (t *Tag) Pusher() string {
 	return lastSet(append([]TagChange{t.TagChange}, t.History...), t.Digest).By
 }
 
-// lastSet returns the newest state that points to d, except for those that undid a deletion of the
-// tag.
+// lastSet returns the newest state in which the tag points to d. It skips the states that an
+// undelete wrote to restore the deleted tag.
 func lastSet(states []TagChange, d digest.Digest) TagChange {
 	for i, c := range states {
 		restored := c.undeleted() && i+1 < len(states) && states[i+1].Digest == ""
@@ -101,15 +103,17 @@ func TagEntryValue(set time.Time) []byte {
 }
 
 // Announced returns the time at which an entry was added to a tag list or a back-reference list.
-// That is usually the entry's timestamp. After a conditional write, a repeated push, or a restore,
-// the entry has its record's timestamp, which can be years old, and Size holds the real time.
+// That is usually the entry's timestamp. However, a conditional write, a repeated push, or a
+// restore gives the entry the timestamp of the record that it names, which can be years old. Such
+// an entry stores the time at which it was really added in its Size field.
 func Announced(e *format.ListEntry) format.Timestamp {
 	return max(e.Timestamp, format.Timestamp(e.Size))
 }
 
 // Pending reports whether the push that wrote a list entry has not written its record yet. rec is
-// the record that the entry names, or nil if there is none. The record's arrival changes no list,
-// so a reader must read it again. After a failed push, the entry stays pending.
+// the record that the entry names, or nil if there is none. Writing the record changes no list, so
+// a caller that watches only the lists would miss the write, and must read the record again later.
+// After a failed push, the entry stays pending.
 func Pending(e *format.ListEntry, rec *format.Record) bool {
 	return !e.Dropped() && (rec == nil || rec.Timestamp < e.Timestamp)
 }
@@ -189,7 +193,9 @@ func (db *DB) WarnOfOldRegistry(t *Tag) {
 func (t *Tag) ChangedRecord(repository string, c TagChange, version, changedAt format.Timestamp) (*format.Record, error) {
 	c.Set = changedAt.Time()
 	v := tagValue{TagChange: c, Rule: rule}
-	if !t.Set.IsZero() { // otherwise the tag was never set; see RemoveTagName
+	// A tag that was never set has no earlier state, although RemoveTagName may have written a
+	// tombstone for it.
+	if !t.Set.IsZero() {
 		v.History = append([]TagChange{t.TagChange}, t.History...)
 		v.History = v.History[:min(len(v.History), MaxHistory)]
 	}

@@ -46,9 +46,11 @@ func (c *Collector) readLastRun(ctx context.Context) {
 	}
 }
 
-// InitCursors initializes the cursors of a new storage, and must be called before it is filled.
-// Without the cursors, the first run, fsck, scrub, and du would query the review and trash lists of
-// every hour since timescale.Epoch. A failure has no other effect, so it is only logged.
+// InitCursors initializes the cursors of a new storage, which record the hours that garbage
+// collection and the trash have already processed. It must be called before any data is written to
+// the storage. Without the cursors, the first run, fsck, scrub, and du would query the review and
+// trash lists of every hour since timescale.Epoch. A failure has no other effect, so it is only
+// logged.
 func (c *Collector) InitCursors(ctx context.Context) {
 	if err := c.initCursors(ctx); err != nil && ctx.Err() == nil {
 		c.opt.Logger.Debug("cannot find out whether the storage is new; the first garbage collection takes longer", "error", err)
@@ -99,7 +101,9 @@ func (c *Collector) Start() (stop func()) {
 		var retained, handled, reviewed time.Time
 		if !c.opt.ReadOnly {
 			c.InitCursors(ctx)
-			_, _ = c.images.SharedSecret(ctx) // create it before the disks can be full; its first use tries again
+			// Create the shared secret now, before the disks can fill up. A failure is ignored,
+			// because the first use of the secret tries to create it again.
+			_, _ = c.images.SharedSecret(ctx)
 		}
 		c.readLastRun(ctx)
 		pause := firstPause(c.opt.Now().Sub(c.Stats().Completed))
@@ -275,7 +279,9 @@ func (c *Collector) runOnce(ctx context.Context) {
 		trash, err = c.records.EmptyTrash(ctx)
 		err = cmp.Or(err, skipped)
 	}
-	c.task().Report(ctx, err) // The end of the window cancels ctx, so it is not a failure.
+	// When the garbage collection window ends, ctx is canceled, so Report does not count the
+	// interrupted run as a failure.
+	c.task().Report(ctx, err)
 	chunks := trash.Chunks
 	if !errors.Is(err, context.Canceled) {
 		failed := err
@@ -299,11 +305,12 @@ func (c *Collector) runOnce(ctx context.Context) {
 	}, how...)...)
 }
 
-// leaseDuration is two average intervals between runs, so the holder keeps the lease by running
-// again.
+// leaseDuration is how long the garbage collection lease lasts. It is twice the average interval
+// between runs, so the holder's next run renews the lease before it expires.
 const leaseDuration = 2 * runInterval
 
-// newLease returns the garbage collection lease. If holder is empty, it is random.
+// newLease returns the garbage collection lease for the given holder name. If holder is empty, a
+// random name is used.
 func (c *Collector) newLease(holder string) *lease.Lease {
 	return lease.New(lease.Options{Duration: leaseDuration, Holder: holder, Now: c.opt.Now})
 }
@@ -314,7 +321,9 @@ func (c *Collector) newLease(holder string) *lease.Lease {
 func (c *Collector) takeLease(ctx context.Context, l *lease.Lease) (bool, error) {
 	ctx = kv.Reclaim(ctx)
 	rec, err := c.records.Read(ctx, db.CollectorLeaseKey)
-	if kv.IsUnreadable(err) { // The lease only saves work, so collect without it. Scrub reports the record.
+	// The lease only avoids duplicate work, so collect without it if its record is unreadable. The
+	// scrub command reports the damaged record.
+	if kv.IsUnreadable(err) {
 		return true, nil
 	}
 	if err != nil {
@@ -325,7 +334,9 @@ func (c *Collector) takeLease(ctx context.Context, l *lease.Lease) (bool, error)
 	}
 	ts := c.records.Now()
 	mine := &format.Record{State: format.StateLive, Timestamp: ts, Mtime: ts, Name: db.CollectorLeaseKey, Inline: []byte(l.Holder())}
-	if rec != nil && c.records.FromTheFuture(rec.Timestamp) { // An ordinary write would lose against it.
+	// An ordinary write could not replace a record whose timestamp is in the future, so reset the
+	// record.
+	if rec != nil && c.records.FromTheFuture(rec.Timestamp) {
 		return true, c.records.Reset(ctx, mine)
 	}
 	if err := c.records.Write(ctx, mine); err != nil {

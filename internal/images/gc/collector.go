@@ -16,8 +16,9 @@ type Options struct {
 	// Window returns how much longer garbage may be collected, or 0 outside of a collection window.
 	// An unfinished run continues in the next window. Default: always.
 	Window func(now time.Time) time.Duration
-	// Refused returns when a write last failed for lack of space; the zero time for never. Garbage
-	// is then collected early, and unfinished uploads are removed. Default: never.
+	// Refused returns the time at which a write last failed for lack of space, or the zero time if
+	// none has failed. After such a failure, the collector runs early and removes idle uploads. If
+	// Refused is nil, the collector does not react to a full disk.
 	Refused func() time.Time
 	// Expired is called for everything that a retention rule deletes in the background.
 	Expired func(Expired)

@@ -13,8 +13,8 @@ import (
 // FreeQuota permanently removes the deleted images of some repositories, including those that
 // retention rules deleted, so that their layers no longer count towards quotas. Deleted images of
 // other repositories remain restorable. Content that no other repository needs goes to the trash.
-// FreeQuota fails with *db.PolicyError unless each repository has a quota that limits bytes. It
-// needs every group, and can be repeated after an interruption.
+// FreeQuota fails with *db.PolicyError unless each repository has a quota that limits bytes. Every
+// group must be reachable. The call can be repeated after an interruption.
 func (c *Collector) FreeQuota(ctx context.Context, repositories []string) (Result, error) {
 	r := &collection{Collector: c, seen: make(map[string]bool), now: c.opt.Now(), only: make(map[string]bool)}
 	r.ignoresGrace, r.removedManifests = true, make(map[string]bool)

@@ -22,7 +22,8 @@ type Garbage struct {
 	// deleted images. All of this is removed after the grace period.
 	Blobs int   `json:"blobs"`
 	Bytes int64 `json:"bytes"`
-	// Trash is content that was removed but is kept for readers.
+	// Trash is the size in bytes of the content that was removed, but is kept so that downloads in
+	// progress can finish.
 	Trash int64 `json:"trash"`
 }
 
@@ -32,8 +33,9 @@ func (c *Collector) Garbage(ctx context.Context) (Garbage, error) {
 	return c.WeightedGarbage(ctx, countOnce)
 }
 
-// Weight returns how many blobs a blob stands for in a measurement. It is 0 for a blob that need
-// not be read, because it is known to be in use or is not in the sample.
+// Weight returns the factor by which a blob is multiplied when garbage is estimated from a sample
+// of the blobs. It returns 0 for a blob that need not be read, because the blob is known to be in
+// use or is not in the sample.
 type Weight func(digest.Digest) int
 
 func countOnce(digest.Digest) int { return 1 }
@@ -210,8 +212,9 @@ func (w *garbageSum) addBlobs(ctx context.Context, reviews []db.Review) error {
 	return err
 }
 
-// examineNextLinks removes the first link of each suspect, and marks the suspect as needed if a
-// manifest of that repository refers to the blob, or may be about to.
+// examineNextLinks examines the next repository of each suspect (a blob that may be garbage), and
+// removes that repository from suspect.links. It marks the suspect as needed if a manifest of the
+// repository refers to the blob, or may be about to.
 func (w *garbageSum) examineNextLinks(ctx context.Context, suspects []*suspect) error {
 	keys := make([]string, len(suspects))
 	for i, c := range suspects {

@@ -12,19 +12,19 @@ import (
 )
 
 // collectNow immediately removes the garbage that would otherwise wait for the end of a grace
-// period: deleted manifests, and the data that only these manifests need. Like a purge, it needs
-// all groups. It keeps an object with a recent back-reference, because the reference may still be
+// period: deleted manifests, and the data that only these manifests need. Every group must be
+// reachable. It keeps an object with a recent back-reference, because the reference may still be
 // written. It also keeps a recently pushed layer until a manifest has referred to the layer.
 //
 // A client that has just found a layer in this registry, but has not pushed its manifest yet, may
 // have to push the layer again.
 //
-// Manifests that are deleted after the start remain restorable. The work is therefore finite,
-// however long clients keep deleting.
+// Manifests that are deleted after collectNow has started remain restorable. The run therefore ends
+// even if clients keep deleting manifests.
 func (r *collection) collectNow(ctx context.Context) error {
 	r.immediate = true
-	// Reading the reviews advances the clock past the deletions of registries whose clocks are
-	// ahead.
+	// Read the reviews only to advance the logical clock. The start time is then later than all
+	// earlier deletions, even if the registry that wrote them has a clock that is ahead.
 	if err := r.eachPendingReview(ctx, nil, func(db.Review) error { return nil }); err != nil {
 		return err
 	}
@@ -136,7 +136,8 @@ func (r *collection) countPurged(p *purge, review db.Review, err error) error {
 	return err
 }
 
-// withinGrace reports whether ts is within the grace period.
+// withinGrace reports whether less than a grace period has passed since ts. It is always false
+// while the run ignores grace periods.
 func (r *collection) withinGrace(ts format.Timestamp) bool {
 	return !r.immediate && ts.Time().Add(r.opt.Grace).After(r.now)
 }
@@ -151,8 +152,8 @@ func (r *collection) staysRestorable(ctx context.Context, repository string, d d
 
 // spared reports whether a manifest keeps its grace period although the run ignores grace periods.
 // This applies to manifests that a retention rule deleted: no user chose to delete them, so their
-// owner needs time to notice. It also applies to running images, and to manifests that were deleted
-// during the run.
+// owner needs time to notice. It also applies to images that an environment reports as running, and
+// to manifests that were deleted during the run.
 func (r *collection) spared(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (bool, error) {
 	if r.deletedMeanwhile(rec) {
 		return true, nil
@@ -160,7 +161,9 @@ func (r *collection) spared(ctx context.Context, repository string, d digest.Dig
 	if !db.Restorable(rec) || !r.db.RestorableUntil(rec).After(r.now) {
 		return false, nil
 	}
-	if r.immediate { // A purge spares nothing.
+	// Only immediate garbage collection keeps running images. A purge, which also calls this
+	// method, removes them.
+	if r.immediate {
 		if runs, err := r.running.Protects(ctx, r.images, repository, d); err != nil || runs {
 			return runs, err
 		}
@@ -192,8 +195,9 @@ func (r *collection) sparedTag(t *db.Tag, d digest.Digest) bool {
 	return r.sparesExpired && expired && t.Set.Add(r.opt.Grace).After(r.now)
 }
 
-// mayArrive reports whether a write might still be in progress. A writer first adds a
-// back-reference, and then writes the reference itself.
+// mayArrive reports whether a push that added a back-reference at the given time may still be in
+// progress. A push first adds the back-reference, and only later writes the record that holds the
+// reference.
 func (r *collection) mayArrive(announced format.Timestamp) bool {
 	if r.immediate {
 		return announced.Time().Add(min(db.PendingUseTimeout, r.opt.Grace)).After(r.now)

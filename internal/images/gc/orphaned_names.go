@@ -17,8 +17,8 @@ import (
 // its tags, so the collector can find orphaned names through the pending reviews, long before these
 // reviews are due.
 
-// removeOrphanedNames removes the orphaned names that pushes and deletions left in the tag lists
-// during the given time range.
+// removeOrphanedNames removes the orphaned names (entries whose tag does not exist) that
+// interrupted pushes and deletions left in the tag lists during the given time range.
 func (r *collection) removeOrphanedNames(ctx context.Context, from, to time.Time) error {
 	since, until := format.Timestamp(from.UnixNano()), format.Timestamp(to.UnixNano())
 	seen := make(map[string]bool)
@@ -46,8 +46,9 @@ func (r *collection) removeOrphanedNames(ctx context.Context, from, to time.Time
 	return nil
 }
 
-// removeOrphanedNamesOf checks all tags in the back-references of a manifest, and removes the
-// orphaned names among them.
+// removeOrphanedNamesOf examines each tag in the back-references of the reviewed manifest. If the
+// tag does not exist, but has an entry in the tag list that was added before until, the entry is
+// removed.
 func (r *collection) removeOrphanedNamesOf(ctx context.Context, review db.Review, until format.Timestamp) error {
 	backrefs, err := r.records.List(ctx, db.BackrefList(review.Repository, review.Digest))
 	if err != nil {
@@ -76,11 +77,12 @@ func (r *collection) removeOrphanedNamesOf(ctx context.Context, review db.Review
 func (c *Collector) pushTimeout() time.Duration { return c.opt.Timeout + format.MaxAhead }
 
 // orphanedNamesDelay is how long a registry waits after startup, in addition to pushTimeout, before
-// it removes orphaned names.
+// it removes the tag list entries whose tags do not exist.
 const orphanedNamesDelay = timescale.Hour / 360
 
-// removeOrphanedNamesAfterStart removes orphaned names soon after startup instead of in the next
-// run, because this registry may be restarting after a crash.
+// removeOrphanedNamesAfterStart removes the tag list entries whose tags do not exist. It does so
+// soon after startup instead of waiting for the next run, because a crash leaves such entries, and
+// this registry may be restarting after a crash.
 func (c *Collector) removeOrphanedNamesAfterStart(ctx context.Context) {
 	if sleep.For(ctx, c.pushTimeout()+orphanedNamesDelay) != nil {
 		return

@@ -17,7 +17,7 @@ func PauseRetention(ctx context.Context, s *images.Store) (until time.Time, err 
 	return s.Now().Add(retentionPause), s.DB().Records().Save(ctx, db.RetentionPauseKey, nil)
 }
 
-// retainUnlessPaused is like retainEverywhere, but obeys PauseRetention.
+// retainUnlessPaused applies the retention rules, unless PauseRetention has suspended them.
 func (c *Collector) retainUnlessPaused(ctx context.Context, report func(Expired)) error {
 	if rules := c.db.Rules(); rules != nil && len(rules.Retention) > 0 {
 		pause, err := c.records.Read(ctx, db.RetentionPauseKey)

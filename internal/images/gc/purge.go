@@ -35,7 +35,8 @@ type Purged struct {
 	Blobs []digest.Digest
 	Gone  []digest.Digest // the Blobs whose content was removed, because no other repository has them
 	Bytes int64           // the total size of Gone
-	// Evicted lists the entries of Gone that were only in the bucket, which keeps their objects.
+	// Evicted lists the blobs in Gone whose content was only in the bucket. The purge does not
+	// delete their objects from the bucket.
 	Evicted []digest.Digest
 	// Shared lists the blobs that remain because they are still referenced.
 	Shared []SharedBlob
@@ -54,8 +55,9 @@ type SharedBlob struct {
 // repository has no such manifest or blob. Every group must answer. Reads of the removed blobs that
 // are in progress fail.
 //
-// Purge takes the steps of a deletion, so either it sees the back-reference of a concurrent push,
-// or the push finds that the content is missing.
+// Like a deletion, Purge marks its target before it reads the target's back-references. Either
+// Purge therefore sees the back-reference of a concurrent push, or the push finds that the content
+// is missing.
 func (c *Collector) Purge(ctx context.Context, request Purge) (done Purged, err error) {
 	if err := images.CheckRepository(request.Repository); err != nil {
 		return done, err
@@ -131,7 +133,8 @@ type Eviction struct {
 // Evict permanently removes a mirrored manifest, and the blobs that only it needs. Unlike Purge, it
 // ignores the rules that protect tags, and never removes pushed content. It fails with ErrPushed if
 // a client has pushed the manifest, and with *images.InUseError while an index lists it. The caller
-// must have checked that the groups are balanced.
+// must have checked that the groups are balanced, which means that each record is on the node that
+// owns it.
 func (c *Collector) Evict(ctx context.Context, e Eviction) error {
 	p := &purge{
 		collection: &collection{Collector: c, now: c.opt.Now()},
@@ -186,8 +189,9 @@ func (p *purge) manifest(ctx context.Context) (found bool, err error) {
 	return true, p.blobs(ctx, references)
 }
 
-// blobs removes the blobs of an erased manifest. A blob that a push may need does not hold up the
-// other blobs. The error names each such blob, because the manifest no longer leads to it.
+// blobs removes the blobs of an erased manifest. If a push in progress may need a blob, it skips
+// that blob and continues with the rest. The returned error names each skipped blob, because the
+// operator can no longer find it through the erased manifest.
 func (p *purge) blobs(ctx context.Context, references []db.Reference) error {
 	var delayed []string
 	for _, r := range references {
@@ -399,8 +403,8 @@ func (p *purge) removeBlob(ctx context.Context, d digest.Digest) (user string, e
 }
 
 // waitsForManifest reports whether a client has pushed a blob to the repository since the blob was
-// mirrored. The purge keeps such a blob, and garbage collection removes it later if no manifest
-// follows.
+// mirrored. An eviction from the cache keeps such a blob, and garbage collection removes it later
+// if no manifest follows.
 func (p *purge) waitsForManifest(ctx context.Context, d digest.Digest) (bool, error) {
 	if !p.evicts {
 		return false, nil

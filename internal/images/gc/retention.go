@@ -56,8 +56,8 @@ func (c *Collector) ApplyRetention(ctx context.Context, dry bool, report func(Ex
 	return c.dryRun(func(scratch *Collector) error { return scratch.retain(ctx, scratch.records.List, report) })
 }
 
-// awaitPulls returns when the pulls that ended before the call are stored, if a rule depends on
-// them.
+// awaitPulls makes sure that the times of all pulls that have already finished are in the storage.
+// It does nothing unless a retention rule depends on pull times.
 func (c *Collector) awaitPulls(ctx context.Context) error {
 	rules := c.db.Rules()
 	if rules == nil || !slices.ContainsFunc(rules.Retention, func(r policy.Retention) bool { return r.Pulled > 0 || r.Untagged > 0 }) {
@@ -71,14 +71,16 @@ func (c *Collector) awaitPulls(ctx context.Context) error {
 	return c.images.StorePulls(ctx)
 }
 
-// retainEverywhere applies the rules if all groups answer.
+// retainEverywhere applies the retention rules. It deletes nothing unless every group answers.
 func (c *Collector) retainEverywhere(ctx context.Context, report func(Expired)) error {
 	return c.retain(ctx, func(ctx context.Context, name string) (*store.List, error) {
 		if err := c.records.CheckHealthy(ctx); err != nil {
 			return nil, err
 		}
 		list, err := c.records.ListEverywhere(ctx, name)
-		if kv.IsUnreadable(err) { // every group has answered
+		// Every group has answered, although a replica of the list is unreadable, so fall back to a
+		// majority read.
+		if kv.IsUnreadable(err) {
 			return c.records.List(ctx, name)
 		}
 		return list, err
@@ -257,7 +259,7 @@ func (r *retainer) lastPull(ctx context.Context, d digest.Digest) (time.Time, er
 	return last.Add(db.PulledPrecision), err
 }
 
-// renewed reports whether a candidate was pushed again after the rules were evaluated.
+// renewed reports whether a tag was pushed again after the retention rules were evaluated.
 func (r *retainer) renewed(ctx context.Context, tag string) (bool, error) {
 	c := r.tags[tag]
 	at, err := r.db.LastPush(ctx, r.repository, tag, c.TagChange)
@@ -265,8 +267,8 @@ func (r *retainer) renewed(ctx context.Context, tag string) (bool, error) {
 }
 
 // expire deletes expired tags together with their manifest. If anything else keeps the manifest, it
-// deletes only the tags. It reports only the tags that it has deleted. A running image keeps all of
-// its tags.
+// deletes only the tags. It reports only the tags that it has deleted. It deletes nothing if an
+// environment reports the image as running.
 func (r *retainer) expire(ctx context.Context, d digest.Digest, tags []Expired) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -293,7 +295,7 @@ func (r *retainer) expire(ctx context.Context, d digest.Digest, tags []Expired) 
 		repushed, untagged := r.now.Sub(h.Repushed.Time()), policy.Untagged(r.rules)
 		switch {
 		case h.Holder != "":
-		case untagged != nil && repushed < untagged.Untagged: // that rule deletes the manifest later
+		case untagged != nil && repushed < untagged.Untagged: // the rule for untagged manifests deletes the manifest later
 		case repushed < db.PendingUseTimeout:
 			return nil
 		default:
@@ -431,8 +433,9 @@ func (r *retainer) untaggedSince(ctx context.Context, d digest.Digest, rec *form
 	if err != nil || h.Holder != "" {
 		return since, err
 	}
-	// Leave the parts of an image that a user has deleted to garbage collection. If a rule deleted
-	// them, an immediate run would spare them.
+	// If the manifest is a child or attachment of an image that a user has deleted, leave it to
+	// garbage collection. An immediate garbage collection keeps manifests that a retention rule
+	// deleted, so deleting the manifest here would keep the user from freeing its space.
 	if slices.ContainsFunc(h.Parents, func(p images.Parent) bool { return db.Restorable(p.Record) && !db.Expired(p.Record) }) {
 		return since, nil
 	}
@@ -440,8 +443,8 @@ func (r *retainer) untaggedSince(ctx context.Context, d digest.Digest, rec *form
 	if err != nil || m.Subject != "" { // the subject may still be pushed
 		return since, err
 	}
-	// Add Options.Renewal, because a repeated push within that time may not update the record; see
-	// db.DB.NeedsRefresh.
+	// Add Options.Renewal to the record's Mtime, because a repeated push within that interval may
+	// have left the record unchanged.
 	since = latest(m.Pushed, rec.Mtime.Time().Add(r.opt.Renewal))
 	for _, t := range h.OtherTags {
 		since = latest(since, t.Set)

@@ -240,9 +240,12 @@ func (r *collection) reportManifest(review db.Review) {
 	r.reportDecision(Removed, review, 0, time.Time{})
 }
 
-// manifestNeeded reports whether a manifest must be kept. The result later is true for an orphan
-// that may still get a holder, because a push is in progress or a deletion can be undone. It is also
-// true for an orphan that runs, so that the orphan is reviewed again after it has stopped.
+// manifestNeeded reports whether a manifest must be kept. It is needed unless it is an orphan: a
+// manifest that nothing keeps, and that belonged to a deleted index or image.
+//
+// The result later is true if an orphan must be reviewed again instead of being deleted now. This
+// is the case if a push in progress or an undelete may make the orphan needed again, or if an
+// environment reports the orphan as running.
 func (r *collection) manifestNeeded(ctx context.Context, review db.Review, rec *format.Record) (needed, later bool, err error) {
 	h, err := r.images.Holds(ctx, images.HoldQuery{Repository: review.Repository, Digest: review.Digest, Record: rec, Everywhere: true})
 	if err != nil || !h.Orphaned {

@@ -39,7 +39,7 @@ type Result struct {
 
 // RunOptions configure a run. The zero value executes all due reviews.
 type RunOptions struct {
-	// DryRun discards the changes of the run. Its reports are those of a real run.
+	// DryRun discards the changes of the run. The run reports the same results as a real run would.
 	DryRun bool
 	// If Now is true, the run removes garbage immediately instead of waiting for grace periods.
 	// Deleted images can then no longer be restored, and readers of their content fail.
@@ -76,9 +76,10 @@ const (
 type collection struct {
 	*Collector
 	Result
-	// ignoresGrace is set for the whole of a run that ends with collectNow.
+	// ignoresGrace is true if the run ends with an immediate collection (collectNow), which ignores
+	// grace periods. It is set from the start of such a run.
 	ignoresGrace bool
-	// immediate is set while grace periods are ignored.
+	// immediate is true once the run has begun its immediate collection, and ignores grace periods.
 	immediate bool
 	// sparesExpired keeps the grace period of images that retention rules deleted, even if
 	// immediate is set.
@@ -89,12 +90,13 @@ type collection struct {
 	report func(Decision)
 	seen   map[string]bool // reviews that were executed in this run
 	now    time.Time
-	// removedManifests has the keys of the manifests that were reported as removed, if ignoresGrace
-	// is set.
+	// removedManifests holds the keys of the manifests that were already reported as removed, so
+	// that none is reported twice. It is used only if ignoresGrace is set.
 	removedManifests map[string]bool
 	running          running.Guard
 
-	// skips is nil unless the run continues after an unreadable record.
+	// skips collects the errors for unreadable records that the run has skipped. If it is nil, such
+	// an error ends the run.
 	skips *store.Skips
 	// start is when collectNow began, or 0 before that.
 	start format.Timestamp
@@ -186,7 +188,8 @@ func (c *Collector) run(ctx context.Context, opt RunOptions) (Result, error) {
 type reviewCursor struct {
 	due, final int64
 	reset      bool // the stored record must be replaced whatever its timestamp is
-	// orphansUntil is the time up to which removeOrphanedNames has run.
+	// orphansUntil is the time up to which the tag lists have been cleaned of entries whose tags do
+	// not exist.
 	orphansUntil time.Time
 }
 
@@ -245,7 +248,9 @@ func (r *collection) runHour(ctx context.Context, hour int64, removeLists bool) 
 		name := db.ReviewList(hour, shard)
 		list, err := r.records.ListEverywhere(ctx, name)
 		if err != nil && r.skips.Tolerate(err) == nil {
-			list, err = r.records.List(ctx, name) // an entry that only one group has belongs to a failed request
+			// Fall back to a majority read. It can miss only an entry that too few groups have, and
+			// such an entry belongs to a failed request.
+			list, err = r.records.List(ctx, name)
 		}
 		if kv.IsUnreadable(err) {
 			continue

@@ -17,7 +17,8 @@ type listFacts struct {
 	facts [][]byte
 }
 
-// checkAllLists checks all lists of a pass, kind by kind.
+// checkAllLists checks all lists for which the current pass has facts. It finishes all lists of one
+// kind before it starts the next kind.
 func (a *analysis) checkAllLists(ctx context.Context) error {
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(a.Parallel)

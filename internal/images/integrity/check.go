@@ -24,12 +24,13 @@ import (
 type Options struct {
 	// Repair makes the check repair what it finds. Otherwise, the check writes nothing.
 	Repair bool
-	// Grace is how long a list entry must have lacked its record, or a record its list entry,
-	// before that is reported.
+	// Grace is how long a mismatch between a list and a record must have existed before it is
+	// reported. Such a mismatch is a list entry without its record, or a record without its list
+	// entry.
 	Grace time.Duration
-	// Each is a function that calls f concurrently for every record, with its newest replica, and
-	// for every list, with a nil record. An empty name stands for a record that no group can read.
-	// Each may miss concurrent writes.
+	// Each must call f for every record and every list in the storage, and may do so concurrently.
+	// For a record, it passes the newest replica. For a list, it passes a nil record. For a record
+	// that no group can read, it passes an empty name. The scan may miss concurrent writes.
 	Each func(ctx context.Context, f func(name string, rec *format.Record) error) error
 	// Found is called with each finding, one at a time.
 	Found func(check.Finding)

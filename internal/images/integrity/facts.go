@@ -195,8 +195,9 @@ func (f *facts) byList() iter.Seq2[[]byte, [][]byte] {
 	}
 }
 
-// next begins the next pass, if there is one. The result gather is true if the facts must be
-// gathered again.
+// next begins the next pass, if there is one. The result gather is true if the caller must scan the
+// records again to get the facts of that pass. It is false if the facts were loaded from the
+// temporary file.
 func (f *facts) next() (more, gather bool, err error) {
 	if len(f.to.listKey) == 0 {
 		return false, false, nil

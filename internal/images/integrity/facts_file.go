@@ -51,7 +51,8 @@ func (r *factRun) read() (bool, error) {
 	return err == nil, err
 }
 
-// runs is a heap, with the smallest next fact on top.
+// runs is a min-heap of the sorted runs that are being merged, ordered by the next fact of each
+// run.
 type runs []*factRun
 
 func (r runs) Len() int           { return len(r) }
@@ -64,7 +65,7 @@ func (r *runs) Pop() any {
 	return last
 }
 
-// readAhead is the memory for reading all runs, in bytes.
+// readAhead is the total size in bytes of the read buffers of all sorted runs.
 const readAhead = 4 << 20
 
 // begin prepares the temporary file for reading, after all runs have been written.

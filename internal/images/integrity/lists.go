@@ -36,7 +36,9 @@ func (u *unmatched) add(e *format.ListEntry) {
 	if !known && len(u.names) >= maxUnmatched {
 		for name, m := range u.names {
 			if m.dropped {
-				delete(u.names, name) // if an older entry follows, that is detected later
+				// Forget the removed names to save memory. If an older addition of such a name
+				// follows, it is rechecked before anything is reported.
+				delete(u.names, name)
 			}
 		}
 		u.full = u.full || len(u.names) >= maxUnmatched

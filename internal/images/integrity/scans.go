@@ -11,7 +11,7 @@ import (
 )
 
 // checkScan reports a scan result whose manifest has been removed. A crash can leave such a result,
-// and so can garbage collection by a version that does not know scan results.
+// and so can garbage collection by an earlier release that did not support scan results.
 func (a *analysis) checkScan(ctx context.Context, repository string, d digest.Digest, rec *format.Record) error {
 	if a.laterPass || !rec.Exists() || !a.stable(rec.Mtime) {
 		return nil

@@ -26,16 +26,18 @@ func New(s *images.Store) *Reporter {
 }
 
 // Estimating returns a Reporter that estimates the size of unreferenced blobs from a sample if
-// there are at least 40,000 of them. Each such blob costs five reads, whereas a manifest lists
-// the sizes of all its blobs. The sizes of repositories stay exact.
+// there are at least 40,000 of them, because each such blob costs five reads. The sizes of
+// repositories stay exact. They are cheap to compute, because a manifest lists the sizes of all its
+// blobs.
 func (c *Reporter) Estimating() *Reporter {
 	estimating := *c
 	estimating.sampleSize = 20_000
 	return &estimating
 }
 
-// throttled calls f with a Reporter that leaves the storage to clients: it reads for at most half
-// of the time, and does not evict the cached lists that requests need.
+// throttled calls f with a Reporter that limits its effect on the requests of clients. That
+// Reporter reads for at most half of the time, and does not evict the cached lists that requests
+// need.
 func (c *Reporter) throttled(f func(*Reporter) error) error {
 	return c.images.WithScratch(func(scratch *images.Store) error {
 		view := New(scratch)

@@ -66,8 +66,8 @@ func (t *setTree) with(parent, repository int32) int32 {
 	return after
 }
 
-// Shares measures all repositories and the blobs that they share. Its total may be an estimate; see
-// Estimating.
+// Shares measures all repositories and the blobs that they share. If there are many unreferenced
+// blobs, their part of the total is estimated from a sample.
 func (c *Reporter) Shares(ctx context.Context) (shares *Shares, err error) {
 	err = c.Estimating().throttled(func(c *Reporter) error {
 		m, err := c.measure(ctx, "", true, maxSets)

@@ -45,8 +45,8 @@ func (c *Reporter) Space(ctx context.Context, within string, unique bool) (list 
 }
 
 // SpaceAndGarbage returns the results of Space for all repositories, and of gc.Collector.Garbage.
-// It is much faster than the two calls, because it does not examine the blobs that it has found in
-// manifests.
+// It is much faster than the two calls, because the measurement of garbage skips the blobs that the
+// measurement of space has already found in manifests.
 func (c *Reporter) SpaceAndGarbage(ctx context.Context, unique bool) (list []Space, total Space, garbage gc.Garbage, err error) {
 	err = c.throttled(func(c *Reporter) error {
 		m, err := c.measure(ctx, "", unique, 0)
@@ -240,7 +240,8 @@ func (m *spaceMeter) uncounted(review db.Review, part int) (db.ShortHash, bool) 
 	return id, in == part && m.requested(review.Repository) && !m.blobs[id].counted
 }
 
-// chooseSample sets m.weight from the number of uncounted blobs in the first partition.
+// chooseSample decides how many of the unreferenced blobs are read: one in m.weight. It estimates
+// the number of these blobs from the uncounted blobs of the first partition.
 func (m *spaceMeter) chooseSample(ctx context.Context) error {
 	m.weight = 1
 	if m.sampleSize == 0 {
