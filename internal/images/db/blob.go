@@ -50,7 +50,7 @@ const (
 	AttrStarted    = "started"
 	AttrPurged     = "purged"   // on a tombstone: removed without a grace period
 	AttrRefused    = "refused"  // on a manifest's tombstone: the manifest never existed
-	AttrMirrored   = "mirrored" // the manifest was mirrored from an upstream registry
+	AttrMirrored   = "mirrored" // on a manifest's tombstone: it was mirrored from an upstream registry
 	attrExpired    = "expired"  // on a deleted manifest: a retention rule deleted it
-	AttrVersion    = "version"  // the timestamp of the version that was deleted
+	AttrVersion    = "version"  // on a deleted manifest: the timestamp of the deleted version
 )
