@@ -26,7 +26,8 @@ type Bucket struct {
 	Encryption string
 	// History is how far back a restore can go. Default: DefaultHistory.
 	History time.Duration `is:"days"`
-	// Local is how much of the layers each disk keeps. If it is 0, the disks keep everything.
+	// Local limits the total size of the layers that each machine keeps on its disk. Layers beyond
+	// the limit are stored only in the bucket. If Local is 0, the disks keep every layer.
 	Local Size
 	// Restore makes an empty registry recover from the backup in the bucket when it starts.
 	Restore bool
@@ -41,11 +42,11 @@ const DefaultStopTimeout = 10 * time.Second
 // DefaultHistory is the default of Bucket.History.
 const DefaultHistory = 7 * 24 * time.Hour
 
-// minLocal catches a size that lacks its unit.
+// minLocal is the smallest valid Bucket.Local, in bytes. A smaller value probably lacks its unit.
 const minLocal = 16 << 20
 
-// checkBucket checks the bucket section. The URL may still come from a flag, so package options
-// checks it.
+// checkBucket checks the bucket section. It does not check the bucket's URL, because a command-line
+// flag can still supply the URL. Package options checks the URL later.
 func (d *decoder) checkBucket(c *Config) {
 	if d.given("bucket.history") && c.Bucket.History < 24*time.Hour {
 		d.refuse("bucket.history", "must be at least 1d, because hourly snapshots are kept for a day")
@@ -59,8 +60,9 @@ func (d *decoder) checkBucket(c *Config) {
 	}
 }
 
-// s3Advice returns the equivalent of Distribution's section storage.s3, which may be nil. That
-// section stays refused, because its users assume that the disk is disposable.
+// s3Advice returns the error text for Distribution's storage.s3 section, which may be nil. The text
+// suggests the equivalent settings of this registry. The section is refused rather than translated,
+// because its users assume that the local disk is disposable, whereas this registry needs its disk.
 func s3Advice(section *yaml.Node) string {
 	value := func(key string) string {
 		s, _ := yamldoc.Text(yamldoc.Get(section, key))

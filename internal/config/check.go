@@ -82,7 +82,7 @@ func (d *decoder) checkMiddleware(section *yaml.Node) {
 	}
 }
 
-// hostPort checks an address to listen on.
+// hostPort reports a mistake for the given key unless addr is a valid host:port to listen on.
 func (d *decoder) hostPort(key, addr string) {
 	host, port, err := net.SplitHostPort(addr)
 	if err == nil {

@@ -11,8 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
 
-// clients describes who can log in. It is used to find entries in access rules that match no
-// client.
+// clients describes the users and groups that can log in under a configuration. The configuration
+// check uses it to find entries in access rules that match no client.
 type clients struct {
 	issuers map[string]bool // for each issuer name, whether its users have groups
 	groups  []string        // the names in policy.groups
@@ -121,7 +121,8 @@ func (k *rulesChecker) checkClients(key string, list []string) {
 	}
 }
 
-// mayBeLocal reports whether an entry of a rule can match a user whose name has no colon.
+// mayBeLocal reports whether an entry of an access rule can match a local user, which is a user of
+// auth.htpasswd or auth.token. Only the names of local users have no colon.
 func (k *rulesChecker) mayBeLocal(entry string) bool {
 	if group, ok := policy.LocalGroup(entry); ok {
 		return slices.ContainsFunc(k.config.Policy.Groups[group], func(member string) bool { return !strings.Contains(member, ":") && k.mayBeLocal(member) })
@@ -129,9 +130,11 @@ func (k *rulesChecker) mayBeLocal(entry string) bool {
 	return !strings.Contains(entry, ":") && (k.clients.file != "" || k.clients.foreign)
 }
 
-// checkUserPatterns reports a pattern with {user} that none of a rule's clients can match, and a
-// client that can match none of the rule's patterns. The name of a robot or an OIDC user has a
-// colon, so it is never a part of a repository name.
+// checkUserPatterns checks an access rule whose repository patterns contain the placeholder {user}.
+// The placeholder works only for local users, because the name of a robot or an OIDC user has a
+// colon, which a repository name cannot contain. checkUserPatterns warns if the rule names no local
+// user. It also warns if every pattern contains {user}, but the rule names a client that is not
+// local.
 func (k *rulesChecker) checkUserPatterns(repositories []string, clients map[string][]string) {
 	const why = "{user} matches only users of auth.htpasswd or auth.token"
 	hasUser := func(pattern string) bool { return strings.Contains(pattern, "{user}") }

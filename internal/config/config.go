@@ -55,8 +55,9 @@ type Settings struct {
 	Ignored []string
 	// Unsupported lists the keys that are accepted only for compatibility with Distribution.
 	Unsupported []string
-	// Tolerated lists mistakes that an earlier version accepted: values that cannot mean what they
-	// appear to. They fail check-config, but the registry only logs them.
+	// Tolerated lists values that are certainly mistakes, but that an earlier version of this
+	// program accepted. They make the check-config command fail, but a starting registry only logs
+	// them.
 	Tolerated []string
 	// Warnings lists keys and variables that probably do not have the intended effect. They
 	// fail check-config only with --strict.

@@ -86,12 +86,13 @@ type decoder struct {
 	storage     Parameters
 	item        int // line of the list entry being checked; 0 to use the key's line
 
-	// decoded is the number of mistakes that were found before the consistency checks began. These
-	// checks skip keys that already have a mistake.
+	// decoded is the number of entries that the field "wrong" had when decoding ended and the
+	// consistency checks began. These checks report nothing for a key that could not be decoded.
 	decoded int
 }
 
-// add records a mistake, together with the place where the key or its section was set.
+// add appends a mistake to the given list, together with the line or environment variable that set
+// the key or its section.
 func (d *decoder) add(to *mistakes, key, text string) {
 	p := d.places.of(key)
 	if d.item > 0 && p.variable == "" {
@@ -100,13 +101,17 @@ func (d *decoder) add(to *mistakes, key, text string) {
 	*to = append(*to, mistake{line: p.line, variable: p.variable, key: key, text: text})
 }
 
-// warn reports a questionable setting. Every new check of files that used to be accepted warns.
+// warn reports a questionable setting without preventing the registry from starting. A new check
+// must use warn if it applies to files that earlier versions accepted.
 func (d *decoder) warn(key, text string) { d.add(&d.warnings, key, text) }
 
 // tolerate reports a mistake that fails check-config, but does not prevent a start, because earlier
 // versions accepted it.
 func (d *decoder) tolerate(key, text string) { d.add(&d.tolerated, key, text) }
 
+// refuse reports a mistake that prevents the registry from starting. It reports nothing if decoding
+// has already found a mistake in the same key, in a section that contains the key, or in a key
+// below it.
 func (d *decoder) refuse(key, text string) {
 	for _, m := range d.wrong[:min(d.decoded, maxMistakes)] {
 		if key != "" && (isBelow(m.key, key) || isBelow(key, m.key)) {
@@ -269,8 +274,8 @@ func (d *decoder) scalar(n *yaml.Node, to reflect.Value, f field, key string) {
 	}
 }
 
-// kind validates a string according to the kind of value that its key takes (see the type kind),
-// and returns the normalized value.
+// kind validates and normalizes the string value s of a key. The field's "is" struct tag selects
+// the rules, such as those for a path or a URL. It returns the normalized value.
 func (d *decoder) kind(s string, f field, key string) string {
 	k := kindOf(f.is)
 	if strings.IndexAny(s, "“”„«»") == 0 {
@@ -296,7 +301,8 @@ func (d *decoder) kind(s string, f field, key string) string {
 	return read
 }
 
-// itemOf returns the syntax of the list items for an "is" struct tag.
+// itemOf returns the rule for splitting a string into list items, for a field with the given "is"
+// struct tag.
 func itemOf(is string) yamldoc.ItemSyntax {
 	switch is {
 	case "repositories", "tags", "userrepositories", "robots":
@@ -420,8 +426,9 @@ const minBareSize = 1_000_000
 // Distribution. A smaller number almost certainly lacks its unit.
 const nanosecondsFrom = 100_000_000
 
-// duration decodes a duration with a unit. For the kinds "age" and "days", messages suggest days.
-// An age can never be a number of nanoseconds.
+// duration decodes a duration such as 30s. A large number without a unit is accepted as
+// nanoseconds, with a warning, unless the field's "is" struct tag is "age". If that tag is "age" or
+// "days", error messages suggest days as the unit.
 func (d *decoder) duration(n *yaml.Node, is, key string) time.Duration {
 	s, ok := yamldoc.Text(n)
 	if bare, isNumber := parseNumber(s); ok && isNumber {
@@ -480,7 +487,8 @@ func (d *decoder) section(n *yaml.Node, to reflect.Value, f field, key string) {
 	}
 	for i := 0; i < len(n.Content); i += 2 {
 		name, value := n.Content[i].Value, n.Content[i+1]
-		if known, _, glued := strings.Cut(name, ":"); glued && fields[known].typ != nil { // as above, between braces
+		if known, _, glued := strings.Cut(name, ":"); glued && fields[known].typ != nil {
+			// YAML reads {key:value}, without a space after the colon, as a single key.
 			d.places[below+known] = place{n.Content[i].Line, d.variables[value], value}
 			d.refuse(below+known, fmt.Sprintf("the space after the colon is missing; write %s: value", known))
 			continue

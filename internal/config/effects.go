@@ -10,11 +10,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/yamldoc"
 )
 
-// This file reports keys that are valid, but have no effect because of other keys. They do not
-// prevent a start. TestEveryKeyHasAnEffectOrIsReported fails for a new key until it either gets a
-// condition, or is listed as working by itself.
+// This file warns about keys that are valid, but have no effect because of other keys. Such keys do
+// not prevent the registry from starting. When you add a key to the configuration,
+// TestEveryKeyHasAnEffectOrIsReported fails until you either add a warning for the key here, or
+// list the key as independent of all other keys.
 
-// isSet reports whether a key asks for something: its value is neither empty nor false.
+// isSet reports whether a key has a value that is neither empty nor false.
 func (d *decoder) isSet(key string) bool {
 	if !d.given(key) {
 		return false
@@ -27,7 +28,8 @@ func (d *decoder) isSet(key string) bool {
 	return n.Value != "" && (on || !isBool)
 }
 
-// noEffect reports those of a section's keys that are set, if the condition holds.
+// noEffect warns that the given keys of a section have no effect, if condition is true. It skips
+// the keys that are empty or false. The text in why completes the message "no effect ...".
 func (d *decoder) noEffect(condition bool, why, section string, keys ...string) {
 	for _, key := range keys {
 		if condition && d.isSet(section+key) {
@@ -36,14 +38,15 @@ func (d *decoder) noEffect(condition bool, why, section string, keys ...string) 
 	}
 }
 
-// needsEnabled reports the keys of a section that lacks the key "enabled". An explicit "enabled:
-// false" is not a mistake, because operators switch a feature off and keep its settings.
+// needsEnabled warns that the given keys have no effect if their section lacks the key "enabled".
+// An explicit "enabled: false" causes no warning, because operators often switch a feature off and
+// keep its settings.
 func (d *decoder) needsEnabled(section string, keys ...string) {
 	d.noEffect(!d.given(section+"enabled"), "without "+section+"enabled: true", section, keys...)
 }
 
-// emptyMeansAll reports an empty list that selects everything, although it appears to select
-// nothing.
+// emptyMeansAll warns if a key is set to an empty list. It is for filters in which an empty list
+// selects everything, although it appears to select nothing.
 func (d *decoder) emptyMeansAll(key string, list []string) {
 	if d.given(key) && len(list) == 0 {
 		d.warn(key, "an empty list selects everything, like a missing key; list patterns, or remove the key")
@@ -58,7 +61,8 @@ func (d *decoder) checkEffects(c *Config) {
 	d.noEffect(c.LogLevel != c.Log.Level, "because log.level takes precedence", "", "loglevel")
 	purges := c.Storage.Maintenance.UploadPurging.Enabled
 	d.noEffect(purges, "here, so old uploads are removed; to keep them, set enabled: false", "storage.maintenance.uploadpurging.", "dryrun")
-	if d.storage.StaleReads != "" && len(d.storage.Cluster) == 0 { // This may be right, because a flag can name the cluster.
+	if d.storage.StaleReads != "" && len(d.storage.Cluster) == 0 {
+		// Only warn, because the --cluster flag can still make this registry a cluster member.
 		d.warn(prefix+"stalereads", "no effect without "+prefix+"cluster or --cluster")
 	}
 	if d.isSet(prefix + "maxthreads") {
@@ -126,11 +130,12 @@ func (d *decoder) checkUpstreamEffects(c *Config) {
 	}
 }
 
-// attachedPattern matches the patterns that operators write for cosign's tags.
+// attachedPattern matches glob patterns, such as sha256-* or *.sig, that are meant to select the
+// tags under which cosign stores signatures, attestations, and SBOMs.
 var attachedPattern = regexp.MustCompile(`^sha256-|\*\.(sig|att|sbom)$`)
 
-// checkRetentionEffects reports the parts of a retention rule that keep or delete less than they
-// appear to.
+// checkRetentionEffects warns about two mistakes in a retention rule: a limit that has no value,
+// and a pattern for cosign's tags, which retention rules do not select.
 func (k *rulesChecker) checkRetentionEffects(tags []string) {
 	for _, key := range []string{"newest", "newestimages", "pushed", "pulled"} {
 		if k.has(k.at+key) && !k.given(k.at+key) { // A template may have lost the value.
@@ -138,7 +143,8 @@ func (k *rulesChecker) checkRetentionEffects(tags []string) {
 		}
 	}
 	for _, pattern := range tags {
-		if attachedPattern.MatchString(pattern) { // This may be right, because an ordinary tag can have such a name.
+		if attachedPattern.MatchString(pattern) {
+			// Only warn, because an ordinary tag can also have a name like those of cosign.
 			k.warn(k.at+"tags", pattern+" does not select signatures or other attached tags, which are deleted with their image")
 		}
 	}

@@ -62,7 +62,8 @@ func (d *decoder) override(root *yaml.Node, environ []string) {
 // s3Prefix starts the variables of Distribution's s3 driver.
 const s3Prefix = variablePrefix + "STORAGE_S3_"
 
-// s3Variables returns the section storage.s3 that the environment describes.
+// s3Variables collects the REGISTRY_STORAGE_S3_* variables into a YAML mapping that has the form of
+// Distribution's storage.s3 section.
 func s3Variables(environ []string) *yaml.Node {
 	section := &yaml.Node{Kind: yaml.MappingNode}
 	for _, variable := range environ {
@@ -96,8 +97,9 @@ type overrider struct {
 	variables     map[*yaml.Node]string
 }
 
-// set applies the environment variable to the key that the rest of its name leads to, and returns
-// the updated YAML node.
+// set applies the environment variable to the YAML node "current", and returns the updated node.
+// The slice "rest" holds the remaining parts of the variable's name, which form the path from that
+// node to the key to set.
 func (o *overrider) set(f field, current *yaml.Node, rest []string, currentKey string) (*yaml.Node, error) {
 	for f.typ.Kind() == reflect.Pointer {
 		f.typ = f.typ.Elem()
@@ -162,7 +164,8 @@ func (o *overrider) item(f field, current *yaml.Node, rest []string, currentKey 
 	return list, err
 }
 
-// unknown returns the error for a path that does not exist, with a suggestion.
+// unknown returns the error for an environment variable whose name matches no configuration key.
+// The error suggests a similar name if there is one.
 func (o *overrider) unknown(section reflect.Type, path []string, where string) error {
 	// Scripts use names such as REGISTRY_TAG and REGISTRY_PATH for their own purposes.
 	if where == "" && len(path) == 1 {

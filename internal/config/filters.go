@@ -14,7 +14,8 @@ const patternMarks = `*?[]{}\`
 
 var actions = []string{"pull", "push", "mount", "delete", "vulnerability"} // the actions of notification events
 
-// checkIgnored reports those filters of a notification endpoint that can match no event.
+// checkIgnored checks the event filters of a notification endpoint. It reports actions and media
+// types that no event can have, and an empty list of repositories.
 func (d *decoder) checkIgnored(key string, e *Endpoint) {
 	for _, a := range e.Ignore.Actions {
 		if !slices.Contains(actions, a) {

@@ -29,20 +29,21 @@ type FollowedRegistry struct {
 	// MaxChanged is the percentage of tags that this registry may move or delete within a day, in
 	// order to follow the source, before an operator must confirm the changes. The default is 25.
 	MaxChanged int
-	// Tokens copies the tokens of the source's robots, and their revocations. The tag keeps the
-	// settings' digest, which members of a cluster compare, equal to that of earlier versions.
+	// Tokens makes this registry copy the tokens of the source's robot accounts, and their
+	// revocations. The omitzero option keeps the field out of the JSON while it is unset. Cluster
+	// members compare a hash of that JSON, which must stay the same as in earlier versions.
 	Tokens bool `json:",omitzero"`
 }
 
-// Selects reports whether the fields Into and Repositories select the local repository with the
-// given name.
+// Selects reports whether a local repository is one that this entry follows. That is the case if
+// the name begins with the prefix Into, and the rest of the name matches Repositories.
 func (f *FollowedRegistry) Selects(repository string) bool {
 	name, below := strings.CutPrefix(repository, f.Into+"/")
 	return (below || f.Into == "") && (len(f.Repositories) == 0 || policy.Patterns(f.Repositories).Match(name))
 }
 
-// minFollowCheck is the shortest polling interval. It keeps a wrong unit from flooding the source
-// with requests.
+// minFollowCheck is the shortest allowed polling interval. It keeps a duration with a mistyped unit
+// from flooding the source registry with requests.
 const minFollowCheck = 100 * time.Millisecond
 
 var (
@@ -113,7 +114,7 @@ func (d *decoder) checkFollow(c *Config) {
 	}
 }
 
-// Has reports whether a name is that of a mirrored registry.
+// Has reports whether one of the mirrored registries has the given name.
 func (m *Mirror) Has(name string) bool {
 	return slices.ContainsFunc(m.Registries, func(r MirroredRegistry) bool { return r.Name == name })
 }

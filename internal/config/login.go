@@ -2,12 +2,13 @@ package config
 
 import "time"
 
-// Login holds the keys with which the sections proxy, mirror, and follow log in to another
-// registry.
+// Login holds the credentials for another registry. The configuration sections proxy, mirror, and
+// follow all use these keys.
 type Login struct {
 	Username string
 	Password string
-	// PasswordFile contains the password. It is read for each request.
+	// PasswordFile is the path of a file that contains the password. The file is read again for
+	// each request.
 	PasswordFile string `is:"path"`
 	Exec         *struct {
 		Command  string

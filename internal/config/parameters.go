@@ -99,8 +99,8 @@ type Parameters struct {
 	Driver
 }
 
-// Driver is the part of Parameters for the storage driver. It can be converted to the type
-// driver.Parameters, which documents the fields.
+// Driver holds the parameters that the storage driver for CNCF Distribution uses. It can be
+// converted to the type driver.Parameters, which documents the fields.
 type Driver struct {
 	Groups               []uint32
 	Namespace            string
@@ -419,8 +419,8 @@ func (d *decoder) parameters(n *yaml.Node, prefix string) Parameters {
 		given[name], values[name] = key, alone
 		_ = param.set(&p, value) // The same call succeeded above.
 	}
-	// The Python driver's sample file sets both keys, and the driver reads only
-	// elliptics_verbosity.
+	// If both verbosity and loglevel are set, verbosity wins. The Python driver's sample file sets
+	// both keys, and that driver reads only elliptics_verbosity.
 	if verbosity, loglevel := values["verbosity"], values["loglevel"]; verbosity != nil && loglevel != nil {
 		p.LogLevel = verbosity.LogLevel
 		if *verbosity.LogLevel != *loglevel.LogLevel {

@@ -194,7 +194,8 @@ func (k *rulesChecker) access(c *Config) *policy.Access {
 	return access
 }
 
-// checkGroups refuses the local groups in a list of clients that policy.groups does not define.
+// checkGroups reports an error for each entry in a list of clients that names a local group that
+// policy.groups does not define.
 func (k *rulesChecker) checkGroups(key string, clients []string) {
 	for _, client := range clients {
 		if group, ok := policy.LocalGroup(client); ok && !k.has("policy.groups."+group) {
@@ -278,8 +279,9 @@ func (k *rulesChecker) needs(key string, patterns []string) {
 	k.missing(k.at+key, "; give patterns, such as "+example)
 }
 
-// exceptions reports an "except" list that leaves the rule no tags, and a tag in that list that the
-// rule would not match anyway, which suggests a typo.
+// exceptions warns about two mistakes in a rule's "except" list. The list may exclude every tag
+// that the rule selects. It may also name a tag that the rule does not select anyway, which
+// suggests a typo.
 func (k *rulesChecker) exceptions(tags, except []string) {
 	remains := func(pattern string) bool {
 		return !slices.Contains(except, pattern) && (strings.ContainsAny(pattern, patternMarks) || !policy.Patterns(except).Match(pattern))

@@ -12,7 +12,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 )
 
-// PullRule is an entry of policy.pull; see policy.PullRule.
+// PullRule is an entry of the policy.pull section, which restricts the images that clients may
+// pull. The type policy.PullRule documents the fields.
 type PullRule struct {
 	Name         string
 	Repositories []string      `is:"repositories"`
@@ -26,7 +27,8 @@ type PullRule struct {
 	Exceptions   []PullException
 }
 
-// PullException is an entry of PullRule.Exceptions; see policy.Exception.
+// PullException is an entry of PullRule.Exceptions. It suspends the rule for one image or one
+// vulnerability until a given date.
 type PullException struct {
 	ID           string
 	Repositories []string `is:"repositories"`
@@ -86,7 +88,8 @@ func (k *rulesChecker) checkSigners(c *Config, t *PullRule) {
 	}
 }
 
-// minScanAge leaves a day for the daily scan of an image.
+// minScanAge is the smallest allowed PullRule.MaxScanAge. Images are scanned only once a day, and
+// this minimum leaves one more day for the next scan to finish.
 const minScanAge = 48 * time.Hour
 
 func (k *rulesChecker) checkSeverity(access *policy.Access, t *PullRule) {
@@ -106,7 +109,9 @@ func (k *rulesChecker) checkSeverity(access *policy.Access, t *PullRule) {
 	}
 }
 
-// namesMirror reports whether one of the patterns is evidently meant for mirrored repositories.
+// namesMirror reports whether any of the repository patterns clearly covers mirrored repositories.
+// That is the case if the whole registry is a pull-through cache, or if a registry is mirrored and
+// a pattern is ** or begins with that registry's name.
 func namesMirror(c *Config, patterns []string) bool {
 	return c.Proxy.RemoteURL != "" || slices.ContainsFunc(c.Mirror.Registries, func(r MirroredRegistry) bool {
 		return slices.ContainsFunc(patterns, func(p string) bool { return p == "**" || strings.HasPrefix(p, r.Name+"/") })
@@ -119,7 +124,8 @@ var (
 	cveID           = regexp.MustCompile(`^CVE-[0-9]{4}-[0-9]{4,}$`)
 )
 
-// isMistypedID reports whether a name that matches vulnerabilityID is still not a real one.
+// isMistypedID reports whether a vulnerability ID has an obvious typo: it ends with punctuation, or
+// it begins with CVE- but does not have the form of a CVE ID.
 func isMistypedID(id string) bool {
 	id = strings.ToUpper(id)
 	return strings.TrimRight(id, ":._-") != id || strings.HasPrefix(id, "CVE-") && !cveID.MatchString(id)

@@ -9,8 +9,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
-// robots validates and converts policy.robots. The section is new enough that its mistakes prevent
-// a start.
+// robots validates and converts policy.robots. Every mistake in this section prevents the registry
+// from starting, because no earlier version accepted such mistakes.
 func (k *rulesChecker) robots(p *Policy) (rules []policy.RobotRule) {
 	for i, t := range p.Robots {
 		k.rule("robots", i, t.Name, nil)

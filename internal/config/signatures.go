@@ -7,8 +7,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
-// checkSignatures checks the signatures section. Package options reads the files that it names, so
-// that the storage driver, which uses this package, links no signature library.
+// checkSignatures checks the signatures section. It does not read the key and certificate files;
+// package options does. That keeps the signature libraries out of the storage driver, which imports
+// this package.
 func (d *decoder) checkSignatures(list []Authority) {
 	for i, a := range list {
 		at := fmt.Sprintf("signatures[%d].", i)

@@ -36,7 +36,8 @@ type Config struct {
 	Signatures []Authority
 }
 
-// Ignored is a section of Distribution without an effect here. It may contain anything.
+// Ignored is the type of a key or section that Distribution supports, but that has no effect in
+// this registry. Any value is accepted.
 type Ignored struct{}
 
 // Log is the log section.
@@ -255,8 +256,8 @@ type Proxy struct {
 	// Aliases lists other names that clients may use for the upstream registry in the ns query
 	// parameter.
 	Aliases []string `is:"words"`
-	// CheckInterval is how long a tag is served before it is compared with the mirrored registry
-	// again; see CheckEvery.
+	// CheckInterval is how long a cached tag is served before it is compared with the upstream
+	// registry again. Nil means one minute, and zero means on every request.
 	CheckInterval *time.Duration
 	// FollowDeletions deletes tags that the mirrored registry has deleted.
 	FollowDeletions bool
@@ -293,13 +294,14 @@ type MirroredRegistry struct {
 	// Private lists private upstream repositories that the cache may serve, although the upstream
 	// registry requires a login for them.
 	Private         []string       `is:"repositories"`
-	Check           *time.Duration // see Proxy.CheckInterval
+	Check           *time.Duration // how often tags are revalidated; default: one minute
 	Keep            time.Duration  `is:"age"`                  // retention after the last pull; 0 means as long as there is space
 	Delay           time.Duration  `is:"age" json:",omitzero"` // how long a moved tag keeps its previous image
 	FollowDeletions bool
 }
 
-// HasDelay reports whether any upstream registry delays its tags.
+// HasDelay reports whether any mirrored registry has a Delay, which makes the cache keep serving a
+// tag's previous image for a while after the tag has moved upstream.
 func (m *Mirror) HasDelay() bool {
 	return slices.ContainsFunc(m.Registries, func(r MirroredRegistry) bool { return r.Delay > 0 })
 }
@@ -339,10 +341,10 @@ type Metrics struct {
 	Repositories int
 }
 
-// Authority is an entry of the signatures section. It can be converted to the type
-// signature.Source.
+// Authority is an entry of the signatures section: a public key, CA certificates, or a Sigstore
+// trusted root for verifying image signatures. It can be converted to the type signature.Source.
 type Authority struct {
-	Name       string   `json:",omitempty"` // for PullRule.Signers
+	Name       string   `json:",omitempty"` // the name by which PullRule.Signers refers to it
 	File       string   `is:"path"`
 	Timestamps string   `is:"path"`
 	Issuer     string   `is:"url"`

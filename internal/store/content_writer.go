@@ -139,7 +139,7 @@ func (s *Records) ResumeWriter(ctx context.Context, rec *format.Record) *Content
 	return w
 }
 
-// ID returns the id of the content.
+// ID returns the ID of the content that the writer stores.
 func (w *ContentWriter) ID() format.ContentID { return w.base.ID }
 
 // buffered returns the number of bytes that have not been sent yet.

@@ -11,14 +11,18 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// ErrEvicted means that the content of a record is only in the bucket.
+// ErrEvicted means that the content of a record is no longer stored locally, but only in the S3
+// bucket.
 var ErrEvicted = errors.New("the content is only in the bucket; add the bucket section to the configuration")
 
-// Evict replaces a live record with one that names an object instead of chunks, and removes the
-// chunks. It fails with kv.ErrStale if the record has changed. Running reads fail with ErrEvicted.
+// Evict frees the local copy of a record's content, which the given object in the S3 bucket must
+// hold. It replaces the record with a version that refers to the object, and then removes the
+// chunks. It fails with kv.ErrStale if the record has changed. Reads of the content that are in
+// progress fail with ErrEvicted.
 func (s *Records) Evict(ctx context.Context, rec *format.Record, object string) error {
 	ctx = kv.Reclaim(ctx)
-	// If this process stops after the replacement, the trash still leads to the chunks.
+	// Add the chunks to the trash first. If this process crashes after it has replaced the record,
+	// the trash entry still causes the chunks to be removed.
 	if !rec.Content.Empty() {
 		if err := s.Discard(ctx, rec.Content, rec.Name); err != nil {
 			return err
@@ -35,19 +39,23 @@ func (s *Records) Evict(ctx context.Context, rec *format.Record, object string) 
 	return err
 }
 
-// WasEvicted reports whether an eviction explains why chunks of a record's version are missing. The
-// content may already have returned from the bucket, in other chunks.
+// WasEvicted reports whether a blob was evicted to the S3 bucket after the version rec of its
+// record was read, which would explain why the chunks of rec are missing. It also returns true if
+// the blob has since been copied back from the bucket into new chunks.
 func (s *Records) WasEvicted(ctx context.Context, rec *format.Record) bool {
 	now, err := s.Read(ctx, rec.Name)
 	return err == nil && now.Exists() && now.Timestamp > rec.Timestamp.After() && !now.Content.Equal(&rec.Content) && strings.HasPrefix(rec.Name, "blob:")
 }
 
-// Each calls f for each record outside the directory tree that the first group has, in no
-// particular order. It skips damaged records, which package check reports.
+// Each calls f, in no particular order, for each record whose name does not begin with a slash (see
+// format.Unlisted). It reads only the first group. It skips damaged records, which package check
+// reports.
 func (s *Records) Each(ctx context.Context, f func(*format.Record) error) error {
 	stored, group := s.groups.Store, s.groups.IDs[0]
 	const scans = 16
-	for i := range scans { // Short scans do not hold the storage's iterator while f runs.
+	for i := range scans {
+		// Scan one part of the key space at a time, and call f only after that scan has ended, so
+		// that the storage's iterator is not held open while f runs.
 		r := kv.Range{Last: MaxID}
 		r.First[0], r.Last[0] = byte(i*256/scans), byte((i+1)*256/scans-1)
 		var ids []wire.ID

@@ -11,6 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
+// MaxID is the highest possible ID of a record.
 var MaxID = wire.ID(slices.Repeat([]byte{0xff}, wire.IDSize))
 
 // ErrForeign means that a record belongs to another namespace on the same servers. This store must

@@ -112,10 +112,11 @@ func (l *List) Len() int {
 	return l.present
 }
 
-// Empty reports whether the list has no names, no tombstones, and no format.ListFence entry.
+// Empty reports whether the list has no names, no tombstones, and no fence (format.ListFence).
 func (l *List) Empty() bool { return l == nil || l.names.Len() == 0 && l.fence == 0 }
 
-// Fence returns the timestamp of the newest format.ListFence entry, or 0 if there is none.
+// Fence returns the timestamp of the newest fence, or 0 if there is none. A fence
+// (format.ListFence) is an entry that tells concurrent writers that a removal has begun.
 func (l *List) Fence() format.Timestamp {
 	if l == nil {
 		return 0

@@ -8,8 +8,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// ListAll is like List for several lists, with one batch for each group. It is meant for scans:
-// short lists bypass the cache, so that they do not evict the lists that requests need.
+// ListAll reads several lists from a majority of the groups, with one batch for each group. It is
+// meant for scans over many lists. Short lists therefore bypass the cache, so that a scan does not
+// evict the lists that client requests need.
 func (s *Records) ListAll(ctx context.Context, names ...string) ([]*List, error) {
 	if len(names) == 0 {
 		return nil, nil
@@ -37,8 +38,9 @@ func (s *Records) ListAll(ctx context.Context, names ...string) ([]*List, error)
 	return lists, nil
 }
 
-// Revisions returns a revision for each of the named lists, as kv.Watcher defines it. All revisions
-// are 0 if the backend has none.
+// Revisions returns a number for each of the named lists that changes whenever the list changes
+// (see kv.Watcher). A revision of 0 means unknown. All revisions are 0 if the backend does not
+// track them.
 func (s *Records) Revisions(ctx context.Context, names ...string) ([]uint64, error) {
 	w, ok := s.groups.Store.(kv.Watcher)
 	if !ok || len(s.groups.IDs) > 1 {

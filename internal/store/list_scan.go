@@ -6,11 +6,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// ScanList calls f for each name of a list that never drops names, until f fails. The order is
-// unspecified, and a name that was added several times may be passed several times.
+// ScanList calls f for each name in a list, and stops at f's first error. It must be used only for
+// lists from which names are never removed. The order is unspecified, and a name that was added
+// several times may be passed to f several times.
 //
 // With one group, ScanList streams the log, which is several times as fast as List and takes
-// constant memory. The replicas of several groups must be merged, so it then uses ScanSnapshot.
+// constant memory. With several groups, the replicas must be merged first, so ScanList calls
+// ScanSnapshot.
 func (s *Records) ScanList(ctx context.Context, name string, f func(format.ListEntry) error) error {
 	if len(s.groups.IDs) > 1 {
 		return s.ScanSnapshot(ctx, name, f)
@@ -32,8 +34,8 @@ func (s *Records) ScanList(ctx context.Context, name string, f func(format.ListE
 	return err
 }
 
-// ScanSnapshot calls f for each name of a list in byte order, until f fails. It does not pass the
-// names that are added meanwhile.
+// ScanSnapshot calls f for each name of a list in byte order, until f fails. Names that are added
+// during the call are not passed to f.
 func (s *Records) ScanSnapshot(ctx context.Context, name string, f func(format.ListEntry) error) error {
 	list, err := s.List(ctx, name)
 	if err != nil {

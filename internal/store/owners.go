@@ -8,6 +8,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
+// ReadOwners reads the owner log of a content from a majority of the groups. That log names the
+// records between which the content has moved (see format.Owners).
 func (s *Records) ReadOwners(ctx context.Context, id format.ContentID) (o format.Owners, err error) {
 	answers, err := quorum.Ask(ctx, s.groups, func(ctx context.Context, g uint32) (format.Owners, error) {
 		b, err := s.groups.ReadGroupLog(ctx, g, format.OwnerKey(id))

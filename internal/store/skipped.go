@@ -7,15 +7,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// ErrSkipped is wrapped by the error of a maintenance job that has finished all of its work except
-// the steps that needed an unreadable record.
+// ErrSkipped means that a maintenance job has skipped the steps that needed an unreadable record,
+// but has finished all of its other work. It is returned wrapped.
 var ErrSkipped = errors.New("some data was left for a later run, because a replica is unreadable")
 
 // Skips lets a maintenance job continue after a step has failed because of an unreadable record.
 // A nil *Skips tolerates nothing. It is not safe for concurrent use.
 type Skips struct{ first error }
 
-// Tolerate returns nil if err concerns only an unreadable record, and otherwise returns err.
+// Tolerate returns nil if err only means that a record is unreadable, and remembers the first such
+// error for Err. It returns any other error unchanged.
 func (s *Skips) Tolerate(err error) error {
 	if s == nil || !kv.IsUnreadable(err) {
 		return err
@@ -26,8 +27,8 @@ func (s *Skips) Tolerate(err error) error {
 	return nil
 }
 
-// Err returns nil if nothing was tolerated. Otherwise, its error wraps ErrSkipped and the first
-// cause, and names the remedy.
+// Err returns nil if Tolerate has not suppressed any error. Otherwise, it returns an error that
+// wraps both ErrSkipped and the first suppressed error, and that tells the operator what to do.
 func (s *Skips) Err() error {
 	switch {
 	case s.first == nil, errors.Is(s.first, ErrSkipped):

@@ -34,7 +34,8 @@ type Options struct {
 	AllGroups bool
 	// IgnoreSyncStates treats every group as in sync. It is safe only together with AllGroups.
 	IgnoreSyncStates bool
-	// NoRepair must be set if the groups discard writes. See quorum.Options.
+	// NoRepair disables read repair. It must be set if the underlying kv.Store discards writes,
+	// because a repair would then have no effect.
 	NoRepair bool
 	// ReadOrder selects the group that is queried first for a chunk. By default, the chunk number
 	// determines the group.

@@ -110,9 +110,10 @@ func (s *Records) EmptyTrash(ctx context.Context) (Reaped, error) {
 	return total, cmp.Or(err, skips.Err())
 }
 
-// ReadTrash reads the trash log of an hour from several groups, like quorum.Groups.ReadLog. If a
-// replica is damaged or rejected, ReadTrash returns its readable part. Content that was named only
-// in the unreadable part is not removed, and remains as garbage until the "fsck" command finds it.
+// ReadTrash reads the trash log of an hour from several groups, like quorum.Groups.ReadLog. For a
+// damaged replica, ReadTrash returns the readable part. A replica that its server cannot access
+// (see kv.IsRejected) is treated as empty. Content that was named only in the unreadable part is
+// not removed, and remains as garbage until the "fsck" command finds it.
 func (s *Records) ReadTrash(ctx context.Context, h int64, want int) ([]quorum.Answer[[]byte], error) {
 	key := format.TrashKey(h)
 	return quorum.AskN(ctx, s.groups, want, func(ctx context.Context, g uint32) ([]byte, error) {

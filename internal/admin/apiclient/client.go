@@ -80,8 +80,9 @@ func (c *Client) Search(ctx context.Context, query string, page int) (*SearchPag
 	return result, c.call(ctx, "search", url.Values{"q": {query}, "n": {"500"}, "page": {strconv.Itoa(page)}}, nil, result)
 }
 
-// Due returns the next images to scan. See search.Index.Due, except that maxAge is rounded down to
-// seconds, and is at least one second unless it is zero.
+// Due returns the next images that need a vulnerability scan. If maxAge is not zero, every image
+// whose last scan attempt is older than maxAge is included too. maxAge is rounded down to whole
+// seconds, but not below one second.
 func (c *Client) Due(ctx context.Context, maxAge time.Duration) (*search.DueImages, error) {
 	query, result := make(url.Values), new(search.DueImages)
 	if maxAge > 0 {

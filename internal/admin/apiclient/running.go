@@ -8,33 +8,39 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
 )
 
-// ReportRunning replaces the list of an environment. hosts are further names of the registry.
+// ReportRunning replaces the registry's list of the images that are running in an environment, such
+// as a Kubernetes cluster. The parameter "hosts" lists additional host names under which the image
+// references may name this registry.
 func (c *Client) ReportRunning(ctx context.Context, environment string, references, hosts []string) (*running.Receipt, error) {
 	result := new(running.Receipt)
-	// A proxy may change the Host header, so name the host of the URL too.
+	// Send the host of the base URL too. The registry cannot rely on the Host header, because a
+	// proxy may have changed it.
 	request := map[string]any{"environment": environment, "images": references, "hosts": append([]string{c.base.Host}, hosts...)}
 	return result, c.callRunning(ctx, "running/report", request, result)
 }
 
-// Environments lists the environments that the login may see.
+// Environments lists the environments that report running images, as far as the user may see them.
 func (c *Client) Environments(ctx context.Context) (*running.EnvironmentList, error) {
 	result := new(running.EnvironmentList)
 	return result, c.callRunning(ctx, "running", nil, result)
 }
 
-// ConfirmEnvironment accepts that the unconfirmed images of an environment no longer run.
+// ConfirmEnvironment confirms that an environment's unconfirmed images are no longer running. An
+// image is unconfirmed if a report has omitted it, but the registry found that report suspicious.
 func (c *Client) ConfirmEnvironment(ctx context.Context, environment string) (*running.Release, error) {
 	result := new(running.Release)
 	return result, c.callRunning(ctx, "running/confirm", map[string]any{"environment": environment}, result)
 }
 
-// RemoveEnvironment removes an environment.
+// RemoveEnvironment removes an environment together with its list of running images.
 func (c *Client) RemoveEnvironment(ctx context.Context, environment string) (*running.Release, error) {
 	result := new(running.Release)
 	return result, c.callRunning(ctx, "running/remove", map[string]any{"environment": environment}, result)
 }
 
-// callRunning retries the status 404 on new connections, for the same reason as Problems.
+// callRunning calls an API route for running images. It retries a 404 response on a new connection,
+// because during a rolling upgrade a load balancer may choose an older machine that lacks the
+// route.
 func (c *Client) callRunning(ctx context.Context, path string, request map[string]any, result any) (err error) {
 	var body []byte
 	if request != nil {

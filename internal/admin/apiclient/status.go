@@ -12,15 +12,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
 )
 
-// NewLocal returns a Client that connects to an address on this machine; see LocalTransport.
+// NewLocal returns a Client that sends all requests to the given address on this machine, whatever
+// the host in base is. The Client does not verify the server's TLS certificate.
 func NewLocal(base *url.URL, credentials remote.Credentials, network, address string) *Client {
 	c := New(base, credentials, nil)
 	c.http.Transport = LocalTransport(network, address)
 	return c
 }
 
-// LocalTransport sends all requests to an address on this machine. It does not verify the
-// certificate, which is for the registry's public name.
+// LocalTransport returns a transport that sends all requests to the given address on this machine.
+// It does not verify the server's certificate, because the certificate is issued for the registry's
+// public name rather than for the local address.
 func LocalTransport(network, address string) *http.Transport {
 	return &http.Transport{
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -31,11 +33,13 @@ func LocalTransport(network, address string) *http.Transport {
 	}
 }
 
-// statusAttempts is how often Problems tries to reach a machine that has the route.
+// statusAttempts limits how often a request is sent while the response is 404. During a rolling
+// upgrade, a load balancer may choose an older machine that lacks the requested route.
 const statusAttempts = 8
 
-// Problems returns the status of the registry. During a rolling upgrade, a load balancer can choose
-// a machine that lacks the route, so Problems retries the status 404 on new connections.
+// Problems returns the status of the registry, including its current problems. It retries a 404
+// response on a new connection, because during a rolling upgrade a load balancer may choose an
+// older machine that lacks the route.
 func (c *Client) Problems(ctx context.Context) (s problem.Status, err error) {
 	for range statusAttempts {
 		if err = c.call(ctx, "status", nil, nil, &s); Status(err) != http.StatusNotFound {
@@ -46,7 +50,8 @@ func (c *Client) Problems(ctx context.Context) (s problem.Status, err error) {
 	return s, err
 }
 
-// GetRoot decodes the response for a path that ignores the registry's prefix.
+// GetRoot sends a GET request and decodes the JSON response into result. The path, such as /readyz,
+// is relative to the root of the server, not to the path prefix in the client's base URL.
 func (c *Client) GetRoot(ctx context.Context, path string, result any) error {
 	return c.send(ctx, c.base.ResolveReference(&url.URL{Path: path}), nil, false, result)
 }

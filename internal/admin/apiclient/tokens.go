@@ -5,7 +5,8 @@ import (
 	"encoding/json"
 )
 
-// Tokens decodes the response of /ui/access, which lists the tokens that the login manages.
+// Tokens requests the list of tokens that the user may manage from /ui/access, and decodes the JSON
+// response into result.
 func (c *Client) Tokens(ctx context.Context, result any) error {
 	return c.call(ctx, "access", nil, nil, result)
 }

@@ -139,7 +139,8 @@ type repositoryCapture struct {
 	*capture
 	at   *images.RepositorySnapshot
 	name string
-	// listed is the set of manifests that the snapshot names, as opposed to only an index.
+	// listed is the set of manifests that the snapshot lists in the repository, with or without a
+	// tag. It excludes manifests that are known only because an index refers to them.
 	listed map[digest.Digest]bool
 
 	mu sync.Mutex
@@ -214,7 +215,8 @@ func (c *capture) repository(ctx context.Context, name string) error {
 			}
 		}
 	}
-	for _, t := range tags { // newest last, as Source.Entries requires
+	for _, t := range tags {
+		// Add the tags from oldest to newest, because an import expects that order.
 		if e := r.found[t.Digest]; e != nil {
 			e := *e
 			e.Tag = t.name
@@ -410,7 +412,8 @@ func (c *capture) read(ctx context.Context, b *images.Blob, w io.Writer) error {
 	return errors.Join(err, r.Close())
 }
 
-// end writes the final lines of the state file (see statefile.Name).
+// end completes and closes the export's state file. It appends the tokens, the blocked images, and
+// a final line with the export's totals.
 func (c *capture) end(ctx context.Context) error {
 	var err error
 	if c.opt.Tokens != nil && len(c.opt.Repositories) == 0 {

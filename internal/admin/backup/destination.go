@@ -17,7 +17,7 @@ import (
 
 // destination is a directory that holds either one export or a series of snapshots:
 //
-//	2026-12-20T03-00-00.000Z/  a snapshot, named after its time: see state.go and ocilayout.Writer
+//	2026-12-20T03-00-00.000Z/  a snapshot, named after its time, with OCI layouts and a state file
 //	.unfinished/               the running export, and the remains of interrupted ones
 //
 // An export becomes visible only when it is complete. It reuses the blobs that interrupted exports
@@ -46,7 +46,7 @@ const (
 // ErrDestination means that a destination cannot be used.
 var ErrDestination = errors.New("cannot export there")
 
-// isTar reports whether a destination names a tar archive.
+// isTar reports whether the destination of an export is a tar archive rather than a directory.
 func isTar(name string, snapshots bool) bool {
 	ext := filepath.Ext(name)
 	return ext == ".tar" || strings.EqualFold(ext, ".tar") && !snapshots && !isDirectory(name)
@@ -55,12 +55,14 @@ func isTar(name string, snapshots bool) bool {
 // compressedSuffixes are the endings of archives that an export cannot write.
 var compressedSuffixes = []string{".gz", ".tgz", ".bz2", ".xz", ".txz", ".zst", ".tzst", ".zip"}
 
-// foreignNotation matches the ways in which other tools name something that is not a local path: a
-// URL, HOST:/PATH, a prefix of restic or skopeo, or the standard output.
+// foreignNotation matches destinations that other tools would not treat as a local path: a URL,
+// HOST:/PATH, a name with a restic or skopeo prefix such as s3: or oci:, and "-" for standard
+// output.
 var foreignNotation = regexp.MustCompile(`(?i)^(?:[^/]{2,}:/|(?:s3|gs|b2|azure|sftp|rclone|oci|oci-archive|docker-archive|docker-daemon):|-$)`)
 
-// CheckDestination returns an error that wraps ErrDestination if the export would create a local
-// directory although the name means something else, such as a URL or a compressed archive.
+// CheckDestination rejects a destination that looks like a URL, a stream, or a compressed archive.
+// An export supports none of these, and would otherwise create a local directory with that name.
+// The error wraps ErrDestination.
 func CheckDestination(name string, snapshots bool) error {
 	if foreignNotation.MatchString(name) {
 		return fmt.Errorf("%w: the destination must be a local directory or a .tar file, not a URL or a stream; "+

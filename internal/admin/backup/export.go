@@ -32,7 +32,8 @@ type ExportOptions struct {
 	// Keep is the number of snapshots to keep, including the new one; 0 keeps all snapshots. No
 	// snapshot is removed if the export is empty, has problems, or is Outdated.
 	Keep int
-	// Outdated means that the store may lack the registry's latest changes.
+	// Outdated tells the exporter that the store that it reads may lack the registry's latest
+	// changes.
 	Outdated bool
 	// Since, if not nil, makes the export incremental: the export leaves out the blobs that are in
 	// this map.

@@ -1,6 +1,8 @@
-// Package backup exports a registry to OCI image layouts, and opens exports, other OCI image
-// layouts, and the storage of CNCF Distribution for package importer. Registries may keep serving
-// during an export.
+// Package backup exports a registry to OCI image layouts. Registries may keep serving during an
+// export.
+//
+// The package also opens the local sources that package importer reads: exports, other OCI image
+// layouts, and the storage directory of CNCF Distribution.
 package backup
 
 import (
@@ -71,9 +73,10 @@ func Open(ctx context.Context, name string) (importer.Source, error) {
 	return r, state.Close() // the source is the export of an empty registry
 }
 
-// nestedExport returns the directory of an export below the root of a source, or "" if the source
-// is an export itself or contains none. An import would add that directory to the names of the
-// repositories, and would not find the state file.
+// nestedExport detects a source that contains an export in a subdirectory, and returns that
+// subdirectory. It returns "" if the source is an export itself or contains none. Such a source
+// must be refused, because an import would prefix every repository name with the subdirectory, and
+// would not find the export's state file.
 func nestedExport(r *ocilayout.Reader, repositories []string) string {
 	hasState := func(dir string) bool {
 		state, _, err := r.File(path.Join(dir, statefile.Name))

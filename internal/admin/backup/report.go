@@ -29,7 +29,8 @@ type ExportReport struct {
 	NewestTag time.Time `json:"newest_tag,omitzero"`
 	Path      string    `json:"path,omitempty"` // location of the export
 	ExportCounts
-	// EvictedBlobs and EvictedBytes are the part of Blobs and Bytes that is only in the bucket.
+	// EvictedBlobs and EvictedBytes count the exported blobs that the registry stores only in its
+	// S3 bucket. These blobs are also included in Blobs and Bytes.
 	EvictedBlobs int   `json:"evicted_blobs,omitempty"`
 	EvictedBytes int64 `json:"evicted_bytes,omitempty"`
 	// Partial is the number of mirrored manifests with layers that were never pulled.

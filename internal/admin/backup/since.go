@@ -15,7 +15,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 )
 
-// Base maps the blobs that an incremental export can leave out to the exports that have them.
+// Base describes the earlier export on which an incremental export builds. It maps the digest of
+// each blob that the new export can leave out to the export that contains the blob.
 type Base map[digest.Digest]baseBlob
 
 // baseBlob is a blob of an earlier export.
@@ -24,12 +25,13 @@ type baseBlob struct {
 	size int64 // the size of its file, or unknownSize
 }
 
-// unknownSize is the size of a blob that the base has itself left out.
+// unknownSize is the value of baseBlob.size if the earlier export is incremental too, and has no
+// file for the blob because a still older export contains it.
 const unknownSize = -1
 
-// isWhole reports whether the blob's file has the size that a manifest states. An empty file is
-// checked by its digest, because a manifest from an old client may omit the size, which then reads
-// as 0.
+// isWhole reports whether the blob's file in the earlier export is complete, by comparing its size
+// with the size in a manifest's reference. For an empty file, it compares the digest instead. A
+// manifest from an old client may omit the size, so a size of 0 in the reference proves nothing.
 func (b baseBlob) isWhole(ref images.Reference) bool {
 	if b.size == 0 {
 		return ref.Digest == ref.Digest.Algorithm().FromBytes(nil)
@@ -79,8 +81,9 @@ func ReadBase(ctx context.Context, name, destination string) (_ Base, err error)
 		return nil, fmt.Errorf("the new export would replace %s, which %s depends on; choose another destination", destination, self.File)
 	}
 	return base, r.Blobs(ctx, func(d digest.Digest, size int64) {
-		// Each repository can have its own copy of a blob. Keep the shortest, because an import may
-		// read any of them.
+		// Each repository in the export can have its own copy of a blob, and an import may read any
+		// of the copies. Record the smallest size, so that one truncated copy causes the blob to be
+		// exported again.
 		if other, ok := base[d]; !ok || other.size == unknownSize || size < other.size {
 			base[d] = baseBlob{self, size}
 		}

@@ -75,7 +75,9 @@ func (r *run) eachRecord(ctx context.Context, f func(name string, rec *format.Re
 					})
 				}
 				err = f("", nil)
-			} else if kv.IsRejected(err) { // CheckFuture has reported it
+			} else if kv.IsRejected(err) {
+				// The server cannot access the record. The check for future timestamps above has
+				// already reported that.
 				err = f("", nil)
 			} else if err == nil && name != "" {
 				err = f(name, rec)

@@ -14,7 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Bucket holds the content of evicted blobs. evict.Inspector implements and describes it.
+// Bucket gives access to the S3 bucket that holds the evicted blobs, which are no longer on the
+// registry's disks. The type evict.Inspector implements the interface and documents its methods.
 type Bucket interface {
 	images.Bucket
 	List(ctx context.Context) (has func(d digest.Digest, size int64) bool, err error)
@@ -25,7 +26,8 @@ type Bucket interface {
 type Evicted struct {
 	Blobs int   `json:"blobs"`
 	Bytes int64 `json:"bytes"`
-	// These fields divide Blobs by the outcome of their checks.
+	// Each of the blobs is counted in exactly one of the following fields, according to the outcome
+	// of its check.
 	Verified  int `json:"verified"` // the content matches its digest
 	Listed    int `json:"listed"`   // an object has the right size, but was not read
 	Lost      int `json:"lost"`
@@ -34,13 +36,14 @@ type Evicted struct {
 	Error string `json:"error,omitempty"`
 }
 
-// evictedCheck is the step that checks the evicted blobs. In a scrub, it only counts them.
+// evictedCheck is the step that checks the evicted blobs. When Scrub runs the step, it only counts
+// these blobs.
 type evictedCheck struct {
 	*run
 	bucket Bucket
 	// run.mu guards these fields.
 	failure error
-	has     func(d digest.Digest, size int64) bool // nil without a listing
+	has     func(d digest.Digest, size int64) bool // nil if the bucket has not been listed
 }
 
 func (r *run) evictedStep() step {
@@ -57,7 +60,8 @@ func (r *run) evictedStep() step {
 	return s
 }
 
-// list lists the bucket. A failure does not end the run, but leaves the evicted blobs unchecked.
+// list fetches the list of objects in the bucket. If that fails, the run continues, but the evicted
+// blobs stay unchecked.
 func (c *evictedCheck) list(ctx context.Context) (err error) {
 	if c.registry == nil || c.opt.Bucket == nil {
 		return nil
@@ -71,7 +75,8 @@ func (c *evictedCheck) list(ctx context.Context) (err error) {
 	return ctx.Err()
 }
 
-// fail stops the use of the bucket, because each further request might wait for a timeout.
+// fail records an error of the bucket, and makes the step skip the bucket from then on, because
+// each further request might wait for a timeout.
 func (c *evictedCheck) fail(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -97,7 +102,10 @@ func (c *evictedCheck) checkRecord(ctx context.Context, s *check.Copies) (findin
 	case has == nil:
 	case has(d, rec.Size()) && !c.opt.Download:
 		outcome = &counts.Listed
-	default: // Only a read proves a loss, because the object may be newer than the listing.
+	default:
+		// Download the blob, either on request or because the listing lacks it. The listing alone
+		// does not prove a loss, because the object may have been uploaded after the bucket was
+		// listed.
 		switch err := c.download(ctx, d, rec); {
 		case ctx.Err() != nil:
 			return nil, ctx.Err()
@@ -137,8 +145,9 @@ func (c *evictedCheck) download(ctx context.Context, d digest.Digest, rec *forma
 	}
 }
 
-// lost reports a blob without an intact object. A repair quarantines the blob, because clients do
-// not upload a blob that the registry claims to have.
+// lost returns the finding for an evicted blob that has no intact object in the bucket. Unless this
+// is a dry run, it also quarantines the blob, so that the blob counts as missing. Otherwise clients
+// would not upload the blob again, because the registry would claim to have it.
 func (c *evictedCheck) lost(ctx context.Context, d digest.Digest, rec *format.Record, loss error) check.Finding {
 	f := check.Finding{Problem: "lost object", Path: rec.Name, Detail: loss.Error(), Remedy: "push or import the image again"}
 	if c.opt.DryRun {

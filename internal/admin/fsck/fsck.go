@@ -59,15 +59,16 @@ func Fsck(ctx context.Context, s *backend.Storage, opt Options) (*Report, error)
 	return r.runSteps(ctx, append(steps, r.evictedStep()))
 }
 
-// smallKinds are the kinds of records other than content chunks. Records of the first three kinds
-// have names.
+// smallKinds lists all kinds of records except content chunks. The order matters: the step that
+// checks named records uses only the first three kinds.
 var smallKinds = []format.RecordKind{
 	format.RecordFile, format.RecordUnlisted, format.RecordOwner,
 	format.RecordDir, format.RecordList, format.RecordTrash, format.RecordCursor, format.RecordBallot,
 }
 
-// These functions return the cost of each step, based on measurements. The unit is the time that it
-// takes to read one record.
+// recordsCost, listsCost, namedCost, and contentCost estimate how long the steps of Fsck take.
+// Their factors come from measurements, and their unit is the time that it takes to read one
+// record.
 
 func recordsCost(c check.Census) float64 { return float64(c.Records - c.Chunks) }
 func listsCost(c check.Census) float64   { return 0.3 * recordsCost(c) }

@@ -3,8 +3,8 @@
 // repair that compares the replicas. Merge rebalances records after nodes have joined or left.
 //
 // Packages check, driverfs, and integrity check and repair the individual records. This package
-// controls the order, the rate, the progress, and the report. It never decides that data can be
-// removed.
+// controls the order, the rate, the progress, and the report. It leaves every decision to remove
+// data to those packages.
 package fsck
 
 import (
@@ -34,8 +34,9 @@ type Options struct {
 	Offline bool
 	// Digests makes Fsck read every blob and compare it with its digest.
 	Digests bool
-	// Bucket opens the bucket for Fsck, which calls it only if a blob may be evicted. Download
-	// makes Fsck verify the content of the evicted blobs, instead of only their sizes.
+	// Bucket opens the S3 bucket. Fsck calls it only if some blob may be evicted, which means
+	// stored only in the bucket. Download makes Fsck read the evicted blobs and verify their
+	// digests, instead of comparing only their sizes.
 	Bucket   func(*images.Store) (Bucket, error)
 	Download bool
 	// Images holds the options of the serving registries. Only Fsck uses it.
@@ -81,7 +82,7 @@ type run struct {
 	opt       Options
 	files     *driverfs.FS
 	checker   *driverfs.Checker
-	registry  *images.Store // set only by Fsck, like integrity
+	registry  *images.Store // only Fsck sets this field and the next
 	integrity *integrity.Checker
 	limiter   *throttle.Limiter
 	census    check.Census

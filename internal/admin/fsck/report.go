@@ -23,7 +23,8 @@ type Report struct {
 	Repaired    int             `json:"repaired"`
 	Left        int             `json:"left"`
 	Findings    []check.Finding `json:"findings"` // the first maxFindings findings
-	// Evicted is absent if the disk has all blobs. Bytes does not include the evicted content.
+	// Evicted describes the blobs that are stored only in the S3 bucket, and is zero if there are
+	// none. The field Bytes does not include these blobs.
 	Evicted Evicted `json:"evicted,omitzero"`
 }
 

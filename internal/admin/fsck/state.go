@@ -21,7 +21,7 @@ type state struct {
 	Slice    int             `json:"slice"`
 	Path     string          `json:"path"`
 	Findings []check.Finding `json:"findings"`
-	Evicted  Evicted         `json:"evicted,omitzero"` // the counts of the slices before Slice
+	Evicted  Evicted         `json:"evicted,omitzero"` // totals of the finished slices
 
 	file  string
 	saved time.Time

@@ -22,7 +22,8 @@ type step struct {
 	weight      func(s *check.Copies) int64 // returns how much a record adds to the progress
 	total       func(r *run) int64
 	unit        string
-	// cost estimates the work of the step (see type work). It is nil if the work is negligible.
+	// cost estimates how long the step takes, in units of the time to read one record. It is nil if
+	// that time is negligible.
 	cost func(c check.Census) float64
 	// reads contains the kinds of records that checkRecord reads entirely.
 	reads []format.RecordKind

@@ -26,13 +26,15 @@ const MaxPassword = 72
 // lockTimeout is how long a change waits for other changes.
 const lockTimeout = 10 * time.Second
 
-// These errors mean that the file was not changed.
+// ErrExists and ErrNotFound are returned if a user unexpectedly does or does not exist. The file is
+// unchanged in both cases.
 var (
 	ErrExists   = errors.New("the user already exists")
 	ErrNotFound = errors.New("there is no such user")
 )
 
-// userName excludes the characters that have a meaning in access rules or in the file.
+// userName matches a valid name for a new user. It excludes the characters that have a special
+// meaning in access rules or in an htpasswd file.
 var userName = regexp.MustCompile(`^[\pL\pN][\pL\pN._@+-]{0,63}$`)
 
 // CheckName returns an error unless a new user can have this name.
@@ -46,7 +48,8 @@ func CheckName(name string) error {
 	return nil
 }
 
-// Line returns the line of a user, with a newline.
+// Line returns the htpasswd line for a user, with a bcrypt hash of the password and a trailing
+// newline.
 func Line(user, password string) ([]byte, error) {
 	hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.DefaultCost)
 	if err != nil {
@@ -131,7 +134,9 @@ func update(ctx context.Context, path string, change func(text []byte) ([]byte, 
 	return atomicfile.Replace(path, text)
 }
 
-// lock creates a lock file. Without it, a concurrent change could bring back a removed user.
+// lock serializes changes to the htpasswd file by creating a lock file, and waits while that file
+// exists. Without the lock, a concurrent change could write back its older copy of the file, and so
+// restore a removed user.
 func lock(ctx context.Context, path string) (unlock func(), err error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, lockTimeout, fmt.Errorf("%s exists; delete it if no other command is changing the users", path))
 	defer cancel()

@@ -19,7 +19,8 @@ import (
 
 // Target is the storage that receives the images. Its registry may be running during an import.
 type Target struct {
-	// IncludePurged allows layers and configurations that were purged from their repository.
+	// IncludePurged permits importing layers and configurations that were purged (permanently
+	// erased) from the target repository. By default, the import refuses them.
 	IncludePurged bool
 
 	store *images.Store
@@ -31,8 +32,9 @@ func NewTarget(store *images.Store) *Target { return &Target{store: store} }
 // by is the user name that an import records in the history of a tag.
 const by = "import-v1"
 
-// checkNotPurged fails with images.ErrPurged for a blob that must not be imported again. Manifests
-// need no check, because the purge of a manifest includes its configuration.
+// checkNotPurged returns images.ErrPurged if a blob was purged from the repository, unless
+// IncludePurged is set. Manifests need no check of their own: purging a manifest also purges its
+// configuration blob, so the import fails on that blob first.
 func (t *Target) checkNotPurged(ctx context.Context, repo string, d digest.Digest) error {
 	if t.IncludePurged {
 		return nil

@@ -10,9 +10,11 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// withoutForeignLayers returns the manifest and the configuration of a Windows image without the
-// given layers, which the registry does not store. Such layers hold Windows itself, for which
-// neither scanner has data. In any other image, they could hide packages, so that is an error.
+// withoutForeignLayers removes the given foreign layers from the manifest and the configuration of
+// a Windows image. Clients download foreign layers from elsewhere, so the registry does not store
+// them. In a Windows image, they hold the operating system, for which neither Trivy nor Grype has
+// vulnerability data. For any other image, withoutForeignLayers returns an error, because the
+// missing layers could hide vulnerable packages.
 func withoutForeignLayers(manifestContent, configContent []byte, missing []digest.Digest) (newManifest, newConfig []byte, err error) {
 	var manifest v1.Manifest
 	var config v1.Image
@@ -28,7 +30,7 @@ func withoutForeignLayers(manifestContent, configContent []byte, missing []diges
 			config.RootFS.DiffIDs = slices.Delete(config.RootFS.DiffIDs, i, i+1)
 		}
 	}
-	config.History = nil // It has an entry for each layer.
+	config.History = nil // The history would still list the removed layers.
 	if newConfig, err = json.Marshal(config); err != nil {
 		return nil, nil, err
 	}

@@ -33,11 +33,13 @@ type grypeOutput struct {
 	}
 }
 
-// scanWithGrype asks for two formats in one run, because Grype's JSON omits the packages without
-// findings, and its CycloneDX omits the fixed versions.
+// scanWithGrype scans an image with Grype. It requests two output formats in one run, because the
+// JSON output omits the packages without findings, and the CycloneDX output omits the versions that
+// fix a vulnerability.
 func scanWithGrype(ctx context.Context, r *run) (*scan.Report, error) {
 	const findingsFile, packagesFile = "findings.json", "packages.json"
-	// A threshold in the user's settings would make the scan of every vulnerable image fail.
+	// The empty --fail-on overrides any severity threshold in the user's Grype settings. With a
+	// threshold, Grype would exit with an error for a vulnerable image.
 	err := r.exec(ctx, "oci-dir:"+r.image, "-o", "json="+r.file(findingsFile), "-o", "cyclonedx-json="+r.file(packagesFile), "--fail-on=")
 	if err != nil {
 		return nil, err
@@ -76,9 +78,10 @@ type component struct {
 	PURL    string `json:"purl"`
 }
 
-// readPackages reads Grype's CycloneDX output. It first removes the files and the operating system,
-// which have no package URL. The files can exceed the size limit of an SBOM, and the operating
-// system can lack a name.
+// readPackages returns the packages in Grype's CycloneDX output. Before it parses the output as an
+// SBOM, it removes the components without a package URL, which describe files and the operating
+// system. The parser could reject these components: the files can exceed its size limit, and the
+// operating system can lack a name.
 func readPackages(r *run, name string) ([]scan.Package, error) {
 	var list struct {
 		Format      string      `json:"bomFormat,omitempty"`

@@ -28,10 +28,11 @@ type Source interface {
 // layoutName is the name of the OCI layout in the temporary directory of a scan.
 const layoutName = "image"
 
-// maxConfigBytes limits the configuration that download keeps in memory.
+// maxConfigBytes is the size of the largest image configuration that download keeps in memory.
 const maxConfigBytes = 4 << 20
 
-// download writes an image to the layout, which verifies all digests.
+// download copies an image from the source to an OCI layout. The layout's writer verifies all
+// digests.
 func download(ctx context.Context, w *ocilayout.Writer, source Source, repository string, d digest.Digest) error {
 	content, mediaType, err := source.Manifest(ctx, repository, d)
 	if err != nil {

@@ -21,7 +21,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/search"
 )
 
-// Registry lists due images and stores results. apiclient.Client implements it.
+// Registry lists the images that need a scan, and stores the results of scans. apiclient.Client
+// implements it.
 type Registry interface {
 	Due(ctx context.Context, maxAge time.Duration) (*search.DueImages, error)
 	StoreScan(ctx context.Context, repository string, d digest.Digest, upload scan.Upload) error
@@ -60,11 +61,13 @@ type Outcome struct {
 var ErrNoRepositories = errors.New("this login may scan no repository; give it the scan permission in policy.access, or push an image first")
 
 const (
-	// listAge is how long a list of due images is used. A newer list may begin with images that
-	// were just pushed, and that a pull rule is waiting for.
+	// listAge is how long the scanner works through one list of images before it requests a new
+	// list. A new list may begin with images that were just pushed, and that a pull rule blocks
+	// until they are scanned.
 	listAge = 30 * time.Second
-	// maxIdleLists limits how many lists in a row may be empty only because the registry's index is
-	// incomplete. The registry waits up to 10 seconds for its index before each response.
+	// maxIdleLists limits how many empty lists of images Run accepts in a row while the registry is
+	// still building its search index. Before each response, the registry waits up to 10 seconds
+	// for the index.
 	maxIdleLists = 90
 )
 
@@ -136,7 +139,8 @@ func (s *Scanner) scanAndStore(ctx context.Context, image search.DueImage) error
 		}
 	}
 	if failure != nil {
-		// Without this check, a tool without a database would mark every image as failed.
+		// Scan an empty image to find out whether the tool works at all. Otherwise a broken tool,
+		// such as one without a vulnerability database, would mark every image as failed.
 		if _, err := s.scan(ctx, writeEmptyImage); err != nil {
 			return cmp.Or(context.Cause(ctx), fmt.Errorf("the scanner does not work: %w", err))
 		}
@@ -152,7 +156,8 @@ func (s *Scanner) scanAndStore(ctx context.Context, image search.DueImage) error
 	return err
 }
 
-// isRefusedReport reports whether the registry or a proxy would never accept the report.
+// isRefusedReport reports whether err means that a scan report is invalid or too large for the
+// registry or for a proxy, so that sending it again cannot succeed.
 func isRefusedReport(err error) bool {
 	status := apiclient.Status(err)
 	return errors.Is(err, scan.ErrInvalid) || status == http.StatusBadRequest || status == http.StatusRequestEntityTooLarge

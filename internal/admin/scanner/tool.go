@@ -46,11 +46,13 @@ func FindTool(name string) (*Tool, error) {
 
 // run is the scan of one image. Its directories are below one temporary directory.
 type run struct {
-	tool      *Tool
-	image     string // the OCI layout
-	output    string // the files that the tool writes, including its standard output
-	temp      string // the tool's working directory and TMPDIR, which a killed tool cannot clean up itself
-	maxOutput int64  // the limit for the files in output and the log together, in bytes
+	tool   *Tool
+	image  string // the OCI layout
+	output string // the files that the tool writes, including its standard output
+	// temp is the tool's working directory and its TMPDIR. The scanner removes the directory,
+	// because a tool that is killed cannot delete its own temporary files.
+	temp      string
+	maxOutput int64 // the limit for the files in output and the log together, in bytes
 }
 
 func (r *run) file(name string) string { return filepath.Join(r.output, name) }
@@ -75,7 +77,9 @@ func (r *run) exec(ctx context.Context, args ...string) error {
 	cmd.Stdout = stdout
 	cmd.Stderr = stderr
 	cmd.Env = append(environment(), "TMPDIR="+r.temp)
-	cmd.Dir = r.temp // Both tools read ignore lists and settings from their working directory.
+	// Run the tool in an empty directory, because Trivy and Grype both read ignore lists and
+	// settings from their working directory.
+	cmd.Dir = r.temp
 	killChildrenToo(cmd)
 	cmd.WaitDelay = 10 * time.Second
 	if err := cmd.Start(); err != nil {
@@ -108,8 +112,9 @@ func (r *run) exec(ctx context.Context, args ...string) error {
 // pathVariable matches the names of the tools' environment variables that hold a path.
 var pathVariable = regexp.MustCompile(`^(GRYPE|TRIVY|SSL)_(.*_)?(DIR|CONFIG|FILE|IGNOREFILE|CERT|CACERT|POLICY)$`)
 
-// environment returns the environment of this process with absolute paths, which keep their meaning
-// in another working directory.
+// environment returns the environment variables for the tool. It makes the relative paths in the
+// tool's own variables absolute, because the tool runs in a different working directory than this
+// process.
 func environment() []string {
 	list := os.Environ()
 	for i, entry := range list {
@@ -167,7 +172,8 @@ var (
 	errorLevel = regexp.MustCompile(`\b(?:FATAL|ERROR)\b`)
 )
 
-// summary returns the log from its last error message on, or else its last line.
+// summary returns the part of the tool's log that follows the last FATAL or ERROR marker. If there
+// is no such marker, it returns the last line of the log.
 func (w *tailWriter) summary() string {
 	log := strings.TrimSpace(colors.ReplaceAllString(string(w.tail), ""))
 	start := strings.LastIndexByte(log, '\n') + 1
@@ -180,8 +186,9 @@ func (w *tailWriter) summary() string {
 	return scan.CleanText(strings.Join(strings.Fields(log[start:]), " "))
 }
 
-// newFinding returns a finding for an advisory and its related names. The ID is the CVE if there is
-// exactly one, so that the same vulnerability has the same ID with both tools.
+// newFinding returns a finding for an advisory and its related names. If exactly one of these names
+// is a CVE ID, that name becomes the finding's ID, so that a vulnerability has the same ID with
+// Trivy and with Grype.
 func newFinding(advisory string, related []string, severity string) scan.Finding {
 	names := slices.Concat([]string{advisory}, related)
 	for i, name := range names {

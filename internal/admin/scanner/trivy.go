@@ -29,7 +29,8 @@ type trivyPackage struct {
 	Identifier             struct{ PURL string }
 }
 
-// convert joins the parts of the version, which Trivy lists separately for Debian and RPM packages.
+// convert returns the package as a scan.Package. It joins the epoch, the version, and the release,
+// which Trivy lists separately for Debian and RPM packages.
 func (p *trivyPackage) convert() scan.Package {
 	converted := scan.Package{Name: p.Name, Version: p.Version}
 	if p.Release != "" {
@@ -44,9 +45,12 @@ func (p *trivyPackage) convert() scan.Package {
 
 func scanWithTrivy(ctx context.Context, r *run) (*scan.Report, error) {
 	const resultFile = "result.json"
-	// Trivy's cache on disk is keyed by the layer digests that an image's configuration claims, so
-	// a cache in memory keeps one image from affecting the results of another. The deadline of ctx
-	// replaces Trivy's own limit of five minutes.
+	// Use Trivy's in-memory cache. Its disk cache is keyed by the layer digests that an image's
+	// configuration claims, so an image with false digests could affect the results of another
+	// image.
+	//
+	// The long --timeout disables Trivy's default limit of five minutes, because the deadline of
+	// ctx limits the scan instead.
 	err := r.exec(ctx, "image", "--input", r.image, "--scanners", "vuln", "--list-all-pkgs", "--cache-backend", "memory", "--timeout", "24h",
 		"--exit-code", "0", "--format", "json", "--output", r.file(resultFile))
 	if err != nil {
@@ -59,7 +63,8 @@ func scanWithTrivy(ctx context.Context, r *run) (*scan.Report, error) {
 	if out.SchemaVersion != 2 {
 		return nil, fmt.Errorf("%w: it is not in version 2 of Trivy's JSON format", errOutput)
 	}
-	// The result does not include the date of the database.
+	// Run "trivy version" to get the date of the vulnerability database, which the scan result
+	// lacks.
 	var version struct {
 		Version         string
 		VulnerabilityDB struct{ UpdatedAt time.Time }

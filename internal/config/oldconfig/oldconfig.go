@@ -58,8 +58,9 @@ func Detect(root *yaml.Node) bool {
 }
 
 // Convert converts a configuration of docker-registry. It resolves environment variables as the old
-// registry would, and does not validate the values of options. It fails if the file has one of the
-// given sections of the current format.
+// registry would, and does not validate the values of options. The parameter "sections" lists the
+// top-level sections of the current format, such as auth. Convert fails if the old file contains
+// one of them.
 func Convert(root *yaml.Node, sections []string) (_ *Converted, err error) {
 	o := &oldFile{env: os.LookupEnv, variables: make(map[string]string)}
 	o.file, _ = yamldoc.Native(root).(map[string]any)
@@ -126,8 +127,9 @@ func isSection(v any) bool {
 	return false
 }
 
-// isFlavor reports whether a top-level value has keys of docker-registry. A flavor may have any
-// name, such as "mirror".
+// isFlavor reports whether a top-level value is a flavor, which is a named variant of the
+// configuration. It decides by the keys in the value, because a flavor may have any name, even that
+// of a current section such as "mirror".
 func isFlavor(v any) bool {
 	flavor, _ := v.(map[string]any)
 	for key := range flavor {
@@ -370,9 +372,9 @@ func (o *oldFile) inFlavor() string {
 	return " in flavor " + o.flavor
 }
 
-// known maps the other keys of docker-registry 0.9 to the reason why they have no effect here. The
-// reason is empty if the key is converted, or if it enables something that this registry always
-// does.
+// known maps each key of docker-registry 0.9, except the storage drivers' options, to the reason
+// why the key has no effect in this registry. The reason is empty if the key is converted, or if it
+// enables something that this registry always does.
 var known = map[string]string{
 	"storage": "", "flavor": "", "loglevel": "", "secret_key": "", familyOption: "", "issue": "",
 	"debug":                     "see log.level",
@@ -538,7 +540,8 @@ func inline(v any) string {
 
 func sortedKeys[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
 
-// lineErrorf formats an error of one line, even if the names and values in it have line breaks.
+// lineErrorf is like fmt.Errorf, but quotes the message if it contains control characters, so that
+// the message always fits on one line.
 func lineErrorf(format string, args ...any) error {
 	message := fmt.Sprintf(format, args...)
 	if strings.ContainsFunc(message, unicode.IsControl) {

@@ -38,8 +38,10 @@ type User struct {
 	Name string
 	// Groups lists the user's groups at the OIDC issuer, such as "keycloak:staff".
 	Groups []string
-	// Delegated is true if the client uses a token that a team's manager has created. Such a client
-	// never gets a right that Rules.Privilege names, because the manager could not have granted it.
+	// Delegated is true if the client uses a robot token that was created by a team's manager (see
+	// RobotRule.Managers) rather than by an administrator. Such a client never gets the admin or
+	// scan permission, or an exemption from pull rules, because a manager may not grant these
+	// rights.
 	Delegated bool
 }
 
@@ -53,16 +55,17 @@ type Access struct {
 	Robots []RobotRule
 }
 
-// AccessRule permits actions. Its lists name clients:
+// AccessRule permits actions in repositories. For each action, it lists the clients that may
+// perform the action. An entry of such a list has one of these forms:
 //
 //	anonymous               everybody
 //	users                   everybody with a login
 //	alice, "ci-*"           local users
-//	"robot:shop-*"          robots; users of an issuer likewise
+//	"robot:shop-*"          robots; "keycloak:ann" is a user of an OIDC issuer
 //	"group:leads"           a local group
 //	"group:keycloak:staff"  a group of an issuer
 //
-// Wildcards only match after the colon: "*" matches local users.
+// A wildcard never matches the colon or the prefix before it, so "*" matches only local users.
 type AccessRule struct {
 	Name string
 	// Repositories may contain {user} as a component, which stands for the user's name.
@@ -123,7 +126,9 @@ func (a *Access) permits(r *AccessRule, u User, repository string, action Action
 		return u.Name != "" && !u.Delegated && a.names(r.Admin, u)
 	case Pull:
 		return (a.names(r.Pull, u) || a.names(r.Push, u)) && r.covers(repository, u.Name) || a.permits(r, u, repository, Scan) || a.permits(r, u, repository, Report)
-	case Report: // An environment belongs to its reporter, who therefore needs a name.
+	case Report:
+		// Anonymous clients never report running images, because each list of running images is
+		// owned by the user who reports it.
 		return u.Name != "" && a.names(r.Report, u) && r.covers(repository, u.Name)
 	case Scan: // Anonymous clients never write scan results, even through a group.
 		return u.Name != "" && !u.Delegated && a.names(r.Scan, u) && r.covers(repository, u.Name)

@@ -21,8 +21,8 @@ type Doubt string
 
 func (d Doubt) Error() string { return string(d) }
 
-// Caveat is the error for a valid pattern that probably matches less than was intended. Unlike a
-// Doubt, it deserves only a warning.
+// Caveat is the error for a valid pattern that probably matches fewer names than its author
+// intended. It causes only a warning, whereas a Doubt makes the check-config command fail.
 type Caveat string
 
 func (c Caveat) Error() string { return string(c) }
@@ -87,7 +87,8 @@ func CheckRepositories(pattern string) error {
 // does match names.
 func CheckDoubleStar(pattern string) error { return checkDoubleStar("", pattern) }
 
-// checkDoubleStar is CheckDoubleStar for a pattern that follows a literal prefix.
+// checkDoubleStar is like CheckDoubleStar, but puts a literal prefix, such as "robot:", before the
+// patterns that its message suggests.
 func checkDoubleStar(prefix, pattern string) error {
 	if !strings.Contains(pattern, "**") {
 		return nil
@@ -116,11 +117,12 @@ func checkDoubleStar(prefix, pattern string) error {
 	return nil
 }
 
-// CheckSeparators returns a Caveat if a valid pattern cannot match any repository name because of
-// where it has dots, underscores, or hyphens, as in app- or a..b.
+// CheckSeparators returns a Caveat if a valid pattern has a misplaced dot, underscore, or hyphen,
+// as in app- or a..b, so that it cannot match any repository name.
 func CheckSeparators(pattern string) error {
 	for _, variant := range expand(pattern) {
-		// A letter is valid anywhere in a name, so it is the best match for every wildcard.
+		// Replace each wildcard with a letter, and check whether the result is a valid name. A
+		// letter is valid anywhere in a name, so no other replacement could do better.
 		for part := range strings.SplitSeq(wildcard.ReplaceAllString(variant, "x"), "/") {
 			if part != "" && !component.MatchString(part) {
 				return Caveat(variant + " matches no repository name: a dot, an underscore, or a hyphen must have letters or digits on both sides")
@@ -132,10 +134,10 @@ func CheckSeparators(pattern string) error {
 
 var wildcard = regexp.MustCompile(`[*?]|\[(?:\\.|[^\]])*\]|\\.`)
 
-// maxVariants limits the result of expand.
+// maxVariants limits the number of patterns that expand returns.
 const maxVariants = 1024
 
-// expand returns the patterns without braces that a valid pattern stands for.
+// expand performs brace expansion on a valid pattern. For example, {a,b}/* becomes a/* and b/*.
 func expand(pattern string) (variants []string) {
 	for i := 0; i < len(pattern); i++ {
 		switch pattern[i] {
@@ -224,8 +226,9 @@ func whyUnmatched(pattern, part, noun string) string {
 	return fmt.Sprintf("no %s name contains %q", noun, part)
 }
 
-// unmatched finds a part of a valid pattern that cannot match any of the given characters. Braces
-// count as such a part if all their alternatives do, or with anyAlternative, if at least one does.
+// unmatched finds a part of a valid pattern that cannot match any of the given characters. By
+// default, a list of alternatives in braces is reported only if none of the alternatives can match.
+// If anyAlternative is true, one alternative that cannot match is enough.
 func unmatched(pattern, characters string, anyAlternative bool) (part string, found bool) {
 	for pattern != "" {
 		size := 1
@@ -310,8 +313,9 @@ func anyMatches(class, characters string) bool {
 	})
 }
 
-// MayOverlap reports whether some name could match both the patterns and another pattern. If both
-// sides have wildcards, it compares only the text before them, so only false is certain.
+// MayOverlap reports whether some name could match both one of the patterns in p and the pattern
+// "other". If two patterns both have wildcards, it compares only their literal prefixes. A result
+// of false is therefore certain, but true may be a false positive.
 func (p Patterns) MayOverlap(other string) bool {
 	otherStart, otherIsName := literalStart(other)
 	if otherIsName {
@@ -326,12 +330,13 @@ func (p Patterns) MayOverlap(other string) bool {
 	})
 }
 
-// literalStart returns the text with which every name that matches a pattern begins, and whether
-// that is the whole pattern.
+// literalStart returns the literal prefix of a pattern, with which every matching name begins. The
+// result isName is true if the pattern has no wildcards at all.
 func literalStart(pattern string) (start string, isName bool) {
 	i := strings.IndexAny(pattern, `*?[{\`)
 	if i < 0 {
 		return pattern, true
 	}
-	return strings.TrimSuffix(pattern[:i], "/"), false // a/** also matches a.
+	// Remove a trailing slash, because the pattern a/** also matches the name "a".
+	return strings.TrimSuffix(pattern[:i], "/"), false
 }

@@ -16,15 +16,17 @@ type PullRule struct {
 	// Signers are names of trusted keys and CAs, one of which must have signed the image. If it is
 	// empty, no signature is required.
 	Signers []string
-	// Severity is the lowest level at which a fixable vulnerability violates the rule, once Grace
-	// has passed since the registry first saw a fix. See LimitsSeverity.
+	// Severity is the lowest severity at which a fixable vulnerability violates the rule. The
+	// violation begins when Grace has passed since the registry first saw a fix. If Severity is
+	// scan.Unknown, the rule ignores vulnerabilities.
 	Severity scan.Severity
 	Grace    time.Duration
 	// MaxScanAge is the age after which a scan result no longer satisfies the rule. Zero means no
 	// limit.
 	MaxScanAge time.Duration
-	// RequireScan makes the rule also refuse the unscanned images that predate the registry's first
-	// scan.
+	// RequireScan removes the exemption for old images. By default, the rule accepts an unscanned
+	// image that was pushed before the registry's first scan. With RequireScan, such an image is
+	// treated like a newly pushed image.
 	RequireScan bool
 	// Enforce is false if violations are only reported.
 	Enforce bool
@@ -47,8 +49,8 @@ type Exception struct {
 	Until time.Time
 }
 
-// IsForImage reports whether ID is a digest. Unlike a digest, the ID of a vulnerability has a
-// hyphen.
+// IsForImage reports whether the exception is for an image rather than for a vulnerability. It
+// tells them apart by the hyphen that every vulnerability ID has and that no digest has.
 func (e *Exception) IsForImage() bool { return !strings.Contains(e.ID, "-") }
 
 // AppliesTo reports whether the exception covers a repository of its rule.
@@ -56,8 +58,9 @@ func (e *Exception) AppliesTo(repository string) bool {
 	return len(e.Repositories) == 0 || e.Repositories.Match(repository)
 }
 
-// ExceptedUntil returns the end of the last exception for any of the IDs in a repository, or the
-// zero time if there is none. IDs are compared regardless of case.
+// ExceptedUntil returns the latest expiry time among the rule's exceptions that cover the
+// repository and name one of the given digests or vulnerability IDs. It returns the zero time if
+// there is no such exception. IDs are compared regardless of case.
 func (r *PullRule) ExceptedUntil(repository string, ids ...string) (until time.Time) {
 	for _, e := range r.Exceptions {
 		matches := func(id string) bool { return strings.EqualFold(id, e.ID) }

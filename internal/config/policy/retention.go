@@ -18,8 +18,8 @@ type Tag struct {
 // Expired is a tag that retention rules delete unless it was pulled recently.
 type Expired struct {
 	Tag
-	// Pulled is a period. If the tag's manifest was pulled within this period, the tag must be
-	// kept. Zero means that pulls do not matter.
+	// Pulled is how recently the tag's manifest must have been pulled for the tag to be kept. Zero
+	// means that the tag expires regardless of pulls.
 	Pulled time.Duration
 	Rule   string // names of the rules
 	Why    string
@@ -33,7 +33,8 @@ func Expire(rules []*Retention, tags []Tag, now time.Time) (expired []Expired) {
 		return cmp.Or(b.Pushed.Compare(a.Pushed), strings.Compare(b.Name, a.Name))
 	})
 	seen := make([]int, len(rules)) // tags that matched each rule so far
-	// imageRanks numbers the images of these tags for each rule, starting with 1 for the newest.
+	// imageRanks[i] maps each image whose tag has matched rule i to the image's rank by age. The
+	// newest image has rank 1.
 	imageRanks := make([]map[string]int, len(rules))
 	for i := range imageRanks {
 		imageRanks[i] = make(map[string]int)

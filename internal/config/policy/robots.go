@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// RobotRule delegates the tokens of some robots to a team, and limits their lifetime. Access rules
-// still decide what the robots may do.
+// RobotRule lets a team manage the tokens of certain robot accounts, and limits the lifetime of
+// these tokens. The access rules still decide what the robots may do.
 type RobotRule struct {
 	Name string
 	// Robots are patterns for the names of robots, without the prefix "robot:".
@@ -57,9 +57,10 @@ func (a *Access) LifetimeRule(name string) (rule *RobotRule) {
 	return rule
 }
 
-// Privilege returns the key that gives a user a right beyond ordinary access, in any repository:
-// "admin", "scan", or "exempt". It returns "" if there is none. Only an administrator may create
-// tokens for such a user, because the tokens would let a team evade the rules that bind it.
+// Privilege reports whether a user has a special right in any repository. It returns the name of
+// the configuration key that grants the right: "admin", "scan", or "exempt" (from a pull rule). It
+// returns "" if the user has no such right. Only an administrator may create tokens for a
+// privileged user, because a team could use such tokens to evade the rules that apply to the team.
 func (r *Rules) Privilege(u User) string {
 	if r == nil || r.Access == nil {
 		return ""
@@ -90,8 +91,8 @@ func (a *Access) Names(u User) bool {
 }
 
 // MayPermit reports whether a rule might permit an action in some repository that matches a
-// pattern. It compares only the literal beginnings of the patterns, so false is certain, but true
-// is not.
+// pattern. It compares only the literal prefixes of the patterns, so a result of false is certain,
+// but true may be a false positive.
 func (a *Access) MayPermit(u User, pattern string, action Action) bool {
 	return slices.ContainsFunc(a.Rules, func(r AccessRule) bool {
 		overlaps := slices.ContainsFunc(r.Repositories, func(other string) bool { return mayOverlap(pattern, other) })
@@ -102,7 +103,9 @@ func (a *Access) MayPermit(u User, pattern string, action Action) bool {
 
 // mayOverlap reports whether one name might match both patterns.
 func mayOverlap(a, b string) bool {
-	// The slash is added to a plain name, and kept before a wildcard, because a/** also matches a.
+	// literal returns the text before a pattern's first wildcard. If there is no wildcard, it
+	// appends a slash, so that the name "a" is found to overlap with the pattern a/**, which
+	// matches it.
 	literal := func(pattern string) string {
 		if i := strings.IndexAny(pattern, `*?[{\`); i >= 0 {
 			return pattern[:i]

@@ -1,5 +1,6 @@
 // Package yamldoc reads the YAML of a configuration as a tree of nodes. It keeps values as they
-// were written, and explains syntax errors by their likely cause. It knows no keys.
+// were written, and explains syntax errors by their likely cause. It does not depend on which keys
+// the configuration has.
 package yamldoc
 
 import (

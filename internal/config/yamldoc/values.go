@@ -24,8 +24,8 @@ func Text(n *yaml.Node) (string, bool) {
 	return s, true
 }
 
-// Texts reads the values of a header, which may contain spaces and commas. A single value needs no
-// list.
+// Texts reads the values of a header, which may contain spaces and commas. It accepts either a YAML
+// sequence or a single scalar, and never splits a value.
 func Texts(n *yaml.Node) (list []string, ok bool) {
 	if n.Kind != yaml.SequenceNode {
 		s, ok := Text(n)

@@ -34,15 +34,17 @@ const (
 var ErrMajorityLost = errors.New("have new or wiped disks, and the remaining groups may lack the latest changes: " +
 	"mount the old disks or, if they are gone permanently, run \"elliptics-registry scrub --accept-loss\"")
 
-// AcceptLoss is like Backfill, but also proceeds if acknowledged writes may be gone from all
-// groups. If it is interrupted while it copies, the groups stay out of the quorum.
+// AcceptLoss is like Backfill, but also proceeds if so many groups have lost records that
+// acknowledged writes may be gone from all groups. If AcceptLoss is interrupted, the groups that it
+// was backfilling stay out of the quorum.
 func (c *Checker) AcceptLoss(ctx context.Context) error {
 	all, err := c.groups.SyncStates(ctx)
 	if err != nil || len(all.OutOfSync()) == 0 {
 		return err
 	}
-	// Like a registry's backfill, this one discards and quarantines nothing, because its findings
-	// are not reported.
+	// Copy with a separate Checker that neither discards nor quarantines records, because the
+	// findings of a backfill are never reported to the operator. The background backfill of a
+	// running registry behaves in the same way.
 	copier := NewChecker(c.store, Options{Repair: true, Incomplete: true, Throttle: c.opt.Throttle, skipDamaged: true})
 	c.store.Options().Logger.Info("copying the remaining records to the new disks", "groups", all.OutOfSync())
 	_, err = copier.backfill(ctx, all, all.OutOfSync())
@@ -70,9 +72,10 @@ func (c *Checker) Backfill(ctx context.Context) (backfilled []uint32, err error)
 	case all.GroupCount() == 0 && len(targets) == 0:
 		return nil, c.initSyncState(ctx, all)
 	case len(targets) == 0:
-		// An earlier marking may have been interrupted. Complete it, because a reader that reaches
-		// only groups with a lower count would require too few groups to be in sync. Groups that
-		// have the count are not written.
+		// No group needs a backfill, but an earlier MarkInSync may have been interrupted before it
+		// stored the current group count in every group. Complete that call. Otherwise, a reader
+		// that reaches only groups with an older, lower count would accept too small a quorum.
+		// Groups that already have the current count are not written.
 		return nil, c.groups.MarkInSync(ctx, all, all.GroupCount())
 	}
 	if err = c.awaitPendingWrites(ctx, all); err == nil {
@@ -93,9 +96,10 @@ func (c *Checker) Backfill(ctx context.Context) (backfilled []uint32, err error)
 // text and the cause after it, as in "groups [2] could not be backfilled yet: CAUSE".
 var errIncomplete = errors.New("could not be backfilled yet")
 
-// awaitPendingWrites waits until the writes that began before the latest loss have timed out. Such
-// a write may have reached a disk just before that disk was lost, and may still be on its way to
-// another group. If it arrives there, the write is acknowledged, so the backfill must not miss it.
+// awaitPendingWrites waits for the timeout of all writes that began before a group last lost its
+// records. Such a write may have reached a disk just before that disk was lost, and may still be on
+// its way to another group. If it arrives there, the write is acknowledged, so the backfill must
+// not miss it.
 func (c *Checker) awaitPendingWrites(ctx context.Context, all quorum.SyncStates) error {
 	for _, g := range all.OutOfSync() {
 		lostAt, known := c.lostAt[g]
@@ -153,14 +157,15 @@ func (c *Checker) backfill(ctx context.Context, statesBefore quorum.SyncStates, 
 		}
 	}
 	if unreadable != nil && !c.opt.skipDamaged {
-		return nil, unreadable // it may be the only copy of an acknowledged write
+		return nil, unreadable // the record may be an acknowledged write's only copy
 	}
 	c.warnAboutForeignRecords(counts, targets)
 	return targets, c.groups.MarkInSync(ctx, statesBefore, len(c.groups.IDs))
 }
 
-// warnAboutForeignRecords logs the targets that lack records of other programs. A backfill skips
-// those records, because only their own program knows whether a missing one was deleted.
+// warnAboutForeignRecords logs a warning for each backfilled group that lacks records that other
+// programs have stored on the same servers. A backfill does not copy such records, because only the
+// program that wrote them can tell whether a missing record was lost or deleted.
 func (c *Checker) warnAboutForeignRecords(counts []Census, targets []uint32) {
 	most := slices.MaxFunc(counts, func(a, b Census) int { return a.foreign - b.foreign }).foreign
 	for i, g := range c.groups.IDs {
@@ -171,8 +176,9 @@ func (c *Checker) warnAboutForeignRecords(counts []Census, targets []uint32) {
 	}
 }
 
-// agreeOnGroupCount reports whether the store has a group count, and all groups that are in sync
-// have recorded it.
+// agreeOnGroupCount reports whether all groups that are in sync have recorded the same, current
+// number of groups (kv.SyncState.GroupCount). It returns false if no group has recorded a number
+// yet.
 func agreeOnGroupCount(all quorum.SyncStates) bool {
 	count := all.GroupCount()
 	for _, state := range all {
@@ -183,8 +189,9 @@ func agreeOnGroupCount(all quorum.SyncStates) bool {
 	return count > 0
 }
 
-// backfillSlice copies one part of the key space. It continues after a record that it cannot copy
-// because a replica is unreadable, and returns the first such failure as skipped.
+// backfillSlice copies the records in one part of the key space to the target groups. If a record
+// cannot be copied because a replica is unreadable, backfillSlice continues with the other records,
+// and returns the first such error in the result "skipped".
 func (c *Checker) backfillSlice(ctx context.Context, slice, of int, targets []uint32) (skipped, err error) {
 	list, err := c.list(ctx, Slices(slice, of), kv.RequireAllNodes)
 	if err != nil {
@@ -243,8 +250,8 @@ func (c *Checker) backfillRecord(ctx context.Context, s *Copies, targets []uint3
 	return err
 }
 
-// othersAgree reports whether the targets are a minority, and all other groups have a replica with
-// the same timestamp.
+// othersAgree reports whether the groups to backfill (targets) are a minority, and every other
+// group has a replica of the record with the newest timestamp.
 func (c *Checker) othersAgree(s *Copies, targets []uint32) bool {
 	for i, g := range c.groups.IDs {
 		if !slices.Contains(targets, g) && (s.copies[i].Flags == 0 || s.copies[i].Timestamp != s.newest()) {

@@ -40,7 +40,8 @@ type Options struct {
 	// reachable.
 	AcceptLoss bool
 
-	skipDamaged bool // a backfill skips the records that it cannot copy because they are unreadable
+	// skipDamaged lets a backfill succeed although it could not copy some unreadable records.
+	skipDamaged bool
 }
 
 // Checker finds and repairs inconsistencies in a store, one record at a time. It may run while
@@ -74,8 +75,8 @@ func NewChecker(s *store.Records, opt Options) *Checker {
 	return &Checker{store: s, groups: s.Groups(), opt: opt}
 }
 
-// SawEvicted reports whether ReadNewest or Sync has read the record of an evicted blob. The Checker
-// cannot check the content of such a blob.
+// SawEvicted reports whether ReadNewest or Sync has read the record of an evicted blob, whose
+// content is stored only in the S3 bucket. The Checker cannot check the content of such a blob.
 func (c *Checker) SawEvicted() bool { return c.sawEvicted.Load() }
 
 func (c *Checker) noteEvicted(rec *format.Record) {
@@ -140,8 +141,9 @@ func (c *Checker) Repair(f Finding, repair func() error) Finding {
 	return f
 }
 
-// ExplainRejection turns the error of a record's check into a finding, if a server has rejected
-// that record but still serves others. It returns any other error unchanged.
+// ExplainRejection takes the error from checking a record. If the error means that a server cannot
+// access this one record (see kv.IsRejected), and the store still answers other reads,
+// ExplainRejection returns a finding instead of the error. It returns any other error unchanged.
 func (c *Checker) ExplainRejection(ctx context.Context, s *Copies, err error) ([]Finding, error) {
 	if !kv.IsRejected(err) || c.store.Check(ctx) != nil {
 		return nil, err

@@ -20,8 +20,9 @@ const remedyScrub = "scrub without --dry-run restores it"
 // case, Sync reports each file whose content includes the chunk, and quarantines those files, so
 // that they read as missing.
 //
-// A replica that its server rejects is treated as damaged only if another replica can replace it.
-// Otherwise Sync returns the rejection, because the replica may become readable again.
+// A server may answer that it cannot access its replica (see kv.IsRejected). Sync treats that
+// replica as damaged only if another replica can replace it. Otherwise Sync returns the server's
+// error, because the replica may become readable again.
 //
 // Sync skips ballots, because a ballot is the Paxos acceptor state of one group and must not be
 // copied to another group.
@@ -105,7 +106,9 @@ func (c *Checker) Restore(problem, path, key string, groups []uint32, write func
 		return errors.Join(errs...)
 	})
 	if f.Remedy == kv.RemedyRejected {
-		f.Groups = failed // the remedy must name the right server
+		// The remedy tells the operator to check a group's server, so list only the groups whose
+		// write has failed.
+		f.Groups = failed
 	}
 	return []Finding{f}
 }
@@ -151,7 +154,9 @@ func (c *Checker) syncChunk(ctx context.Context, s *Copies, n store.Name) ([]Fin
 	}
 	if !have {
 		if len(damaged) == 0 || rejected != nil {
-			return nil, rejected // without a rejection, the chunk was removed since the scan
+			// If no server has refused to read the chunk, the error is nil: the chunk was simply
+			// removed after the scan had listed it.
+			return nil, rejected
 		}
 		return c.lostChunk(ctx, n)
 	}
@@ -191,7 +196,8 @@ func (c *Checker) lostContent(ctx context.Context, rec *format.Record, key strin
 		return f, nil
 	}
 	if !c.opt.Repair || c.opt.Incomplete {
-		// Clients skip a blob that the registry claims to have.
+		// Pushing again helps only after a repair has marked the file as missing, because clients
+		// do not upload a blob that the registry claims to have.
 		f.Remedy = RemedyRepair + " to mark it as missing, then " + f.Remedy
 		return f, nil
 	}

@@ -35,8 +35,10 @@ type logCopy[S any] struct {
 	state      S
 }
 
-// readLogs reads a log from every group. It tolerates damaged replicas, and also rejected ones if
-// another group has returned the log. It fails on any other read error.
+// readLogs reads a log from every group, and passes each replica to the callback "take". A damaged
+// replica is passed as unreadable. So is a replica that its server cannot access (see
+// kv.IsRejected), but in that case readLogs fails unless another group has returned the log. It
+// also fails on any other read error.
 func (c *Checker) readLogs(ctx context.Context, key string, take func(group int, raw []byte, unreadable bool)) error {
 	var rejected error
 	found := false

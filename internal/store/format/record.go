@@ -36,7 +36,8 @@ const (
 	StateDeleted   State = 7
 )
 
-// Record is the stored state of one name. A nil Record does not exist. The encoding is:
+// Record is the stored state of one name. A nil *Record stands for a record that does not exist.
+// The encoding is:
 //
 //	uvarint  state, timestamp, modification time (ns since 1970)
 //	bytes    path
@@ -52,19 +53,21 @@ type Record struct {
 	Content   Content
 	Inline    []byte // the tail of the content, which follows the extents
 	Attrs     map[string][]byte
-	// Evicted is set if the content is only in the bucket. Content and Inline are empty then.
+	// Evicted is set if the content is stored only in the S3 bucket. The fields Content and Inline
+	// are then empty.
 	Evicted *Evicted
 }
 
-// Evicted describes content that has left the store.
+// Evicted describes content that was removed from the store, and is kept only in the S3 bucket.
 type Evicted struct {
 	Size   int64  // in bytes
 	Object string // the ID of the object that had the content at the time of the eviction
 }
 
-// evictedVersion is the version of an evicted record. A program that cannot read from the bucket
-// refuses this version. It would serve an empty blob if the record only had a new attribute, and
-// its repair commands would discard a record with a new state.
+// evictedVersion is the format version of a record whose content is only in the S3 bucket. Older
+// programs, which cannot read from the bucket, refuse a record with this version. The alternatives
+// would be unsafe: if eviction were only a new attribute, such a program would serve an empty blob,
+// and if it were a new State, the program's repair commands would discard the record.
 const evictedVersion = 2
 
 // Size returns the length of the content, in bytes.

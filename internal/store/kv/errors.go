@@ -21,7 +21,8 @@ const (
 	ErrPastEnd = wire.ErrTooBig
 	// ErrChecksum means that a read found a value that does not match its checksum.
 	ErrChecksum = wire.ErrChecksum
-	// ErrNoSpace means that a group's disk is too full for a write of the context's Priority.
+	// ErrNoSpace means that a group's disk is too full for a write. The Priority in the write's
+	// context determines how much of the disk's reserved space the write may use.
 	ErrNoSpace = wire.ErrNoSpace
 	// ErrReadOnly means that a group refuses all changes, as it does after a disk error.
 	ErrReadOnly = wire.ErrReadOnly
@@ -55,16 +56,18 @@ func IsDamage(err error) bool {
 	return errors.Is(err, format.ErrDamaged) || errors.Is(err, ErrCorrupt) || errors.Is(err, ErrChecksum)
 }
 
-// IsRejected reports whether err means that a server has answered, but cannot access a record. A
-// bad sector has this effect, and dnet_ioserv rejects the record before a write that a crash has
-// torn. Unlike damage, the condition may pass, so it never proves that data is lost.
+// IsRejected reports whether err means that a server has answered, but cannot access the requested
+// record. One cause is a bad sector. Another is a write that was torn by a crash, after which the
+// original Elliptics server (dnet_ioserv) rejects the record that precedes that write. Unlike
+// damage, a rejection may be temporary, so it never proves that data is lost.
 func IsRejected(err error) bool { return errors.Is(err, wire.ErrInvalid) || errors.Is(err, wire.ErrIO) }
 
 // RemedyRejected is the advice for an error that satisfies IsRejected.
 const RemedyRejected = "check the disk of that group's server, restart the server, and run scrub"
 
-// IsUnreadable reports whether err means that a group's copy of one record is damaged or rejected.
-// Other records may be readable.
+// IsUnreadable reports whether err means that a group's copy of one record is damaged (IsDamage),
+// or that the server cannot access that copy (IsRejected). The group's other records may still be
+// readable.
 func IsUnreadable(err error) bool { return IsDamage(err) || IsRejected(err) }
 
 // IsLost reports whether err means that a group's copy is damaged, truncated or missing, so that a

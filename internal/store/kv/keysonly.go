@@ -9,8 +9,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// KeysOnly completes a Store that can only read, write, and remove by key, such as a test double or
-// a view of another process's store. Embed it, and implement Groups and those three methods.
+// KeysOnly provides stubs for the Store methods that a simple store does not support. It is meant
+// for a store that can only read, write, and remove by key, such as a test double or a view of
+// another process's store. Embed KeysOnly, and implement Groups, Read, Write, and Remove.
 type KeysOnly struct{}
 
 var errKeysOnly = errors.New("this storage cannot list its records")
@@ -28,7 +29,7 @@ func (KeysOnly) OpenLocal(context.Context, uint32, string, int) (io.ReaderAt, er
 	return nil, ErrNotLocal
 }
 
-// ID implements Store, for keys in no namespace.
+// ID implements Store. It hashes the key with an empty namespace.
 func (KeysOnly) ID(key string) wire.ID { return wire.HashID("", key) }
 
 // Scan implements Store. It fails.

@@ -12,12 +12,12 @@ import (
 )
 
 // Overlay is a copy-on-write view of a Store: it keeps all writes and removals in memory, and never
-// changes the underlying Store. A key that was not changed through the Overlay shows its current
-// value. The first write of a key ignores its conditions, as if no other client had changed the
-// key.
+// changes the underlying Store. Reading a key that was not changed through the Overlay returns the
+// key's current value in the underlying Store. The first write to a key ignores the write's
+// conditions (IfNotNewer and IfSum), as if no other client had changed the key.
 //
-// An Overlay serves dry runs and reports, which must leave the storage to clients, so it sends
-// requests for at most half of the time.
+// An Overlay is used for dry runs and reports, which must not slow down the registry's clients. It
+// therefore pauses between requests, so that it sends requests for at most half of the time.
 type Overlay struct {
 	KeysOnly
 	base Store
@@ -33,7 +33,8 @@ type overlayKey struct {
 	key   string
 }
 
-// overlayValue is a changed value. Readers share data, so its existing bytes never change.
+// overlayValue is a value that was written or removed through the Overlay. The existing bytes of
+// the field "data" are never modified, because concurrent readers share the slice.
 type overlayValue struct {
 	data      []byte
 	timestamp format.Timestamp
@@ -66,7 +67,8 @@ func (o *Overlay) Read(ctx context.Context, group uint32, key string, offset, si
 	return o.base.Read(ctx, group, key, offset, size)
 }
 
-// Salvage implements Store, so that a report reads the intact entries of a damaged list.
+// Salvage implements Store. It forwards the call for an unchanged key, so that a report can read
+// the intact entries of a damaged list.
 func (o *Overlay) Salvage(ctx context.Context, group uint32, key string, offset, size uint64) (Value, error) {
 	if v, changed := o.changed(group, key); changed {
 		return v.read(offset, size)
@@ -87,7 +89,8 @@ func (v *overlayValue) read(offset, size uint64) (Value, error) {
 	return NewValue(slices.Clone(v.data[offset:offset+size]), length, nil), nil
 }
 
-// Batch implements Batcher. It forwards a batch that only reads unchanged keys.
+// Batch implements Batcher. If the batch consists only of reads of unchanged keys, Batch forwards
+// it to the underlying Store. Otherwise it executes each part separately.
 func (o *Overlay) Batch(ctx context.Context, group uint32, parts []Part) {
 	batcher, ok := o.base.(Batcher)
 	ok = ok && !slices.ContainsFunc(parts, func(p Part) bool {
@@ -139,7 +142,8 @@ func (o *Overlay) Remove(ctx context.Context, group uint32, key string) error {
 	return o.set(group, key, overlayValue{removed: true})
 }
 
-// SyncState implements SyncTracker, so that a dry run trusts the same groups as the real operation.
+// SyncState implements SyncTracker. It returns the state in the underlying Store, so that a dry run
+// counts the same groups toward a quorum as the real operation would.
 func (o *Overlay) SyncState(ctx context.Context, group uint32) (SyncState, error) {
 	if tracker, ok := o.base.(SyncTracker); ok {
 		return tracker.SyncState(ctx, group)

@@ -5,8 +5,8 @@ import "errors"
 // Properties describes the differences between backends that callers must know.
 type Properties struct {
 	// Partitioned means that each group is a set of independent nodes, which can join, leave, and
-	// lose their disks. Such a store must be a Placer and a SyncTracker, or missing records would
-	// pass as deleted.
+	// lose their disks. Such a store must be a Placer and a SyncTracker, because a record that was
+	// lost or misplaced would otherwise be mistaken for a deleted record.
 	Partitioned bool
 	// OrderedBatches means that the store has one group, and is a Batcher that executes the parts
 	// of a batch in order. This holds only for a batch of writes without chunks or repeated keys.

@@ -11,9 +11,10 @@ const (
 	// PriorityNormal writes fail on a full disk. All writes that store content have this priority.
 	PriorityNormal Priority = iota
 	// PriorityReserve is for operations that release space after a grace period, or that must work
-	// on a full disk for another reason. They leave a part of the reserved space unused.
+	// on a full disk for another reason. Such writes may use only a part of the reserved space.
 	PriorityReserve
-	// PriorityReclaim is for operations that release space immediately. They may use all of it.
+	// PriorityReclaim is for operations that release space immediately. Such writes may use all of
+	// the reserved space.
 	PriorityReclaim
 )
 

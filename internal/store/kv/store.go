@@ -18,7 +18,8 @@ type Store interface {
 	Properties() Properties
 
 	// Read returns up to size bytes from offset; size 0 means to the end. It can fail with
-	// ErrNotFound, ErrPastEnd, or ErrChecksum. An empty value yields one of the first two.
+	// ErrNotFound, ErrPastEnd, or ErrChecksum. Reading an empty value fails with either ErrNotFound
+	// or ErrPastEnd.
 	Read(ctx context.Context, group uint32, key string, offset, size uint64) (Value, error)
 	// Salvage is like Read, but returns arbitrary bytes in place of damaged ones.
 	Salvage(ctx context.Context, group uint32, key string, offset, size uint64) (Value, error)

@@ -19,9 +19,10 @@ type SyncTracker interface {
 	// SyncState.GroupCount. MarkInSync fails with ErrStale if the group has lost records since its
 	// SyncState.LostAt was lostAt.
 	MarkInSync(ctx context.Context, group uint32, lostAt format.Timestamp, groupCount int) error
-	// MarkBootstrap records that a group takes the first writes of a new store, and stores count as
-	// the group's SyncState.BootstrapCount. A count of 0 never replaces another count. It fails
-	// like MarkInSync.
+	// MarkBootstrap records that a group is one of those that receive the first writes of a new
+	// store. It stores count, the number of such groups, as the group's SyncState.BootstrapCount. A
+	// count of 0 never overwrites a nonzero count. MarkBootstrap fails with ErrStale if the group
+	// has lost records since its SyncState.LostAt was lostAt.
 	MarkBootstrap(ctx context.Context, group uint32, lostAt format.Timestamp, count int) error
 }
 
@@ -35,8 +36,10 @@ type SyncState struct {
 	GroupCount int
 
 	// Bootstrap means that the group was reachable at the first write to the store, and has lost no
-	// records since. It stands in for InSync until any group has a GroupCount.
+	// records since. Until some group has a nonzero GroupCount, this flag is enough for the group
+	// to count toward a quorum.
 	Bootstrap bool
-	// BootstrapCount is the number of bootstrap groups. It is 0 until all of them have been marked.
+	// BootstrapCount is the number of groups that were given the Bootstrap flag. It is 0 until all
+	// of these groups have the flag.
 	BootstrapCount int
 }

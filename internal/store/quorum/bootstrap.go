@@ -16,7 +16,9 @@ import (
 //
 // If an older store does appear, its group count takes precedence over all bootstrap marks.
 
-// ensureBootstrapped returns nil once the loss of a group's records would be detected.
+// ensureBootstrapped marks the reachable groups of a new store before the first write, so that a
+// later loss of a group's records can be detected. It does nothing if the groups are already
+// marked.
 func (gs *Groups) ensureBootstrapped(ctx context.Context) error {
 	if !gs.tracksSync() || gs.groupCount.Load() > 0 || gs.bootstrapped.Load() {
 		return nil
@@ -69,7 +71,8 @@ func (gs *Groups) bootstrap(ctx context.Context) error {
 	count := gs.trust().bootstrapCount
 	switch {
 	case count > 0:
-		// Another process has bootstrapped the store, but may have stopped in the second phase.
+		// Another process has already marked the groups, but may have stopped before it stored
+		// their count in each of them. Store the count wherever it is missing.
 		return step(func(i int) error {
 			if states[i].Bootstrap && states[i].BootstrapCount == 0 {
 				return mark(i, count)
@@ -79,8 +82,9 @@ func (gs *Groups) bootstrap(ctx context.Context) error {
 	case empty && older:
 		return nil // the empty groups were added to an existing store, and need a backfill
 	}
-	// Readers ignore the first phase, so an interruption cannot leave only a minority in the
-	// quorum.
+	// Mark the groups in two phases: first with a count of 0, and then with the real count. Readers
+	// ignore the marks until they see a nonzero count, so an interruption cannot leave only a
+	// minority of the groups eligible for the quorum.
 	if err := step(func(i int) error { return mark(i, 0) }); err != nil {
 		return err
 	}
@@ -89,7 +93,8 @@ func (gs *Groups) bootstrap(ctx context.Context) error {
 		if err := mark(i, count); err != nil {
 			return err
 		}
-		// Learn the count from the store, because a read-only view discards the mark.
+		// Read the sync state back instead of caching the count directly, because a read-only view
+		// of the store discards the mark without an error.
 		_, err := gs.syncState(ctx, i)
 		return err
 	})

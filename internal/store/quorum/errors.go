@@ -49,9 +49,9 @@ var ErrConcurrent = errors.New("the record was changed concurrently")
 // operations need more than a majority.
 var ErrGroupUnavailable = errors.New("not every group can be read")
 
-// unreadableCopy keeps the first error that says that a group cannot read its copy of a record. An
-// operation that needs all groups reports it, so that callers can tell one bad record from an
-// unreachable group. It is safe for concurrent use.
+// unreadableCopy remembers the first error in which a group reported that its copy of a record is
+// unreadable. An operation that needs all groups includes that error in its own, so that callers
+// can distinguish one bad record from an unreachable group. It is safe for concurrent use.
 type unreadableCopy struct{ first atomic.Pointer[error] }
 
 func (r *unreadableCopy) note(group uint32, err error) {
@@ -60,7 +60,8 @@ func (r *unreadableCopy) note(group uint32, err error) {
 	}
 }
 
-// unavailable returns ErrGroupUnavailable, together with the noted error if there is one.
+// unavailable returns ErrGroupUnavailable. If a group has reported an unreadable copy, the result
+// also wraps that group's error.
 func (r *unreadableCopy) unavailable() error {
 	if cause := r.first.Load(); cause != nil {
 		return fmt.Errorf("%w: %w", ErrGroupUnavailable, *cause)

@@ -25,8 +25,9 @@ type Options struct {
 	AllGroups bool
 	// IgnoreSyncStates treats every group as in sync. It is safe only together with AllGroups.
 	IgnoreSyncStates bool
-	// NoRepair is for stores that discard writes. Without a repair, a version that only a minority
-	// has may never take effect, so a read prefers the newest version that a majority has.
+	// NoRepair disables read repair, for stores that discard writes. A read then prefers the newest
+	// version that a majority already has. A newer version that only a minority has may never take
+	// effect, because the read cannot copy it to a majority.
 	NoRepair bool
 	// ReadOrder selects the group from which a chunk is read first. The default is RoundRobin.
 	ReadOrder ReadOrder

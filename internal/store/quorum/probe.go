@@ -12,8 +12,8 @@ import (
 type Probe struct {
 	Group uint32
 	Err   error // why the group does not answer; nil if it does
-	// State is the group's sync state, except that its counts are the largest that any group has
-	// reported.
+	// State is the group's sync state. Its fields GroupCount and BootstrapCount are replaced with
+	// the largest values that any group has reported.
 	State  kv.SyncState
 	Outage kv.Outage
 }

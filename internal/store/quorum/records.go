@@ -169,7 +169,9 @@ func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough
 		if rec, err := gs.readWithoutRepair(ctx, p, ErrGroupUnavailable); err == nil {
 			return rec, nil
 		}
-		return newest.Record, nil // a group that cannot be asked may have acknowledged this version
+		// The majority's version is uncertain, so return the newest version. A group that did not
+		// answer may have acknowledged it.
+		return newest.Record, nil
 	}
 	// Send the read repair also to the groups that did not answer, because they may be stale and
 	// may be needed for the majority. A group that has received a newer version in the meantime is
@@ -196,12 +198,14 @@ func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough
 	return nil, err
 }
 
-// readWithoutRepair returns the newest version of a record that a majority has. It serves reads
-// while the groups refuse the repair of a newer version, as when their disks are full. The newer
-// version was never acknowledged or read, so its write may still count as pending.
+// readWithoutRepair returns the newest version of a record that a majority already has. It is the
+// fallback for a read that has found a newer version in a minority, but cannot copy that version to
+// the other groups, for example because their disks are full. Ignoring the newer version is safe:
+// it was never acknowledged or returned by a read, so its write can be regarded as still pending.
 //
-// A group that does not answer, or is not in sync, may have completed a majority for any version.
-// If that leaves the result in doubt, readWithoutRepair returns repairErr.
+// A group that does not answer, or is not in sync, may have stored any version, and so may have
+// given that version a majority. If the result depends on such a group, readWithoutRepair returns
+// repairErr.
 func (gs *Groups) readWithoutRepair(ctx context.Context, name string, repairErr error) (*format.Record, error) {
 	answers, err := AskN(ctx, gs, len(gs.IDs), func(ctx context.Context, g uint32) (Copy, error) {
 		return gs.ReadCopy(ctx, g, name)
@@ -219,7 +223,10 @@ func (gs *Groups) readWithoutRepair(ctx context.Context, name string, repairErr 
 		return nil, repairErr
 	}
 	slices.SortFunc(known, newestFirst)
-	// The bounds assume that all unknown groups have the newest version, or that none has a copy.
+	// Compute two bounds for the newest version that a majority has. The upper bound, atMost,
+	// assumes that every group with an unknown copy has the newest version. The lower bound,
+	// atLeast, assumes that none of these groups has a copy. The result is certain only if the
+	// bounds agree.
 	majority, unknown := len(gs.IDs)/2+1, len(gs.IDs)-len(known)
 	atMost, atLeast := known[majority-1-unknown], known[gs.Need-1]
 	if atMost.Newer(atLeast) {

@@ -40,8 +40,8 @@ func (gs *Groups) refreshSyncState(ctx context.Context, i int) (kv.SyncState, er
 	return state, err
 }
 
-// observeSyncState remembers the counts of a state, because the group that has reported them may be
-// unreachable during a later read.
+// observeSyncState remembers the largest GroupCount and BootstrapCount that any group has reported.
+// A later read needs these counts even if the group that reported them is unreachable by then.
 func (gs *Groups) observeSyncState(state kv.SyncState) {
 	raise(&gs.groupCount, int32(state.GroupCount))
 	raise(&gs.bootstrapCount, int32(state.BootstrapCount))
@@ -52,7 +52,8 @@ func raise(value *atomic.Int32, to int32) {
 	}
 }
 
-// trust returns the rule that follows from all sync states that this process has seen.
+// trust returns the rule for which groups count toward a quorum, based on all sync states that this
+// process has seen.
 func (gs *Groups) trust() trust {
 	return trust{groupCount: int(gs.groupCount.Load()), bootstrapCount: int(gs.bootstrapCount.Load())}
 }
@@ -122,8 +123,9 @@ func (gs *Groups) syncStates(ctx context.Context, syncState func(ctx context.Con
 	return all, nil
 }
 
-// MarkInSync marks groups as in sync, and skips the groups that already have the given count. It
-// fails with ErrStale if a group has lost records since its state was read.
+// MarkInSync marks the given groups as in sync, and stores groupCount in each of them. It skips a
+// group that is already in sync and has that count. It fails with ErrStale if a group has lost
+// records since its state was read.
 //
 // The first marking of a store has two phases, so that an interruption cannot leave some groups in
 // the quorum and others outside it. The first phase sets a count of 0, which readers ignore.

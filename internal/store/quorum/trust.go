@@ -7,12 +7,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// trust decides which groups count toward a read quorum. Its fields are the largest counts that any
-// group has reported. A store passes through three stages:
+// trust decides which groups count toward a read quorum. Its fields are the largest GroupCount and
+// BootstrapCount (see kv.SyncState) that any group has reported. A store passes through three
+// stages:
 //
-//   - Without a count, nothing was written yet, or only by an early version. Every group counts.
-//   - With only a bootstrap count, the groups count that have lost nothing since the first write.
-//   - With a group count, the groups count that are in sync.
+//   - Both fields are 0. Either nothing was written yet, or only an early version of this program
+//     has written. Every group is trusted.
+//   - Only bootstrapCount is set. A group is trusted if it has lost no records since the first
+//     write to the store.
+//   - groupCount is set. A group is trusted only if it is marked as in sync.
 type trust struct{ groupCount, bootstrapCount int }
 
 func trustOf(states ...kv.SyncState) (t trust) {
@@ -33,8 +36,8 @@ func (t trust) counts(state kv.SyncState) bool {
 	return true
 }
 
-// needed returns how many groups of a read quorum must count, so that every acknowledged write has
-// reached at least one of them.
+// needed returns how many groups in a read quorum must be trusted (see the method counts), so that
+// every acknowledged write has reached at least one of these groups.
 func (t trust) needed(configured int) int {
 	n := configured
 	if t.groupCount > 0 {
@@ -55,8 +58,9 @@ func (t trust) enough(answering []kv.SyncState, configured int) bool {
 }
 
 // majorityLost reports whether so many of the known groups have lost records that an acknowledged
-// write may be gone from all groups. A group that has missed the bootstrap is treated as wiped,
-// because it may have acknowledged writes and lost them while the intact groups were down.
+// write may be gone from all groups. A group that was not marked before the store's first write is
+// treated as wiped. Such a group may have acknowledged writes while the intact groups were down,
+// and then have lost these writes.
 func (t trust) majorityLost(known []kv.SyncState, configured int) bool {
 	intact := configured
 	for _, state := range known {
@@ -88,8 +92,9 @@ func (all SyncStates) OutOfSync() (groups []uint32) {
 	return groups
 }
 
-// BootstrappedTwice reports whether a process has bootstrapped groups without seeing the marks of
-// an earlier bootstrap. The marks then do not show which groups have the earliest writes.
+// BootstrappedTwice reports whether two processes have independently marked groups as the first
+// groups of a new store, because the later process did not see the marks of the earlier process.
+// The marks then do not show which groups have the earliest writes.
 func (all SyncStates) BootstrappedTwice() bool {
 	marked, smallestCount := 0, len(all)
 	for _, state := range all {
