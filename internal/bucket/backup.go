@@ -19,26 +19,33 @@ import (
 
 // Options configure a Backup.
 type Options struct {
-	// History is how far back a restore can go. If it is 0, nothing expires or is swept.
+	// History is how far back in time a restore can go. If it is 0, no snapshot expires, and unused
+	// objects are not deleted.
 	History time.Duration
-	// Local is how many bytes of blobs above evict.MaxResident stay on the disk. If it is 0, all
-	// blobs stay, and evicted blobs return. The store must read from the bucket in either case; see
-	// evict.Attach.
+	// Local limits the total size, in bytes, of the blobs on the disk that are larger than
+	// evict.MaxResident. Blobs beyond the limit are evicted: they are kept only in the bucket. If
+	// Local is 0, nothing is evicted, and blobs that were evicted earlier are copied back to the
+	// disk. In both cases, the caller must use evict.Attach so that the store can read evicted
+	// blobs.
 	Local int64
-	// KeepInPlace turns off both eviction and the return of blobs.
+	// KeepInPlace leaves every blob where it is: no blob is evicted, and no evicted blob is copied
+	// back to the disk.
 	KeepInPlace bool
-	// Shortage returns how many bytes must leave the disk regardless of Local. Default: none.
+	// Shortage returns how many bytes eviction must free on the disk, even if the blobs are within
+	// the limit Local. Default: 0.
 	Shortage func(context.Context) int64
 	// Free returns how many more bytes the disk can hold. Default: any number.
 	Free func() int64
-	// MayEvict returns the reason why eviction must wait, or nil. Default: always nil.
+	// MayEvict returns an error if eviction must be postponed. The argument begun reports whether
+	// the registry's stored state already says that it evicts blobs. Default: always nil.
 	MayEvict func(begun bool) error
 	// Tokens calls f with the stored form of each token. If it is nil, tokens are left out.
 	Tokens func(ctx context.Context, f func(stored []byte) error) error
-	// Exclusive says that no other process serves the storage, so that the lease of a crashed
-	// process need not run out first.
+	// Exclusive means that no other process uses the registry's storage. This process can then take
+	// the backup's lease at once, without waiting for the lease of a crashed process to expire.
 	Exclusive bool
-	// Member says that the storage is a cluster, which stops working when its members stop.
+	// Member means that this process is a member of a cluster. A cluster loses its quorum as its
+	// members stop, so stopping members wait for each other's final backup.
 	Member bool
 	// Tasks receives the outcome of each round and sweep, and Logger receives other messages. Both
 	// may be nil.
@@ -48,7 +55,7 @@ type Options struct {
 	Now func() time.Time
 }
 
-// pollInterval is how often a sync or a stop looks for its result.
+// pollInterval is how often Sync and Finish check whether the backup that they requested is done.
 const pollInterval = 100 * time.Millisecond
 
 // Backup copies a registry to a bucket. It is safe for concurrent use.
@@ -60,8 +67,9 @@ type Backup struct {
 	stopping chan struct{} // closed by Finish
 	status   atomic.Pointer[Status]
 
-	// Tests lower these sizes: the bytes in a part of an upload, and the entries in a part of the
-	// catalog.
+	// These sizes are fields so that tests can lower them. partSize is the size of a part of a
+	// multipart upload, and maxResident is the size up to which a blob is never evicted, both in
+	// bytes. catalogPart is the number of entries in a part of the catalog.
 	partSize    int64
 	maxResident int64
 	catalogPart int
@@ -108,7 +116,8 @@ func (b *Backup) Refresh(ctx context.Context) error {
 
 // Run backs up the registry whenever this process holds the lease, until ctx ends.
 func (b *Backup) Run(ctx context.Context) {
-	_ = b.forgetStopped(ctx) // A failure can only delay the next stop.
+	// Ignore the error, because a stale list of stopped members can only delay the next shutdown.
+	_ = b.forgetStopped(ctx)
 	for ctx.Err() == nil {
 		held, err := b.acquireLease(ctx)
 		if held {
@@ -124,20 +133,23 @@ func (b *Backup) Run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 		case <-time.After(renewInterval):
-		case <-b.stopping: // The last round needs a leader soon.
+		case <-b.stopping:
+			// The process is stopping, and its final backup needs a leader, so try to acquire the
+			// lease again soon.
 			_ = sleep.For(ctx, stepInterval)
 		}
 	}
 }
 
-// Watch only keeps the status up to date, until ctx ends.
+// Watch keeps the status up to date until ctx ends. Unlike Run, it does not back up anything.
 func (b *Backup) Watch(ctx context.Context) {
 	for sleep.For(ctx, renewInterval) == nil {
 		_ = b.Refresh(ctx) // The status shows the error.
 	}
 }
 
-// fingerprint changes with each change that starts a round early.
+// fingerprint returns a hash that changes with each push, deletion, and change of a token. The
+// leader polls it to back up such changes early.
 func (b *Backup) fingerprint(ctx context.Context) (string, error) {
 	return catalog.Fingerprint(ctx, b.store, b.opt.Tokens)
 }

@@ -22,7 +22,8 @@ import (
 const (
 	defaultPartSize = 8 << 20
 	maxParts        = 10_000 // the limit of S3
-	// These limits for buffers, in bytes, apply to all small and to all large uploads.
+	// smallMemory limits the total buffer memory of all single-request uploads, and largeMemory
+	// limits the total buffer memory of all multipart uploads, in bytes.
 	smallMemory = 32 << 20
 	largeMemory = 64 << 20
 	// maxResumable limits how many unfinished multipart uploads are remembered.
@@ -35,7 +36,8 @@ const uploadsRecord state.Key[[]s3.Upload] = "bucket:uploads"
 // errMismatch means that the stored content of a blob does not match its digest.
 var errMismatch = errors.New("the content does not match its digest")
 
-// blobWriter copies blobs to the bucket. An object appears only after its digest has matched.
+// blobWriter copies blobs to the bucket. It creates a blob's object only after it has verified the
+// content against the digest.
 type blobWriter struct {
 	store        *images.Store
 	bucket       *layout.Bucket
@@ -72,7 +74,8 @@ func (w *blobWriter) Upload(ctx context.Context, d digest.Digest, rec *format.Re
 	return w.bucket.Put(ctx, w.bucket.NewBlobKey(d), content)
 }
 
-// writeLarge uses a multipart upload, which a later attempt or process resumes.
+// writeLarge writes a blob with a multipart upload. If the upload is interrupted, a later call can
+// resume it, even in another process.
 func (w *blobWriter) writeLarge(ctx context.Context, d digest.Digest, r io.Reader, size int64) error {
 	u, stored, err := w.resume(ctx, d)
 	if err != nil {
@@ -93,7 +96,9 @@ func (w *blobWriter) writeLarge(ctx context.Context, d digest.Digest, r io.Reade
 	default:
 		return err
 	}
-	_ = w.remember(ctx, d, nil) // An obsolete entry only costs a request.
+	// Ignore the error, because a stale entry in the list of uploads only costs one extra request
+	// later.
+	_ = w.remember(ctx, d, nil)
 	return err
 }
 
@@ -107,8 +112,9 @@ func (w *blobWriter) resume(ctx context.Context, d digest.Digest) (s3.Upload, ma
 		if stored, err := w.bucket.Parts(ctx, known.Value[i]); err == nil || ctx.Err() != nil {
 			return known.Value[i], stored, err
 		}
-		// Servers differ in how they refuse an unknown ID. If the bucket is unreachable instead,
-		// the next request fails too, and the upload stays remembered.
+		// Treat any error as an unknown upload ID, because servers report that case in different
+		// ways. If the bucket is in fact unreachable, StartUpload fails too, so the entry of the
+		// old upload is kept for the next attempt.
 	}
 	u, err := w.bucket.StartUpload(ctx, w.bucket.NewBlobKey(d))
 	if err == nil {
@@ -121,8 +127,9 @@ func isUploadOf(d digest.Digest) func(s3.Upload) bool {
 	return func(u s3.Upload) bool { return layout.BlobDigest(u.Key) == d }
 }
 
-// remember records the unfinished upload of a blob, or forgets it if u is nil. The bucket cannot be
-// asked instead, because MinIO does not list uploads by prefix.
+// remember stores the unfinished multipart upload of a blob in the registry's records, or removes
+// the blob's entry if u is nil. The registry keeps its own list because MinIO cannot list uploads
+// by prefix.
 func (w *blobWriter) remember(ctx context.Context, d digest.Digest, u *s3.Upload) error {
 	_, err := uploadsRecord.Update(ctx, w.store, func(uploads *[]s3.Upload) error {
 		*uploads = slices.DeleteFunc(*uploads, isUploadOf(d))
@@ -134,8 +141,10 @@ func (w *blobWriter) remember(ctx context.Context, d digest.Digest, u *s3.Upload
 	return err
 }
 
-// writeParts reads the parts in order, and sends several at once. It skips a stored part only if
-// its ETag is the MD5 of the content, which is not the case with some kinds of encryption.
+// writeParts reads the parts of a multipart upload from r in order, sends several at once, and
+// returns their ETags. The map stored holds the ETags of the parts that an earlier attempt has
+// sent. Such a part is skipped if its ETag equals the MD5 of its content. With some kinds of
+// server-side encryption, ETags are not MD5 sums, so all parts are sent again.
 func (w *blobWriter) writeParts(ctx context.Context, u s3.Upload, stored map[int]string, r io.Reader, size int64) ([]string, error) {
 	partSize := max(w.partSize, (size+maxParts-1)/maxParts)
 	etags := make([]string, (size+partSize-1)/partSize)

@@ -13,10 +13,10 @@ import (
 // ErrStopped means that no process is backing up the registry.
 var ErrStopped = errors.New("no process is backing up this registry")
 
-// Sync asks the leaseholder to compare the whole registry with a new listing of the bucket. It
-// returns when everything that was acknowledged before the call can be restored, apart from
-// Status.Problems. It fails as soon as the backup fails, or with ErrStopped. It calls progress
-// several times a second.
+// Sync asks the process that runs the backup to compare the whole registry with a new listing of
+// the bucket. It returns when every write that was acknowledged before the call can be restored,
+// except for the items in Status.Problems. It fails as soon as the backup fails, and returns
+// ErrStopped if no process runs the backup. It calls progress several times a second.
 func Sync(ctx context.Context, store *images.Store, progress func(Status)) (Status, error) {
 	request, err := state.RequestSync(ctx, store)
 	if err != nil {
@@ -32,7 +32,8 @@ func Sync(ctx context.Context, store *images.Store, progress func(Status)) (Stat
 		}
 		if s.State != StateStopped {
 			running = time.Now()
-		} else if time.Since(running) > 2*renewInterval { // Another member would have taken over.
+		} else if time.Since(running) > 2*renewInterval {
+			// If another process were running, it would have taken over the backup by now.
 			return s, ErrStopped
 		}
 		progress(s)
@@ -42,7 +43,8 @@ func Sync(ctx context.Context, store *images.Store, progress func(Status)) (Stat
 	}
 }
 
-// answers reports whether the status is the result of the request with the given number.
+// answers reports whether the sync or stop request with the given number has finished, and returns
+// its error if it has failed. The argument p is the backup's progress on that kind of request.
 func (s Status) answers(p progress, request uint64) (done bool, err error) {
 	switch {
 	case s.ReadOnly != "":
@@ -57,9 +59,11 @@ func (s Status) answers(p progress, request uint64) (done bool, err error) {
 	return false, nil
 }
 
-// Claim starts a branch that supersedes all others, and returns those that were open. It takes
-// effect with the next snapshot; see Sync. Other registries on the bucket then become read-only.
-// Unless takeOver is set, Claim fails with ErrForeign for the backup of an unrelated registry.
+// Claim makes this registry the owner of the bucket. It starts a new branch of snapshots that
+// supersedes all other branches, and returns the branches that were open until then. The claim
+// takes effect when the next snapshot is written, which Sync can force. Other registries that use
+// the bucket then become read-only. Unless takeOver is set, Claim fails with ErrForeign if the
+// bucket holds the backup of an unrelated registry.
 func (b *Backup) Claim(ctx context.Context, takeOver bool) (superseded []string, err error) {
 	_, err = state.Update(ctx, b.store, func(s *state.State) (err error) {
 		if s.Restore != nil {
@@ -85,7 +89,8 @@ func (b *Backup) claim(ctx context.Context, s *state.State, takeOver bool) (supe
 	if err != nil {
 		return nil, err
 	}
-	// The registry's own branch may have a first snapshot in flight, which no listing shows yet.
+	// Supersede the registry's previous branch explicitly. Its first snapshot may still be in
+	// flight, in which case the listing does not show that branch yet.
 	s.Supersedes = h.ToSupersede(append(s.Supersedes, s.Branch)...)
 	s.URL = b.bucket.String()
 	s.ID = id

@@ -1,23 +1,25 @@
 // Package bucket continuously backs up a registry to an S3 bucket. Package layout defines the
 // objects, package catalog finds the changes, and package restore reads a backup.
 //
-// Only requests for evicted blobs wait for the bucket.
+// Client requests never wait for the bucket, except for those that need an evicted blob, which is a
+// blob that is stored only in the bucket.
 //
 // # Terms
 //
-//   - The leader is the process that holds the lease, and does the work (leader.go).
+//   - The leader is the process that holds the backup's lease, and runs the backup (leader.go).
 //   - The catalog lists the registry's manifests, tags, and tokens. A scan brings it up to date,
 //     and queues the blobs that the bucket lacks (uploader.go).
-//   - A part is an object with a share of the catalog, and a snapshot is an object that lists the
-//     parts of one scan. To publish is to write both. A snapshot is complete once the bucket has
-//     all of its blobs.
+//   - A part is an object that holds some of the catalog's entries, and a snapshot is an object
+//     that lists the parts of one scan. To publish is to write the parts and the snapshot. A
+//     snapshot is complete once the bucket has all of its blobs.
 //   - A checkpoint states that a complete snapshot has every change up to a certain time.
 //   - A round scans, publishes if anything has changed, records checkpoints, and lets old snapshots
 //     expire (publisher.go).
 //   - The inventory is the leader's listing of the objects that a snapshot may rely on.
 //   - A sync is a round that begins with a new inventory and an empty catalog.
-//   - A sweep deletes the objects that nothing needs. Users know it as the cleanup. To condemn an
-//     object is to announce its deletion.
+//   - A sweep deletes the objects that are no longer needed. Messages for users call it the
+//     cleanup. To condemn an object is to write its key to a list in the bucket, which announces
+//     that the object may be deleted at any moment.
 //   - A branch is the sequence of snapshots that one copy of the registry writes. It is open until
 //     another branch supersedes it. To claim the bucket is to start a branch that supersedes all
 //     others.
@@ -27,10 +29,10 @@
 //
 // # Scheduling
 //
-// A pure function decides when a round starts (schedule.go). The leader looks for changes about
-// once a second, and publishes them early as long as the requests stay within a budget. Without
-// changes, a round runs every 30 seconds. Other processes ask for a sync, or for the last round of
-// a stop (stop.go), by raising a counter in the registry's records.
+// A pure function decides when a round starts (schedule.go). A round runs every 30 seconds even if
+// nothing has changed. The leader also polls for changes about once a second, and starts an early
+// round when it finds one, subject to a rate limit. Other processes request a sync, or a final
+// round before they stop (stop.go), by incrementing a counter in the registry's records.
 //
 // # Deleting safely
 //
@@ -48,28 +50,32 @@
 //
 // # Branches
 //
-// A copied or rolled-back data directory makes two registries believe that they own a branch. Each
-// reserves the name of a snapshot in its own records before writing it (package state), and lists the
-// snapshots afterwards. A registry that finds a name that it did not reserve continues on a new
-// branch. While several branches are open, nothing expires or is deleted. A registry whose branch
-// is superseded becomes read-only, and protects its evicted blobs with one last snapshot
-// (superseded.go). The chain of the open branch expires as one history.
+// If a data directory is copied or rolled back, two registries can believe that they own the same
+// branch. To detect this, a registry reserves the name of each snapshot in its own records (package
+// state) before it writes the snapshot, and lists the snapshots afterwards. If its branch contains
+// a name that it did not reserve, it continues on a new branch. While several branches are open,
+// nothing expires or is deleted. A registry whose branch is superseded becomes read-only, and
+// protects its evicted blobs with one last snapshot (superseded.go). Expiry treats the chain of the
+// open branch as a single history.
 //
 // # Eviction
 //
-// Package evict keeps blobs only in the bucket. It follows the same rule against the sweeps.
+// Package evict removes blobs from the disk, and keeps them only in the bucket. It also uses the
+// rule "announce, then read", so that a sweep never deletes the only copy of a blob.
 //
 // # Recovery
 //
-// A registry that starts empty loads the newest snapshot with all blobs evicted (package restore),
-// and claims last (recovery.go), so that a load that keeps crashing never supersedes a working
-// registry. If the bucket has received more in the meantime, the load is erased and repeated.
+// A registry that starts empty loads the newest snapshot, and leaves all blobs in the bucket
+// (package restore). It claims the bucket only after the load (recovery.go), so that a load that
+// keeps crashing never supersedes a working registry. If another registry has added to the backup
+// during the load, the loaded data is erased, and the load is repeated.
 //
 // # Tests
 //
-// TestSimulation interleaves registries at each request to a bucket that loses, delays, and repeats
-// requests. It proves each claim of the status by a restore. This command makes a long run, and
-// checks that the simulation finds each planted bug:
+// TestSimulation runs several registries against a bucket that loses, delays, and repeats requests,
+// and can switch between the registries at each request. It checks what the status reports as
+// backed up by restoring it. This command makes a long run, and checks that the simulation finds
+// each planted bug:
 //
 //	go test -timeout 0 ./internal/bucket -run TestSimulation -sim.seeds=1000 -sim.planted
 package bucket

@@ -18,7 +18,8 @@ import (
 // Drop selects snapshots of a superseded branch for deletion.
 type Drop struct {
 	Branch string
-	// AfterFork spares the snapshots that lead to this registry's branch.
+	// AfterFork selects only the snapshots that were written after this registry's history forked
+	// from Branch. The earlier snapshots, which are part of this registry's history, are kept.
 	AfterFork bool
 	DryRun    bool
 }
@@ -26,14 +27,16 @@ type Drop struct {
 // Dropped is the result of a Drop.
 type Dropped struct {
 	Snapshots []layout.Name `json:"snapshots"`
-	// Inherited counts the dropped snapshots that lead to this registry's branch.
+	// Inherited counts the dropped snapshots that were also part of this registry's own history.
 	Inherited int `json:"inherited"`
-	// Blobs counts the blobs that the dropped snapshots name, but that this registry does not have.
-	// If the branch's registry has evicted them, it loses them.
+	// Blobs counts the blobs that the dropped snapshots refer to, but that this registry does not
+	// have. If the registry that wrote the branch keeps these blobs only in the bucket, it loses
+	// them.
 	Blobs int `json:"blobs"`
 }
 
-// Drop deletes the selected snapshots. The next sweep deletes the objects that only they needed.
+// Drop deletes the selected snapshots. The next cleanup of the bucket deletes the objects that no
+// other snapshot needs.
 func (b *Backup) Drop(ctx context.Context, request Drop) (done Dropped, err error) {
 	done.Snapshots = []layout.Name{}
 	s, h, err := b.ownHistory(ctx)
@@ -108,7 +111,8 @@ func (b *Backup) countUnknownBlobs(ctx context.Context, snapshots []layout.Entry
 var ErrShared = errors.New(`another copy of this registry also writes to the bucket, and may keep layers only there; ` +
 	`run "bucket claim" on the registry that is to be kept`)
 
-// CheckDeletion returns an error unless this registry may delete from the bucket; see ErrShared.
+// CheckDeletion returns an error unless this registry may delete from the bucket. For example, it
+// returns ErrShared if another copy of the registry also writes to the bucket.
 func (b *Backup) CheckDeletion(ctx context.Context) error {
 	_, _, err := b.ownHistory(ctx)
 	return err
@@ -130,7 +134,9 @@ func (b *Backup) ownHistory(ctx context.Context) (*state.State, *layout.History,
 	if err != nil {
 		return nil, nil, err
 	}
-	// A name is reserved before its snapshot is written, so this state knows each listed snapshot.
+	// Load the state again after the listing. The registry records the name of a snapshot before it
+	// writes the snapshot, so the new state includes every listed snapshot that this registry
+	// wrote.
 	saved, err = state.Load(kv.AsOf(ctx, time.Now()), b.store)
 	s := &saved.Value
 	isOther := func(branch string) bool { return branch != s.Branch }

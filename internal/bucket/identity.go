@@ -16,8 +16,9 @@ var ErrForeign = errors.New("holds the backup of another registry")
 // ErrEvictedMissing means that the registry has evicted blobs, but that its bucket is empty.
 var ErrEvictedMissing = errors.New("does not have this registry's evicted layers")
 
-// identify returns the ID under which a registry with the given state may write to the bucket, and
-// whether registry.json already has that ID. It changes nothing.
+// identify returns the backup ID under which a registry with the state s may write to the bucket,
+// and reports whether the bucket's registry.json already contains that ID. It fails if the registry
+// must not use the bucket. It changes nothing.
 func identify(ctx context.Context, b *layout.Bucket, s *state.State) (id string, written bool, err error) {
 	if id, err = b.ID(ctx); err != nil || id != "" && id == s.ID {
 		return id, true, err
@@ -32,11 +33,13 @@ func identify(ctx context.Context, b *layout.Bucket, s *state.State) (id string,
 	case id == "" && len(h.Of(s.Branch)) > 0:
 		return s.ID, false, nil // Only registry.json was deleted.
 	case s.Evicts && len(h.Entries) == 0:
-		// Using this bucket would quarantine every evicted blob.
+		// The evicted blobs are not in this bucket, so using it would mark all of them as lost.
 		return cmp.Or(id, s.ID), id != "", fmt.Errorf(`%s %w, which are in %s; correct bucket.url, or copy all objects to the new location. `+
 			`To give up those layers, run "bucket claim --take-over"`, b, ErrEvictedMissing, s.URL)
 	case id != "":
-		return id, true, nil // The first start of a registry was interrupted.
+		// registry.json exists without any snapshot, because a registry was interrupted during its
+		// first start.
+		return id, true, nil
 	case len(h.Entries) > 0:
 		return b.NewID(), false, fmt.Errorf(`%s %w, without its registry.json; choose another prefix. `+
 			`To replace that registry with this one, run "bucket claim --take-over"`, b, ErrForeign)

@@ -12,8 +12,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 )
 
-// inventory holds the objects that a snapshot may rely on: those that exist and are not condemned.
-// It is valid until a sweep appears that it does not know.
+// inventory lists the objects in the bucket that a new snapshot may refer to: the objects that
+// exist, and that no sweep has condemned (marked for deletion). The inventory becomes invalid when
+// a new sweep appears in the bucket.
 type inventory struct {
 	sweeps    layout.Sweeps
 	condemned map[string]bool
@@ -29,8 +30,10 @@ type blobObject struct {
 	uploaded int64 // in Unix milliseconds
 }
 
-// listInventory reads the sweeps before it lists the objects. A key that those sweeps no longer
-// name has already been deleted, so the listing cannot contain it.
+// listInventory builds an inventory from the bucket. It reads the sweeps, which list the keys that
+// are marked for deletion, before it lists the objects. The order matters, because a key leaves the
+// sweeps only after its object was deleted. Every marked object in the listing is therefore known
+// to be marked.
 func listInventory(ctx context.Context, b *layout.Bucket) (_ *inventory, err error) {
 	inv := &inventory{parts: make(map[string]int64), blobs: make(map[string]blobObject)}
 	if inv.sweeps, inv.condemned, err = b.Condemned(ctx); err != nil {
@@ -47,8 +50,8 @@ func listInventory(ctx context.Context, b *layout.Bucket) (_ *inventory, err err
 	return inv, b.Blobs(ctx, func(d digest.Digest, o s3.Object) error { inv.addListed(d, o); return nil })
 }
 
-// addListed adds an object from a listing. Only the newest object of a blob counts, because a
-// restore tries that one first.
+// addListed adds an object from a listing, unless it is marked for deletion. If a blob has several
+// objects, the inventory keeps the newest, because a restore tries the newest object first.
 func (inv *inventory) addListed(d digest.Digest, o s3.Object) {
 	if !inv.condemned[o.Key] && o.Modified.UnixMilli() >= inv.blobs[db.PackDigest(d)].uploaded {
 		inv.set(d, o.Size, o.Modified)
@@ -67,7 +70,8 @@ func (inv *inventory) has(d digest.Digest, size int64) bool {
 	return ok && o.size == size
 }
 
-// knows reports whether the inventory accounts for all of the given sweeps.
+// knows reports whether all of the given sweeps were already known when the inventory was last
+// checked. An unknown sweep may have marked objects of the inventory for deletion.
 func (inv *inventory) knows(sweeps layout.Sweeps) bool {
 	return !slices.ContainsFunc(sweeps, func(a s3.Object) bool {
 		return !slices.ContainsFunc(inv.sweeps, func(b s3.Object) bool { return a.Key == b.Key })

@@ -44,9 +44,11 @@ func (b *Backup) acquireLease(ctx context.Context) (bool, error) {
 	return err == nil, err
 }
 
-// renewLease stores a report, unless another process has taken the lease.
+// renewLease renews the lease by storing the given report. If another process has taken the lease,
+// it stores nothing, and returns true for lost.
 func (b *Backup) renewLease(ctx context.Context, next report) (lost bool, err error) {
-	// On Elliptics groups, a renewal that had failed can take effect instead of the next one.
+	// Try twice. On Elliptics groups, an earlier renewal that reported a failure can still take
+	// effect, and then makes this compare-and-swap fail.
 	for range 2 {
 		var last *state.Record[report]
 		last, err = reportRecord.Load(ctx, b.store)
@@ -64,7 +66,7 @@ func (b *Backup) renewLease(ctx context.Context, next report) (lost bool, err er
 	return false, err
 }
 
-// withTerm returns a report that begins a new term of this process.
+// withTerm returns r with the fields that make this process the lease holder as of now.
 func (b *Backup) withTerm(r report) report {
 	r.URL = b.bucket.String()
 	r.Holder = b.lease.Holder()
@@ -72,7 +74,7 @@ func (b *Backup) withTerm(r report) report {
 	return r
 }
 
-// releaseLease spares the next leader the wait for the end of the term.
+// releaseLease gives up the lease, so that the next leader need not wait for it to expire.
 func (b *Backup) releaseLease(ctx context.Context) error {
 	last, err := reportRecord.Load(ctx, b.store)
 	if err != nil || last.Value.Holder != b.lease.Holder() {
@@ -123,7 +125,7 @@ func (l *leader) run(ctx context.Context) {
 	wg.Wait()
 	release, stop := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer stop()
-	_ = l.releaseLease(release) // After a failure, the term runs out.
+	_ = l.releaseLease(release) // If this fails, the lease expires by itself.
 }
 
 func (l *leader) renewLoop(ctx context.Context) {
@@ -198,7 +200,8 @@ func (l *leader) sweepLoop(ctx context.Context) {
 		l.mu.Lock()
 		l.sweepErr = err
 		l.mu.Unlock()
-		// The next hourly snapshot also shows the publisher that the sweep is no longer due.
+		// Pause for a little more than an hour. By then, the publisher has written its hourly
+		// snapshot and listed the sweeps again, so it knows that this sweep has run.
 		_ = sleep.For(ctx, sweepRetry+5*interval)
 	}
 }

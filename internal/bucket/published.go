@@ -6,10 +6,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
-// These methods implement evict.Backup. A copy of this registry that lacks a blob's record still
-// keeps the blob's object while a snapshot names it.
+// The methods in this file implement evict.Backup. They let the evictor wait until a snapshot
+// refers to a blob before it evicts the blob. The snapshot protects the blob's object from deletion
+// by another copy of this registry, which may have no record of the blob.
 
-// setPublished notes that a snapshot of a scan has been written.
+// setPublished records that the result of the given scan is in a snapshot on the given branch.
 func (u *uploader) setPublished(branch string, scan uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

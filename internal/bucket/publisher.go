@@ -15,23 +15,30 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// publisher publishes snapshots, finds out when they are complete, and expires old ones. It keeps
-// its knowledge of the bucket in memory, and can discard it at any time; see forget.
+// publisher writes snapshots to the bucket, detects when all of their blobs have been uploaded, and
+// deletes expired snapshots. It caches its view of the bucket in memory. The method forget can
+// discard that cache at any time.
 type publisher struct {
 	*Backup
 	uploads *uploader
 
-	state   *state.Record[state.State] // as of the start of the round, with the round's own changes
-	serving requests                   // the requests that the next checkpoint serves
+	// state is the backup's stored state, as loaded at the start of the round and changed by the
+	// round.
+	state *state.Record[state.State]
+	// serving holds the numbers of the sync and stop requests that the next checkpoint will
+	// fulfill.
+	serving requests
 
-	inventory *inventory // nil after forget
+	inventory *inventory // nil if the bucket must be listed again
 	listed    time.Time  // when the inventory was listed
 	catalog   *catalog.Catalog
-	// hourlyDue makes the next scan also read the facts that otherwise wait for the next hour.
+	// hourlyDue makes the next scan also read the data that is normally backed up only once an
+	// hour, such as pull times and scan findings.
 	hourlyDue  bool
-	hourlyRead time.Time              // when a scan last read those facts
+	hourlyRead time.Time              // when a scan last read the hourly data
 	parts      map[string]layout.Part // the reusable parts, by fingerprint
-	// head is the last published snapshot, if the sweeps were checked after it was written.
+	// head is the last published snapshot. It is set only after a listing has confirmed that no new
+	// sweep appeared while the snapshot was written, and is zero otherwise.
 	head      layout.Name
 	headParts []layout.Part
 	problems  int       // the number of problems in head
@@ -42,19 +49,20 @@ type publisher struct {
 	cleanupErr error // the failure of the last expiry
 }
 
-// pending is a checkpoint that becomes true when the blobs of a scan have been uploaded.
+// pending is a checkpoint that can be recorded once all blobs of the given scan have been uploaded.
 type pending struct {
 	state.Checkpoint
 	scan uint64
 }
 
 const (
-	// maxWaiting limits publisher.waiting. Snapshots normally expire from it long before.
+	// maxWaiting limits how many snapshots the publisher tracks while they wait for their uploads.
+	// The limit is rarely reached, because expired snapshots are removed from that list.
 	maxWaiting = 1000
 	// maxProblems limits how many problems a checkpoint lists.
 	maxProblems = 20
-	// relistAfter is the age at which the inventory is listed again even without a sweep, to find
-	// objects that somebody else has deleted.
+	// relistAfter is the age at which the bucket's objects are listed again even if no sweep has
+	// run. The new listing detects objects that were deleted from outside the registry.
 	relistAfter = sweepInterval + 2*time.Hour
 )
 
@@ -84,7 +92,8 @@ func (p *publisher) newEvictor() *evict.Evictor {
 	})
 }
 
-// forget makes the next round list the bucket and read the whole registry.
+// forget discards the cached inventory and catalog, so that the next round lists the bucket and
+// reads the whole registry.
 func (p *publisher) forget() {
 	p.inventory = nil
 	p.uploads.use(nil)
@@ -98,8 +107,9 @@ func (p *publisher) rescan() {
 	p.waiting = nil
 }
 
-// run performs a round, and reports whether it has contacted the bucket. Even a confirmingRound
-// scans the registry if it finds that it has to.
+// run performs a backup round, and reports whether it has contacted the bucket. It repeats the
+// round if its cached data turns out to be stale. A confirmingRound normally skips the scan of the
+// registry, but does scan if the publisher has no current snapshot.
 func (p *publisher) run(ctx context.Context, requested requests, kind roundKind) (contacted bool, err error) {
 	for range 4 {
 		contacted, err = p.round(ctx, requested, kind)
@@ -168,8 +178,9 @@ func (p *publisher) begin(ctx context.Context, requested requests) error {
 		p.hourlyDue = true
 		p.uploads.retryNow()
 	}
-	// Sync proves its result from scratch. Another call waits for a running proof, which it could
-	// otherwise keep from ever finishing.
+	// A sync verifies the backup from scratch, so it discards all cached data. A new sync request
+	// waits until the running sync has finished. Otherwise, frequent requests could restart the
+	// verification forever.
 	if requested.sync != p.serving.sync && !p.isServing() {
 		p.serving.sync = requested.sync
 		p.forget()
@@ -200,7 +211,8 @@ func (p *publisher) connect(ctx context.Context) error {
 		return err
 	}
 	if s.ID != id || s.URL != p.bucket.String() || s.Branch == "" {
-		// Another bucket may be an incomplete copy, so its snapshots prove nothing.
+		// The registry is new to this bucket. The bucket may be an incomplete copy of the previous
+		// one, so discard the checkpoint that says what is already backed up.
 		s.ID = id
 		s.URL = p.bucket.String()
 		s.Synced = state.Checkpoint{}
@@ -224,7 +236,8 @@ func (p *publisher) connect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Otherwise, a sync could report blobs as backed up that clients cannot pull.
+	// Make quarantined blobs readable again if their objects have reappeared. Otherwise, a sync
+	// could report blobs as backed up although clients cannot pull them.
 	if err := p.newEvictor().LiftQuarantines(ctx, inv.has); err != nil {
 		return err
 	}
@@ -245,8 +258,9 @@ func (p *publisher) connect(ctx context.Context) error {
 	return nil
 }
 
-// lastParts returns the parts of the newest snapshot that leads to the registry's content, so that
-// neither a restart nor a restore uploads the catalog again.
+// lastParts returns the catalog parts of the registry's newest snapshot. If the registry's branch
+// has no snapshot yet, it uses the snapshot from which the branch continues. Reusing these parts
+// avoids uploading the whole catalog again after a restart or a restore.
 func (p *publisher) lastParts(ctx context.Context) ([]layout.Part, error) {
 	s := &p.state.Value
 	var name layout.Name
@@ -270,7 +284,9 @@ func (p *publisher) lastParts(ctx context.Context) ([]layout.Part, error) {
 
 func newBranch(b *layout.Bucket) string { return b.NewID()[:12] }
 
-// observe lists the snapshots, and reacts to those of other registries.
+// observe lists the snapshots, and updates the stored state if another registry has claimed the
+// bucket or written to this registry's branch, or if snapshots have disappeared. In these cases, it
+// returns an error that ends the round.
 func (p *publisher) observe(ctx context.Context) error {
 	h, err := p.bucket.History(ctx)
 	if err != nil {
@@ -308,14 +324,16 @@ func hasLostNewest(before, after *layout.History, branch string) bool {
 	return len(own) > 0 && !after.Has(own[len(own)-1].Name)
 }
 
-// capture scans the registry, and publishes a snapshot if anything has changed or an hour is over.
+// capture scans the registry. It publishes a snapshot if anything has changed, or if the hourly
+// snapshot is due.
 func (p *publisher) capture(ctx context.Context) error {
 	if p.catalog == nil {
 		p.catalog = catalog.New(p.store, catalog.Options{Salt: p.state.Value.ID, Need: p.uploads.need, Tokens: p.opt.Tokens, PartSize: p.catalogPart})
 	}
 	began, scan := p.opt.Now(), p.uploads.beginScan()
-	// IsHourOver misses an hour that ends between a scan and its snapshot, so the age of the last
-	// hourly read is checked too.
+	// Read the hourly data if a new hour has begun. If the hour ended between the previous scan and
+	// its snapshot, that snapshot has already started the new hour, and IsHourOver is false. The
+	// age of the last hourly read covers that case.
 	if p.hourlyDue || p.state.Value.IsHourOver(began) || began.Sub(p.hourlyRead) > time.Hour {
 		p.catalog.RefreshHourly()
 		p.hourlyRead = began
@@ -343,7 +361,9 @@ func (p *publisher) capture(ctx context.Context) error {
 	return nil
 }
 
-// publish writes a snapshot of the last scan, and then checks that no sweep has overlooked it.
+// publish writes a snapshot of the last scan, and then lists the sweeps. If a new sweep has
+// appeared, publish fails, because that sweep may have missed the snapshot and may delete objects
+// that it needs.
 func (p *publisher) publish(ctx context.Context, parts []catalog.Part) (err error) {
 	s := &p.state.Value
 	snapshot := &layout.Snapshot{Time: p.opt.Now().UTC(), Complete: s.Complete, Kinds: p.catalog.Kinds(), Problems: len(p.catalog.Problems())}
@@ -354,8 +374,9 @@ func (p *publisher) publish(ctx context.Context, parts []catalog.Part) (err erro
 	} else if err != nil {
 		return err
 	}
-	// Saving fails if another process has reserved a name since this round began. A higher sequence
-	// number therefore always belongs to a later scan.
+	// Reserve the snapshot's name in the stored state. Saving the state fails if another process
+	// has reserved a name since this round began, so a higher sequence number always belongs to a
+	// later scan.
 	name := s.Reserve(p.bucket.NewID(), p.opt.Now(), p.history)
 	if err := p.save(ctx); err != nil {
 		return err
@@ -445,7 +466,8 @@ func (p *publisher) expire(ctx context.Context) error {
 			return err
 		}
 	}
-	// A sweep that cannot delete would only add another list of condemned keys.
+	// Request a sweep only if the deletions above have succeeded. If the bucket refuses deletions,
+	// each sweep would only add another list of keys to delete.
 	p.sweepDue = isSweepDue(p.inventory.sweeps, p.history)
 	return nil
 }

@@ -15,8 +15,9 @@ import (
 
 // Purge selects the blobs to delete from the bucket, regardless of the snapshots that need them.
 type Purge struct {
-	// Digest is a blob, or a manifest of Repository. The blobs of a manifest are found in the
-	// snapshots, so the registry need not have the manifest any more.
+	// Digest identifies a blob, or a manifest in Repository. For a manifest, its blobs are
+	// selected. They are looked up in the snapshots, so the registry need not have the manifest any
+	// more.
 	Repository string
 	Digest     digest.Digest
 	// Gone lists the blobs that the registry has just purged or, in a dry run, would purge.
@@ -90,8 +91,8 @@ func (b *Backup) Purge(ctx context.Context, request Purge) (done Purged, err err
 	return done, err
 }
 
-// destroy condemns objects before it deletes them, so that no later snapshot relies on them if the
-// same content is pushed again.
+// destroy deletes the objects of blobs. It first condemns them (lists their keys in a sweep), so
+// that no later snapshot relies on these objects if the same content is pushed again.
 func (b *Backup) destroy(ctx context.Context, keys []string) error {
 	sweeps, err := b.bucket.Sweeps(ctx)
 	if err != nil {
@@ -100,11 +101,13 @@ func (b *Backup) destroy(ctx context.Context, keys []string) error {
 	if err := b.bucket.Condemn(ctx, sweeps, keys); err != nil {
 		return err
 	}
-	// If the content was pushed again a moment ago, the publisher must notice soon.
+	// Request a sync. If the same content was pushed again a moment ago, the backup relies on an
+	// object that is now condemned, and must upload the content again soon.
 	if _, err := state.RequestSync(ctx, b.store); err != nil {
 		return err
 	}
-	// That content may also have been evicted before the condemnation.
+	// Keep the objects of blobs that the registry has again. Such a blob may have been pushed and
+	// evicted before its object was condemned, so the object may be the only copy.
 	for _, key := range keys {
 		kept, err := b.store.KnowsBlob(ctx, layout.BlobDigest(key))
 		if err == nil && !kept {

@@ -17,21 +17,24 @@ var ErrOvertaken = errors.New("another registry is still writing to the bucket; 
 
 // Loaded describes what a recovery has found in the bucket.
 type Loaded struct {
-	// History and Sweeps were listed before the blobs.
+	// History and Sweeps are the listings of the snapshots and the sweeps. Both were taken before
+	// the blobs were listed.
 	History *layout.History
 	Sweeps  layout.Sweeps
 	// Evicted counts the blobs that the load has left in the bucket.
 	Evicted evict.Counts
-	// Problems lists the parts of the snapshot that the store lacks.
+	// Problems lists the items of the snapshot that could not be loaded.
 	Problems []images.Problem
 }
 
-// FinishRecovery claims the bucket for a store that holds the snapshot of BeginRestore, and then
-// lets the store be served. It returns the branches that were open. It fails with ErrOvertaken if a
-// snapshot has appeared since Loaded.History.
+// FinishRecovery claims the bucket, and then marks the store as ready to be served. The store must
+// hold the snapshot that was passed to BeginRestore. FinishRecovery returns the branches that the
+// claim has superseded. It fails with ErrOvertaken if the bucket has a snapshot that is not in
+// Loaded.History.
 //
-// The first snapshot of the new branch is a copy of the loaded one. Unlike a scan of the store, the
-// copy takes no time in which the previous registry could write another snapshot unnoticed.
+// The first snapshot of the new branch is a copy of the loaded snapshot. Building it from a scan of
+// the store would take time, during which the previous registry could write another snapshot
+// unnoticed.
 func (b *Backup) FinishRecovery(ctx context.Context, loaded Loaded) (superseded []string, err error) {
 	saved, err := state.Load(ctx, b.store)
 	if err != nil {
@@ -57,8 +60,9 @@ func (b *Backup) FinishRecovery(ctx context.Context, loaded Loaded) (superseded 
 	if slices.ContainsFunc(h.Entries, func(e layout.Entry) bool { return !loaded.History.Has(e.Name) }) {
 		return nil, ErrOvertaken
 	}
-	// The store stays unfinished until the snapshot exists. A claim that took effect only after a
-	// restart could supersede a registry that has continued in the meantime.
+	// Keep the store marked as unfinished until the snapshot that makes the claim has been written.
+	// Otherwise, a crash could delay the claim until after a restart, when it could supersede a
+	// registry that has written more snapshots in the meantime.
 	name := s.Reserve(b.bucket.NewID(), b.opt.Now(), h)
 	if err := saved.Save(ctx); err != nil {
 		return nil, err
@@ -81,8 +85,10 @@ func (b *Backup) FinishRecovery(ctx context.Context, loaded Loaded) (superseded 
 	return superseded, saved.Save(ctx)
 }
 
-// saveFirstSurvey counts the load as a survey, so that pushes can rely on its blobs at once. By the
-// rule "announce, then read", that is safe only if no sweep has appeared before the claim.
+// saveFirstSurvey records that every evicted blob has an object in the bucket, which the load has
+// just established. Pushes can then reuse these blobs without waiting for the evictor's own check,
+// the survey. If a sweep has appeared since the load began, it may be deleting some of the objects,
+// so only the counts are recorded.
 func (b *Backup) saveFirstSurvey(ctx context.Context, branch string, loaded Loaded) error {
 	sweeps, err := b.bucket.Sweeps(ctx)
 	if err != nil {

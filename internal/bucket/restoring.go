@@ -34,9 +34,10 @@ func IsNew(ctx context.Context, store *images.Store) (bool, error) {
 // ErrUsed means that a registry is empty, but that its bucket holds a backup.
 var ErrUsed = errors.New("this registry is empty, but its bucket holds a backup")
 
-// CheckUnused returns an error if a store must not be served. It fails with ErrUnfinished, ErrUsed,
-// or ErrForeign, or with s3.ErrUnavailable if the store is empty and the bucket does not answer.
-// The bucket may be nil.
+// CheckUnused returns an error if a store must not be served. It fails with ErrUnfinished if a
+// restore into the store was interrupted, and with ErrUsed or ErrForeign if the store is empty but
+// the bucket holds a backup. It fails with s3.ErrUnavailable if the store is empty and the bucket
+// does not answer. The bucket may be nil.
 func CheckUnused(ctx context.Context, store *images.Store, b *layout.Bucket) error {
 	saved, err := state.Load(ctx, store)
 	if err == nil && saved.Value.Restore != nil {
@@ -54,16 +55,18 @@ func CheckUnused(ctx context.Context, store *images.Store, b *layout.Bucket) err
 	if entries, err := b.Entries(ctx); err != nil || len(entries) == 0 {
 		return err
 	}
-	// Another member may just have written the first snapshot.
+	// Check the store again, because another member of this cluster may just have written the first
+	// snapshot.
 	if isNew, err := IsNew(ctx, store); err != nil || !isNew {
 		return err
 	}
 	return ErrUsed
 }
 
-// checkChangedURL refuses a store without repositories whose URL now leads to another registry's
-// backup, as after the correction of a mistyped prefix. Such a store cannot be filled, because its
-// records would take precedence over the older ones in the backup.
+// checkChangedURL fails if a store has no repositories and its new bucket URL points to another
+// registry's backup. This happens when an operator corrects a mistyped prefix. The backup cannot be
+// loaded into such a store, because the store's records would take precedence over the older
+// records in the backup.
 func checkChangedURL(ctx context.Context, store *images.Store, b *layout.Bucket, s *state.State) error {
 	if names, _, err := store.Repositories(ctx, "", 1); err != nil || len(names) > 0 {
 		return err
@@ -78,8 +81,8 @@ func checkChangedURL(ctx context.Context, store *images.Store, b *layout.Bucket,
 	return nil // The status shows any other obstacle.
 }
 
-// Restoring returns the mark of an unfinished restore, or nil for a new store. It fails with
-// ErrNotEmpty for any other store.
+// Restoring returns the marker that an unfinished restore has left in the store, or nil if the
+// store is new. It fails with ErrNotEmpty for any other store.
 func (b *Backup) Restoring(ctx context.Context) (*state.Restore, error) {
 	saved, err := state.Load(ctx, b.store)
 	if err != nil || saved.Value.Restore != nil {
@@ -92,10 +95,11 @@ func (b *Backup) Restoring(ctx context.Context) (*state.Restore, error) {
 	return nil, err
 }
 
-// BeginRestore marks the store as incomplete, until FinishRestore or FinishRecovery succeeds. With
-// evicts, the restore may add evicted blobs.
+// BeginRestore marks the store as incomplete, until FinishRestore or FinishRecovery succeeds. The
+// caller must set evicts if the restore may leave blobs in the bucket instead of copying them.
 func (b *Backup) BeginRestore(ctx context.Context, mark state.Restore, evicts bool) error {
-	// The branch of an earlier attempt stays, because the next claim must supersede it.
+	// Keep the branch that an earlier attempt may have started, because the next claim must
+	// supersede that branch.
 	_, err := state.Update(ctx, b.store, func(s *state.State) error {
 		s.URL = b.bucket.String()
 		s.Restore = &mark
@@ -118,8 +122,9 @@ func (b *Backup) EraseRestore(ctx context.Context, erase func(ctx context.Contex
 	return err
 }
 
-// FinishRestore lets the store be served. With claim, it also does the work of Claim, and returns
-// the branches that were open. Otherwise, the store is a read-only drill.
+// FinishRestore marks the store as ready to be served. If claim is set, it also claims the bucket,
+// and returns the branches that the claim supersedes. Otherwise, the store becomes a drill: a
+// read-only trial restore that never writes to the bucket.
 func (b *Backup) FinishRestore(ctx context.Context, claim bool) (superseded []string, err error) {
 	if err := evict.Recount(ctx, b.store); err != nil {
 		return nil, err

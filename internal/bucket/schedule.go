@@ -6,15 +6,16 @@ const (
 	// interval is the longest time between two scans of the registry for changes. A round that
 	// finds no changes sends one request to the bucket.
 	interval = 30 * time.Second
-	// minSpacing is the shortest time between a scan and a round that a change or the evictor
-	// starts.
+	// minSpacing is the shortest time from one scan to the next round, if that round is triggered
+	// by a change or by the evictor.
 	minSpacing = time.Second
-	// Up to earlyBurst early snapshots can follow each other closely. After that, they are
-	// earlySpacing apart, which limits the requests under constant load.
+	// earlyBurst and earlySpacing are the rate limit for the snapshots that changes trigger before
+	// the regular interval is over. After a burst of earlyBurst snapshots, one is allowed per
+	// earlySpacing. This limits the requests to the bucket under constant load.
 	earlyBurst   = 10
 	earlySpacing = 20 * time.Second
-	// evictRetry is the longest pause after a failed round, upload, or pass of a registry that
-	// evicts, whose disk fills in the meantime.
+	// evictRetry is the longest pause before a failed round, upload, or eviction pass is retried
+	// when eviction is enabled. It is short, because the disk keeps filling during the pause.
 	evictRetry = 5 * time.Second
 )
 
@@ -23,7 +24,8 @@ type roundKind int
 
 const (
 	noRound roundKind = iota
-	// confirmingRound records the checkpoints whose uploads have finished, without a scan.
+	// confirmingRound does not scan the registry. It only records which snapshots have become
+	// complete because their uploads have finished.
 	confirmingRound
 	// earlyRound scans the registry, and contacts the bucket only if the catalog has changed.
 	earlyRound
@@ -33,16 +35,17 @@ const (
 
 // situation holds the inputs of the decision to start a round.
 type situation struct {
-	// sinceChecked is the time since the last scan that was checked against the bucket, and
-	// sinceScan is the time since any scan.
+	// sinceChecked is the time since the last round that both scanned the registry and contacted
+	// the bucket. sinceScan is the time since the last round that scanned the registry.
 	sinceChecked, sinceScan time.Duration
-	// earlyDebt is the time until the allowance for early snapshots is full again.
+	// earlyDebt is the time until the token bucket that limits early rounds is full again.
 	earlyDebt time.Duration
 
 	failed    bool // the last round has failed
 	evicts    bool // eviction is enabled (Options.Local)
 	requested bool // a sync or a stop has asked for a round since the last one began
-	// syncWaits says that a sync had to wait for an earlier one, which has now finished.
+	// syncWaits means that a sync request was postponed because another sync was running, and that
+	// it can start now.
 	syncWaits    bool
 	evictorWaits bool // blobs cannot leave the disk until a snapshot names them
 	changed      bool // the registry may have changed since the last scan
@@ -68,7 +71,8 @@ func (s situation) nextRound() roundKind {
 	return noRound
 }
 
-// allowsEarlyRound is a token bucket, in the form of the generic cell rate algorithm.
+// allowsEarlyRound reports whether the rate limit allows an early round now. The limit is a token
+// bucket, implemented with the generic cell rate algorithm (GCRA).
 func (s situation) allowsEarlyRound() bool {
 	return !s.failed && s.sinceScan >= minSpacing && s.earlyDebt <= (earlyBurst-1)*earlySpacing
 }

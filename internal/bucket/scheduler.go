@@ -11,33 +11,40 @@ import (
 )
 
 const (
-	// lookInterval is the shortest time between two looks for changes. In a large registry, the
-	// looks are further apart, so that they take at most one part in lookShare of the time.
+	// lookInterval is the shortest time between two polls of the registry for changes. If a poll is
+	// slow, as in a large registry, the pause grows so that polling takes at most 1/lookShare of
+	// the time.
 	lookInterval = time.Second
 	lookShare    = 20
-	// scansPerChange is 2, because a push changes the fingerprint before it writes its tag.
+	// scansPerChange is how many scans follow each change of the registry's fingerprint. A push
+	// changes the fingerprint before it writes its tag, so the first scan may miss the tag.
 	scansPerChange = 2
 )
 
-// requests holds the numbers of the last requests for a sync, and for the last round of a stop.
+// requests holds two counters: the number of the latest request for a sync, and the number of the
+// latest request for a final backup by a stopping process.
 type requests struct{ sync, stop uint64 }
 
-// scheduler gathers the situation, and starts the rounds of a publisher.
+// scheduler collects the inputs that decide whether a backup round is due, and runs the publisher's
+// rounds.
 type scheduler struct {
 	publisher *publisher
 	evictor   *evict.Evictor
 
-	attempted        requests  // as of the start of the last round
-	failure          error     // the error of the last round
-	checked, scanned time.Time // the times of the last scan that was checked against the bucket, and of any scan
-	// earlyDebt is situation.earlyDebt as of the time checked.
+	attempted requests // the request counters at the start of the last round
+	failure   error    // the error of the last round
+	// checked is the start of the last round that both scanned the registry and contacted the
+	// bucket. scanned is the start of the last round that scanned the registry.
+	checked, scanned time.Time
+	// earlyDebt is how long after the time in the field checked the token bucket that limits early
+	// rounds is full again.
 	earlyDebt    time.Duration
 	evictorWaits bool
 
 	fingerprint string        // the registry's fingerprint at the last poll
-	looked      time.Time     // when the last look ended
-	lookTook    time.Duration // how long the last look took
-	lookPause   time.Duration // the time from the last look to the next
+	looked      time.Time     // when the last poll ended
+	lookTook    time.Duration // how long the last poll took
+	lookPause   time.Duration // the time from the last poll to the next
 	scansOwed   int
 }
 
@@ -53,7 +60,8 @@ func (s *scheduler) step(ctx context.Context) bool {
 	return kind != noRound && s.run(ctx, requested, kind)
 }
 
-// readRequests ignores a failure of the storage, because the next round reports it.
+// readRequests returns the current counters of sync and stop requests. If a counter cannot be read,
+// it returns the previous value, and leaves it to the next round to report the storage failure.
 func (s *scheduler) readRequests(ctx context.Context) requests {
 	ctx = kv.AsOf(ctx, time.Now())
 	r := s.attempted
@@ -89,12 +97,14 @@ func (s *scheduler) situation(ctx context.Context, requested requests) situation
 	return current
 }
 
-// look finds out whether the registry has changed, without the cost of a scan.
+// look polls the registry's fingerprint, which is much cheaper than a scan, and schedules scans if
+// the fingerprint has changed.
 func (s *scheduler) look(ctx context.Context) {
 	p := s.publisher
 	began := p.opt.Now()
 	fingerprint, err := p.fingerprint(ctx)
-	if err == nil && fingerprint != s.fingerprint { // The next full round reports a failure.
+	// Ignore an error, because the next full round reports it.
+	if err == nil && fingerprint != s.fingerprint {
 		s.fingerprint = fingerprint
 		s.scansOwed = scansPerChange
 	}

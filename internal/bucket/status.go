@@ -21,13 +21,14 @@ const (
 	// StateInSync means that everything up to a recent time can be restored.
 	StateInSync     State = "in sync"
 	StateCatchingUp State = "catching up"
-	// StateAttention means that the backup continues, but has problems, open branches of other
-	// registries, or a failing cleanup.
+	// StateAttention means that the backup is running, but that some items cannot be backed up,
+	// another registry also writes to the bucket, or the cleanup or the eviction is failing.
 	StateAttention State = "needs attention"
 	StateFailing   State = "failing"
 	// StateStopped means that no process is backing up the registry.
 	StateStopped State = "stopped"
-	// StateSuperseded and StateDrill make the registry read-only.
+	// StateSuperseded means that another registry has claimed the bucket. StateDrill means that
+	// this registry is a trial restore. The registry is read-only in both states.
 	StateSuperseded State = "superseded"
 	StateDrill      State = "drill"
 )
@@ -43,14 +44,15 @@ type Status struct {
 	URL    string `json:"url"` // empty if the registry has never had a bucket
 	State  State  `json:"state"`
 	Branch string `json:"branch,omitempty"`
-	// Running reports whether a process holds the lease. Otherwise, the counts are outdated.
+	// Running reports whether a process is running the backup. If it is false, the counts of blobs
+	// and bytes are outdated.
 	Running bool `json:"running"`
 	// Synced is the time up to which all acknowledged changes can be restored from Snapshot or a
 	// later snapshot, apart from Problems. It is zero until the first snapshot is complete.
 	Synced   time.Time `json:"synced,omitzero"`
 	Snapshot string    `json:"snapshot,omitempty"`
-	// Counted reports whether the next four fields are known. That needs a listing of the bucket,
-	// which each start and each Sync repeats.
+	// Counted reports whether Blobs, Bytes, PendingBlobs, and PendingBytes are known. They are
+	// unknown until the bucket has been listed, which happens again after each start and each Sync.
 	Counted bool `json:"counted"`
 	// Blobs and Bytes count the bucket's blobs, including those that only old snapshots need.
 	Blobs        int   `json:"blobs"`
@@ -60,11 +62,11 @@ type Status struct {
 	// Evicts reports whether some blobs may be only in the bucket. While it is true, the registry
 	// needs its bucket, and must not be downgraded to a version without eviction.
 	Evicts bool `json:"evicts"`
-	// EvictedBlobs and EvictedBytes count those blobs. They can include blobs that were removed or
-	// pushed again during the last day.
+	// EvictedBlobs and EvictedBytes count the blobs that are only in the bucket. The counts can
+	// include blobs that were removed or pushed again during the last day.
 	EvictedBlobs int   `json:"evicted_blobs"`
 	EvictedBytes int64 `json:"evicted_bytes"`
-	// ReturningBlobs is how many of those blobs are being copied back to the disk.
+	// ReturningBlobs is how many evicted blobs are being copied back to the disk.
 	ReturningBlobs int `json:"returning_blobs,omitempty"`
 	// Recovery is set if the registry has recovered from the bucket by itself.
 	Recovery *state.Recovery `json:"recovery,omitempty"`
@@ -79,8 +81,8 @@ type Status struct {
 	ProblemCount int              `json:"problem_count"`
 	// OpenBranches lists the open branches of other copies of the registry.
 	OpenBranches []string `json:"open_branches,omitempty"`
-	// SupersededBranches lists the branches with snapshots that do not lead to this registry's
-	// branch. The last of those snapshots stay until they are dropped.
+	// SupersededBranches lists the superseded branches that have snapshots outside this registry's
+	// own history. The newest snapshots of such a branch stay until an operator drops them.
 	SupersededBranches []string `json:"superseded_branches,omitempty"`
 	// ReadOnly is the reason why the registry must refuse changes, or "".
 	ReadOnly string `json:"read_only,omitempty"`
@@ -88,20 +90,25 @@ type Status struct {
 	sync, stop progress
 }
 
-// progress holds the numbers of the last request that a round has attempted, and of the last one
-// that a checkpoint has served.
+// progress tracks one kind of numbered request, sync or stop. The field attempted is the number of
+// the last request for which a round has run, and served is the number of the last request whose
+// data is completely backed up.
 type progress struct{ attempted, served uint64 }
 
 const reportRecord state.Key[report] = "bucket:report"
 
-// report is the lease, and the part of the status that only the leaseholder knows.
+// report is the record that the process running the backup writes periodically. It serves as that
+// process's lease, and holds the parts of the status that only that process knows.
 type report struct {
-	URL     string    `json:"url,omitempty"` // the holder's bucket, which it may not have reached yet
+	// URL is the bucket that the lease holder is configured to use. The holder may not have
+	// connected to it yet.
+	URL     string    `json:"url,omitempty"`
 	Holder  string    `json:"holder,omitempty"`
 	Renewed time.Time `json:"renewed"`
-	// Request is the number of the last call of Sync before the last round.
+	// Request is the number of the last sync request that was made before the last round began.
 	Request uint64 `json:"request,omitempty"`
-	// Stop is the same for the requests of stopping processes.
+	// Stop is the number of the last request for a final backup that a stopping process made before
+	// the last round began.
 	Stop uint64 `json:"stop,omitempty"`
 	// Checked is true once the holder has finished a round.
 	Checked       bool     `json:"checked,omitempty"`
@@ -117,8 +124,8 @@ type report struct {
 	Superseded    []string `json:"superseded,omitempty"`
 }
 
-// isLeased reports whether the status can rely on a running leader. A renewal in the future proves
-// nothing.
+// isLeased reports whether a process has renewed the lease recently, and so is presumably running
+// the backup. A renewal time far in the future does not count.
 func (r *report) isLeased(now time.Time) bool {
 	return r.Holder != "" && now.Sub(r.Renewed).Abs() < leaseDuration
 }
@@ -147,8 +154,8 @@ func ReadStatus(ctx context.Context, store *images.Store) (Status, error) {
 }
 
 func readStatus(ctx context.Context, store *images.Store, now time.Time) (Status, error) {
-	// The state is saved before the report of the same round, so this order never shows a finished
-	// round together with an older state.
+	// Read the report before the state. A round saves them in the opposite order, so the result
+	// never combines the report of a finished round with the state from before that round.
 	last, err := reportRecord.Load(ctx, store)
 	if err != nil {
 		return Status{}, err

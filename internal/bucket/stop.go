@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// stopAttempts limits the last rounds that fail, so that an outage does not delay every stop
-	// until its deadline.
+	// stopAttempts limits how often a stopping process tries its final backup. Without the limit,
+	// an outage of the bucket would delay every shutdown until its deadline.
 	stopAttempts     = 3
 	stopAttemptPause = 500 * time.Millisecond
 	// stopMemory is how long the members of a cluster consider another member to be stopping.
@@ -21,9 +21,10 @@ const (
 
 const stopsRecord state.Key[stops] = "bucket:stops"
 
-// stops is how stopping processes reach the leader, and each other.
+// stops is the shared record through which a stopping process requests a final backup, and through
+// which the members of a cluster learn which other members are stopping.
 type stops struct {
-	// Request is the number of the last request for a last round.
+	// Request is the number of the latest request for a final backup round.
 	Request uint64    `json:"request,omitempty"`
 	Members []stopper `json:"members,omitempty"`
 }
@@ -32,7 +33,8 @@ type stops struct {
 type stopper struct {
 	Holder string    `json:"holder"`
 	Since  time.Time `json:"since"`
-	// Done says that the member no longer needs the other members.
+	// Done means that the member has finished its final backup, so it no longer needs the other
+	// members for a quorum.
 	Done bool `json:"done,omitempty"`
 }
 
@@ -56,8 +58,9 @@ func (b *Backup) otherStoppers(s *stops) []stopper {
 	return slices.DeleteFunc(s.Members, func(m stopper) bool { return m.Holder == b.lease.Holder() || now.Sub(m.Since).Abs() > stopMemory })
 }
 
-// forgetStopped is called when a member starts, because it is probably the one that had stopped.
-// The next member of a rolling restart then does not take it for a stop of the whole cluster.
+// forgetStopped removes the members that have finished stopping from the shared record. A member
+// calls it at startup, because such an entry is probably its own. Otherwise, the next member to
+// stop in a rolling restart would assume that the whole cluster is stopping.
 func (b *Backup) forgetStopped(ctx context.Context) error {
 	last, err := stopsRecord.Load(ctx, b.store)
 	if err != nil || !slices.ContainsFunc(last.Value.Members, isDone) {
@@ -69,17 +72,19 @@ func (b *Backup) forgetStopped(ctx context.Context) error {
 
 func isDone(m stopper) bool { return m.Done }
 
-// Finish asks the leader for a last round, and returns when everything that was acknowledged before
-// the call can be restored, apart from Status.Problems. Unlike Sync, it lists no objects. Run must
-// still be running, and ctx must have a deadline. After a failure, the status is the last known
-// one. Finish must be called only once.
+// Finish requests a final backup round. It returns when every write that was acknowledged before
+// the call can be restored, except for the items in Status.Problems. Unlike Sync, it does not list
+// the bucket's objects again. Run must still be running, and ctx must have a deadline. After a
+// failure, Finish returns the last known status. It must be called only once.
 //
 // While other members of a cluster are stopping too, Finish also waits for them, because they need
 // this member for their quorum.
 func (b *Backup) Finish(ctx context.Context) (Status, error) {
 	close(b.stopping)
-	_ = b.store.StorePulls(ctx)          // The collector tries again when it stops, and logs a failure.
-	fingerprint, _ := b.fingerprint(ctx) // After a failure, the next look seems to find a change.
+	// Ignore both errors. The garbage collector stores the pulls again when it stops, and logs a
+	// failure. A missing fingerprint only makes linger assume that the registry has changed.
+	_ = b.store.StorePulls(ctx)
+	fingerprint, _ := b.fingerprint(ctx)
 	s, err := b.lastRound(ctx)
 	if b.opt.Member && b.setStopper(ctx, true) == nil && err == nil {
 		b.linger(ctx, fingerprint)
@@ -87,9 +92,10 @@ func (b *Backup) Finish(ctx context.Context) (Status, error) {
 	return s, err
 }
 
-// linger returns when the other stopping members are done, and the registry no longer changes. A
-// change comes from a member that has not received its signal yet, and that will have no quorum for
-// a last round of its own.
+// linger keeps this member running until the other stopping members have finished their final
+// backups. If the registry changes in the meantime, linger requests another backup round. Such a
+// change comes from a member that has not been told to stop yet, and that will have no quorum for
+// its own final backup once the others have left.
 func (b *Backup) linger(ctx context.Context, fingerprint string) {
 	for {
 		others, current, err := b.lookAtOthers(ctx)
@@ -110,7 +116,9 @@ func (b *Backup) linger(ctx context.Context, fingerprint string) {
 	}
 }
 
-// lookAtOthers fails quickly once the other members have left.
+// lookAtOthers returns the other members that are stopping and, if there are any, the registry's
+// fingerprint. It has a short timeout, so that it fails quickly once the cluster has lost its
+// quorum.
 func (b *Backup) lookAtOthers(ctx context.Context) (others []stopper, fingerprint string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
@@ -149,8 +157,8 @@ func (b *Backup) awaitLastRound(ctx context.Context, known Status) (Status, erro
 	return known, err
 }
 
-// requestLastRound returns a number that no checkpoint has served yet, even if the counter was
-// lost.
+// requestLastRound requests a final backup round, and returns the request's number. The number is
+// higher than that of every fulfilled request, even if the record with the counter was lost.
 func requestLastRound(ctx context.Context, store *images.Store) (uint64, error) {
 	saved, err := state.Load(ctx, store)
 	if err != nil {

@@ -2,10 +2,11 @@ package bucket
 
 import "context"
 
-// protectEvicted lets a superseded registry keep the blobs that it has only in the bucket. Its
-// snapshots up to the fork expire with the successor's history, and the successor's sweeps would
-// then delete those blobs. It therefore repeats its last snapshot after the fork, where that
-// snapshot stays until an operator drops it.
+// protectEvicted protects the evicted blobs of a registry after another registry has claimed the
+// bucket. The snapshots that both registries have in common expire with the new owner's history,
+// and the new owner would then delete those blobs. protectEvicted therefore writes a copy of this
+// registry's last snapshot. The copy is not part of the new owner's history, so it stays until an
+// operator drops it.
 func (p *publisher) protectEvicted(ctx context.Context) error {
 	s := &p.state.Value
 	own := p.history.Of(s.Branch)

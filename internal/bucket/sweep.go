@@ -15,16 +15,18 @@ import (
 
 const (
 	sweepInterval = 24 * time.Hour
-	// minAge is the age below which no object is condemned. A repeated PUT could otherwise bring a
-	// deleted key back after the sweeps have forgotten it.
+	// minAge is the minimum age of an object that a sweep may delete. With a younger object, a
+	// delayed duplicate of its PUT could recreate the object after the deletion, when no sweep
+	// lists its key as condemned any more.
 	minAge = 24 * time.Hour
 )
 
 // bucketTime returns a recent reading of the bucket's clock.
 func bucketTime(h *layout.History) time.Time { return h.Entries[len(h.Entries)-1].Uploaded }
 
-// isSweepDue reports whether the last sweep, or else the first snapshot, is a day old. A sweep
-// deletes the lists of earlier sweeps, so the oldest list tells when the last one has finished.
+// isSweepDue reports whether a day has passed since the last sweep or, if there was no sweep, since
+// the first snapshot. Each sweep writes a list of keys, and deletes the lists of earlier sweeps
+// when it finishes. The oldest list in the bucket therefore belongs to the last finished sweep.
 func isSweepDue(sweeps layout.Sweeps, h *layout.History) bool {
 	last := h.Entries[0].Uploaded
 	if len(sweeps) > 0 {
@@ -37,10 +39,11 @@ func isSweepDue(sweeps layout.Sweeps, h *layout.History) bool {
 // the publisher, and safe even if several processes run it at once.
 type sweep struct {
 	*Backup
-	// garbage holds the keys of the candidates. Reading a snapshot removes the keys that it needs.
+	// garbage holds the keys of the objects that are candidates for deletion. A key is removed when
+	// a snapshot turns out to need the object.
 	garbage map[string]bool
-	blobs   map[digest.Digest][]string // the candidates that are blobs
-	read    map[string]bool            // the parts that were read
+	blobs   map[digest.Digest][]string // the keys in garbage that belong to blobs, by digest
+	read    map[string]bool            // the keys of the catalog parts that were read
 }
 
 func (b *Backup) sweep(ctx context.Context) error {
@@ -65,8 +68,9 @@ func (b *Backup) sweep(ctx context.Context) error {
 	if err := b.bucket.Condemn(ctx, earlier, slices.Sorted(maps.Keys(remaining))); err != nil {
 		return err
 	}
-	// A snapshot that this listing misses was written after the condemnation, and its writer knows
-	// that.
+	// List the snapshots again, now that the candidates are condemned. If this listing misses a
+	// snapshot, that snapshot was written after the condemnation, so its writer will see the
+	// condemnation and will not rely on these objects.
 	now, err := b.bucket.History(ctx)
 	if err != nil || len(now.Open()) != 1 {
 		return err
@@ -74,8 +78,8 @@ func (b *Backup) sweep(ctx context.Context) error {
 	if err := s.keepNeeded(ctx, slices.DeleteFunc(now.Entries, func(e layout.Entry) bool { return h.Has(e.Name) })); err != nil {
 		return err
 	}
-	// A push may have brought a blob back, and the blob may have been evicted before the
-	// condemnation.
+	// Check the registry again. A candidate blob may have been pushed again and evicted before it
+	// was condemned, in which case its object is the only copy.
 	for _, d := range slices.Sorted(maps.Keys(s.blobs)) {
 		if kept, err := s.store.KnowsBlob(ctx, d); err != nil {
 			return err
@@ -92,7 +96,9 @@ func (b *Backup) sweep(ctx context.Context) error {
 	return s.abortUploads(ctx, cutoff)
 }
 
-// selectObjects finds the candidates, and returns the condemned keys that still exist.
+// selectObjects collects the candidates for deletion in s.garbage: the objects older than cutoff,
+// except for blobs that the registry still knows. It returns the keys that earlier sweeps have
+// condemned, but whose objects still exist.
 func (s *sweep) selectObjects(ctx context.Context, cutoff time.Time, condemned map[string]bool) (map[string]bool, error) {
 	remaining := make(map[string]bool)
 	isOld := func(o s3.Object) bool {
@@ -113,7 +119,8 @@ func (s *sweep) selectObjects(ctx context.Context, cutoff time.Time, condemned m
 		if !isOld(o) {
 			return nil
 		}
-		// The object may be the last intact copy of a damaged blob, or be needed after an undelete.
+		// Keep the objects of every blob that the registry knows, even if the blob is damaged or
+		// deleted. The object may be the last intact copy, or may be needed after an undelete.
 		kept, err := s.store.KnowsBlob(ctx, d)
 		if err == nil && !kept {
 			s.garbage[o.Key], s.blobs[d] = true, append(s.blobs[d], o.Key)
@@ -155,7 +162,8 @@ func (s *sweep) keepNeeded(ctx context.Context, snapshots []layout.Entry) error 
 	return nil
 }
 
-// abortUploads discards the multipart uploads that nobody is going to finish.
+// abortUploads aborts the registry's multipart uploads that started before cutoff, except for
+// uploads of blobs that the bucket still needs.
 func (s *sweep) abortUploads(ctx context.Context, cutoff time.Time) error {
 	uploads, err := s.bucket.Uploads(ctx)
 	if err != nil {

@@ -34,8 +34,9 @@ type uploader struct {
 
 	mu        sync.Mutex
 	inventory *inventory // nil while uploads are suspended
-	// named holds, for each evictable blob, the first scan that needed it since the inventory was
-	// listed. The snapshot of the scan "published" was the last to be written, on the given branch.
+	// named maps each blob that is large enough for eviction to the first scan that found it since
+	// the bucket was last listed. published is the last scan whose snapshot has been written, and
+	// branch is the branch of that snapshot.
 	named     map[string]uint64
 	published uint64
 	branch    string
@@ -44,12 +45,15 @@ type uploader struct {
 	queues    [2][]*upload
 	scan      uint64         // the number of the current scan
 	byScan    map[uint64]int // counts the pending blobs by the scan that first needed them
-	// lost is set when a pending blob could not be read. No earlier scan can become complete then.
-	lost    bool
-	corrupt map[digest.Digest]format.Timestamp // the record versions whose content was unreadable
-	failed  *upload                            // the last upload that failed, until it succeeds
-	changed chan struct{}                      // closed when a queue may have become ready
-	retry   chan struct{}                      // closed to end the pauses after failures
+	// lost is set when a pending blob could not be read. The snapshots of the scans so far can then
+	// never become complete.
+	lost bool
+	// corrupt maps each blob whose content was unreadable to the version of its record at that
+	// time.
+	corrupt map[digest.Digest]format.Timestamp
+	failed  *upload       // the last upload that failed, until it succeeds
+	changed chan struct{} // closed when a queue may have become ready
+	retry   chan struct{} // closed to end the pauses after failures
 }
 
 type upload struct {
@@ -68,13 +72,14 @@ func newUploader(w *blobWriter, evictAbove int64, maxPause time.Duration) *uploa
 	}
 }
 
-// broadcast wakes all goroutines that wait for a channel, and replaces the channel.
+// broadcast wakes all goroutines that wait on a channel by closing it, and replaces it with a new
+// channel.
 func broadcast(c *chan struct{}) {
 	close(*c)
 	*c = make(chan struct{})
 }
 
-// signal makes a channel with a capacity of one ready.
+// signal sends a notification on a channel with a capacity of one, unless one is already pending.
 func signal(c chan struct{}) {
 	select {
 	case c <- struct{}{}:
@@ -82,7 +87,7 @@ func signal(c chan struct{}) {
 	}
 }
 
-// drain undoes signal.
+// drain discards the pending notification on a channel, if there is one.
 func drain(c chan struct{}) {
 	select {
 	case <-c:
@@ -179,8 +184,9 @@ func (u *uploader) enqueue(up *upload) {
 	}
 }
 
-// progress returns the number of the last scan whose blobs, and those of all earlier scans, have
-// been uploaded. The result is meaningless if a blob was lost since the last call.
+// progress returns the highest scan number up to which the blobs of all scans have been uploaded.
+// If lost is true, a pending blob has turned out to be unreadable since the last call, and done is
+// meaningless.
 func (u *uploader) progress() (done uint64, lost bool) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -249,7 +255,9 @@ func (u *uploader) uploadNext(ctx context.Context, queue int) (found bool, err e
 	switch {
 	case errors.Is(err, catalog.ErrLost):
 		u.lost, err = true, nil
-	case err != nil || inv != u.inventory: // A sweep that the new inventory knows may have condemned the object.
+	case err != nil || inv != u.inventory:
+		// Queue the blob again after an error, and also if the inventory was replaced during the
+		// upload, because a new sweep may have marked the object for deletion.
 		up.tried = true
 		up.err = err
 		if err != nil && inv == u.inventory {
@@ -276,7 +284,7 @@ func (u *uploader) finish(up *upload) {
 	}
 }
 
-// attempt makes sure that the inventory has a blob.
+// attempt uploads a blob and adds it to the inventory, unless the bucket already has the blob.
 func (u *uploader) attempt(ctx context.Context, up *upload, inv *inventory) error {
 	u.mu.Lock()
 	stored := inv.has(up.digest, up.size)

@@ -20,12 +20,15 @@ import (
 const (
 	// stallTimeout limits how long a request may take without progress.
 	stallTimeout = time.Minute
-	// downloadTimeout replaces stallTimeout for a GET, so that a client that waits for an evicted
-	// layer gets an answer before its own timeout, or that of a proxy.
+	// downloadTimeout replaces stallTimeout for a GET. It is shorter, so that a client that is
+	// pulling a layer from the bucket gets an error response before the client or a proxy times
+	// out.
 	downloadTimeout = 20 * time.Second
-	// slowestUpload, in bytes per second, extends the deadline of a request that has a body.
+	// slowestUpload is the lowest expected upload speed, in bytes per second. A request's deadline
+	// is extended by the time that its body takes at this speed.
 	slowestUpload = 8 << 10
-	// attempts limits how often a request is sent. The pauses grow from 0.2 seconds to one second.
+	// attempts limits how often a request is sent. The pauses between attempts grow from 0.2
+	// seconds to one second.
 	attempts = 6
 )
 
@@ -67,8 +70,9 @@ func (w watchdog) pause()  { w.timer.Stop() }
 func (w watchdog) resume() { w.timer.Reset(w.timeout) }
 func (w watchdog) close()  { w.pause(); w.cancel() }
 
-// contentMD5 returns the header that lets the server verify a body. It replaces the signed SHA-256,
-// and buckets with Object Lock require it.
+// contentMD5 returns the value of the Content-MD5 header, with which the server verifies a request
+// body. The client sends it instead of a signed SHA-256 of the body, and buckets with Object Lock
+// require it.
 func contentMD5(content []byte) string {
 	sum := md5.Sum(content)
 	return base64.StdEncoding.EncodeToString(sum[:])
@@ -159,7 +163,8 @@ func (c *client) List(ctx context.Context, prefix string, f func(Object) error) 
 		}
 		dog.resume()
 	}
-	// The library ends a canceled listing without an error, which would look like missing objects.
+	// minio-go ends a canceled listing without an error, so a truncated listing would look
+	// complete. Check the context to detect that case.
 	return c.explain(ctx, "s3:ListBucket", prefix, watched.Err())
 }
 
@@ -203,7 +208,8 @@ func (c *client) FinishUpload(ctx context.Context, u Upload, etags []string) err
 	for i, etag := range etags {
 		parts[i] = minio.CompletePart{PartNumber: i + 1, ETag: etag}
 	}
-	// Some servers copy the parts now, so allow a second for each part.
+	// Some servers copy all parts when the upload is completed, so pass a size that extends the
+	// deadline by one second for each part.
 	return c.do(ctx, "s3:PutObject", u.Key, len(parts)*slowestUpload, func(ctx context.Context, key string) error {
 		_, err := c.core.CompleteMultipartUpload(ctx, c.location.Bucket, key, u.ID, parts, minio.PutObjectOptions{})
 		return err

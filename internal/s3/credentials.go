@@ -11,8 +11,8 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 )
 
-// CloudRole is the value of Options.Credentials that selects the role of the pod, the task, or the
-// instance.
+// CloudRole is the value of Options.Credentials that selects the IAM role of the Kubernetes pod,
+// the ECS task, or the EC2 instance.
 const CloudRole = "aws"
 
 // credentialsError is a failure to obtain credentials, as opposed to a failure of the bucket.
@@ -21,7 +21,8 @@ type credentialsError struct{ error }
 var errNoCredentials = errors.New("no credentials for the bucket; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, " +
 	"or AWS_SHARED_CREDENTIALS_FILE, or set REGISTRY_BUCKET_CREDENTIALS=aws for the role of a cloud instance")
 
-// getenv returns a variable without the line break that often ends a value from a secret store.
+// getenv returns an environment variable without surrounding white space, because values from
+// secret stores often end with a newline.
 func getenv(name string) string { return strings.TrimSpace(os.Getenv(name)) }
 
 func isKeyDirectory(path string) bool {
@@ -35,8 +36,8 @@ func findCredentials(opt Options) (*credentials.Credentials, string, error) {
 	if opt.Credentials == CloudRole {
 		return roleCredentials()
 	}
-	// A pod can have one Secret both in its variables and in a directory. Only the files follow a
-	// change of that Secret.
+	// A pod can receive the same Kubernetes Secret both as environment variables and as a mounted
+	// directory. Prefer the directory, because only its files are updated when the Secret changes.
 	if dir := getenv("AWS_SHARED_CREDENTIALS_FILE"); opt.Credentials == "" && isKeyDirectory(dir) {
 		return fileCredentials(dir)
 	}

@@ -17,7 +17,7 @@ import (
 	textfile "github.com/elliptics-registry/elliptics-registry/internal/formats/credentials"
 )
 
-// How long credentials are used before their source is read again.
+// These intervals say how long credentials are cached before their source is read again.
 const (
 	rereadInterval = time.Second
 	// processInterval applies to a profile that runs a program or contacts a server.
@@ -26,9 +26,9 @@ const (
 
 var errNoProfile = errors.New("add it, or set AWS_PROFILE")
 
-// credentialsFile provides the keys in an AWS credentials file, or in a directory with a file for
-// each AWS_* variable, as Kubernetes mounts a Secret. It reads them again and again, so that keys
-// can be rotated without a restart.
+// credentialsFile provides the keys from an AWS credentials file, or from a directory with one file
+// for each AWS_* variable, which is how Kubernetes mounts a Secret. It rereads the keys
+// periodically, so that they can be rotated without a restart.
 type credentialsFile struct {
 	path, profile string
 	expires       time.Time
@@ -107,7 +107,8 @@ func (f *credentialsFile) readProfile(cc *credentials.CredContext) (v credential
 		return v, rereadInterval, nil
 	case profile["credential_process"] != "" || profile["sso_role_name"] != "":
 		v, err = (&credentials.FileAWSCredentials{Filename: f.path, Profile: f.profile}).RetrieveWithCredContext(cc)
-		if err != nil || v.AccessKeyID == "" { // The error may quote a secret.
+		if err != nil || v.AccessKeyID == "" {
+			// Do not include err in the message, because it may quote a secret.
 			return v, 0, fmt.Errorf(`the profile %q in %s gave no credentials; check its credential_process, or run "aws sso login"`, f.profile, f.path)
 		}
 		return v, processInterval, nil
@@ -117,8 +118,8 @@ func (f *credentialsFile) readProfile(cc *credentials.CredContext) (v credential
 	return v, 0, fmt.Errorf("%s has no section [%s] with aws_access_key_id and aws_secret_access_key; %w", f.path, f.profile, errNoProfile)
 }
 
-// findProfile returns the values of a profile by their keys in lower case, or nil. As in the SDKs
-// of AWS, # and ; begin a comment only after a space.
+// findProfile returns the settings of a profile, with lowercase keys, or nil if there is no such
+// profile. As in the AWS SDKs, # and ; begin an inline comment only after a space.
 func findProfile(text []byte, name string) map[string]string {
 	options := ini.LoadOptions{InsensitiveKeys: true, SpaceBeforeInlineComment: true, IgnoreContinuation: true, SkipUnrecognizableLines: true}
 	file, err := ini.LoadSources(options, bytes.ReplaceAll(text, []byte("\r"), []byte("\n")))

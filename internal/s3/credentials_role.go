@@ -16,14 +16,16 @@ const (
 	roleRetryInterval = 30 * time.Second
 )
 
-// hasRoleVariables reports whether EKS or ECS has given this process a role. The role of an
-// instance has no such sign, and looking for it would query a metadata service.
+// hasRoleVariables reports whether the environment shows that EKS or ECS has given this process an
+// IAM role. It cannot detect the role of an EC2 instance, because that would require a query to the
+// metadata service.
 func hasRoleVariables() bool {
 	return getenv("AWS_WEB_IDENTITY_TOKEN_FILE")+getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI")+getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") != ""
 }
 
 func roleCredentials() (*credentials.Credentials, string, error) {
-	// The bucket's private CA need not have signed the certificate of STS.
+	// Trust the system's CAs in addition to AWS_CA_BUNDLE, because the bucket may use a private CA
+	// while STS uses a public one.
 	roots, err := x509.SystemCertPool()
 	if err != nil {
 		roots = x509.NewCertPool()
@@ -39,8 +41,8 @@ func roleCredentials() (*credentials.Credentials, string, error) {
 	return credentials.New(&role{source: iam}), "the cloud role", nil
 }
 
-// role provides the temporary credentials of a cloud role. The library renews them before they
-// expire. If that fails, role continues to provide the valid ones.
+// role provides the temporary credentials of an IAM role. minio-go renews them before they expire.
+// If a renewal fails, role keeps returning the previous credentials for as long as they are valid.
 type role struct {
 	source credentials.Provider
 	last   credentials.Value

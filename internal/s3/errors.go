@@ -12,7 +12,8 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// requestError is a failed request, described in one line with the remedy.
+// requestError is the error of a failed request. Its text is one line that says what failed and how
+// to fix it.
 type requestError struct {
 	text     string
 	notFound bool
@@ -24,8 +25,9 @@ func (e *requestError) Is(target error) bool {
 	return target == ErrNotFound && e.notFound || target == ErrUnavailable && !e.notFound
 }
 
-// explain converts the error of a request. The permission is the IAM action that the request needs.
-// If the caller has canceled the request, explain returns the cause of the cancellation.
+// explain converts an error from minio-go to a requestError. The argument permission is the IAM
+// action that the request needs. If the caller has canceled the request, explain returns the cause
+// of the cancellation.
 func (c *client) explain(ctx context.Context, permission, key string, err error) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -39,7 +41,8 @@ func (c *client) explain(ctx context.Context, permission, key string, err error)
 	}
 	var response minio.ErrorResponse
 	errors.As(err, &response)
-	// The library also reports a proxy's page with status 404 as NoSuchKey, but without XMLName.
+	// minio-go also reports a proxy's 404 page as NoSuchKey. Only a real S3 error response has an
+	// XMLName.
 	if response.Code == "NoSuchKey" && response.XMLName.Local != "" || response.Code == "NoSuchUpload" {
 		return &requestError{text: fmt.Sprintf("%s/%s does not exist", c, key), notFound: true}
 	}
@@ -66,10 +69,12 @@ func (c *client) explainNetwork(err error) string {
 }
 
 func (c *client) explainResponse(permission string, r *minio.ErrorResponse) string {
-	// Garage reports several causes with general codes, so its messages are needed too.
+	// The S3 server Garage uses generic error codes for several causes, so the message text must be
+	// checked too.
 	says := func(text string) bool { return strings.Contains(strings.ToLower(r.Message), text) }
 	switch {
-	case r.StatusCode == http.StatusNotFound && r.XMLName.Local == "": // The library invents a code and a message.
+	case r.StatusCode == http.StatusNotFound && r.XMLName.Local == "":
+		// The response was not an S3 error, so minio-go has made up its code and message.
 		return fmt.Sprintf("%s answered with status 404, but not as an S3 server; check that the endpoint is the S3 interface of the server", c.endpoint)
 	case r.Code == "NoSuchBucket":
 		return fmt.Sprintf("%s has no bucket %q; create it, or correct its name or the endpoint", c.endpoint, c.location.Bucket)
@@ -99,14 +104,16 @@ func (c *client) explainResponse(permission string, r *minio.ErrorResponse) stri
 		c.endpoint, permission, r.StatusCode, excerpt(r.Message))
 }
 
-// explainDenial quotes the server's reason, because the request may need more than its own
-// permission, such as a permission for an encryption key.
+// explainDenial returns the message for a 403 response. It quotes the server's reason, because the
+// missing permission may not be the request's own IAM action, but for example a permission for an
+// encryption key.
 func (c *client) explainDenial(permission, reason string) string {
 	text := fmt.Sprintf("access to %s is denied", c)
 	if reason != "" && !strings.EqualFold(strings.TrimSuffix(reason, "."), "Access Denied") {
 		text += " (" + reason + ")"
 	}
-	// MinIO also denies access to a missing bucket that the policy does not name.
+	// Suggest checking the URL too, because MinIO answers 403 for a bucket that does not exist if
+	// the user's policy does not name that bucket.
 	text += fmt.Sprintf("; correct that URL, or grant the permission %s to the identity in %s", permission, c.credentials)
 	switch {
 	case strings.Contains(reason, "kms:"):
@@ -119,7 +126,7 @@ func (c *client) explainDenial(permission, reason string) string {
 	return text
 }
 
-// excerpt makes a server's text fit into a message of one line.
+// excerpt reduces a text from a server to one line of at most 500 printable ASCII characters.
 func excerpt(text string) string {
 	text = strings.Join(strings.FieldsFunc(text, func(r rune) bool { return r <= ' ' || r >= 0x7f }), " ")
 	return text[:min(len(text), 500)]

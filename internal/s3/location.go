@@ -14,7 +14,7 @@ type Location struct {
 	Prefix string // without a slash at either end; empty for the whole bucket
 }
 
-// IsURL reports whether a text is meant as the URL of a bucket.
+// IsURL reports whether s begins with s3://, in any case. It does not validate the rest.
 func IsURL(s string) bool { return strings.HasPrefix(strings.ToLower(s), "s3://") }
 
 var bucketName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{1,61}[A-Za-z0-9]$`)

@@ -23,13 +23,15 @@ type Options struct {
 	URL string
 	// Endpoint is the URL of the server. Default: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, or AWS.
 	Endpoint string
-	// Region defaults to AWS_REGION, AWS_DEFAULT_REGION, or the region that the server names.
+	// Region is the bucket's region. Default: AWS_REGION, AWS_DEFAULT_REGION, or the region that
+	// the server reports.
 	Region string
 	// Credentials is CloudRole, or the path of an AWS credentials file or of a directory with a
 	// file for each variable. Default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY,
 	// AWS_SHARED_CREDENTIALS_FILE, the files in ~/.aws, or the role of a pod or a task.
 	Credentials string
-	// RoleByDefault adds the role of the instance as the last default of Credentials.
+	// RoleByDefault falls back to the IAM role of the EC2 instance if Credentials is empty and no
+	// other credentials are found.
 	RoleByDefault bool
 	// Addressing is "virtual" to put the bucket's name into the host name, or "path". Default:
 	// virtual for AWS, Google, and Alibaba.
@@ -105,16 +107,18 @@ var (
 	awsRegion = regexp.MustCompile(`^([a-z]{2}|eusc-[a-z]{2})-[a-z]+-[0-9]+$`)
 )
 
-// chooseAWSHost makes the library use the host that the SDKs of AWS would use. By default, it
-// prefers dual-stack hosts, which bypass a VPC's interface endpoints, and sends the requests for a
-// region that it does not know to us-east-1.
+// chooseAWSHost makes minio-go use the same host as the AWS SDKs. By default, minio-go prefers
+// dual-stack hosts, which bypass a VPC's interface endpoints. It also sends requests to us-east-1
+// if it does not know the region.
 func chooseAWSHost(c *minio.Client, endpoint *url.URL, bucket, region string) {
 	dualStack := strings.Contains(endpoint.Host, ".dualstack.") || strings.EqualFold(getenv("AWS_USE_DUALSTACK_ENDPOINT"), "true")
 	c.SetS3EnableDualstack(dualStack)
 
 	region = cmp.Or(region, s3utils.GetRegionFromURL(*endpoint))
 	isOrdinary := awsHost.MatchString(endpoint.Host) && awsRegion.MatchString(region) && !strings.HasPrefix(region, "cn-")
-	if !isOrdinary || strings.Contains(bucket, ".") { // The setting below refuses names with dots.
+	// SetS3TransferAccelerate, which is used below, does not work with bucket names that contain
+	// dots.
+	if !isOrdinary || strings.Contains(bucket, ".") {
 		return
 	}
 	service, domain := "s3", "amazonaws.com"
@@ -124,7 +128,8 @@ func chooseAWSHost(c *minio.Client, endpoint *url.URL, bucket, region string) {
 	if strings.HasPrefix(region, "eusc-") {
 		domain = "amazonaws.eu"
 	}
-	// Despite its name, this only replaces the library's table of regions with one host.
+	// Despite its name, this call does not enable Transfer Acceleration. It only makes minio-go use
+	// the given host instead of its table of regional hosts.
 	c.SetS3TransferAccelerate(service + "." + region + "." + domain)
 }
 

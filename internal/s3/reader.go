@@ -7,7 +7,7 @@ import (
 	"io"
 )
 
-// maxReopens limits how often in a row a reader requests an object again without receiving a byte.
+// maxReopens limits how many consecutive attempts a read makes without receiving any data.
 const maxReopens = 3
 
 // Open opens an object, and returns its size in bytes. If the connection breaks, the reader
@@ -17,7 +17,8 @@ func Open(ctx context.Context, c Client, key string) (io.ReadCloser, int64, erro
 	return OpenRange(ctx, c, key, 0, -1)
 }
 
-// OpenRange is like Open for the arguments of Client.Get.
+// OpenRange is like Open, but reads at most length bytes from offset. A negative length reads to
+// the end. The returned size is that of the whole object.
 func OpenRange(ctx context.Context, c Client, key string, offset, length int64) (io.ReadCloser, int64, error) {
 	body, size, err := c.Get(ctx, key, offset, length)
 	if err != nil {

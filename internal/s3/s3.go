@@ -38,8 +38,8 @@ type Client interface {
 	FinishUpload(ctx context.Context, u Upload, etags []string) error
 	// AbortUpload discards an upload. It succeeds if the upload does not exist.
 	AbortUpload(ctx context.Context, u Upload) error
-	// Uploads returns the unfinished uploads. MinIO lists none below a prefix, but removes
-	// abandoned uploads by itself.
+	// Uploads returns the unfinished multipart uploads. MinIO cannot list uploads by prefix, so it
+	// returns none, but it removes abandoned uploads by itself.
 	Uploads(ctx context.Context) ([]Upload, error)
 
 	// String returns the location, as in s3://bucket/prefix.

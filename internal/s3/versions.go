@@ -12,8 +12,9 @@ func KeepsVersions(c Client) bool {
 	return ok && own.versions.found.Load()
 }
 
-// versionDetector watches the responses to deletions, whose headers the library discards. Unlike a
-// request for the bucket's versioning, this needs no further permission.
+// versionDetector is an HTTP transport that detects versioned buckets by the delete-marker header
+// in responses to DELETE requests, which minio-go discards. Unlike GetBucketVersioning, this needs
+// no additional permission.
 type versionDetector struct {
 	http.RoundTripper
 	found atomic.Bool

@@ -2,9 +2,9 @@
 // in parallel ranges, and is served while it arrives. Concurrent readers share one fetch. A blob
 // that does not fit is streamed through memory instead, separately for each reader.
 //
-// A read that reaches the end of a blob from its start never completes with wrong bytes: the last
-// block waits for the check of the digest, and each block of a file is checked against a CRC. The
-// cache keeps those CRCs in memory, so it starts empty.
+// A read of a whole blob never completes with wrong bytes: the last block is held back until the
+// digest has been verified, and each block that is read from a file is checked against a CRC. The
+// CRCs are kept only in memory, so the cache is empty after a restart.
 package blobcache
 
 import (
@@ -22,7 +22,7 @@ import (
 // ErrDamaged means that an object has the wrong size or content.
 var ErrDamaged = errors.New("the object does not match its digest")
 
-// Source is the object of a blob.
+// Source reads a blob's object from the bucket.
 type Source interface {
 	// Open opens a range of the object. It is called concurrently.
 	Open(ctx context.Context, offset, length int64) (io.ReadCloser, error)
@@ -32,17 +32,20 @@ type Source interface {
 
 const (
 	blockSize = 256 << 10
-	// The time of a range below minRangeSize would be mostly latency.
+	// minRangeSize and maxRangeSize bound the size of a ranged request. A smaller request would
+	// spend most of its time on latency.
 	minRangeSize = 1 << 20
 	maxRangeSize = 16 << 20
-	// parallelRanges applies to one fetch or stream, and maxRanges applies to all fetches together.
+	// parallelRanges limits the concurrent ranged requests for one blob. maxRanges limits the
+	// concurrent ranged requests of all downloads into the cache together.
 	parallelRanges = 8
 	maxRanges      = 256
-	// Each entry keeps its file open, and the systemd unit allows 65,536 file descriptors.
+	// defaultMaxFiles limits the number of cached blobs, because each keeps its file open, and the
+	// systemd unit allows 65,536 file descriptors.
 	defaultMaxFiles = 16 << 10
 )
 
-// Cache is safe for concurrent use.
+// Cache keeps recently read blobs in files, up to a total size. It is safe for concurrent use.
 type Cache struct {
 	dir      string
 	limit    int64
@@ -56,9 +59,9 @@ type Cache struct {
 	entries map[digest.Digest]*entry
 	idle    list.List // the complete entries without readers, least recently used first
 	bytes   int64     // the total size of the files, including those that are still growing
-	// idleBytes is the part of bytes that belongs to idle entries.
+	// idleBytes is the total size of the entries in the list idle.
 	idleBytes int64
-	promised  int64      // the total size of the entries that have not been admitted yet
+	promised  int64      // the total size of the entries still awaiting their first block
 	removed   []*os.File // the files that unlock must delete
 }
 
@@ -85,7 +88,8 @@ func None() *Cache {
 }
 
 // Open returns a reader for length bytes from offset, which must lie within the blob's size. The
-// caller must close it. A part of a blob is verified only if the whole blob is in the cache.
+// caller must close the reader. A partial read is verified against the digest only if the whole
+// blob is in the cache.
 func (c *Cache) Open(ctx context.Context, d digest.Digest, size int64, source Source, offset, length int64) *Reader {
 	return &Reader{
 		ctx: ctx, cache: c, digest: d, size: size, source: source, whole: length == size, offset: offset, end: offset + length,
@@ -99,7 +103,8 @@ func (c *Cache) acquire(ctx context.Context, d digest.Digest, size int64, source
 	defer c.unlock()
 	e := c.entries[d]
 	if e != nil && offset > e.available()+maxRangeSize {
-		return nil // The fetch would keep this reader waiting.
+		// The download is still far from this offset, so a separate request is faster than waiting.
+		return nil
 	}
 	if e == nil {
 		if length < size || !c.fits(c.promised+size) {
@@ -107,7 +112,8 @@ func (c *Cache) acquire(ctx context.Context, d digest.Digest, size int64, source
 		}
 		file, err := os.CreateTemp(c.dir, d.Encoded()[:12]+"-*")
 		if err != nil {
-			return nil // The disk may be full, and a stream needs no space.
+			// Bypass the cache, because the disk may be full, and streaming needs no disk space.
+			return nil
 		}
 		fetchCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 		e = newEntry(d, size, file, cancel)
@@ -130,11 +136,12 @@ func (c *Cache) unlistIdle(e *entry) {
 	e.idle, c.idleBytes = nil, c.idleBytes-e.size
 }
 
-// fits reports whether size more bytes would fit without the idle entries.
+// fits reports whether size more bytes would fit if all entries without readers were removed.
 func (c *Cache) fits(size int64) bool { return c.bytes-c.idleBytes+size <= c.limit }
 
-// admit makes room for an entry whose first block has arrived. If room were made before the
-// request, the failing fetches of an outage would empty the cache.
+// admit makes room for an entry by removing idle entries. It is called only after the entry's first
+// block has arrived. If room were made before the request, the failing downloads during an outage
+// of the bucket would empty the cache.
 func (c *Cache) admit(e *entry) error {
 	c.mu.Lock()
 	defer c.unlock()
@@ -162,7 +169,9 @@ func (c *Cache) release(e *entry) {
 	defer c.unlock()
 	e.users--
 	done, err := e.result()
-	// A fetch without readers stops, so that abandoned pulls cannot fill the cache.
+	// Drop an entry whose download has failed. Also cancel an unfinished download when its last
+	// reader leaves, so that abandoned pulls cannot fill the cache. The download itself counts as
+	// one user.
 	if (err != nil || !done && e.users == 1) && c.entries[e.digest] == e {
 		delete(c.entries, e.digest)
 		e.cancel()

@@ -19,7 +19,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 var blocks = sync.Pool{New: func() any { return new([blockSize]byte) }}
 
-// errFile means that the cache's file has failed, so that a reader should continue without it.
+// errFile means that a cache file cannot be written or read, so the reader should continue directly
+// from the source.
 var errFile = errors.New("the cached file is unusable")
 
 // entry is the file of one blob.
@@ -28,15 +29,15 @@ type entry struct {
 	size   int64
 	file   *os.File
 	cancel context.CancelFunc // stops the fetch
-	admit  func() error       // must succeed before each write of the file; see Cache.admit
+	admit  func() error       // reserves space in the cache; must succeed before each write
 
 	// The cache's mutex guards these fields.
-	users    int // the readers, and the fetch while it runs
+	users    int // the number of readers, plus one while the download runs
 	idle     *list.Element
 	admitted bool
 
 	mu       sync.Mutex
-	arrived  []bool   // for each block
+	arrived  []bool   // whether each block has been written to the file
 	sums     []uint32 // the CRC of each block that has arrived
 	hashed   int      // the number of leading blocks that may be served
 	err      error
@@ -115,7 +116,9 @@ func (e *entry) fetch(ctx context.Context, source Source, requests *semaphore.We
 	}
 }
 
-// rangeSizeFor returns a multiple of blockSize that spreads a blob over all parallel ranges.
+// rangeSizeFor returns the size of the ranged requests for a blob of the given size. It divides the
+// blob evenly among parallelRanges requests, rounds up to a multiple of blockSize, and stays
+// between minRangeSize and maxRangeSize.
 func rangeSizeFor(size int64) int64 {
 	const step = parallelRanges * blockSize
 	return min(max((size+step-1)/step*blockSize, minRangeSize), maxRangeSize)
@@ -152,7 +155,8 @@ func (e *entry) hash(ctx context.Context) error {
 		if err := e.await(ctx, func() bool { return e.arrived[i] }); err != nil {
 			return err
 		}
-		buffer := blocks.Get().(*[blockSize]byte) // A fetch that waits holds no buffer.
+		// Take the buffer only after the wait, so that a stalled download holds no memory.
+		buffer := blocks.Get().(*[blockSize]byte)
 		block, err := e.readBlock(i, buffer)
 		_, _ = verifier.Write(block)
 		blocks.Put(buffer)

@@ -57,7 +57,8 @@ func (r *Reader) WriteTo(w io.Writer) (total int64, err error) {
 	return total, r.err
 }
 
-// fill makes sure that rest is not empty.
+// fill reads the next block into r.rest if r.rest is empty. If the cache file fails, it continues
+// from the source.
 func (r *Reader) fill() error {
 	switch {
 	case r.err != nil || len(r.rest) > 0:
@@ -96,8 +97,9 @@ func (r *Reader) readEntry() ([]byte, error) {
 	return block[:min(int64(len(block)), r.end-r.offset)], nil
 }
 
-// readBody reads the next block from the source. If the first blocks of the whole blob came from
-// the cache, it downloads them again, so that the digest also covers them.
+// readBody reads the next block from the source. The argument served holds the CRCs of the blocks
+// that the reader had already returned from the cache before the cache file failed. In a read of
+// the whole blob, readBody downloads those blocks again, so that it can verify the digest.
 func (r *Reader) readBody(served []uint32) (_ []byte, err error) {
 	if r.body == nil {
 		if r.whole {

@@ -5,7 +5,8 @@ import (
 	"io"
 )
 
-// A stream needs parallelRanges parts of memory, so all streams together need at most 96 MiB.
+// Each stream buffers parallelRanges parts of defaultPartSize bytes, so maxStreams streams need at
+// most 96 MiB.
 const (
 	defaultPartSize = 4 << 20
 	maxStreams      = 3

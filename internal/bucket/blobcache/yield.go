@@ -9,8 +9,9 @@ import (
 
 const yieldInterval = 250 * time.Millisecond
 
-// YieldSpace keeps the cache from filling its disk, until ctx ends. It lowers the cache's limit
-// whenever the disk's spare space, in bytes, is too small for that limit.
+// YieldSpace keeps the cache from filling its disk, until ctx ends. The function spare returns how
+// many more bytes the disk can spare. Whenever that is too little for the configured size of the
+// cache, YieldSpace lowers the cache's limit, and removes idle entries.
 func (c *Cache) YieldSpace(ctx context.Context, spare func() int64) {
 	c.mu.Lock()
 	configured := c.limit

@@ -18,28 +18,32 @@ import (
 )
 
 const (
-	// evictBatch is how many blobs share one listing of the sweeps.
+	// evictBatch is how many blobs are evicted after one check for objects that are marked for
+	// deletion.
 	evictBatch = 64
-	// recentlyUsed is the time after its last use in which the backup is expected to take up a
-	// blob.
+	// recentlyUsed is how long after a blob's last push or pull the evictor still expects the next
+	// backup round to upload the blob.
 	recentlyUsed = time.Minute
-	// The pause between two requests for a round doubles from minRoundPause to maxRoundPause.
+	// The pause between the evictor's requests for a backup round doubles from minRoundPause to
+	// maxRoundPause.
 	minRoundPause = 500 * time.Millisecond
 	maxRoundPause = 30 * time.Second
 )
 
 // Options configure an Evictor. All functions are required.
 type Options struct {
-	// Local is how many bytes of blobs above MaxResident stay on the disk. If it is 0, evicted
-	// blobs return.
+	// Local limits the total size, in bytes, of the blobs on the disk that are larger than
+	// MaxResident. If it is 0, nothing is evicted, and evicted blobs are copied back to the disk.
 	Local int64
 	// MaxResident is the size in bytes up to which a blob is never evicted.
 	MaxResident int64
-	// Shortage returns how many bytes must leave the disk regardless of Local.
+	// Shortage returns how many bytes eviction must free on the disk, even if the blobs are within
+	// the limit Local.
 	Shortage func(context.Context) int64
 	// Free returns how many more bytes the disk can hold.
 	Free func() int64
-	// MayEvict returns the reason why eviction must wait, or nil.
+	// MayEvict returns an error if eviction must be postponed. The argument begun reports whether
+	// the registry's stored state already says that it evicts blobs.
 	MayEvict func(begun bool) error
 	Now      func() time.Time
 }
@@ -47,8 +51,8 @@ type Options struct {
 // Backup tells an Evictor which blobs the backup protects.
 type Backup interface {
 	// Inventory returns a function that reports whether the bucket has a blob with the given size
-	// in bytes. The result is nil until the latest listing of the bucket has been confirmed by a
-	// snapshot on the given branch.
+	// in bytes. It returns nil until the backup has listed the bucket and then published a snapshot
+	// on the given branch.
 	Inventory(branch string) (has func(d digest.Digest, size int64) bool)
 	// IsPublished reports whether a snapshot names a blob, and the blob has been uploaded.
 	IsPublished(d digest.Digest, size int64) bool
@@ -60,7 +64,8 @@ type Backup interface {
 	Upload(ctx context.Context, d digest.Digest, rec *format.Record) error
 }
 
-// Evictor keeps the blobs on the disk within Options.Local.
+// Evictor evicts the least recently used blobs, so that the total size of the blobs on the disk
+// stays within Options.Local.
 type Evictor struct {
 	store  *images.Store
 	bucket *layout.Bucket
@@ -71,8 +76,8 @@ type Evictor struct {
 	lastRequest time.Time     // when the evictor last asked for a round
 	roundPause  time.Duration // the minimum time from lastRequest to the next request
 
-	surveyed  time.Time // when this process last began a survey that finished
-	tooLarge  bool      // that survey found no room for the return of the evicted blobs
+	surveyed  time.Time // the start of this process's last successful survey
+	tooLarge  bool      // that survey found that the evicted blobs do not fit on the disk
 	sweeps    layout.Sweeps
 	condemned map[string]bool // the keys in sweeps
 }
@@ -93,7 +98,8 @@ func (e *Evictor) WantsRound() bool {
 	}
 }
 
-// Pass runs a survey if one is due, and then evicts as many blobs as necessary.
+// Pass checks the evicted blobs against the bucket if that survey is due, and then evicts as many
+// blobs as necessary.
 func (e *Evictor) Pass(ctx context.Context) error {
 	s, err := state.Load(ctx, e.store)
 	if err == nil && !s.Value.Evicts && e.opt.Local > 0 {
@@ -161,8 +167,9 @@ func (e *Evictor) evictExcess(ctx context.Context, shortage int64) error {
 		if err != nil || entry.Dropped() {
 			continue
 		}
-		// A blob that the backup will soon have counts against the excess already, so that no blob
-		// with a later use is evicted in its place. A shortage cannot wait for such a blob.
+		// Subtract a blob that will soon be backed up from the excess, although it cannot be
+		// evicted yet. Otherwise, a more recently used blob would be evicted in its place. Do not
+		// subtract it from the shortage, because a disk that is short of space cannot wait.
 		size := int64(entry.Size)
 		switch {
 		case e.backup.IsPublished(d, size):
@@ -192,8 +199,9 @@ func (e *Evictor) evictExcess(ctx context.Context, shortage int64) error {
 	return nil
 }
 
-// requestRound asks for a round, with exponential backoff. Some blobs, such as mirrored layers, are
-// in constant use but are never backed up.
+// requestRound asks for a backup round. The requests back off exponentially, because some blobs,
+// such as mirrored layers, are in constant use but are never backed up, and would trigger rounds
+// forever.
 func (e *Evictor) requestRound() {
 	now := e.opt.Now()
 	if now.Sub(e.lastRequest).Abs() < e.roundPause {
@@ -207,8 +215,9 @@ func (e *Evictor) requestRound() {
 	}
 }
 
-// evict follows the rule "announce, then read" together with the sweeps, which read the records
-// after they have condemned objects. Either a sweep sees a record, or evict sees the condemnation.
+// evict evicts a batch of blobs. It reads the blobs' records first, and then the keys that sweeps
+// have marked for deletion. A sweep marks keys first, and then reads the records. Either the sweep
+// sees a blob's record and keeps the object, or evict sees the mark and does not use the object.
 func (e *Evictor) evict(ctx context.Context, entries []format.ListEntry) error {
 	digests := make([]digest.Digest, len(entries))
 	for i, entry := range entries {
@@ -251,7 +260,8 @@ func (e *Evictor) evict(ctx context.Context, entries []format.ListEntry) error {
 	return errors.Join(failed, err, resident.Append(ctx, e.store, dropped))
 }
 
-// currentCondemnations lists the sweeps, and returns the condemned keys.
+// currentCondemnations returns the keys that are marked for deletion. It reads the sweep objects
+// again only if their listing has changed.
 func (e *Evictor) currentCondemnations(ctx context.Context) (map[string]bool, error) {
 	sweeps, err := e.bucket.Sweeps(ctx)
 	if err != nil {
@@ -273,7 +283,9 @@ func (e *Evictor) evictBlob(ctx context.Context, d digest.Digest, rec *format.Re
 		return false, err
 	}
 	if object == "" {
-		if e.backup.Unpublish(d) { // The backup counts on an object that was deleted.
+		// The backup assumes that the bucket has this blob, but there is no usable object. A sync
+		// uploads the blob again.
+		if e.backup.Unpublish(d) {
 			_, err = state.RequestSync(ctx, e.store)
 		}
 		return false, err

@@ -16,11 +16,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Inspector is the variant of Objects for commands. Its reads change neither the registry nor the
-// bucket: they fail with images.ErrBlobUnknown if an object is lost, but quarantine nothing.
+// Inspector reads evicted blobs for command-line tools. Unlike with Objects, its reads change
+// neither the registry nor the bucket. If a blob's object is lost, a read fails with
+// images.ErrBlobUnknown, but does not quarantine the blob.
 type Inspector struct{ *Objects }
 
-// Inspect is like Attach without a cache.
+// Inspect makes a store read its evicted blobs from a bucket through an Inspector, without a cache.
 func Inspect(store *images.Store, b *layout.Bucket) Inspector {
 	i := Inspector{Attach(store, b, nil)}
 	store.SetBucket(i)
@@ -68,8 +69,10 @@ func (i Inspector) List(ctx context.Context) (has func(d digest.Digest, size int
 	return func(d digest.Digest, size int64) bool { _, ok := listed[blobOf(d, size)]; return ok }, err
 }
 
-// Quarantine handles the loss that a read has reported, as a pull would. It returns false if the
-// record has changed, or now names another object.
+// Quarantine handles a missing or damaged object in the same way as a pull: it switches the blob's
+// record to another object, or quarantines the blob if there is none. The argument loss is the
+// error of the failed read. Quarantine returns false if the record has changed in the meantime, or
+// now names another object.
 func (i Inspector) Quarantine(ctx context.Context, d digest.Digest, rec *format.Record, loss error) (bool, error) {
 	i.loss.Lock()
 	defer i.loss.Unlock()
@@ -94,7 +97,8 @@ const (
 // inspected is an object that an Inspector reads.
 type inspected struct{ object }
 
-// Open uses another object of the blob if necessary, as a pull would.
+// Open opens a range of the object. If the object is missing or has the wrong size, Open falls back
+// to another object of the same blob, without changing the blob's record.
 func (o inspected) Open(ctx context.Context, offset, length int64) (io.ReadCloser, error) {
 	body, cause := o.object.Open(ctx, offset, length)
 	if !errors.Is(cause, s3.ErrNotFound) && !errors.Is(cause, blobcache.ErrDamaged) {

@@ -27,7 +27,8 @@ import (
 // configurations do not depend on the bucket.
 const MaxResident = 1 << 20
 
-// checkTimeout limits how long a push waits for the check of the branch.
+// checkTimeout limits how long Objects.Check, and therefore a push, waits for the listing of the
+// snapshots.
 const checkTimeout = 5 * time.Second
 
 // Objects lets a process read evicted blobs. It implements images.Bucket.
@@ -36,7 +37,7 @@ type Objects struct {
 	store   *images.Store
 	bucket  *layout.Bucket
 	cache   *blobcache.Cache
-	checked atomic.Value // the branch that this process has found to be its own
+	checked atomic.Value // the last branch that Check has confirmed as this registry's own
 	loss    sync.Mutex   // serializes the handling of lost objects, which many readers can find at once
 }
 
@@ -56,8 +57,10 @@ func (o *Objects) Open(ctx context.Context, d digest.Digest, rec *format.Record,
 	return o.cache.Open(ctx, d, rec.Size(), object{o, d, rec}, offset, length)
 }
 
-// Check implements images.Bucket. A disk that was rolled back may name objects that have been swept
-// since. Its branch then has snapshots that it does not know, so it starts a new branch.
+// Check implements images.Bucket. It fails unless the evicted blobs have been compared with the
+// bucket on the registry's current branch, and no other registry has written to or superseded that
+// branch. This detects a rolled-back disk, whose records may name objects that have since been
+// deleted: its branch contains snapshots that the rolled-back state does not know.
 func (o *Objects) Check(ctx context.Context) error {
 	s, err := state.Load(ctx, o.store)
 	if err != nil {
@@ -81,7 +84,9 @@ func (o *Objects) Check(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", images.ErrBucketUnavailable, err)
 	}
-	// A name is reserved before its snapshot is written, so this state knows each listed snapshot.
+	// Load the state again after the listing. The registry records the name of a snapshot before it
+	// writes the snapshot, so the new state includes every listed snapshot that this registry
+	// wrote.
 	s, err = state.Load(kv.AsOf(ctx, time.Now()), o.store)
 	if err != nil {
 		return err
@@ -93,8 +98,9 @@ func (o *Objects) Check(ctx context.Context) error {
 	return nil
 }
 
-// ownState returns the state of the backup, and fails unless the bucket holds that backup. A server
-// answers in the same way for a wrong prefix as for a missing object.
+// ownState returns the state of the backup, and fails unless the bucket holds this registry's
+// backup. Callers check this before they treat an object as lost, because a wrong prefix causes the
+// same "not found" error as a missing object.
 func (o *Objects) ownState(ctx context.Context) (*state.State, error) {
 	s, err := state.Load(ctx, o.store)
 	if err != nil {
@@ -107,7 +113,8 @@ func (o *Objects) ownState(ctx context.Context) (*state.State, error) {
 	return &s.Value, err
 }
 
-// object is the object that one version of an evicted record names. It implements blobcache.Source.
+// object is the bucket object that one version of an evicted blob's record points to. It implements
+// blobcache.Source.
 type object struct {
 	*Objects
 	digest digest.Digest
@@ -125,7 +132,9 @@ func (o object) Open(ctx context.Context, offset, length int64) (io.ReadCloser, 
 	return body, err
 }
 
-// Failed returns an error that matches images.ErrBlobUnknown only if it has quarantined the blob.
+// Failed handles a failed download, and returns the error for the readers. If the object is missing
+// or damaged, Failed switches the record to another object, or quarantines the blob. The error
+// matches images.ErrBlobUnknown only if the blob was quarantined.
 func (o object) Failed(ctx context.Context, cause error) error {
 	damaged := errors.Is(cause, blobcache.ErrDamaged)
 	if !damaged && !errors.Is(cause, s3.ErrNotFound) {
@@ -142,7 +151,7 @@ func (o object) Failed(ctx context.Context, cause error) error {
 			cause = err
 		}
 	}
-	// The cause is not wrapped, because callers take s3.ErrNotFound for a missing blob.
+	// Do not wrap the cause, because callers would interpret s3.ErrNotFound as a missing blob.
 	return fmt.Errorf("%w: cannot read %s/%s: %s", images.ErrBucketUnavailable, o.bucket, o.key(), cause.Error())
 }
 
@@ -162,8 +171,10 @@ func (o object) replaceOrQuarantine(ctx context.Context, damaged bool) (quaranti
 		return false, err
 	}
 	o.store.Logger().Error("an evicted blob is quarantined, because its object is missing or damaged; copy the object back and run \"bucket sync\", or push its image again", "object", o.key())
-	_, syncErr := state.RequestSync(ctx, o.store) // The backup still counts on the object.
-	// While blobs are lost, frequent surveys look for objects that have reappeared.
+	// Request a sync, because the backup still assumes that the bucket has the object.
+	_, syncErr := state.RequestSync(ctx, o.store)
+	// Count the blob as lost. While that count is positive, the evictor checks more often whether
+	// lost objects have reappeared.
 	_, err = surveyRecord.Update(ctx, o.store, func(s *survey) error { s.Lost++; return nil })
 	return true, errors.Join(syncErr, err)
 }
@@ -185,7 +196,8 @@ func (o object) findReplacement(ctx context.Context, damaged bool) (string, erro
 		return "", err
 	}
 	if damaged && !condemned[o.key()] {
-		// Unless the object is condemned, the backup would rely on it again after the next push.
+		// Mark the damaged object for deletion. Otherwise, the backup would reuse it when the blob
+		// is pushed again.
 		if !s.MayWrite() {
 			return "", blobcache.ErrDamaged
 		}
@@ -197,8 +209,9 @@ func (o object) findReplacement(ctx context.Context, damaged bool) (string, erro
 	return usableObject(ctx, o.bucket, o.digest, o.rec.Size(), condemned)
 }
 
-// confirmDamage downloads the object again, and succeeds only if it is damaged or missing. A single
-// download may have been damaged on its way, and a condemnation of the only copy cannot be undone.
+// confirmDamage downloads the object again, and returns nil only if it is really damaged or
+// missing. The first download may have been corrupted in transit, and marking the only copy of a
+// blob for deletion cannot be undone.
 func (o object) confirmDamage(ctx context.Context) error {
 	r := blobcache.None().Open(ctx, o.digest, o.rec.Size(), suspect{o}, 0, o.rec.Size())
 	defer func() { _ = r.Close() }()
@@ -212,7 +225,8 @@ func (o object) confirmDamage(ctx context.Context) error {
 	}
 }
 
-// suspect is an object whose failed download has no consequences.
+// suspect wraps an object so that a failed download only returns its error, and does not quarantine
+// the blob.
 type suspect struct{ object }
 
 func (suspect) Failed(_ context.Context, cause error) error { return cause }

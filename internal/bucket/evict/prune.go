@@ -10,8 +10,9 @@ import (
 
 const pruneInterval = time.Minute
 
-// PruneCache keeps removing the blobs that are no longer evicted from the cache, until ctx ends. A
-// purge relies on this, because it runs in another process or on another machine.
+// PruneCache periodically removes from the cache the blobs that have been deleted or are no longer
+// evicted, until ctx ends. This is how purged content leaves the cache: a purge runs in another
+// process or on another machine, so it cannot clear this cache itself.
 func (o *Objects) PruneCache(ctx context.Context) {
 	for sleep.For(ctx, pruneInterval) == nil {
 		for _, d := range o.cache.Digests() {

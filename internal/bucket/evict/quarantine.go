@@ -10,10 +10,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// LiftQuarantines makes the quarantined blobs readable again whose objects have reappeared. The
-// function has reports whether a listing has found a blob with the given size in bytes. If any blob
-// is quarantined, LiftQuarantines reads the records of all blobs. It must not run during a Pass of
-// the same Evictor.
+// LiftQuarantines makes quarantined blobs readable again if their objects have reappeared in the
+// bucket. The argument has is a function that reports whether a listing of the bucket contains a
+// blob with the given size in bytes. If any blob is quarantined, LiftQuarantines reads the records
+// of all blobs. It must not run during a Pass of the same Evictor.
 func (e *Evictor) LiftQuarantines(ctx context.Context, has func(d digest.Digest, size int64) bool) error {
 	last, err := surveyRecord.Load(ctx, e.store)
 	if err != nil || last.Value.Lost == 0 {
@@ -30,7 +30,8 @@ func (e *Evictor) LiftQuarantines(ctx context.Context, has func(d digest.Digest,
 		return err
 	}
 	slices.Sort(found)
-	// The count of lost blobs stays, so that the next survey comes soon, and corrects all counts.
+	// Leave the count of lost blobs unchanged. A positive count makes the next survey run soon, and
+	// that survey corrects all counts.
 	for _, d := range found {
 		if _, err := e.ensureObject(ctx, d); err != nil {
 			return err

@@ -17,10 +17,11 @@ import (
 
 const surveyRecord state.Key[survey] = "bucket:survey"
 
-// survey is the result of reading the records of all blobs.
+// survey is the stored result of comparing the records of all evicted blobs with the objects in the
+// bucket.
 type survey struct {
-	// Branch is the branch on which each evicted blob was found to have an object, or was
-	// quarantined.
+	// Branch is the registry's branch at the time of the survey. The survey found an object for
+	// each evicted blob, or quarantined the blob. The result is not valid on any other branch.
 	Branch string `json:"branch"`
 	Counts
 	// Lost counts the evicted blobs that are quarantined.
@@ -33,7 +34,7 @@ type Counts struct {
 	// again since the last survey.
 	Blobs int   `json:"blobs"`
 	Bytes int64 `json:"bytes"`
-	// Returning is how many of these blobs are being copied back to the disk.
+	// Returning is how many evicted blobs are being copied back to the disk.
 	Returning int `json:"returning,omitempty"`
 }
 
@@ -99,8 +100,8 @@ func (e *Evictor) survey(ctx context.Context, branch string, has func(d digest.D
 			count(d, rec)
 		}
 	}
-	// Without bucket.local, blobs return only if they all fit. The setting may have been removed by
-	// mistake, and a full disk would stop all pushes.
+	// If bucket.local is not set, copy the large blobs back only if they all fit on the disk. The
+	// setting may have been removed by mistake, and a full disk would stop all pushes.
 	e.tooLarge = e.opt.Local == 0 && found.Bytes > e.opt.Free()
 	returning := e.selectReturning(evicted)
 	found.Returning = len(returning)
@@ -116,9 +117,9 @@ func (e *Evictor) survey(ctx context.Context, branch string, has func(d digest.D
 	return err
 }
 
-// ensureObject makes sure that an evicted blob has an object that is not condemned, or else is
-// quarantined. It lifts a quarantine if the object has reappeared, and returns the resulting
-// record.
+// ensureObject makes sure that an evicted blob has an object that is not marked for deletion. If
+// that is impossible, the blob is quarantined. If the blob is quarantined but its object has
+// reappeared, ensureObject lifts the quarantine. It returns the resulting record.
 func (e *Evictor) ensureObject(ctx context.Context, d digest.Digest) (*format.Record, error) {
 	for range 4 {
 		rec, err := e.store.BlobRecord(ctx, d)
@@ -137,8 +138,9 @@ func (e *Evictor) ensureObject(ctx context.Context, d digest.Digest) (*format.Re
 		case object != "":
 			_, err = e.store.SetObject(ctx, rec, object)
 		default:
-			// The upload copies a condemned object that still exists. Otherwise, its read
-			// quarantines the blob.
+			// The blob has no usable object, so upload it again. If its object is marked for
+			// deletion but still exists, the upload copies it to a new key. If the object is gone,
+			// the failed read quarantines the blob.
 			err = e.backup.Upload(ctx, d, rec)
 		}
 		if err != nil && !errors.Is(err, images.ErrBlobUnknown) {
@@ -148,8 +150,9 @@ func (e *Evictor) ensureObject(ctx context.Context, d digest.Digest) (*format.Re
 	return nil, fmt.Errorf("the record of %s keeps changing; the next pass tries again", d)
 }
 
-// SaveSurvey records that each evicted blob is known to have an object that is not condemned, so
-// that pushes on the given branch can rely on it. With the branch "", it records only the counts.
+// SaveSurvey records that each evicted blob has an object that is not marked for deletion, so that
+// pushes can reuse these blobs while the registry is on the given branch. If branch is "", it
+// records only the counts.
 func SaveSurvey(ctx context.Context, store *images.Store, branch string, n Counts) error {
 	_, err := surveyRecord.Update(ctx, store, func(s *survey) error { *s = survey{Branch: branch, Counts: n}; return nil })
 	return err
@@ -161,8 +164,9 @@ func Count(ctx context.Context, store *images.Store) (Counts, error) {
 	return last.Value.Counts, err
 }
 
-// Recount updates the count of evicted blobs, which a survey does only once a day, and never
-// in a drill. If the registry evicts, it reads the records of all blobs.
+// Recount updates the stored counts of evicted blobs. Otherwise, they are corrected only by the
+// daily survey, which never runs in a trial restore. If the registry evicts blobs, Recount reads
+// the records of all blobs.
 func Recount(ctx context.Context, store *images.Store) error {
 	saved, err := state.Load(ctx, store)
 	if err != nil || !saved.Value.Evicts {

@@ -21,7 +21,8 @@ func BlobKey(d digest.Digest, id string) string { return blobPrefix(d) + id }
 // NewBlobKey returns an unused key for a blob.
 func (b *Bucket) NewBlobKey(d digest.Digest) string { return BlobKey(d, b.NewID()) }
 
-// BlobDigest returns the digest of the blob under a key, or "" if the key is not that of a blob.
+// BlobDigest returns the digest of the blob that is stored under a key, or "" if the key is not a
+// blob's key.
 func BlobDigest(key string) digest.Digest {
 	parts := strings.Split(key, "/")
 	if len(parts) != 4 || parts[0]+"/" != blobsPrefix || !isID(parts[3]) {
@@ -33,15 +34,17 @@ func BlobDigest(key string) digest.Digest {
 	return ""
 }
 
-// IsUploadKey reports whether a registry uses multipart uploads for a key. Other uploads may belong
-// to another application, or to a registry whose prefix is below this one.
+// IsUploadKey reports whether a key has a form for which the registry starts multipart uploads.
+// Uploads with other keys may belong to another application, or to a registry whose prefix is
+// nested below this registry's prefix.
 func IsUploadKey(key string) bool {
 	return BlobDigest(key) != "" || strings.HasPrefix(key, probesPrefix)
 }
 
 // Blobs calls f for each object of each blob, one call at a time. A blob can have several objects.
 func (b *Bucket) Blobs(ctx context.Context, f func(digest.Digest, s3.Object) error) error {
-	// The pages of one listing are sequential, so a large bucket needs several listings at once.
+	// The pages of one listing can only be fetched one after another. To list a large bucket
+	// faster, split the keys by prefix, and list the prefixes concurrently.
 	prefixes := []string{"sha384/", "sha512/"}
 	for _, digit := range "0123456789abcdef" {
 		prefixes = append(prefixes, "sha256/"+string(digit))

@@ -8,23 +8,25 @@ import (
 const (
 	// recentSnapshots is how many of the open branch's newest snapshots never expire.
 	recentSnapshots = 20
-	// recentOfOthers is how many of the other branches' newest snapshots stay for a day. It leaves
-	// room for many restores in a row, none of which may destroy the means of the next attempt.
+	// recentOfOthers is how many of the newest snapshots of all other branches are kept for a day.
+	// Each restore that claims the bucket starts a new branch, so the number is high enough that
+	// many restores in a row do not expire the snapshot that the next attempt needs.
 	recentOfOthers = 3 * recentSnapshots
 
 	day = 24 * time.Hour
 )
 
-// Expired returns the snapshots that the only open branch no longer needs. The chain of that branch
-// is one history. It keeps the recent snapshots, the last snapshot of each minute for an hour, the
-// first of each hour for a day, and the first of each day for the duration keep. The sequence
-// numbers and the bucket's clock must agree that a snapshot is old.
+// Expired returns the snapshots that can be deleted, given the only open branch. The snapshots of
+// that branch and the snapshots that it continues from are thinned out as one history. Expired
+// keeps the most recent snapshots, the last snapshot of each minute for an hour, the first of each
+// hour for a day, and the first of each day for the duration keep. A snapshot counts as old only if
+// both its sequence number and its upload time say so.
 //
-// The abandoned snapshots of each other branch expire in the same way, except for the last complete
-// one and all later ones.
+// The remaining snapshots of each other branch are thinned out in the same way, except that the
+// branch's last complete snapshot and all of its later snapshots are kept.
 //
-// The snapshots synced and complete never expire. Until the open branch has a complete snapshot,
-// neither do those of other branches.
+// The snapshots in the arguments synced and complete never expire. If complete is zero, the open
+// branch has no complete snapshot yet, and no snapshot of another branch expires.
 func (h *History) Expired(branch string, keep time.Duration, synced, complete Name) (expired []Name) {
 	own := h.Of(branch)
 	if len(own) == 0 {

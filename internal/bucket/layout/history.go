@@ -53,9 +53,10 @@ func (b *Bucket) History(ctx context.Context) (*History, error) {
 	return h, nil
 }
 
-// inheritedHead derives the head of a branch from a later branch that supersedes and continues it.
-// It returns nil if there is no such branch. The result supersedes nothing, because a claim takes
-// over all that its predecessors supersede.
+// inheritedHead returns the head of the branch whose newest snapshot is name, without reading that
+// snapshot. It derives the head from a later branch that both supersedes this branch and continues
+// from it, and returns nil if there is no such branch. The result has an empty Supersedes list,
+// because the later branch also supersedes every branch that this branch superseded.
 func inheritedHead(later []*head, name Name) *head {
 	for _, l := range later {
 		i := slices.IndexFunc(l.Ancestors, name.leadsTo)
@@ -100,7 +101,7 @@ func (h *History) Of(branch string) []Entry {
 	return slices.DeleteFunc(slices.Clone(h.Entries), func(e Entry) bool { return e.Branch != branch })
 }
 
-// Branches returns the branches that have snapshots, in order.
+// Branches returns the sorted names of the branches that have snapshots.
 func (h *History) Branches() []string { return slices.Sorted(maps.Keys(h.heads)) }
 
 // Open returns the branches that no other branch supersedes.
@@ -129,7 +130,8 @@ func (h *History) Newest() Name {
 	return own[len(own)-1].Name
 }
 
-// Ancestors returns the forks that lead to a branch, oldest first.
+// Ancestors returns the snapshots at which a branch and its predecessors forked from earlier
+// branches, oldest first.
 func (h *History) Ancestors(branch string) []Name {
 	if head := h.heads[branch]; head != nil {
 		return slices.Clone(head.Ancestors)
@@ -137,21 +139,23 @@ func (h *History) Ancestors(branch string) []Name {
 	return nil
 }
 
-// Chain returns a snapshot together with the snapshots that lead to it, oldest first. Those are the
-// earlier snapshots of its branch, and the snapshots of each ancestor up to the fork.
+// Chain returns the history of a snapshot, oldest first: the snapshots of each ancestor branch up
+// to the fork, the earlier snapshots of its own branch, and the snapshot itself.
 func (h *History) Chain(name Name) []Entry {
 	chain := Lineage{Ancestors: append(h.Ancestors(name.Branch), name)}
 	return slices.DeleteFunc(slices.Clone(h.Entries), func(e Entry) bool { return !chain.inherits(e.Name) })
 }
 
-// Abandoned returns the snapshots that are not in the chain of a branch, oldest first.
+// Abandoned returns the snapshots that belong neither to the given branch nor to the history from
+// which that branch continues, oldest first.
 func (h *History) Abandoned(branch string) []Entry {
 	chain := Lineage{Ancestors: h.Ancestors(branch)}
 	return slices.DeleteFunc(slices.Clone(h.Entries), func(e Entry) bool { return e.Branch == branch || chain.inherits(e.Name) })
 }
 
-// maxVanished limits how many branches without snapshots a claim supersedes by name. The registry
-// of such a branch may be stopped, or its first snapshot may still be in flight.
+// maxVanished limits how many branches without any snapshots a new branch lists as superseded. Such
+// branches are listed because their registries may still write: a registry may only be stopped, or
+// its first snapshot may still be in flight.
 const maxVanished = 100
 
 // ToSupersede returns the branches that a claim must supersede, oldest first. It includes the given
@@ -194,8 +198,8 @@ func (h *History) WithTruncatedList() string {
 	return ""
 }
 
-// HourBegan returns when the first snapshot of the last hour was uploaded, according to the
-// bucket's clock. It is zero if there are no snapshots.
+// HourBegan returns the upload time, by the bucket's clock, of the first snapshot that has the same
+// Name.Hour as the newest snapshot. It returns the zero time if there are no snapshots.
 func (h *History) HourBegan() time.Time {
 	for _, e := range h.Entries {
 		if e.Hour() == h.LastSequence()/PerHour {
@@ -213,9 +217,10 @@ func (h *History) LastSequence() uint64 {
 	return h.Entries[len(h.Entries)-1].Sequence
 }
 
-// EachLine reads the given snapshots, and calls f for each line of each part that is not in the set
-// seen, which it extends. It returns the parts of each snapshot, and skips expired snapshots. If f
-// is nil, it reads no parts. Calls of f are concurrent.
+// EachLine reads the given snapshots, and calls f for each line of their parts. It skips the parts
+// whose keys are in seen, and adds the keys of all other parts to seen. It returns the parts of
+// each snapshot, and ignores snapshots that no longer exist. If f is nil, it does not read the
+// parts. Calls of f are concurrent.
 func (b *Bucket) EachLine(ctx context.Context, entries []Entry, seen map[string]bool, f func(part string, l *Line)) (map[Name][]Part, error) {
 	parts := make(map[Name][]Part)
 	for _, e := range entries {
@@ -228,8 +233,8 @@ func (b *Bucket) EachLine(ctx context.Context, entries []Entry, seen map[string]
 			err = b.Each(ctx, len(unread), func(ctx context.Context, i int) error {
 				return b.ReadPart(ctx, unread[i].Key, func(l *Line) error { f(unread[i].Key, l); return nil })
 			})
-			// New snapshots reuse a part for as long as it exists, so deleting snapshots does not
-			// help.
+			// Advise deleting the damaged part itself. Deleting the snapshot would not help,
+			// because new snapshots reuse a part for as long as it exists.
 			if errors.Is(err, ErrDamaged) && !errors.Is(err, errMissing) {
 				return nil, fmt.Errorf(`%w; delete that object, and run "bucket sync"`, err)
 			}

@@ -98,10 +98,11 @@ func (b *Bucket) DeleteAll(ctx context.Context, keys []string) error {
 // ErrDamaged means that an object is missing, or does not have the expected content.
 var ErrDamaged = errors.New("missing or damaged")
 
-// errMissing is the kind of ErrDamaged for an object that does not exist.
+// errMissing wraps ErrDamaged, and means specifically that the object does not exist.
 var errMissing = fmt.Errorf("%w", ErrDamaged)
 
-// damaged describes the failure to read an object that should exist.
+// damaged wraps the error from reading an object that should exist in ErrDamaged. It returns err
+// unchanged if the cause is a cancellation, an unavailable bucket, or a newer format.
 func (b *Bucket) damaged(ctx context.Context, key string, err error) error {
 	if err == nil || ctx.Err() != nil || errors.Is(err, s3.ErrUnavailable) || errors.Is(err, errNewer) {
 		return err
@@ -150,7 +151,8 @@ func (b *Bucket) SetID(ctx context.Context, id string) error {
 	return b.writeJSON(ctx, identityKey, identity{Version, id})
 }
 
-// CheckEmpty returns an error with the remedy if the prefix contains any object.
+// CheckEmpty returns an error if the prefix contains any object other than the temporary objects of
+// Probe. The error tells the user what to do.
 func (b *Bucket) CheckEmpty(ctx context.Context) error {
 	return b.List(ctx, "", func(o s3.Object) error {
 		switch {
@@ -163,16 +165,19 @@ func (b *Bucket) CheckEmpty(ctx context.Context) error {
 	})
 }
 
-// maxJSON limits a snapshot to about half a million parts.
+// maxJSON limits the size of a JSON object, in bytes. It is enough for a snapshot with about half a
+// million parts.
 const maxJSON = 64 << 20
 
-// readJSON decodes an object into v, whose version field is at the address version.
+// readJSON decodes an object into v, and checks its format version. The argument version must point
+// to the version field of v.
 func (b *Bucket) readJSON(ctx context.Context, key string, v any, version *int) error {
 	content, err := s3.Read(ctx, b, key, maxJSON)
 	if err != nil {
 		return err
 	}
-	// A newer version may not fit into v, so the version takes precedence over a decoding error.
+	// An object in a newer format may fail to decode. In that case, report the unsupported version
+	// instead of the decoding error.
 	if err = json.Unmarshal(content, v); err != nil && *version <= Version {
 		return err
 	}

@@ -16,7 +16,8 @@ import (
 // line of such an object holds only the version. Zstandard's checksum reveals damage.
 const linesSuffix = ".jsonl.zst"
 
-// maxLine fits a manifest of 4 MiB in which JSON escapes every character.
+// maxLine limits the length of a line, in bytes. It is enough for a 4 MiB manifest even if JSON
+// escapes every character.
 const maxLine = 32 << 20
 
 const zstdWindow = 1 << 20
@@ -35,7 +36,9 @@ func (b *Bucket) writeLines(ctx context.Context, key string, lines []byte) (int6
 	return int64(len(content)), b.Put(ctx, key, content)
 }
 
-// readLines calls f for each line after the first. The lines are trustworthy only if it succeeds.
+// readLines decodes an object in JSON Lines format, and calls f for each line after the version
+// line. Damage may be detected only at the end, so the caller can trust the lines only if readLines
+// succeeds.
 func readLines[T any](ctx context.Context, b *Bucket, key string, f func(*T) error) error {
 	body, _, err := s3.Open(ctx, b, key)
 	if err != nil {
@@ -54,7 +57,8 @@ func readLines[T any](ctx context.Context, b *Bucket, key string, f func(*T) err
 	}
 	lines := bufio.NewScanner(d)
 	lines.Buffer(nil, maxLine)
-	// After a failed read, the scanner yields an incomplete line, so its error takes precedence.
+	// After a read error, the scanner yields a truncated line. Report the read error instead of the
+	// resulting parse error.
 	invalid := func(err error) error {
 		if lines.Err() != nil {
 			err = lines.Err()

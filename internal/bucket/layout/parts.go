@@ -12,8 +12,8 @@ import (
 type Part struct {
 	Key  string `json:"key"`
 	Size int64  `json:"size"` // in bytes
-	// Kind names the kind of facts in the part; see package kinds. It is "" for a part with
-	// manifests and tags.
+	// Kind is the type of data in the part, such as "tokens" or "pulls", as named by package kinds.
+	// It is "" for a part with manifests and tags.
 	Kind string `json:"kind,omitempty"`
 	// Fingerprint lets the writer recognize an unchanged part. It means nothing to readers.
 	Fingerprint string `json:"fingerprint"`

@@ -23,15 +23,17 @@ type Name struct {
 	ID       string
 }
 
-// PerHour is the number of sequence numbers in one hour. For each hour in which a registry runs, it
-// advances the sequence to the next multiple. Snapshots expire by these hours, so that neither a
-// long shutdown nor a wrong clock erases the history.
+// PerHour is the size of the range of sequence numbers that belongs to one hour. After each hour of
+// running time, a registry advances its sequence number to the next multiple of PerHour. Expiry
+// measures the age of snapshots in these hours, so that neither a long shutdown nor a wrong clock
+// makes the whole history expire.
 const PerHour = 10_000
 
-// Hour returns the number of the hour in which the snapshot was written.
+// Hour returns the hour in which the snapshot was written, counted in hours of the registry's
+// running time.
 func (n Name) Hour() uint64 { return n.Sequence / PerHour }
 
-// leadsTo reports whether n is the other snapshot, or an earlier one of the same branch.
+// leadsTo reports whether n equals other, or is an earlier snapshot of the same branch.
 func (n Name) leadsTo(other Name) bool {
 	return n == other || n.Branch == other.Branch && n.Sequence < other.Sequence
 }
@@ -70,7 +72,8 @@ func parseSequence(s string) (sequence uint64, id string, ok bool) {
 	return sequence, id, err == nil && len(number) == 12 && isID(id)
 }
 
-// Lineage relates a branch to the other branches. It is the same throughout a branch.
+// Lineage describes how a branch relates to other branches. All snapshots of a branch have the same
+// Lineage.
 type Lineage struct {
 	// Supersedes lists the branches that this branch replaces.
 	Supersedes []string `json:"supersedes,omitempty"`
@@ -78,11 +81,12 @@ type Lineage struct {
 	// an earlier branch from which the next branch continued.
 	Ancestors []Name `json:"ancestors,omitempty"`
 	// Opened is when the first snapshot of the branch was written, according to the writer's clock.
-	// It is zero if a version without this field wrote the branch.
+	// It is zero in branches that were written by older versions of the program.
 	Opened time.Time `json:"opened,omitzero"`
 }
 
-// inherits reports whether a snapshot of another branch is a fork, or precedes one.
+// inherits reports whether a snapshot of another branch is part of this branch's history, which
+// means that it is one of the Ancestors, or precedes one on the same branch.
 func (l Lineage) inherits(name Name) bool {
 	return slices.ContainsFunc(l.Ancestors, func(fork Name) bool { return name.leadsTo(fork) })
 }
@@ -90,17 +94,19 @@ func (l Lineage) inherits(name Name) bool {
 // Snapshot describes the registry at one time. It is published before its blobs are uploaded.
 type Snapshot struct {
 	Version int `json:"version"`
-	// Time is when the registry had been read, according to the writer's clock.
+	// Time is when the writer finished reading the registry, according to the writer's clock.
 	Time time.Time `json:"time"`
 	Lineage
-	// Complete is the newest earlier snapshot of the chain whose blobs had all been uploaded.
+	// Complete is the newest earlier snapshot in this snapshot's history whose blobs had all been
+	// uploaded when this snapshot was written.
 	Complete  Name `json:"complete,omitzero"`
 	Manifests int  `json:"manifests"`
 	Tags      int  `json:"tags"`
 	// Problems counts the items that the registry could not read, and that may be missing here.
 	Problems int `json:"problems,omitempty"`
-	// Kinds lists the kinds of facts that the snapshot holds, even if they are empty; see package
-	// kinds. It is nil in the snapshots of earlier versions.
+	// Kinds lists the types of data besides images that the snapshot covers, such as "tokens", even
+	// if a type has no entries. Package kinds defines the names. Kinds is nil in snapshots that
+	// were written by older versions of the program.
 	Kinds []string `json:"kinds,omitempty"`
 	Parts []Part   `json:"parts"`
 }

@@ -10,15 +10,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 )
 
-// Sweeps are the objects that list condemned keys, oldest first. A key is condemned before it is
-// deleted, and stays condemned for as long as it exists. Nobody may rely on a condemned object.
+// Sweeps is a listing of the sweep objects, oldest first. Each sweep object lists condemned keys,
+// which are the keys of objects that may be deleted at any moment. A key is condemned before its
+// object is deleted, and stays condemned for as long as the object exists. No snapshot or record
+// may start to rely on a condemned object.
 type Sweeps []s3.Object
 
 type sweepLine struct {
 	Key string `json:"key"`
 }
 
-// Sweeps lists the sweeps.
+// Sweeps lists the sweep objects in the bucket, without reading them.
 func (b *Bucket) Sweeps(ctx context.Context) (sweeps Sweeps, err error) {
 	err = b.List(ctx, sweepsPrefix, func(o s3.Object) error {
 		if _, ok := sweepSequence(o.Key); ok {
@@ -35,7 +37,8 @@ func sweepSequence(key string) (uint64, bool) {
 	return sequence, ok && hasSuffix
 }
 
-// Condemned lists the sweeps, and returns the set of their keys.
+// Condemned lists and reads the sweep objects, and returns the set of keys that they mark for
+// deletion.
 func (b *Bucket) Condemned(ctx context.Context) (sweeps Sweeps, keys map[string]bool, err error) {
 	for range 3 { // A running sweep may replace the listed ones before they are read.
 		if sweeps, err = b.Sweeps(ctx); err != nil {
@@ -62,8 +65,9 @@ func (b *Bucket) readSweeps(ctx context.Context, sweeps Sweeps) (map[string]bool
 	return keys, nil
 }
 
-// Condemn writes a sweep that sorts after the earlier ones. A listing that runs while the new sweep
-// replaces them therefore finds at least one of the two.
+// Condemn marks keys for deletion by writing a sweep object that lists them. The new object's key
+// sorts after the keys of the earlier sweeps. If the caller then deletes the earlier sweeps, a
+// concurrent listing therefore sees the earlier sweeps, the new one, or both.
 func (b *Bucket) Condemn(ctx context.Context, earlier Sweeps, keys []string) error {
 	var sequence uint64
 	if len(earlier) > 0 {

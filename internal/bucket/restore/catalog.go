@@ -17,7 +17,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 )
 
-// catalog is an index of the lines of snapshots, whose bulk is in a spool.
+// catalog is an in-memory index of the manifests and tags that were read from snapshots. Their
+// content is kept in a temporary file, the spool.
 type catalog struct {
 	spool   *spool
 	selects func(repository string) bool
@@ -52,7 +53,7 @@ func newCatalog(file *spool, selects func(repository string) bool) *catalog {
 	return &catalog{spool: file, selects: selects, seen: make(map[string]bool), repositories: make(map[string]*repository)}
 }
 
-// manifest returns nil if the repository is nil, or lacks the manifest.
+// manifest returns the manifest with the given digest, or nil if r is nil or lacks the manifest.
 func (r *repository) manifest(d digest.Digest) *manifest {
 	if r == nil {
 		return nil
@@ -91,7 +92,8 @@ func (s *Source) read(ctx context.Context, name layout.Name) error {
 	return nil
 }
 
-// salvage is like read, but leaves out the damaged parts. It fails if no part is intact.
+// salvage reads a snapshot into the catalog, and leaves out its damaged parts. It fails if no part
+// is intact.
 func (s *Source) salvage(ctx context.Context, name layout.Name) error {
 	snapshot, err := s.bucket.ReadSnapshot(ctx, name)
 	if err != nil {
@@ -125,8 +127,8 @@ func imageParts(snapshot *layout.Snapshot) []layout.Part {
 	return slices.DeleteFunc(slices.Clone(snapshot.Parts), func(p layout.Part) bool { return p.Kind != "" })
 }
 
-// readPart calls f for each manifest and tag of a part, one call at a time, and remembers if the
-// part is damaged.
+// readPart calls f for each manifest and tag of a part, one call at a time. If the part is damaged,
+// readPart records the error in s.damaged.
 func (s *Source) readPart(ctx context.Context, key string, f func(*layout.Line) error) error {
 	var facts []*layout.Line
 	err := s.bucket.ReadPart(ctx, key, func(l *layout.Line) error {
@@ -141,7 +143,8 @@ func (s *Source) readPart(ctx context.Context, key string, f func(*layout.Line) 
 	if err == nil {
 		s.rememberMixed(key, facts)
 	}
-	// The damage of another part cancels this read, which then fails with that part's error.
+	// Do not record this part as damaged if the read was canceled. When another part is damaged,
+	// this read is canceled and fails with the other part's error.
 	if isUnreadable(err) && ctx.Err() == nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()

@@ -24,7 +24,7 @@ type Choice struct {
 // ErrChoice matches the errors about a Choice that selects no snapshot, or is ambiguous.
 var ErrChoice = errors.New(`"bucket snapshots" lists the choices for --snapshot`)
 
-// candidates returns the snapshots that a choice permits, newest first.
+// candidates returns the snapshots that match a choice, newest first.
 func (c Choice) candidates(ctx context.Context, b *layout.Bucket, h *layout.History) ([]layout.Entry, error) {
 	if i := slices.IndexFunc(h.Entries, func(e layout.Entry) bool { return e.String() == c.Snapshot }); i >= 0 {
 		if !c.At.IsZero() {
@@ -102,7 +102,8 @@ func firstReadable(ctx context.Context, b *layout.Bucket, entries []layout.Entry
 	return nil, nil
 }
 
-// before returns the snapshots of a chain that At permits, newest first.
+// before returns the given snapshots newest first, without those that were taken after c.At. It
+// reverses entries in place.
 func (c Choice) before(ctx context.Context, b *layout.Bucket, entries []layout.Entry) ([]layout.Entry, error) {
 	slices.Reverse(entries)
 	for ; len(entries) > 0 && !c.At.IsZero(); entries = entries[1:] {

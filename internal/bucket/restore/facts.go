@@ -13,17 +13,19 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 )
 
-// factReader finds and reads the facts that belong to a restored snapshot; see package kinds.
+// factReader finds and reads the facts for a restored snapshot. Facts are the backed-up data other
+// than manifests and tags, such as tokens and pull times; package kinds defines them.
 type factReader struct {
 	*Source
-	// newest is the snapshot that provides the facts with kinds.Kind.FromNewest.
+	// newest is the snapshot that provides the security-related facts (kinds.Kind.FromNewest), even
+	// if an older snapshot is being restored.
 	newest layout.Name
 	// report is called for each damaged part. Calls may be concurrent.
 	report    func(images.Problem)
 	snapshots map[layout.Name]*layout.Snapshot // the snapshots that were read; nil if unreadable
 }
 
-// holder is a snapshot that holds a kind of facts.
+// holder is the snapshot from which one kind of facts, such as tokens, is read.
 type holder struct {
 	layout.Name
 	*layout.Snapshot
@@ -35,8 +37,9 @@ func (s *Source) newestOf(branch string) layout.Name {
 	return own[len(own)-1].Name
 }
 
-// find returns the snapshot that provides a kind, or nil. If a snapshot lacks the kind, because an
-// earlier version wrote it, the newest earlier snapshot that has the kind provides it.
+// find returns the snapshot from which to read one kind of facts, or nil if no snapshot has that
+// kind. A snapshot that an older version of the program wrote may lack the kind. In that case, find
+// returns the newest earlier snapshot that has it.
 func (r *factReader) find(ctx context.Context, k *kinds.Kind) (*holder, error) {
 	candidates := r.history.Chain(r.Snapshot)
 	if k.FromNewest {
@@ -54,7 +57,8 @@ func (r *factReader) find(ctx context.Context, k *kinds.Kind) (*holder, error) {
 	return nil, nil
 }
 
-// readSnapshot returns nil if a snapshot is unreadable.
+// readSnapshot reads and caches a snapshot. It returns nil without an error if the snapshot is
+// damaged or no longer exists.
 func (r *factReader) readSnapshot(ctx context.Context, name layout.Name) (*layout.Snapshot, error) {
 	if snapshot, known := r.snapshots[name]; known {
 		return snapshot, nil
@@ -95,7 +99,8 @@ func (r *factReader) each(ctx context.Context, h *holder, k *kinds.Kind, f func(
 	return errors.Join(failures...) == nil, err
 }
 
-// factsIn returns the facts in a part. It returns them only after the whole part was verified.
+// factsIn returns the lines of a part that are neither manifests nor tags. It returns them only
+// after the whole part has been verified.
 func (s *Source) factsIn(ctx context.Context, p layout.Part) (facts []*layout.Line, err error) {
 	s.mu.Lock()
 	facts, known := s.mixed[p.Key]
@@ -120,16 +125,18 @@ func (s *Source) factsIn(ctx context.Context, p layout.Part) (facts []*layout.Li
 
 func isFact(l *layout.Line) bool { return l.Manifest == nil && l.Tag == nil }
 
-// rememberMixed keeps the few facts in a part with images, so that the part is read only once.
+// rememberMixed caches the facts, such as tokens, that were found in a part with manifests and
+// tags, so that the part need not be downloaded again. Only older versions wrote such mixed parts.
 func (s *Source) rememberMixed(key string, facts []*layout.Line) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.mixed[key] = facts
 }
 
-// PrepareImport builds the state file that File returns. Of the facts, an import takes only blocks
-// and tokens, from the newest snapshot of the chosen branch. A registry that has continued on
-// another branch may have been restored without its tokens.
+// PrepareImport builds the state file that the method File returns. The file holds the tag
+// histories, the blocked images, and the tokens. The blocks and tokens come from the newest
+// snapshot of the chosen branch. They do not come from a later branch, because the registry of that
+// branch may have been restored without its tokens.
 func (s *Source) PrepareImport(ctx context.Context) error {
 	start := s.spool.size
 	if _, err := s.spool.appendLine(statefile.Header(s.Time)); err != nil {

@@ -15,7 +15,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 )
 
-// maxDepth limits the nesting of indexes, because the lines of a forged bucket could form a cycle.
+// maxDepth limits the nesting of indexes, because the indexes in a tampered backup could form a
+// cycle.
 const maxDepth = 16
 
 // image returns a manifest with all its descendants, or nil if any of them is incomplete.
@@ -44,7 +45,8 @@ func (r *repository) isIncomplete(t tag) bool {
 	return t.digest != "" && image(t.digest, r.manifest) == nil
 }
 
-// resolve removes the incomplete images from the catalog, and moves their tags back.
+// resolve removes from the catalog the images whose blobs are not all in the bucket. It resets each
+// tag of such an image to the tag's last complete image.
 func (s *Source) resolve(ctx context.Context, h *layout.History) error {
 	names := slices.Sorted(maps.Keys(s.repositories))
 	var affected []string
@@ -65,8 +67,9 @@ func (s *Source) resolve(ctx context.Context, h *layout.History) error {
 	return nil
 }
 
-// loadEarlier reads the given repositories from the earlier snapshots of the chain, newest first.
-// A tag's last complete image may have been deleted since, and its history is limited.
+// loadEarlier reads the given repositories from the snapshots that precede the chosen snapshot,
+// newest first. The chosen snapshot alone may not contain a tag's last complete image, because that
+// image may have been deleted, and because a tag's history has a limited length.
 func (s *Source) loadEarlier(ctx context.Context, h *layout.History, repositories []string) (*catalog, error) {
 	c := newCatalog(s.spool, func(name string) bool { _, ok := slices.BinarySearch(repositories, name); return ok })
 	if len(repositories) == 0 {
@@ -118,15 +121,16 @@ func (s *Source) resolveRepository(name string, earlier *repository) error {
 	return nil
 }
 
-// fallBack gives a tag the newest of its states that is complete, and returns the manifests of that
-// state. It never goes back beyond a deletion of the tag.
+// fallBack resets a tag to the newest image in its history whose blobs are all in the bucket, and
+// returns the manifests of that image. It does not look further back than the last deletion of the
+// tag.
 func (s *Source) fallBack(t *tag, r, earlier *repository) (needed []*manifest, err error) {
 	line, err := s.readTag(*t)
 	if err != nil {
 		return nil, err
 	}
-	// Only a truncated history is extended from the earlier snapshot. Otherwise, any older states
-	// belong to a previous tag of the same name, which a restore has left out.
+	// Extend the tag's history from earlier snapshots only if it was truncated. If it was not, any
+	// older entries belong to a previous tag of the same name, which an earlier restore left out.
 	isTruncated := len(line.States) > images.MaxHistory
 	for _, old := range cmp.Or(earlier, &repository{}).tags {
 		if isTruncated && old.name == t.name {
@@ -149,7 +153,8 @@ func (s *Source) fallBack(t *tag, r, earlier *repository) (needed []*manifest, e
 	if needed == nil {
 		line.States = nil
 	} else {
-		// The tag keeps its place among the newest tags, so that retention does not delete it.
+		// Keep the tag's latest push time. With the older image's time, a retention rule that keeps
+		// the newest tags might delete the tag.
 		line.Pushed = t.pushed
 		line.Listed = time.Time{}
 		t.digest, t.set = line.States[0].Digest, line.States[0].Set

@@ -22,24 +22,29 @@ import (
 
 // loadOptions configure a loader.
 type loadOptions struct {
-	// Jobs limits the concurrent transfers, and Rate the bytes per second. Tokens restores one
-	// token; if it is nil, tokens are skipped.
+	// Jobs limits the concurrent transfers, and Rate limits the bytes per second. Tokens restores
+	// one token; if it is nil, tokens are skipped. Evicted selects the blobs that stay in the
+	// bucket.
 	Jobs    int
 	Rate    int64
 	Tokens  func(ctx context.Context, stored []byte) (restored bool, err error)
 	Evicted selector
 }
 
-// loader writes a snapshot into a store that nothing else uses. Unlike an import, it keeps all
-// times and authors, and trusts the snapshot's facts.
+// loader writes a snapshot into a store that nothing else uses. Unlike an import, it preserves all
+// timestamps and authors, and also restores the snapshot's other data, such as pull times and scan
+// findings.
 type loader struct {
 	source  *Source
 	facts   factReader
 	records *images.Loader
 	copier  *transfer.Copier
 	opt     loadOptions
-	slots   *semaphore.Weighted // limits the manifests and pins of all repositories together
-	// purged holds the manifests and blobs that must not return, as REPOSITORY@DIGEST.
+	// slots limits how many manifests and immutable tags are loaded at once, across all
+	// repositories.
+	slots *semaphore.Weighted
+	// purged holds the purged manifests and blobs, which must not be restored, as
+	// REPOSITORY@DIGEST.
 	purged map[string]bool
 
 	progress transfer.Counters
@@ -54,7 +59,8 @@ func newLoader(source *Source, store *images.Store, opt loadOptions) *loader {
 		source: source, records: store.NewLoader(), opt: opt, slots: semaphore.NewWeighted(int64(opt.Jobs)),
 		purged: make(map[string]bool), report: importer.Report{Repositories: []importer.RepositoryReport{}},
 	}
-	// An interrupted run may have written purge markers, so the Copier must not check them.
+	// The Copier must ignore the store's purge markers, because an interrupted earlier run may
+	// already have loaded them. The loader checks for purged content itself.
 	copying := transfer.Options{By: importer.Actor, Jobs: opt.Jobs, Rate: opt.Rate, Purged: transfer.CopyPurged}
 	l.copier = transfer.NewCopier(importer.Content(source), store, copying)
 	l.facts = factReader{Source: source, newest: source.newest(), report: l.problem}
@@ -178,14 +184,16 @@ func (r *repositoryLoad) outcome(d digest.Digest) error {
 	return errNotLoaded
 }
 
-// loadManifests loads each index after its children, because it is refused if one of them is.
+// loadManifests loads the repository's manifests. It loads an index after its children, because an
+// index is refused if any of its children was refused.
 func (r *repositoryLoad) loadManifests(ctx context.Context) error {
 	isWaiting := func(m *manifest) bool {
 		return slices.ContainsFunc(m.children, func(child digest.Digest) bool { return errors.Is(r.outcome(child), errNotLoaded) })
 	}
 	for waiting := r.contents.manifests; len(waiting) > 0; {
 		ready := slices.DeleteFunc(slices.Clone(waiting), isWaiting)
-		if len(ready) == 0 { // The lines of a forged bucket form a cycle.
+		if len(ready) == 0 {
+			// The indexes form a cycle, which is possible only in a tampered backup.
 			ready = waiting
 		}
 		if err := concurrently(ctx, r.loader, ready, r.examine); err != nil {
@@ -302,7 +310,9 @@ func (r *repositoryLoad) loadTags(ctx context.Context) error {
 			err = r.target.AddTag(ctx, t.name, line.States, line.TagTimes, isLoaded)
 		case len(line.Deleted) > 0 && line.Deleted[0].Digest == "":
 			err = r.target.AddTag(ctx, t.name, line.Deleted, line.TagTimes, isLoaded)
-		case pins[t.name] != "": // The next backup finds a pin only through the tag list.
+		case pins[t.name] != "":
+			// The tag is deleted, but is still pinned to a digest. Add its name to the tag list,
+			// because the next backup finds pins only through that list.
 			err = r.records.AddDeletedTagName(ctx, r.name, t.name)
 		}
 		if err != nil {
@@ -314,8 +324,8 @@ func (r *repositoryLoad) loadTags(ctx context.Context) error {
 	})
 }
 
-// reportRefused adds the refused manifests, with their tags, to the report. It is not a problem
-// that a purged image stays away.
+// reportRefused adds the refused manifests, with their tags, to the report. A manifest that was
+// refused because it had been purged gets a note instead of a problem.
 func (r *repositoryLoad) reportRefused() {
 	report := func(tag string, d digest.Digest) {
 		if err := r.outcomes[d]; errors.Is(err, images.ErrPurged) {

@@ -15,7 +15,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/kinds"
 )
 
-// maxPullsAge is the age beyond which the pulls of a snapshot no longer show what is in use.
+// maxPullsAge is the age of a snapshot beyond which its pull times are too old to show which images
+// are in use.
 const maxPullsAge = 24 * time.Hour
 
 // newest returns the newest snapshot of the bucket. If several branches are open, it returns the
@@ -24,8 +25,8 @@ func (s *Source) newest() layout.Name {
 	return cmp.Or(s.history.Newest(), s.newestOf(s.Snapshot.Branch))
 }
 
-// checkNewest reports a problem if the decisions about security cannot come from the newest
-// snapshot.
+// checkNewest reports a problem if the newest snapshot is unreadable, because the purges, blocks,
+// and tokens then come from an older snapshot.
 func (l *loader) checkNewest(ctx context.Context) error {
 	snapshot, err := l.facts.readSnapshot(ctx, l.facts.newest)
 	if err == nil && snapshot == nil {
@@ -34,14 +35,16 @@ func (l *loader) checkNewest(ctx context.Context) error {
 	return err
 }
 
-// follows reports whether another snapshot leads to the chosen one. Sequence numbers alone do not
-// order the snapshots of different branches.
+// follows reports whether other is an earlier snapshot in the history of the chosen snapshot.
+// Comparing sequence numbers would not be enough, because the snapshots may be on unrelated
+// branches.
 func (s *Source) follows(other layout.Name) bool {
 	return other != s.Snapshot && slices.ContainsFunc(s.history.Chain(s.Snapshot), func(e layout.Entry) bool { return e.Name == other })
 }
 
-// readPurges finds the content that must not return. It ignores the markers of a snapshot that
-// leads to the restored one, because that content may have been pushed again on purpose.
+// readPurges fills l.purged with the purged content, which must not be restored. It ignores the
+// purge markers if they come from a snapshot before the restored one, because the content may have
+// been pushed again on purpose since then.
 func (l *loader) readPurges(ctx context.Context) error {
 	h, err := l.facts.find(ctx, kinds.Purges)
 	if err != nil || h == nil || l.source.follows(h.Name) {
@@ -61,7 +64,9 @@ func (l *loader) readPurges(ctx context.Context) error {
 	return err
 }
 
-// loadFacts loads all kinds of facts, and takes precautions where they are missing or outdated.
+// loadFacts loads the data other than images, such as tokens and pull times. It also keeps
+// retention rules from acting on outdated data: it marks all images as just pulled if recent pull
+// times are missing, and pauses retention if the snapshot is not the newest.
 func (l *loader) loadFacts(ctx context.Context) error {
 	if err := l.records.SkipEarlierPurges(ctx); err != nil {
 		return err
@@ -69,7 +74,8 @@ func (l *loader) loadFacts(ctx context.Context) error {
 	var lacking []string
 	knowsPulls := false
 	for _, k := range kinds.Facts() {
-		// A kind may depend on the images, and on the kinds before it.
+		// Flush the pending writes first, because loading a kind may read the images and the kinds
+		// that were loaded before it.
 		if err := l.records.Flush(ctx); err != nil {
 			return err
 		}

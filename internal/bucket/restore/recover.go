@@ -20,10 +20,12 @@ import (
 // Recover is the restore that a starting registry runs without an operator. It differs from Run in
 // three ways:
 //
-//   - It always loads the newest snapshot, and erases what an earlier attempt has loaded.
-//   - It accepts only the loss that a crash causes: images whose upload had not finished.
+//   - It always loads the newest snapshot, and first erases anything that an earlier attempt has
+//     loaded.
+//   - It fails if any data is lost, except for images whose upload to the bucket had not finished,
+//     which a crash can cause.
 //   - With Options.Claim, it leaves the blobs in the bucket, from which the running registry
-//     fetches them. Its claim is in effect when it returns.
+//     fetches them. The registry already owns the bucket when Recover returns.
 //
 // If it fails with bucket.ErrOvertaken or s3.ErrUnavailable, another attempt can succeed. That
 // attempt needs a store without caches. Other errors need an operator.
@@ -32,7 +34,8 @@ func (r *Restore) Recover(ctx context.Context) (_ *Report, err error) {
 	if err != nil {
 		return nil, err
 	}
-	// As for an inventory, the sweeps must be read before the objects are listed.
+	// Read the keys that are marked for deletion before listing the objects. A key is unmarked only
+	// after its object was deleted, so in this order no marked object can appear to be safe.
 	sweeps, condemned, err := r.bucket.Condemned(ctx)
 	if err != nil {
 		return nil, err
@@ -53,7 +56,8 @@ func (r *Restore) Recover(ctx context.Context) (_ *Report, err error) {
 			return nil, err
 		}
 	}
-	// The earlier load may have taken up most of the room.
+	// Check the free space only after the erasure, because the earlier load may have filled most of
+	// the disk.
 	if err := r.checkRoom(source); err != nil {
 		return nil, err
 	}
@@ -75,8 +79,9 @@ func (r *Restore) Recover(ctx context.Context) (_ *Report, err error) {
 	return r.complete(ctx, report, err)
 }
 
-// needsOperator adds the remedy to an error. "restore" lists what is lost, and its claim writes an
-// intact snapshot, from which the next recovery can start.
+// needsOperator wraps an error with the advice to run the "restore" command. That command lists
+// what is lost, and with --claim it writes an intact snapshot, from which the next automatic
+// recovery can start.
 func (r *Restore) needsOperator(cause error) error {
 	return fmt.Errorf(`the registry cannot recover by itself: %w; run "restore %s --claim --tokens" on this or any empty data directory, and start again`, cause, r.bucket)
 }
@@ -108,7 +113,8 @@ func (r *Restore) checkIntact(ctx context.Context, source *Source) error {
 	if err != nil || snapshot.Complete.IsZero() {
 		return err
 	}
-	// A blob that a complete snapshot needs was uploaded, and has been lost since.
+	// Some blobs are missing. That is acceptable if they were never uploaded. If the last complete
+	// snapshot needs one of them, however, the blob was uploaded and has been lost since.
 	var lost atomic.Value
 	_, err = r.bucket.EachLine(ctx, []layout.Entry{{Name: snapshot.Complete}}, map[string]bool{}, func(_ string, l *layout.Line) {
 		if l.Manifest == nil {
@@ -144,9 +150,11 @@ func (r *Restore) checkLoaded(source *Source, report *Report) error {
 	return r.needsOperator(cause)
 }
 
-// claim makes the loaded store the owner of the bucket, unless the bucket has more to offer by now.
+// claim makes the loaded store the owner of the bucket. It fails with bucket.ErrOvertaken if the
+// bucket has received missing blobs or new snapshots since the load began.
 func (r *Restore) claim(ctx context.Context, source *Source, sweeps layout.Sweeps) (superseded []string, err error) {
-	// Blobs are uploaded after their snapshot, so the previous registry may have finished since.
+	// Blobs are uploaded after their snapshot is written, so the previous registry may have
+	// uploaded the missing blobs during the load.
 	absent := slices.Sorted(maps.Keys(source.absent))
 	err = r.bucket.Each(ctx, len(absent), func(ctx context.Context, i int) error {
 		objects, err := r.bucket.ObjectsOf(ctx, absent[i])
@@ -161,7 +169,8 @@ func (r *Restore) claim(ctx context.Context, source *Source, sweeps layout.Sweep
 	return r.backup.FinishRecovery(ctx, bucket.Loaded{History: source.history, Sweeps: sweeps, Evicted: r.countBlobs(source), Problems: source.Skipped})
 }
 
-// countBlobs estimates the result of the first survey from the listing.
+// countBlobs estimates, from the listing of the bucket, how many blobs the load has left in the
+// bucket, and how many of them will be copied back to the disk.
 func (r *Restore) countBlobs(source *Source) (n evict.Counts) {
 	n.Bytes = source.Bytes
 	for _, objects := range source.objects {

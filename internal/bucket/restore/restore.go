@@ -33,8 +33,9 @@ var ErrNoRoom = errors.New("use a larger disk, or set bucket.local in --config t
 // Options configure a Restore.
 type Options struct {
 	Choice
-	// Claim makes the restored registry the owner of the bucket; see bucket.Backup.Claim.
-	// Otherwise, the result is read-only, and nothing is written to the bucket.
+	// Claim makes the restored registry the owner of the bucket, so that other registries on the
+	// bucket become read-only. If Claim is false, the restored registry is read-only, and nothing
+	// is written to the bucket.
 	Claim bool
 	// CopyUpTo is the size in bytes above which a blob stays in the bucket, as if it had been
 	// evicted. If it is 0, all blobs are copied.
@@ -45,12 +46,12 @@ type Options struct {
 	// Erase removes all records of the store, except for the named one. It is needed if the store
 	// holds an unfinished restore that cannot be continued.
 	Erase func(ctx context.Context, except string) error
-	// Jobs limits the concurrent transfers, and Rate the bytes per second. Tokens restores one
-	// token; if it is nil, tokens are skipped.
+	// Jobs limits the concurrent transfers, and Rate limits the bytes per second. Tokens restores
+	// one token; if it is nil, tokens are skipped.
 	Jobs   int
 	Rate   int64
 	Tokens func(ctx context.Context, stored []byte) (restored bool, err error)
-	// TempDir is as in SourceOptions.
+	// TempDir is the directory for a temporary file that holds the manifests. Default: os.TempDir.
 	TempDir string
 }
 
@@ -85,8 +86,8 @@ func New(store *images.Store, b *layout.Bucket, opt Options) *Restore {
 }
 
 // Progress returns the progress of the copy, and the total size of the snapshot's blobs in bytes.
-// Both are zero while the catalog is being read, and the size is zero with Options.CopyUpTo. It is
-// safe to call during Run.
+// Both are zero while the catalog is being read. The size is also zero if Options.CopyUpTo is set.
+// Progress is safe to call during Run.
 func (r *Restore) Progress() (_ transfer.Progress, bytes int64) {
 	if l := r.loader.Load(); l != nil {
 		return l.Progress(), r.bytes.Load()
@@ -132,11 +133,11 @@ func (r *Restore) checkRoom(source *Source) error {
 	return nil
 }
 
-// selector returns the object of a blob that stays in the bucket, or nil if the blob must be
-// copied. A nil selector copies all blobs.
+// selector decides whether a restore leaves a blob in the bucket. It returns the blob's object if
+// the blob stays there, or nil if the blob must be copied. A nil selector copies all blobs.
 type selector func(d digest.Digest, statedSize int64) *format.Evicted
 
-// leaveLarge returns the selector for Options.CopyUpTo.
+// leaveLarge returns a selector that leaves the blobs larger than Options.CopyUpTo in the bucket.
 func (r *Restore) leaveLarge(source *Source) selector {
 	if r.opt.CopyUpTo == 0 {
 		return nil
@@ -175,8 +176,8 @@ func (r *Restore) complete(ctx context.Context, report *Report, err error) (*Rep
 	return report, err
 }
 
-// open opens the chosen snapshot. An interrupted restore must continue with its own snapshot,
-// because a mixture of two would bring deleted tags back.
+// open opens the chosen snapshot. If mark describes an interrupted restore, open insists on the
+// snapshot of that restore, because mixing two snapshots would bring deleted tags back.
 func (r *Restore) open(ctx context.Context, mark *state.Restore) (*Source, error) {
 	opt := SourceOptions{Choice: r.opt.Choice, TempDir: r.opt.TempDir}
 	if mark == nil || mark.MustErase {

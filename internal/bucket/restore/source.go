@@ -25,8 +25,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Source is a snapshot as an importer.Source. It offers only complete images, whose blobs are all
-// in the bucket, and it gives each tag the newest of its states that is complete.
+// Source presents a snapshot as an importer.Source. It offers only complete images, whose blobs are
+// all in the bucket. If a tag's image is incomplete, the tag points to the newest complete image in
+// its history.
 type Source struct {
 	Snapshot layout.Name
 	Time     time.Time // when the snapshot was taken
@@ -41,12 +42,15 @@ type Source struct {
 	objects map[string][]object // the objects of each blob, newest first, by db.PackDigest
 	// unreadable is the reason why the chosen snapshot was skipped or salvaged, or nil.
 	unreadable error
-	// absent has, for each manifest that lacks blobs, one of these blobs.
+	// absent is a set of blobs that the bucket lacks. It contains one missing blob for each
+	// incomplete manifest.
 	absent map[digest.Digest]bool
 
-	mu      sync.Mutex                // guards Bytes, damaged, and the catalogs while parts are read
-	damaged map[string]error          // the parts that were found to be unreadable, by key
-	mixed   map[string][]*layout.Line // the facts in the parts with images that were read, by key
+	mu      sync.Mutex       // guards Bytes, damaged, and the catalogs while parts are read
+	damaged map[string]error // the parts that were found to be unreadable, by key
+	// mixed caches the lines other than manifests and tags that were found in parts with images, by
+	// the key of the part.
+	mixed map[string][]*layout.Line
 	*catalog
 	state section // the file _registry.jsonl
 }
@@ -138,7 +142,7 @@ func (s *Source) listObjects(ctx context.Context) error {
 	s.objects = make(map[string][]object)
 	return s.bucket.Blobs(ctx, func(d digest.Digest, o s3.Object) error {
 		name := db.PackDigest(d)
-		// Copy the ID, because it would keep the whole key in memory.
+		// Clone the ID, because a substring would keep the whole key in memory.
 		all := append(s.objects[name], object{id: strings.Clone(path.Base(o.Key)), size: o.Size, uploaded: o.Modified.UnixMilli()})
 		slices.SortStableFunc(all, func(a, b object) int { return cmp.Compare(b.uploaded, a.uploaded) })
 		s.objects[name] = all
@@ -186,7 +190,8 @@ func (s *Source) Open(ctx context.Context, repository string, d digest.Digest) (
 	return nil, 0, fs.ErrNotExist
 }
 
-// evicted describes the newest object of a blob if it has the stated size, and is above a limit.
+// evicted returns a reference to the newest object of a blob, for a record that leaves the blob in
+// the bucket. It returns nil unless the object's size equals statedSize and exceeds limit.
 func (s *Source) evicted(d digest.Digest, statedSize, limit int64) *format.Evicted {
 	if objects := s.objects[db.PackDigest(d)]; len(objects) > 0 && objects[0].size == statedSize && statedSize > limit {
 		return &format.Evicted{Size: statedSize, Object: objects[0].id}
@@ -194,8 +199,8 @@ func (s *Source) evicted(d digest.Digest, statedSize, limit int64) *format.Evict
 	return nil
 }
 
-// File returns the tag histories, blocks, and tokens as the file _registry.jsonl of an export. It
-// needs PrepareImport.
+// File returns the tag histories, blocks, and tokens in the form of an export's _registry.jsonl
+// file. PrepareImport must be called first.
 func (s *Source) File(name string) (io.ReadCloser, int64, error) {
 	if name != statefile.Name {
 		return nil, 0, fs.ErrNotExist

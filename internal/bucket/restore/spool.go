@@ -23,8 +23,8 @@ func newSpool(dir string) (*spool, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w; set TMPDIR to a writable directory", err)
 	}
-	// Removing the open file leaves nothing behind after a kill. Windows refuses, so Close tries
-	// again.
+	// Unlink the file while it is open, so that nothing is left behind if the process is killed.
+	// This fails on Windows, so Close also removes the file.
 	_ = os.Remove(file.Name())
 	return &spool{file: file}, nil
 }

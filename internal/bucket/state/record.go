@@ -11,8 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Key names a record with a value of type T. The record is tool state, which versions without a
-// bucket ignore.
+// Key is the name of a record that holds a value of type T. The record is stored as an
+// images.ToolState, which versions of the program without bucket support ignore.
 type Key[T any] string
 
 // Record is a small value in JSON that changes only by compare-and-swap.
@@ -48,7 +48,8 @@ func (r *Record[T]) Save(ctx context.Context) error {
 // Timestamp identifies the version of the record.
 func (r *Record[T]) Timestamp() format.Timestamp { return r.version.Timestamp() }
 
-// Update loads, changes, and saves a record, and starts again if another process was faster.
+// Update loads a record, calls change on its value, and saves it. It starts again if another
+// process has changed the record in the meantime.
 func (k Key[T]) Update(ctx context.Context, store *images.Store, change func(*T) error) (value T, err error) {
 	for range 10 {
 		r, failed := k.Load(ctx, store)

@@ -24,36 +24,42 @@ func Load(ctx context.Context, store *images.Store) (*Record[State], error) {
 	return stateKey.Load(ctx, store)
 }
 
-// Update changes the state of the backup; see Key.Update.
+// Update applies change to the state of the backup, and retries if another process changes the
+// state concurrently.
 func Update(ctx context.Context, store *images.Store, change func(*State) error) (State, error) {
 	return stateKey.Update(ctx, store, change)
 }
 
-// State is the registry's relation to its bucket. It is copied and rolled back with the images.
+// State is what a registry knows about its backup. It is stored with the images, so a copy or a
+// rollback of the data directory also copies or rolls back the State.
 type State struct {
 	URL string `json:"url,omitempty"`
 	ID  string `json:"id,omitempty"` // the backup's random ID, from registry.json
 
 	Branch string `json:"branch,omitempty"`
 	layout.Lineage
-	// Origin is the snapshot that the registry was restored from, until it has a branch.
+	// Origin is the snapshot from which the registry was restored. It is cleared when the registry
+	// starts its own branch.
 	Origin layout.Name `json:"origin,omitzero"`
 	// SupersededBy is the branch of another registry that has claimed the bucket.
 	SupersededBy string `json:"superseded_by,omitempty"`
-	// EvictedProtected is set once the superseded registry has written the snapshot that keeps its
-	// evicted blobs in the bucket. It prevents a second such snapshot from undoing a drop.
+	// EvictedProtected is set once this registry, after being superseded, has written the final
+	// snapshot that keeps its evicted blobs in the bucket. The flag prevents the registry from
+	// writing that snapshot again after an operator has dropped it.
 	EvictedProtected bool `json:"evicted_protected,omitempty"`
-	// Reserved holds the last names that this registry has reserved on its branch, oldest first.
+	// Reserved holds the names of the latest snapshots that this registry has written or tried to
+	// write on its branch, oldest first. A recent snapshot with any other name comes from another
+	// copy of the registry.
 	Reserved  []layout.Name `json:"reserved,omitempty"`
 	Sequence  uint64        `json:"sequence,omitempty"`
 	HourBegan time.Time     `json:"hour_began,omitzero"` // when the current hour of sequence numbers began; see layout.PerHour
 
-	// Synced is the last snapshot whose uploads have finished, and Complete is the last such
-	// snapshot without problems. Neither expires.
+	// Synced describes the last snapshot whose blobs have all been uploaded. Complete is the last
+	// such snapshot that also had no unreadable items. These two snapshots never expire.
 	Synced   Checkpoint  `json:"synced,omitzero"`
 	Complete layout.Name `json:"complete,omitzero"`
 
-	// Evicts is set before the first eviction, and cleared when no evicted record is left.
+	// Evicts is set before the first blob is evicted, and cleared when no evicted blob is left.
 	Evicts bool `json:"evicts,omitempty"`
 
 	// Drill marks a restored copy that must never write to the bucket.
@@ -77,8 +83,8 @@ type Recovery struct {
 	Snapshot layout.Name `json:"snapshot"`
 	// Taken is the time of the snapshot. Later changes are lost.
 	Taken time.Time `json:"taken"`
-	// Problems lists the first images that were left out, with the tags that went back because of
-	// them. ProblemCount counts all of them.
+	// Problems lists the first few images that were left out, and the tags that were reset to
+	// earlier images as a result. ProblemCount is the total number of such problems.
 	Problems     []images.Problem `json:"problems,omitempty"`
 	ProblemCount int              `json:"problem_count"`
 }
@@ -101,11 +107,14 @@ type Checkpoint struct {
 // maxReserved limits State.Reserved.
 const maxReserved = 32
 
-// StartBranch continues on a new branch, after all snapshots of the history.
+// StartBranch switches the state to a new branch, whose sequence numbers are higher than those of
+// all snapshots in h.
 func (s *State) StartBranch(branch string, h *layout.History) {
 	s.Ancestors = slices.DeleteFunc(s.forks(h), func(fork layout.Name) bool { return len(h.Of(fork.Branch)) == 0 })
 	s.Origin = layout.Name{}
-	if s.HourBegan.IsZero() { // A restore must not age the history by an hour.
+	// A restored registry continues the backup's current hour. Starting a new hour would make all
+	// snapshots count as one hour older.
+	if s.HourBegan.IsZero() {
 		s.HourBegan = h.HourBegan()
 	}
 	s.Branch = branch
@@ -117,7 +126,8 @@ func (s *State) StartBranch(branch string, h *layout.History) {
 	s.Complete = layout.Name{}
 }
 
-// forks returns the ancestors of a branch that continues from the registry's present content.
+// forks returns the Ancestors list for a new branch that starts from the registry's current
+// content.
 func (s *State) forks(h *layout.History) []layout.Name {
 	if !s.Origin.IsZero() {
 		return append(h.Ancestors(s.Origin.Branch), s.Origin)
@@ -138,7 +148,9 @@ func (s *State) Successor(h *layout.History) string {
 	if by := h.SupersededBy(s.Branch); by != "" {
 		return by
 	}
-	// After very many claims, the only trace is that all snapshots of this branch have expired.
+	// After very many claims, the open branch may no longer list this branch as superseded, because
+	// that list is limited. The only remaining sign is that all snapshots of this branch have
+	// expired.
 	if !s.Synced.Snapshot.IsZero() && len(h.Of(s.Branch)) == 0 {
 		return h.WithTruncatedList()
 	}
@@ -148,12 +160,15 @@ func (s *State) Successor(h *layout.History) string {
 // MayWrite reports whether the registry may change the bucket.
 func (s *State) MayWrite() bool { return s.Restore == nil && !s.Drill && s.SupersededBy == "" }
 
-// IsHourOver reports whether the next snapshot begins a new hour. A clock that was set back counts
-// too, or else the hour would last until that clock had caught up.
+// IsHourOver reports whether the next snapshot begins a new hour of sequence numbers. It is also
+// true if the clock was set back by an hour or more, because the current hour would otherwise last
+// until the clock had caught up.
 func (s *State) IsHourOver(now time.Time) bool { return now.Sub(s.HourBegan).Abs() >= time.Hour }
 
-// Reserve returns the name of the next snapshot. An hour counts only if the history has a snapshot
-// of it, so that an outage of the bucket does not make the history expire.
+// Reserve chooses the name of the next snapshot, and adds it to s.Reserved. The sequence number
+// advances to a new hour only if the bucket has a snapshot from the current hour. Otherwise, the
+// hours of a bucket outage would count towards the age of the existing snapshots, and make them
+// expire.
 func (s *State) Reserve(id string, now time.Time, h *layout.History) layout.Name {
 	if len(h.Of(s.Branch)) == 0 {
 		s.Opened = now.UTC()
@@ -176,13 +191,14 @@ func (s *State) IsShared(h *layout.History) bool {
 	return slices.ContainsFunc(h.Of(s.Branch), s.isForeign)
 }
 
-// isForeign reports whether another copy of this registry has written a snapshot of its branch.
+// isForeign reports whether a snapshot on this registry's branch was written by another copy of the
+// registry.
 func (s *State) isForeign(e layout.Entry) bool {
 	return len(s.Reserved) == 0 || e.Sequence >= s.Reserved[0].Sequence && !slices.Contains(s.Reserved, e.Name)
 }
 
-// RequestSync records a request for a sync, and returns its number. No snapshot has served that
-// number yet, even if the counter was lost.
+// RequestSync records a request for a sync, and returns the request's number. The number is higher
+// than that of every fulfilled request, even if the record with the counter was lost.
 func RequestSync(ctx context.Context, store *images.Store) (uint64, error) {
 	saved, err := Load(ctx, store)
 	if err != nil {

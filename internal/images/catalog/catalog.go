@@ -1,5 +1,7 @@
-// Package catalog keeps track of the manifests, tags, and facts of a registry, and divides them
-// into the parts of a snapshot. After the first scan, it reads only the images that have changed.
+// Package catalog keeps track of a registry's manifests, tags, and facts, which are the other
+// backed-up data, such as tokens and pull times. It divides these entries into parts, each of which
+// the backup stores as one object. After the first scan, it reads only the images that have
+// changed.
 package catalog
 
 import (
@@ -23,7 +25,8 @@ import (
 
 // Options configure a Catalog.
 type Options struct {
-	// Salt keeps pushers from choosing the part that a manifest belongs to.
+	// Salt is mixed into the hashes that assign entries to parts, so that a client cannot choose
+	// names that all fall into one part.
 	Salt string
 	// Need is called for each blob of each new manifest, with the size in bytes that the manifest
 	// states. If it fails with ErrLost, the scan reports a problem and continues.
@@ -37,7 +40,7 @@ type Options struct {
 // ErrLost means that the registry no longer has the content of a blob.
 var ErrLost = errors.New("missing or damaged")
 
-// ErrObjectLost is the kind of ErrLost for a blob that was only in the bucket.
+// ErrObjectLost wraps ErrLost, and means that the lost blob was stored only in the bucket.
 var ErrObjectLost = fmt.Errorf("%w in the bucket", ErrLost)
 
 // Catalog is the result of the last scan. It is not safe for concurrent use, except for Lines.
@@ -54,8 +57,9 @@ type Catalog struct {
 // item is a manifest, a tag, or a fact.
 type item struct {
 	name string // the name in the repository's list of manifests or tags
-	// stamp is a hash of the list entry. While the entry is unchanged, so is the record. A stamp of
-	// 0 makes the next scan read the record again.
+	// stamp is a hash of the item's entry in the repository's list of manifests or tags. If that
+	// entry has not changed, the item's record has not changed either, so a scan need not read it.
+	// A stamp of 0 makes the next scan read the record again.
 	stamp uint64
 	// line is the encoded line. It is nil for a manifest, whose content is immutable and is read
 	// again when its part is written.
@@ -64,16 +68,17 @@ type item struct {
 	// place is a hash of the name. For a fact, it selects the part that holds the fact. For
 	// manifests and tags, it determines the boundaries between parts.
 	place uint32
-	// changed is when a manifest was pushed or a tag was last changed, in Unix seconds. It comes
-	// from the line, so that a restored registry has the same parts.
+	// changed is when a manifest was pushed or a tag was last changed, in Unix seconds. It is taken
+	// from the backed-up data, so that a restored registry divides its catalog into the same parts.
 	changed int64
-	// mirrored leaves a manifest from an upstream registry, and each of its tags, out of the
-	// catalog.
+	// mirrored is set for a manifest that was fetched from an upstream registry, and for the tags
+	// of such a manifest. These items are not backed up.
 	mirrored bool
 	sum      [16]byte        // a hash of the line
 	needs    []digest.Digest // the manifests that a tag or an index points to
-	// times is set for a manifest, because its record may have other times when its part is
-	// written.
+	// times holds a manifest's timestamps as of the scan, and is nil for other items. The manifest
+	// is read again when its part is written, and the timestamps in its record may have changed by
+	// then.
 	times *images.ManifestTimes
 }
 
@@ -88,8 +93,9 @@ func New(store *images.Store, opt Options) *Catalog {
 // Scan brings the catalog up to date. Afterwards, the catalog contains every change that was
 // acknowledged before the call, and the manifest of each of its tags. Mirrored content is left out.
 //
-// Three rare changes leave no trace in a repository's lists, so only a new Catalog finds them: an
-// imported tag history, the pinning of an existing tag, and damage to an existing record.
+// Three rare changes do not modify a repository's lists of tags and manifests, so only the first
+// scan of a new Catalog finds them: the import of a tag's history, the pinning of an existing tag
+// by an immutability rule, and damage to an existing record.
 func (c *Catalog) Scan(ctx context.Context) error {
 	ctx = kv.AsOf(ctx, time.Now())
 	list, err := c.store.DB().Records().List(ctx, db.CatalogList)
@@ -125,7 +131,7 @@ func (c *Catalog) Scan(ctx context.Context) error {
 // Problems returns the items that the last scan could not read.
 func (c *Catalog) Problems() []images.Problem { return c.problems }
 
-// setLine makes an item represent a line.
+// setLine encodes a line, and stores it in an item together with its size and its hashes.
 func (c *Catalog) setLine(it *item, repository string, l statefile.Line) (err error) {
 	if it.line, err = l.Encode(); err != nil {
 		return err

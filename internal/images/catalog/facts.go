@@ -16,12 +16,14 @@ type fact struct {
 // largeFactSize is the assumed length of a line that is not kept in memory, in bytes.
 const largeFactSize = 8 << 10
 
-// RefreshHourly makes the next Scan also read the facts that change all day, such as pulls and
-// findings. Only the first Scan reads them by default.
+// RefreshHourly makes the next Scan also read the frequently changing data that is backed up only
+// once an hour, such as pull times and scan findings. Without this call, only the first Scan reads
+// that data.
 func (c *Catalog) RefreshHourly() { c.hourlyDue = true }
 
-// scanFacts reads the facts, which have no fingerprints. It runs after the images were read, so
-// that the catalog has the marker of every purge that has removed an image from it.
+// scanFacts reads the data other than manifests and tags. That data has no fingerprints to detect
+// changes, so it is read in full. scanFacts must run after the images were read: if a purge has
+// removed an image from the catalog, the catalog then also has that purge's marker.
 func (c *Catalog) scanFacts(ctx context.Context, repositories []string) error {
 	if c.hourlyDue {
 		// A failure of these writes must not stop the backup, and the next hour repeats them.
@@ -53,8 +55,9 @@ func (c *Catalog) scanFacts(ctx context.Context, repositories []string) error {
 	return nil
 }
 
-// divideFacts returns the parts of one kind. Most facts are tiny, so only their bytes count towards
-// the size of a part. This limits the requests of an hour with many pulls.
+// divideFacts divides the facts of one kind into parts. Most facts are tiny, so the number of parts
+// depends on their total size rather than on their count. This keeps the number of uploads low in
+// an hour with many pulls.
 func (c *Catalog) divideFacts(k *kinds.Kind, facts []*fact) []Part {
 	bytes := 0
 	for _, f := range facts {

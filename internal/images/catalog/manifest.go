@@ -12,9 +12,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// describe returns the line of a manifest, and the stated sizes of the line's blobs. The line is
-// nil if the manifest is mirrored or has no content. It fails with ErrLost if the manifest is
-// damaged.
+// describe returns the catalog line of a manifest, and the sizes that the manifest states for the
+// blobs in that line. The line is nil if the manifest is mirrored or has no content. It fails with
+// ErrLost if the manifest is damaged.
 func (c *Catalog) describe(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (*statefile.Manifest, []int64, error) {
 	if isMirrored(d, rec) {
 		return nil, nil, nil
@@ -53,8 +53,9 @@ func (c *Catalog) describe(ctx context.Context, repository string, d digest.Dige
 	return line, sizes, nil
 }
 
-// isNeeded reports whether a restore needs a reference of the manifest in the record parent. A
-// reference that may be missing is needed only if the repository has it.
+// isNeeded reports whether a restore needs the blob or child manifest ref, which the manifest in
+// the record parent refers to. A reference that is allowed to be missing, such as a foreign layer,
+// is needed only if the repository has it.
 func (c *Catalog) isNeeded(ctx context.Context, repository string, parent *format.Record, ref images.Reference) (bool, error) {
 	switch {
 	case db.ValidateDigest(ref.Digest) != nil:
@@ -77,7 +78,8 @@ func (c *Catalog) isNeeded(ctx context.Context, repository string, parent *forma
 }
 
 // isDamaged reports whether a record or its content is unreadable. Clients see such a record as
-// missing, but the backup must not, because older snapshots would then expire with the last copy.
+// missing, but the backup must report it as a problem. If the backup treated it as deleted, the
+// older snapshots that hold the last intact copy would expire.
 func isDamaged(rec *format.Record) bool { return rec.Unknown() || db.Unreadable(rec) }
 
 func isMirrored(d digest.Digest, rec *format.Record) bool {

@@ -42,17 +42,20 @@ func (c *Catalog) Parts() []Part {
 	return parts
 }
 
-// Kinds returns the names of the kinds of facts that the catalog holds.
+// Kinds returns the names of the types of data besides images that the catalog holds, such as
+// "tokens".
 func (c *Catalog) Kinds() []string { return kinds.Names() }
 
-// divideByAge orders the manifests and tags by their times, so that new ones share a part. Hashing
-// would instead rewrite two parts for each push. The cuts depend on the entries themselves, as in
-// content-defined chunking, so that a deletion rarely changes more than its own part. The newest
-// part comes first.
+// divideByAge sorts the manifests and tags by the time of their last change, and cuts that sequence
+// into parts, so that new entries share a part. With parts chosen by hash, each push would rewrite
+// two parts: one for the manifest and one for the tag. The cut points depend on the entries
+// themselves, as in content-defined chunking, so that a deletion rarely changes more than one part.
+// The newest part comes first.
 func (c *Catalog) divideByAge() (parts []Part) {
 	entries := slices.Collect(c.entries())
 	slices.SortFunc(entries, func(a, b entry) int { return cmp.Or(cmp.Compare(a.changed, b.changed), cmp.Compare(a.place, b.place)) })
-	// A part has half of the average weight, and then on average as much again.
+	// A part is not cut before it reaches half of PartSize. After that, the hash triggers a cut
+	// after another half on average, so the average part has about PartSize entries.
 	half := (c.opt.PartSize + 1) / 2
 	start, total := 0, 0
 	for i, e := range entries {
@@ -78,8 +81,9 @@ func newPart(kind string, entries []entry) Part {
 	return Part{Kind: kind, Fingerprint: hex.EncodeToString(hash.Sum(nil)[:16]), entries: entries}
 }
 
-// divide divides entries of a total weight by linear hashing. A change of an entry therefore
-// changes only its own part, and the growth of the catalog splits one part at a time.
+// divide distributes entries over parts by linear hashing, with one part for each PartSize of the
+// total weight. A changed entry therefore changes only its own part, and as the catalog grows, only
+// one part at a time is split.
 func (c *Catalog) divide(kind string, weight int, entries iter.Seq[entry]) []Part {
 	parts := make([]Part, (weight+c.opt.PartSize-1)/c.opt.PartSize)
 	mask := uint32(1)<<bits.Len(uint(len(parts))) - 1
@@ -127,8 +131,9 @@ func (c *Catalog) Count() (manifests, tags int) {
 	return manifests, tags
 }
 
-// ErrChanged means that a manifest was erased or damaged since the scan, or that a reference that
-// it lacked has arrived. The caller needs a new Catalog.
+// ErrChanged means that a manifest was erased or damaged since the scan, or that a blob or child
+// manifest that was missing during the scan has since been added. The caller must start again with
+// a new Catalog.
 var ErrChanged = errors.New("a manifest changed while the catalog was being written")
 
 // Lines returns the encoded lines of a part. It can fail with ErrChanged.

@@ -19,8 +19,8 @@ import (
 // repository holds the items of one repository.
 type repository struct {
 	name string
-	// fingerprint is that of the lists from which the items were read. It is empty if any item has
-	// to be read again.
+	// fingerprint identifies the state of the repository's lists of manifests and tags at the time
+	// when the items were read. It is empty if any item has to be read again.
 	fingerprint     string
 	tags, manifests []*item // ordered by name
 }
@@ -36,8 +36,9 @@ func find(items []*item, name string) *item {
 
 var stampSeed = maphash.MakeSeed()
 
-// stamp returns the stamp for an item with the list entry e and the record rec, which may be nil. It
-// is 0 until the record has arrived.
+// stamp returns the hash by which the next scan recognizes that the list entry e is unchanged. It
+// returns 0, which forces another read, if the record rec that the entry announces has not been
+// written yet. The record may be nil.
 func stamp(e *format.ListEntry, rec *format.Record) uint64 {
 	if db.Pending(e, rec) {
 		return 0
@@ -60,8 +61,8 @@ type repositoryScan struct {
 	firstProblem int // the index of this repository's first entry in Catalog.problems
 }
 
-// scanRepository updates r. It reads the tags before the list of manifests, because a push writes
-// them in the opposite order.
+// scanRepository updates r. It reads the tags before the list of manifests. A push writes the
+// manifest before the tag, so the scan sees the manifest of every tag that it has read.
 func (c *Catalog) scanRepository(ctx context.Context, r *repository) error {
 	s := repositoryScan{Catalog: c, old: r, next: &repository{name: r.name}, unlisted: make(map[string]*item), firstProblem: len(c.problems)}
 	records := c.store.DB().Records()
@@ -69,7 +70,8 @@ func (c *Catalog) scanRepository(ctx context.Context, r *repository) error {
 	if err != nil {
 		return err
 	}
-	for e := range tags.ByAge() { // Deleted tags count too, because they may be pinned.
+	// Include deleted tags, because an immutability rule may still pin them to a digest.
+	for e := range tags.ByAge() {
 		if err := s.addTag(ctx, &e); err != nil {
 			return err
 		}
@@ -150,9 +152,9 @@ func (s *repositoryScan) readTag(ctx context.Context, e *format.ListEntry) (*ite
 	return it, s.setLine(it, s.next.name, statefile.Line{Tag: line})
 }
 
-// historyOfDeleted returns the states of a deleted tag if one of them points to a pushed image that
-// still exists. Retention and undelete need them. All other deleted tags would only fill the
-// backup.
+// historyOfDeleted returns the history of a deleted tag if the tag once pointed to a pushed image
+// that still exists, and nil otherwise. Retention and undelete need that history. Other deleted
+// tags are not backed up, to keep the backup small.
 func (s *repositoryScan) historyOfDeleted(ctx context.Context, states []images.TagChange) ([]images.TagChange, error) {
 	for _, state := range states {
 		if state.Digest == "" {
@@ -223,7 +225,8 @@ func (s *repositoryScan) readManifest(ctx context.Context, d digest.Digest, e *f
 	return it, err
 }
 
-// addUnlisted adds the manifests that tags and indexes need, but that the list did not name.
+// addUnlisted adds the manifests that tags and indexes point to, but that were missing from the
+// repository's list of manifests.
 func (s *repositoryScan) addUnlisted(ctx context.Context) error {
 	queue := slices.Concat(s.next.tags, s.next.manifests)
 	for i := 0; i < len(queue); i++ {

@@ -14,9 +14,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// chain relates an export to the exports that the target has imported before. An incremental export
-// lists all images, but leaves out the blobs of old ones. If the target lacks such a blob, it has
-// either missed an export, which is an error, or deleted the image on purpose.
+// chain tracks which earlier exports the target has imported, so that a missing blob in an
+// incremental export can be explained. An incremental export lists all images, but leaves out the
+// blobs that earlier exports contain. If the target lacks such a blob, it has either missed an
+// export, which is an error, or deleted the image on purpose.
 type chain struct {
 	// imported holds, for each repository, the time of the newest export that was imported without
 	// a problem.
@@ -52,8 +53,8 @@ func (c *chain) add(l statefile.Line) {
 	}
 }
 
-// wasImported reports whether all blobs of an image are in exports that the repository has
-// imported.
+// wasImported reports whether all blobs of an image are in earlier exports that were already
+// imported into this repository.
 func (r *repositoryImport) wasImported(ctx context.Context, d digest.Digest, mediaType string) bool {
 	imported, visited := r.chain.imported[r.name], map[digest.Digest]bool{d: true}
 	source, isFiles := r.source.(Source)
@@ -82,7 +83,8 @@ func (r *repositoryImport) wasImported(ctx context.Context, d digest.Digest, med
 	return isFiles
 }
 
-// recordExport stores the time of the export, if the repository has received all of it.
+// recordExport records the time of this export as the repository's newest imported export, if the
+// repository was imported without problems.
 func (r *repositoryImport) recordExport(ctx context.Context) error {
 	if r.failed.Load() || r.opt.DryRun || r.opt.NoTags || !r.chain.moment.After(r.chain.imported[r.name]) {
 		return nil

@@ -54,8 +54,9 @@ type Options struct {
 // Actor is the pseudo user name that an import records in the history of a tag.
 const Actor = "(import)"
 
-// manifestsAtOnce limits how many manifests of one repository are read concurrently, and
-// repositoriesAtOnce limits the repositories. For the copy of an import, see Importer.atOnce.
+// manifestsAtOnce limits how many tags of a running registry are resolved concurrently, and is the
+// minimum of Importer.atOnce. The product of manifestsAtOnce and repositoriesAtOnce is the minimum
+// limit for concurrent manifests across all repositories.
 const (
 	manifestsAtOnce    = 8
 	repositoriesAtOnce = 4
@@ -68,8 +69,9 @@ type Importer struct {
 	target *images.Store
 	copier *transfer.Copier
 	opt    Options
-	// atOnce limits the concurrent repositories, manifests, and tags. It grows with opt.Jobs,
-	// because small images would leave jobs idle, and because concurrent writes share a sync.
+	// atOnce limits how many repositories, manifests, and tags are imported concurrently. It grows
+	// with opt.Jobs, because with small images, a low limit would leave transfer jobs idle.
+	// Concurrent writes are also cheaper, because they share an fsync.
 	atOnce    int
 	manifests *semaphore.Weighted // limits the manifests of all repositories together
 	// selection contains opt.Repositories, and the Filter of an import from a running registry.
@@ -106,9 +108,9 @@ func New(source Source, target *images.Store, opt Options) *Importer {
 	return im
 }
 
-// NewForBucket is like New for files in a bucket. An outage of the bucket ends the
-// import, so that no index is stored without its children. The report begins with the problems that
-// the caller has already found.
+// NewForBucket returns an Importer that reads from files in a bucket. Unlike with New, an index is
+// not stored without its unreadable children, and an outage of the bucket ends the import. The
+// argument known lists problems that the caller has already found, which are added to the report.
 func NewForBucket(source Source, known []Problem, target *images.Store, opt Options) *Importer {
 	im := New(source, target, opt)
 	im.salvage = false
@@ -198,9 +200,10 @@ func (im *Importer) checkWritable(ctx context.Context, name string) error {
 	return transfer.RetryStorage(ctx, func() error { return im.target.CheckWriter(ctx, name, Actor) })
 }
 
-// tagsInOrder is how many of the newest tags are set sequentially, in source order. Retention rules
-// that keep the newest tags depend on that order. Older tags are set concurrently, with push times
-// that record their order, so retention spares them for one grace period.
+// tagsInOrder is how many of the newest tags are set sequentially, in source order, because
+// retention rules that keep the newest tags depend on that order. Older tags are set concurrently,
+// and get artificial push times just before the present that preserve their order. Because those
+// times are recent, retention spares these tags for one grace period.
 const tagsInOrder = 1000
 
 // tagAttempts limits the attempts to set a tag that clients are changing concurrently.

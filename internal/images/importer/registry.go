@@ -130,7 +130,8 @@ func (c *registryCatalog) sort(ctx context.Context, repository string, tags []re
 	remote.SortByPush(tags)
 }
 
-// cover records the tags that the source lists in a repository.
+// cover marks the repository and tag patterns that match the given tags of the source as used, so
+// that they are not reported as matching nothing.
 func (im *Importer) cover(repository string, tags []string) {
 	im.mu.Lock()
 	defer im.mu.Unlock()
@@ -142,11 +143,13 @@ func (im *Importer) cover(repository string, tags []string) {
 	}
 }
 
-// missingAttachment returns the name of a tag that is attached to an image and could not be
-// imported, or "". An image must not get its tag without its signature.
+// missingAttachment returns the name of an attached tag, such as a cosign signature, that belongs
+// to the image of t and could not be imported. It returns "" if there is none. The caller then does
+// not set t, so that an image is never tagged without its signature.
 func (r *repositoryImport) missingAttachment(t tag) string {
 	if r.fromFiles || images.AttachedTo(t.name) != "" {
-		return "" // Files may hold the last copy of the image.
+		// Do not hold back an image that is imported from files, because they may be its last copy.
+		return ""
 	}
 	for _, name := range images.AttachedTags(t.digest) {
 		r.mu.Lock()

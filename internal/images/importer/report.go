@@ -92,14 +92,16 @@ func (im *Importer) problem(p Problem) {
 	im.progress.Problems.Add(1)
 	im.report.AddProblem(p)
 	if p.Repository != "" {
-		im.coverage.AddRepository(p.Repository) // The problem explains why nothing was imported.
+		// Do not also report this repository as matching nothing, because the problem already
+		// explains why nothing was imported.
+		im.coverage.AddRepository(p.Repository)
 	}
 	if images.AttachedTo(p.Tag) != "" {
 		im.failedAttachments[p.Repository+":"+p.Tag] = true
 	}
 }
 
-// hasFailed reports whether an attached tag is among the problems.
+// hasFailed reports whether a problem was reported for an attached tag, such as a cosign signature.
 func (im *Importer) hasFailed(repository, tag string) bool {
 	im.mu.Lock()
 	defer im.mu.Unlock()
@@ -110,7 +112,9 @@ func (im *Importer) hasFailed(repository, tag string) bool {
 func (im *Importer) reportUnmatched() {
 	repositories, tags := im.coverage.Unmatched()
 	if im.report.ProblemCount > 0 {
-		tags = nil // A repository that could not be listed may have such tags.
+		// Do not report unmatched tag patterns, because a repository that could not be listed may
+		// have matching tags.
+		tags = nil
 	}
 	reason := "the source has no selected tags here, or does not show them to this login"
 	if im.fromFiles {

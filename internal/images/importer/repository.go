@@ -26,7 +26,7 @@ type repositoryImport struct {
 	tags    []tag
 	tagged  map[string]digest.Digest // the digest of each tag, by tag name
 	started map[digest.Digest]bool   // manifests whose import has begun
-	failed  atomic.Bool              // the report has a problem of this repository
+	failed  atomic.Bool              // a problem was reported for this repository
 
 	mu      sync.Mutex
 	refused map[digest.Digest]string // reasons why manifests could not be imported
@@ -90,8 +90,9 @@ func (im *Importer) repository(ctx context.Context, from string) error {
 	return err
 }
 
-// noteUnscanned warns if a severity rule accepts the imported images, whatever the source knew
-// about them. An import copies no findings, and the rule takes effect only with the first scan.
+// noteUnscanned adds a warning to the report if a pull rule that limits vulnerability severity will
+// accept the imported images unchecked. That happens if the target has never run a scan, because an
+// import copies no findings, and such a rule takes effect only with the first scan.
 func (r *repositoryImport) noteUnscanned(ctx context.Context) error {
 	for _, rule := range r.target.Rules().PullRules(r.name) {
 		if !rule.LimitsSeverity() || r.copy.Counts().Manifests == 0 {
@@ -168,8 +169,9 @@ func (r *repositoryImport) copyAttached(ctx context.Context, tags []tag) error {
 	return nil
 }
 
-// setTags sets the tags whose manifests were imported, from oldest to newest. From a running
-// registry, attached tags come first, so that no image has a tag before it has its signature.
+// setTags sets the tags whose manifests were imported, from oldest to newest. In an import from a
+// running registry, it sets attached tags, such as cosign signatures, first, so that no image is
+// tagged before its signature is.
 func (r *repositoryImport) setTags(ctx context.Context) error {
 	var attached, ordinary []tag
 	for _, t := range r.tags {
@@ -309,9 +311,9 @@ func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 	return nil
 }
 
-// checkTag returns an error if a tag must not be set. The tag's current digest in the target is ""
-// if the tag is new. An import from files may be restoring the last copy of a registry, so it
-// refuses an unusable image only if the tag already points to another image.
+// checkTag returns an error if a tag must not be set. The argument current is the tag's digest in
+// the target, or "" if the tag is new. An import from files may be restoring the last copy of a
+// registry, so it refuses an unusable image only if the tag already points to another image.
 func (r *repositoryImport) checkTag(t tag, current digest.Digest) error {
 	if r.fromFiles && (current == "" || current == t.digest) {
 		return nil

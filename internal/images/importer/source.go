@@ -99,12 +99,14 @@ func (f fileContent) Size(ctx context.Context, repository string, blob images.Re
 	return size, r.Close()
 }
 
-// Referrers returns nothing, because Entries lists the referrers too.
+// Referrers returns nothing, because a file source already lists referrers among the manifests that
+// its Entries method returns.
 func (fileContent) Referrers(context.Context, string, digest.Digest) ([]v1.Descriptor, error) {
 	return nil, nil
 }
 
-// CurrentReferrers returns nothing, like Referrers.
+// CurrentReferrers returns nothing, because a file source already lists referrers among the
+// manifests that its Entries method returns.
 func (fileContent) CurrentReferrers(context.Context, string, digest.Digest) ([]v1.Descriptor, error) {
 	return nil, nil
 }

@@ -115,8 +115,8 @@ func eachFollowed(ctx context.Context, from Source, f func(*statefile.Followed) 
 	return nil
 }
 
-// findingCodec notices a new scan by its entry in the list of attempts. It reads a report only when
-// the report's part is written.
+// findingCodec saves and loads vulnerability findings. It detects a new scan from the repository's
+// list of scan attempts, and reads the large report itself only when the report's part is uploaded.
 var findingCodec = Codec{
 	Save: func(ctx context.Context, _ *Kind, from Source, add func(Fact) error) error {
 		attempts := &Kind{Keys: []string{db.ScansList("")}}

@@ -11,17 +11,19 @@ import (
 
 // This file has the codecs for records and lists that can be copied as they are.
 
-// suffixes returns the texts that follow each prefix of a kind in the names of its records or
-// lists.
+// suffixes is a function that lists the variable endings of a kind's record or list names. Each
+// full name is one of the prefixes in Kind.Keys followed by one of these suffixes.
 type suffixes func(ctx context.Context, from Source) ([]string, error)
 
-// once is for a kind whose prefixes are complete names.
+// once returns a single empty suffix, for a kind whose prefixes are already complete names.
 func once(context.Context, Source) ([]string, error) { return []string{""}, nil }
 
-// perRepository is for names that end with a repository.
+// perRepository returns the repository names as suffixes, for a kind that has a record or list for
+// each repository.
 func perRepository(_ context.Context, from Source) ([]string, error) { return from.Repositories, nil }
 
-// perSource is for names that end with the source of followed repositories.
+// perSource returns the names of the followed registries as suffixes, for a kind that has a record
+// or list for each of these sources.
 func perSource(ctx context.Context, from Source) (sources []string, err error) {
 	err = eachFollowed(ctx, from, func(f *statefile.Followed) error {
 		sources = append(sources, f.Source)
@@ -72,7 +74,8 @@ func eachEntry(ctx context.Context, k *Kind, from Source, of suffixes, f func(li
 	})
 }
 
-// copyLists returns a codec that keeps the entries of lists, with their timestamps.
+// copyLists returns a codec that saves and restores the entries of lists unchanged, including their
+// timestamps.
 func copyLists(of suffixes) Codec {
 	return Codec{
 		Save: func(ctx context.Context, k *Kind, from Source, add func(Fact) error) error {
@@ -95,7 +98,8 @@ func entryFact(list string, e format.ListEntry) Fact {
 	return Fact{Key: list + " " + e.Name, Line: statefile.Line{Entry: entry}}
 }
 
-// copyRecords returns a codec that keeps the inline content and the Mtime of records.
+// copyRecords returns a codec that saves and restores small records: their inline content and their
+// modification time.
 func copyRecords(of suffixes) Codec {
 	return Codec{
 		Save: func(ctx context.Context, k *Kind, from Source, add func(Fact) error) error {

@@ -1,10 +1,10 @@
-// Package kinds says for each kind of record and list whether the backup in a bucket holds it. For
-// the kinds that it holds, apart from the images themselves, this package also saves and loads the
-// data. An item of such a kind is called a fact.
+// Package kinds classifies every kind of record and list that a registry stores by whether and how
+// the backup in a bucket saves it. The backed-up items other than images, such as tokens and pull
+// times, are called facts. This package also saves and loads the facts.
 //
-// Each kind of fact has its own parts in a snapshot, and the snapshot lists the kinds that it
-// holds. A restore can therefore tell an empty kind from one that the snapshot's writer did not
-// know.
+// Each kind of fact is stored in its own parts (objects) of a snapshot, and the snapshot lists the
+// kinds that it covers. A restore can therefore distinguish a kind that has no facts from a kind
+// that the snapshot's writer did not know.
 package kinds
 
 import (
@@ -21,13 +21,14 @@ import (
 type Treatment int
 
 const (
-	// WithImages means that the lines of manifests and tags hold the data.
+	// WithImages means that the data is backed up as part of the manifests and tags.
 	WithImages Treatment = iota + 1
 	// AsFacts means that the kind's Codec saves and loads the data.
 	AsFacts
 	// Derived means that a restore or the running registry rebuilds the data.
 	Derived
-	// Omitted means that the data is lost. docs/recovery.md lists what users can notice.
+	// Omitted means that the data is not backed up, so a restore loses it. docs/recovery.md lists
+	// the effects that users can notice.
 	Omitted
 )
 
@@ -42,14 +43,16 @@ type Kind struct {
 	// Name identifies the kind in snapshots and messages, and must never change.
 	Name string
 	Codec
-	// Hourly is set for facts that change all day. They are saved hourly instead of in each round.
+	// Hourly is set for facts that change frequently. They are saved once an hour instead of with
+	// every snapshot.
 	Hourly bool
-	// FromNewest makes a restore of an earlier snapshot take the facts from the newest snapshot,
-	// because going back in time must not undo a decision about security.
+	// FromNewest makes a restore take these facts from the newest snapshot, even if it restores an
+	// older snapshot. Restoring older images must not undo a security decision, such as the
+	// revocation of a token.
 	FromNewest bool
-	// InMixedParts recognizes the kind's lines in the snapshots of earlier versions, which list no
-	// kinds, and store these lines in the same parts as images. It is nil if those snapshots lack
-	// the kind.
+	// InMixedParts reports whether a line of an old-format snapshot belongs to this kind. Snapshots
+	// that older versions wrote have no list of kinds, and store facts in the same parts as images.
+	// InMixedParts is nil if those versions did not save the kind.
 	InMixedParts func(*statefile.Line) bool
 }
 
@@ -78,13 +81,15 @@ type Target struct {
 	Token func(ctx context.Context, stored []byte) error
 }
 
-// Fact is one line of a part.
+// Fact is one backed-up item other than a manifest or a tag, such as a token. It is stored as one
+// line.
 type Fact struct {
 	// Key identifies the fact within its kind.
 	Key  string
 	Line statefile.Line
 	// Read, if not nil, returns the complete line of a fact that is too large to keep in memory.
-	// Line then only has to change whenever the result of Read does.
+	// The field Line is then only a placeholder for detecting changes: it must change whenever the
+	// result of Read changes.
 	Read func(ctx context.Context) (statefile.Line, error)
 }
 

@@ -5,7 +5,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 )
 
-// A restore or an import treats these kinds specially.
+// These kinds are exported because a restore or an import needs to refer to them individually.
 var (
 	Purges = &Kind{Keys: []string{db.PurgedList}, Treatment: AsFacts, Name: "purges", Codec: purgeCodec, FromNewest: true}
 	Pulls  = &Kind{Keys: []string{"pulled:"}, Treatment: AsFacts, Name: "pulls", Codec: copyLists(perRepository), Hourly: true}
@@ -19,7 +19,7 @@ var (
 	}
 )
 
-// table classifies everything that a registry stores under a name.
+// table classifies every record and list that a registry stores, by the prefix of its name.
 var table = []*Kind{
 	{Keys: []string{"blob:", "member:", "manifest:", "tag:", "ballot:", "vote:"}, Treatment: WithImages},
 
@@ -38,7 +38,8 @@ var table = []*Kind{
 	{Keys: []string{db.RetentionPauseKey}, Treatment: AsFacts, Name: "retention-pause", Codec: copyRecords(once)},
 	{Keys: []string{db.RunningList}, Treatment: AsFacts, Name: "running", Codec: copyLists(once)},
 	Pulls,
-	// Without this date, a severity rule would accept every image that has no findings.
+	// The date of the first vulnerability scan must be restored. Without it, a pull rule that
+	// limits severity would accept every image that has no findings.
 	{Keys: []string{db.ScanningKey}, Treatment: AsFacts, Name: "first-scan", Codec: copyRecords(once)},
 	{Keys: []string{db.FixesList}, Treatment: AsFacts, Name: "fix-dates", Codec: copyLists(once), Hourly: true},
 	{Keys: []string{"scan:", "scans:"}, Treatment: AsFacts, Name: "findings", Codec: findingCodec, Hourly: true},

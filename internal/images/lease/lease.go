@@ -1,8 +1,8 @@
 // Package lease decides which of the processes that share a storage runs a background job. Each job
 // stores the current Term in a record of its own.
 //
-// A lease only saves work. A holder can pause for any time, so each job must stay safe when two
-// processes run it at once.
+// A lease only avoids duplicate work; it does not guarantee mutual exclusion. A holder can pause
+// for any length of time, so each job must stay safe when two processes run it at once.
 package lease
 
 import (
@@ -22,8 +22,8 @@ type Term struct {
 type Options struct {
 	// Duration is how long a term lasts after its renewal.
 	Duration time.Duration
-	// Exclusive says that no other process serves the storage, so that the term of a crashed
-	// process need not run out first.
+	// Exclusive means that no other process uses the storage. This process can then take the lease
+	// at once, without waiting for the term of a crashed process to expire.
 	Exclusive bool
 	// Holder identifies this process. Default: a random text.
 	Holder string
@@ -54,9 +54,10 @@ func (l *Lease) Holder() string { return l.opt.Holder }
 
 // Available reports whether this process may replace the stored term with its own.
 //
-// A term ends Duration after its renewal. If the holder's clock is ahead, it also ends once this
-// process has seen no renewal for Duration. A term from the far future ends immediately. A process
-// whose own clock is ahead takes the lease early, and then keeps it.
+// A term expires Duration after its renewal time. To tolerate a holder whose clock is ahead, a term
+// also expires once this process has seen no renewal for Duration, and a term whose renewal time is
+// far in the future expires immediately. If this process's own clock is ahead, it takes the lease
+// early, and then keeps it.
 func (l *Lease) Available(stored Term) bool {
 	if stored.Holder == "" || stored.Holder == l.opt.Holder || l.opt.Exclusive {
 		return true

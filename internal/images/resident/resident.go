@@ -1,4 +1,5 @@
-// Package resident keeps the list from which eviction chooses the least recently used blobs.
+// Package resident tracks when each large blob on the disk was last pushed or pulled, so that
+// eviction can choose the least recently used blobs.
 package resident
 
 import (
@@ -16,13 +17,14 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// residentList lists the blobs that are on the disk and could be evicted, with their sizes. An
-// entry has the timestamp of the last push or pull. The list is only a hint, which each survey
-// corrects.
+// residentList is the name of the list of the blobs that are on the disk and could be evicted. Each
+// entry has the blob's size, and the timestamp of its last push or pull. The list is only a hint,
+// which the evictor periodically corrects from the records of all blobs.
 const residentList = "resident:"
 
 const (
-	// usagePrecision is how often one process records the use of one blob.
+	// usagePrecision is the interval within which a process records repeated pulls of a blob only
+	// once.
 	usagePrecision = time.Minute
 	maxRecentUses  = 50_000
 )
@@ -31,7 +33,8 @@ const (
 type Recorder struct {
 	store     *images.Store
 	timestamp func() format.Timestamp
-	// RecordUseNow replaces these two fields.
+	// maxResident is the size in bytes up to which a blob is not recorded, and background runs the
+	// writes to the list. RecordUseNow replaces both for simulations.
 	maxResident int64
 	background  func(f func(context.Context))
 
@@ -43,7 +46,8 @@ type Recorder struct {
 	writing bool
 }
 
-// NewRecorder returns a disabled recorder for blobs of more than maxResident bytes.
+// NewRecorder returns a Recorder for blobs of more than maxResident bytes. It records nothing until
+// RecordUse is called.
 func NewRecorder(store *images.Store, maxResident int64) *Recorder {
 	records := store.DB().Records()
 	return &Recorder{
@@ -52,7 +56,7 @@ func NewRecorder(store *images.Store, maxResident int64) *Recorder {
 	}
 }
 
-// RecordUse makes the process record its pushes and pulls, which eviction needs.
+// RecordUse enables the recording of this process's pushes and pulls, which eviction needs.
 func (r *Recorder) RecordUse() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -74,7 +78,8 @@ func (r *Recorder) Used(d digest.Digest, size int64, pushed bool) {
 	}
 }
 
-// enqueue reports whether the caller must start writing the queue.
+// enqueue queues the use of a blob for writing, and reports whether the caller must start the
+// writer.
 func (r *Recorder) enqueue(d digest.Digest, size int64, pushed bool) (start bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -92,7 +97,7 @@ func (r *Recorder) enqueue(d digest.Digest, size int64, pushed bool) (start bool
 	return start
 }
 
-// Entry returns the entry of a blob with a size in bytes.
+// Entry returns the list entry for a blob with the given size in bytes and time of last use.
 func Entry(d digest.Digest, size int64, used format.Timestamp) format.ListEntry {
 	e := format.Add(db.PackDigest(d), used)
 	e.Size = uint64(size)
@@ -115,14 +120,17 @@ func (r *Recorder) write(ctx context.Context) {
 	}
 }
 
-// List reads the list. The names are results of db.PackDigest.
+// List reads the list of the evictable blobs on the disk. The name of each entry is a digest,
+// encoded by db.PackDigest.
 func List(ctx context.Context, from *images.Store) (*store.List, error) {
 	return from.DB().Records().List(ctx, residentList)
 }
 
-// Append adds or drops entries, even if the disk is full. It reorders the slice.
+// Append writes additions and removals to the list of the evictable blobs on the disk. It may use
+// the reserved disk space, so it works even if the disk is full. It reorders entries.
 func Append(ctx context.Context, store *images.Store, entries []format.ListEntry) error {
-	slices.SortFunc(entries, func(a, b format.ListEntry) int { return b.Timestamp.Time().Compare(a.Timestamp.Time()) }) // as Append requires
+	// Sort the entries newest first, as the store's Append requires.
+	slices.SortFunc(entries, func(a, b format.ListEntry) int { return b.Timestamp.Time().Compare(a.Timestamp.Time()) })
 	for batch := range slices.Chunk(entries, db.MaxAppendEntries) {
 		if err := store.DB().Records().Append(kv.UseReserve(ctx), residentList, batch...); err != nil {
 			return err

@@ -29,7 +29,7 @@ type Line struct {
 	Token json.RawMessage `json:"token,omitempty"`
 	End   *Counts         `json:"end,omitempty"` // last line only; proves that the file is complete
 
-	// Only a bucket has the following lines.
+	// The following kinds of lines occur only in a bucket, never in an export.
 	Manifest *Manifest           `json:"manifest,omitempty"`
 	Followed *Followed           `json:"followed,omitempty"`
 	Purged   *images.PurgeMarker `json:"purged,omitempty"`
@@ -77,8 +77,8 @@ type Tag struct {
 	// States holds the tag's current and earlier values, newest first. It is empty if the tag was
 	// deleted.
 	States []images.TagChange `json:"states,omitempty"`
-	// Deleted holds the states of a deleted tag, newest first, if an image that the tag pointed to
-	// still exists. Only a bucket has it.
+	// Deleted holds the history of a deleted tag, newest first, if an image that the tag pointed to
+	// still exists. It is set only in a bucket, never in an export.
 	Deleted []images.TagChange `json:"deleted,omitempty"`
 	images.TagTimes
 	// Immutable is the digest that an immutability rule has pinned the tag to.
@@ -91,8 +91,9 @@ type Manifest struct {
 	Digest     digest.Digest `json:"digest"`
 	MediaType  string        `json:"mediaType"`
 	images.ManifestTimes
-	// Blobs and Children list the references that a restore needs. They omit the references that
-	// the registry legitimately lacked, such as foreign layers.
+	// Blobs and Children list the blobs and child manifests that a restore needs. They omit
+	// references that are allowed to be missing and that the registry did not have, such as foreign
+	// layers.
 	Blobs    []digest.Digest `json:"blobs,omitempty"`
 	Children []digest.Digest `json:"children,omitempty"`
 	// Text holds the content. If the content is not valid UTF-8, Binary holds it instead.
@@ -117,7 +118,8 @@ func (m *Manifest) Content() []byte {
 	return []byte(m.Text)
 }
 
-// Followed is a repository that follows, or once followed, another registry; see images.Owner.
+// Followed describes a repository that is, or once was, replicated from another registry. It is the
+// backed-up form of images.Owner.
 type Followed struct {
 	Repository       string    `json:"repository"`
 	Source           string    `json:"source"`
@@ -128,7 +130,7 @@ type Followed struct {
 	Since            time.Time `json:"since,omitzero"`
 }
 
-// Entry is an entry of a list of the store; see format.ListEntry.
+// Entry is the backed-up form of a format.ListEntry, together with the name of its list.
 type Entry struct {
 	List      string           `json:"list"`
 	Name      []byte           `json:"name"`
@@ -137,14 +139,15 @@ type Entry struct {
 	Value     []byte           `json:"value,omitempty"`
 }
 
-// Record is a small record of the store; see format.Record.
+// Record is the backed-up form of a format.Record whose content is stored inline.
 type Record struct {
 	Name    string           `json:"name"`
 	Mtime   format.Timestamp `json:"mtime"`
 	Content []byte           `json:"content,omitempty"`
 }
 
-// LastPush returns when a tag that exists was last pushed, as far as the line says.
+// LastPush returns when the tag was last pushed or, if the line has no push time, when it was last
+// set. The tag must not be deleted.
 func (t *Tag) LastPush() time.Time {
 	if !t.Pushed.IsZero() {
 		return t.Pushed

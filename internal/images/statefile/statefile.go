@@ -68,7 +68,7 @@ const maxLine = 1 << 20
 // ErrMissing means that a source has no state file.
 var ErrMissing = errors.New("no state")
 
-// fileSource is a source that can have files next to its layouts.
+// fileSource is an import source that can contain other files besides its OCI layouts.
 type fileSource interface {
 	File(name string) (io.ReadCloser, int64, error)
 }

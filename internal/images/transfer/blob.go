@@ -21,8 +21,8 @@ const (
 	// this limit.
 	maxInterruptions = 3
 	minProgress      = 1 << 20
-	// uploadIDs is the number of candidate IDs that are tried to find or start a blob's upload; see
-	// Repository.upload.
+	// uploadIDs is how many deterministic upload IDs are tried for a blob before a random ID is
+	// used.
 	uploadIDs = 8
 )
 
@@ -208,8 +208,8 @@ type interruption struct{ error }
 
 func (e interruption) Unwrap() error { return e.error }
 
-// stream opens a blob of the source at an offset, and passes the reader to the function that the
-// caller provides.
+// stream opens a blob of the source at an offset, and passes a rate-limited reader to consume. It
+// wraps a failure to read from the source in an interruption.
 func (r *Repository) stream(ctx context.Context, ref images.Reference, offset int64, consume func(io.Reader) error) error {
 	content, err := r.copier.source.Blob(ctx, r.from, ref, offset)
 	if err != nil {

@@ -34,7 +34,8 @@ type Source interface {
 	Size(ctx context.Context, repository string, blob images.Reference) (int64, error)
 	// Referrers lists the manifests whose subject is d.
 	Referrers(ctx context.Context, repository string, d digest.Digest) ([]v1.Descriptor, error)
-	// CurrentReferrers is like Referrers, but ignores lists that may still name deleted referrers.
+	// CurrentReferrers is like Referrers, but ignores lists that may still name deleted referrers,
+	// such as the index under a referrers fallback tag.
 	CurrentReferrers(ctx context.Context, repository string, d digest.Digest) ([]v1.Descriptor, error)
 }
 
@@ -165,8 +166,9 @@ func (r *Repository) IsSparse(d digest.Digest) bool {
 }
 
 // CheckTag returns an error if a tag must not point to a manifest that Copy has stored, because the
-// manifest is an index whose images are all missing. An attached tag is never refused, because the
-// index under a fallback tag keeps listing deleted referrers.
+// manifest is an index whose images are all missing. It never refuses an attached tag, such as the
+// referrers fallback tag sha256-DIGEST, because the index under that tag may list only referrers
+// that have been deleted.
 func (r *Repository) CheckTag(tag string, d digest.Digest) error {
 	if images.AttachedTo(tag) != "" {
 		return nil
@@ -247,7 +249,8 @@ func IsRefusal(err error) bool {
 	return errors.As(err, &missing) || slices.ContainsFunc(refusals, func(e error) bool { return errors.Is(err, e) })
 }
 
-// RetryStorage is like Retry. It retries every error for which IsRefusal is false.
+// RetryStorage calls try, and retries it with exponential backoff if the target's storage fails. It
+// does not retry errors for which IsRefusal is true.
 func RetryStorage(ctx context.Context, try func() error) error {
 	return Retry(ctx, FirstPause, IsRefusal, try)
 }

@@ -54,9 +54,10 @@ func (r *Repository) Copy(ctx context.Context, d digest.Digest, mediaType string
 	return nil
 }
 
-// checkDeleted fails if the source's referrers API still lists a referrer that could not be
-// fetched. Any other missing referrer is assumed to have been deleted: the index under a fallback
-// tag keeps listing deleted referrers.
+// checkDeleted checks that the missing referrers of a subject were really deleted from the source.
+// It fails if the source's referrers API still lists one of them. Referrers that only the index
+// under a referrers fallback tag lists count as deleted, because that index is not updated on
+// deletion.
 func (r *Repository) checkDeleted(ctx context.Context, subject digest.Digest, missing map[digest.Digest]bool) error {
 	if len(missing) == 0 {
 		return nil

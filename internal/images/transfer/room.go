@@ -9,9 +9,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// Room makes copies wait until eviction has made room for them on the disk. It admits whole images,
-// because blobs are evicted only once their manifest is stored: a disk full of half-copied images
-// would stay full. It is safe for concurrent use, and several Copiers may share it.
+// Room makes copies wait until eviction has freed enough disk space for them. It admits whole
+// images rather than single blobs, because a blob can be evicted only after its manifest is stored,
+// so a disk full of half-copied images would stay full. It is safe for concurrent use, and several
+// Copiers may share it.
 type Room struct {
 	// Free returns how many more bytes the disk can hold.
 	Free func() int64
@@ -20,13 +21,16 @@ type Room struct {
 	Backlog func(ctx context.Context) (evicts, uploading bool)
 
 	mu       sync.Mutex
-	admitted int64     // the bytes that running copies may still write
-	idle     time.Time // since when copies have waited for room that nothing is making; or zero
+	admitted int64 // the bytes that running copies may still write
+	// idle is when waiting copies first saw that the backup had nothing to upload. It is zero if
+	// the disk had room or the backup was uploading at the last check.
+	idle time.Time
 }
 
 const (
 	roomInterval = 250 * time.Millisecond
-	// maxIdleWait gives the backup time to notice new images, and eviction time to remove them.
+	// maxIdleWait is how long copies keep waiting while the backup has nothing to upload. It gives
+	// the backup time to notice new images, and eviction time to remove them from the disk.
 	maxIdleWait = 2 * time.Minute
 	// maxRoomWait ends the wait of one image even if the bucket makes no progress.
 	maxRoomWait = time.Hour
@@ -59,7 +63,7 @@ func (r *Room) tryAdmit(ctx context.Context, bytes int64, overdue bool) bool {
 	return true
 }
 
-// mayGrow reports whether waiting can help.
+// mayGrow reports whether eviction may still free more disk space, so that waiting is worthwhile.
 func (r *Room) mayGrow(ctx context.Context) bool {
 	evicts, uploading := r.Backlog(ctx)
 	switch {
@@ -82,7 +86,8 @@ func (r *Repository) awaitRoom(ctx context.Context, references []images.Referenc
 		if opt.Room == nil || opt.DryRun || ref.Manifest || images.CheckDigest(ref.Digest) != nil {
 			continue
 		}
-		// After an error, assume that the blob is missing. Its copy retries, and reports the error.
+		// After an error, assume that the blob is missing. The transfer of the blob repeats the
+		// lookup, and reports the error.
 		if holder, _ := r.copier.target.Holder(ctx, ref.Digest); holder == "" {
 			missing += min(max(ref.Size, 0), maxStatedSize)
 		}

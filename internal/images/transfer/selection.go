@@ -28,8 +28,9 @@ func (s Selection) HasTag(name string) bool { return len(s.Tags) == 0 || s.Tags.
 // signature is.
 func (s Selection) MayNeed(tag string) bool { return s.HasTag(tag) || images.AttachedTo(tag) != "" }
 
-// Coverage finds the patterns of a Selection that match nothing. Such a pattern is either a typing
-// error or names something that the login cannot see, so a copy that ignores it is incomplete.
+// Coverage finds the patterns of a Selection that match nothing. Such a pattern is either a typo or
+// names something that the source hides from this user, so ignoring it would leave the copy
+// incomplete.
 type Coverage struct {
 	repositories, tags policy.Patterns // the patterns that have not matched yet
 	hasTag             bool            // some pattern for tags has matched
@@ -47,8 +48,9 @@ func (s Selection) Coverage() *Coverage {
 	return c
 }
 
-// alternatives expands a pattern with one pair of braces, such as shop/{app,api}, because each
-// alternative must match. Several pairs stay unexpanded, because not every combination need exist.
+// alternatives expands a pattern with one pair of braces, such as shop/{app,api}, so that each
+// alternative is required to match something. A pattern with several pairs is not expanded, because
+// not every combination is expected to exist.
 func alternatives(pattern string) (list []string) {
 	if strings.Count(pattern, "{") != 1 {
 		return []string{pattern}

@@ -47,8 +47,8 @@ func (s *Server) Client(t testing.TB) s3.Client {
 	return c
 }
 
-// Intercept passes each request to f first, which reports whether it has answered the request. A
-// nil function ends the interception.
+// Intercept passes each request to f first. If f returns true, it has answered the request, and the
+// server does not handle it. A nil f ends the interception.
 func (s *Server) Intercept(f func(http.ResponseWriter, *http.Request) bool) { s.intercept.Store(&f) }
 
 // Refuse answers all requests with an error of the S3 protocol, until Intercept is called.
