@@ -15,6 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
@@ -54,6 +55,9 @@ func unavailable(err error) string {
 	}
 	if errors.Is(err, store.ErrEvicted) {
 		return "a layer is only in the bucket, but this machine's configuration has no bucket section"
+	}
+	if errors.Is(err, delay.ErrDamaged) {
+		return delay.ErrDamaged.Error()
 	}
 	return backend.Reason(err)
 }

@@ -16,9 +16,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/porttest"
 )
 
-// startTwo starts a cluster of two registries, the first with a debug server. It also returns their
-// member names and data directories.
-func startTwo(t *testing.T, debug string) (machines []*running, names, dirs []string) {
+// startTwo starts a cluster of two registries, the first with a debug server. The lines in more are
+// added to both configuration files. It also returns their member names and data directories.
+func startTwo(t *testing.T, debug string, more ...string) (machines []*running, names, dirs []string) {
 	t.Helper()
 	secret := filepath.Join(t.TempDir(), "secret")
 	require.NoError(t, os.WriteFile(secret, []byte(peers.NewSecret()), 0o600))
@@ -27,6 +27,7 @@ func startTwo(t *testing.T, debug string) (machines []*running, names, dirs []st
 	var all sync.WaitGroup
 	for i, name := range names {
 		c := configFile{elliptics: fmt.Sprintf("embedded: %s\ncluster: [%s]\nclusterlisten: %s\nsecret: %s\n", dirs[i], strings.Join(names, ", "), name, secret)}
+		c.more = strings.Join(more, "\n")
 		if i == 0 && debug != "" {
 			c.http = "debug: {addr: " + debug + ", prometheus: {enabled: true}}"
 		}

@@ -4,10 +4,18 @@ import (
 	"fmt"
 	"net/http"
 	"testing"
+	"time"
 
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/ellipticstest"
+	"github.com/elliptics-registry/elliptics-registry/internal/admin/fsck"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/images"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
 // Two registries on the same groups agree on a delayed tag, and show its waiting image only to
@@ -45,4 +53,148 @@ mirror: {registries: [{name: docker.io, url: "%s", check: 0s, delay: 3d}]}
 	_, b = as(t, "alice", "GET", one.url+"/ui/repository/docker.io/library/app", nil, "Accept", "text/html")
 	require.Contains(t, string(b), waiting)
 	requireServed(one)
+}
+
+// delayedUpstream is an upstream registry whose repository library/app is mirrored with a delay.
+type delayedUpstream struct {
+	t      *testing.T
+	url    string
+	pushes int
+}
+
+func newDelayedUpstream(t *testing.T) *delayedUpstream {
+	return &delayedUpstream{t: t, url: run(t, configFile{elliptics: "embedded: " + t.TempDir()}.load(t)).url}
+}
+
+// config returns the mirror section of a registry that mirrors u.
+func (u *delayedUpstream) config(delay string) string {
+	return fmt.Sprintf(`mirror: {registries: [{name: docker.io, url: "%s", check: 0s, delay: %s}]}`, u.url, delay)
+}
+
+// push points a tag to a new manifest, and returns its digest.
+func (u *delayedUpstream) push(tag string) string {
+	u.pushes++
+	content := fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":"application/vnd.oci.image.index.v1+json","manifests":[],"annotations":{"n":"%d"}}`, u.pushes)
+	resp, b := request(u.t, "PUT", u.url+"/v2/library/app/manifests/"+tag, content, "Content-Type", "application/vnd.oci.image.index.v1+json")
+	require.Equal(u.t, http.StatusCreated, resp.StatusCode, string(b))
+	return digestOf(content)
+}
+
+// pull returns the digest that a mirror serves for a tag.
+func (u *delayedUpstream) pull(r *running, tag string) string {
+	u.t.Helper()
+	resp, b := request(u.t, "GET", r.url+"/v2/docker.io/library/app/manifests/"+tag, nil)
+	require.Equal(u.t, http.StatusOK, resp.StatusCode, string(b))
+	return digestOf(b)
+}
+
+// waiting returns a mirror's list of waiting images in JSON.
+func (u *delayedUpstream) waiting(r *running) string {
+	resp, b := request(u.t, "GET", r.url+"/ui/waiting", nil, "Accept", "application/json")
+	require.Equal(u.t, http.StatusOK, resp.StatusCode, string(b))
+	return string(b)
+}
+
+// The members of a cluster agree on a delayed tag, whichever member sees its move or releases it.
+func TestDelayedTagOnACluster(t *testing.T) {
+	t.Parallel()
+	u := newDelayedUpstream(t)
+	machines, _, _ := startTwo(t, "", u.config("3d"))
+	first := u.push("1")
+	require.Equal(t, first, u.pull(machines[0], "1"))
+	for i, m := range machines {
+		served, next := u.pull(m, "1"), u.push("1")
+		other := machines[1-i]
+		require.Equal(t, served, u.pull(other, "1"))
+		require.Contains(t, u.waiting(m), next)
+		require.Equal(t, served, u.pull(m, "1"))
+
+		store, err := images.New(m.Storage().Store(), images.Options{})
+		require.NoError(t, err)
+		registries, err := mirror.NewRegistries(store, []mirror.Registry{{Options: mirror.Options{Name: "docker.io", URL: u.url, Delay: 72 * time.Hour}}})
+		require.NoError(t, err)
+		_, err = registries.Release(t.Context(), mirror.Image{Repository: "docker.io/library/app", Tag: "1"})
+		registries.Close()
+		require.NoError(t, err)
+		require.Equal(t, next, u.pull(other, "1"))
+		require.NotContains(t, u.waiting(other), next)
+	}
+}
+
+// A read-only registry keeps the delay, and serves an image that is due, but stores nothing.
+func TestDelayedTagInReadOnlyMode(t *testing.T) {
+	t.Parallel()
+	u, storage := newDelayedUpstream(t), "embedded: "+t.TempDir()
+	var r *running
+	restart := func(delay string, readOnly bool) {
+		if r != nil {
+			r.end(t)()
+		}
+		settings := configFile{elliptics: storage, more: u.config(delay)}.load(t)
+		settings.Config.Storage.Maintenance.ReadOnly.Enabled = readOnly
+		r = run(t, settings)
+	}
+	restart("3d", false)
+	first := u.push("1")
+	require.Equal(t, first, u.pull(r, "1"))
+	second := u.push("1")
+	require.Equal(t, first, u.pull(r, "1"))
+	before := u.waiting(r)
+	require.Contains(t, before, second)
+
+	restart("3d", true)
+	u.push("1")
+	require.Equal(t, first, u.pull(r, "1"))
+	fresh := u.push("new")
+	require.Equal(t, fresh, u.pull(r, "new"))
+
+	restart("1s", true)
+	requireSoon(t, func() bool { return u.pull(r, "1") == second }, "the image that is due is not served")
+
+	restart("3d", true)
+	require.Equal(t, before, u.waiting(r))
+	require.Equal(t, first, u.pull(r, "1"))
+}
+
+// The lists of running images and of delayed tags can be repaired although no replica is intact.
+func TestDamagedListsAreProblems(t *testing.T) {
+	t.Parallel()
+	u := newDelayedUpstream(t)
+	r := run(t, configFile{elliptics: "embedded: " + t.TempDir(), more: u.config("3d")}.load(t))
+	records := r.Storage().Store()
+	damage := func(list string) {
+		w := kv.Write{Data: [][]byte{[]byte("not an entry")}, Timestamp: records.Now(), Flags: format.FlagsList, Append: true}
+		require.NoError(t, records.Groups().Store.Write(t.Context(), records.Groups().IDs[0], list, w))
+	}
+	repair := func(p problem.Problem) {
+		require.Contains(t, p.Remedy, "fsck --repair")
+		for _, dryRun := range []bool{true, false} {
+			report, err := fsck.Fsck(t.Context(), r.Storage(), fsck.Options{DryRun: dryRun})
+			require.NoError(t, err)
+			require.EqualValues(t, 1, report.Problems["damaged list"])
+		}
+	}
+
+	require.NoError(t, records.Append(t.Context(), db.RunningList, format.Add(" production", records.Now())))
+	damage(db.RunningList)
+	require.NoError(t, records.Append(t.Context(), db.RunningList, format.Add("app 1 production", records.Now())))
+	r.status().Rehearse(t, "running-list-damaged", repair)
+	list, err := records.List(t.Context(), db.RunningList)
+	require.NoError(t, err)
+	require.Equal(t, 2, list.Len())
+
+	first := u.push("1")
+	require.Equal(t, first, u.pull(r, "1"))
+	damage(db.DelayedList)
+	second := u.push("1")
+	require.Equal(t, first, u.pull(r, "1"))
+	fresh := u.push("new")
+	resp, b := request(t, "GET", r.url+"/v2/docker.io/library/app/manifests/new", nil)
+	require.Equal(t, http.StatusServiceUnavailable, resp.StatusCode)
+	require.NotEmpty(t, resp.Header.Get("Retry-After"))
+	require.Contains(t, string(b), "the list of delayed tags is damaged")
+	r.status().Rehearse(t, "mirror-delay-damaged", repair)
+	require.Equal(t, fresh, u.pull(r, "new"))
+	require.Equal(t, first, u.pull(r, "1"))
+	require.Contains(t, u.waiting(r), second)
 }

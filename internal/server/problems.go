@@ -32,6 +32,7 @@ func (s *Server) problemSources() []problem.Source {
 		{Name: "the tokens", Check: s.tokenProblems, Shared: true, Interval: checksInterval},
 		{Name: "the scans", Check: s.scanProblems, Shared: true, Interval: usageInterval},
 		{Name: "the running images", Check: s.runningProblems, Shared: true, Interval: time.Minute},
+		{Name: "the delayed tags", Check: s.delayProblems, Shared: true, Interval: time.Minute},
 		{Name: "the pull rules", Check: s.forecastProblems, Shared: true, Interval: usageInterval},
 	}
 }

@@ -19,6 +19,7 @@ import (
 )
 
 var (
+	runningDamaged     = problem.Define("running-list-damaged", problem.Warning)
 	runningStale       = problem.Define("running-list-stale", problem.Warning)
 	runningUnconfirmed = problem.Define("running-list-unconfirmed", problem.Warning)
 	runningDeleted     = problem.Define("running-image-deleted", problem.Critical)
@@ -68,7 +69,8 @@ func (s *Server) runningProblems(ctx context.Context) (list []problem.Problem, e
 	case err != nil:
 		return nil, err
 	case l.Damaged():
-		return nil, errors.New(`their list is damaged, so retention and the cache delete nothing; run "scrub"`)
+		return []problem.Problem{runningDamaged.New("The list of running images is damaged, so retention and the cache delete nothing.",
+			`Run "scrub". If the problem remains, report every environment again, and then run "fsck --repair", which keeps only the readable entries.`)}, nil
 	case l.Empty():
 		return nil, nil
 	}

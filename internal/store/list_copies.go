@@ -143,18 +143,9 @@ func (s *Records) Renew(ctx context.Context, name string) error {
 		// Take the timestamp before reading. Any append after this point is newer, and makes the
 		// conditional write below fail.
 		before := s.clock.Next()
-		var copies [][]byte
-		var damaged []uint32
-		for _, g := range gs.IDs {
-			b, err := gs.ReadGroupLog(ctx, g, name)
-			if kv.IsDamage(err) {
-				damaged = append(damaged, g)
-				b, err = gs.SalvageLog(ctx, g, name)
-			}
-			if err != nil {
-				return pathError("list", name, fmt.Errorf("group %d: %w", g, err))
-			}
-			copies = append(copies, b)
+		copies, damaged, err := s.readReplicas(ctx, name)
+		if err != nil {
+			return err
 		}
 		changed := false
 		for _, g := range damaged {
@@ -171,4 +162,32 @@ func (s *Records) Renew(ctx context.Context, name string) error {
 		}
 	}
 	return pathError("renew", name, quorum.ErrConcurrent)
+}
+
+// HasDamagedReplica reports whether Renew would replace a replica of a list. It reads the entire
+// list from every group, and writes nothing.
+func (s *Records) HasDamagedReplica(ctx context.Context, name string) (bool, error) {
+	_, damaged, err := s.readReplicas(ctx, name)
+	return len(damaged) > 0, err
+}
+
+// readReplicas returns each group's replica of a list, and the groups whose replica is corrupted. A
+// replica is corrupted if the storage says so, or if it has bytes that belong to no valid entry.
+func (s *Records) readReplicas(ctx context.Context, name string) (copies [][]byte, damaged []uint32, err error) {
+	for _, g := range s.groups.IDs {
+		b, err := s.groups.ReadGroupLog(ctx, g, name)
+		isUnreadable := kv.IsDamage(err)
+		if isUnreadable {
+			b, err = s.groups.SalvageLog(ctx, g, name)
+		}
+		if err != nil {
+			return nil, nil, pathError("list", name, fmt.Errorf("group %d: %w", g, err))
+		}
+		used, hasGaps := format.EachListEntry(b, func(format.ListEntry, []byte) {})
+		if isUnreadable || hasGaps || used < len(b) {
+			damaged = append(damaged, g)
+		}
+		copies = append(copies, b)
+	}
+	return copies, damaged, nil
 }

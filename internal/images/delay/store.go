@@ -3,6 +3,7 @@ package delay
 import (
 	"cmp"
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -16,6 +17,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
+
+// ErrDamaged means that a tag has no state, and that the list is corrupted. The tag may be new, or
+// its state may be lost.
+var ErrDamaged = errors.New(`the list of delayed tags is damaged, and may have lost this tag; "status" shows the remedy`)
 
 // Store keeps the states of tags in db.DelayedList, and is safe for concurrent use.
 //
@@ -64,6 +69,12 @@ func (s *Store) Waiting(ctx context.Context, prefix string) ([]Stored, error) {
 		return nil, err
 	}
 	return slices.DeleteFunc(decode(list, prefix), func(t Stored) bool { return len(t.Waiting) == 0 }), nil
+}
+
+// Damaged reports whether the list is corrupted, in which case it may have lost entries.
+func (s *Store) Damaged(ctx context.Context) (bool, error) {
+	list, err := s.list(ctx)
+	return list.Damaged(), err
 }
 
 func (s *Store) list(ctx context.Context) (*store.List, error) {

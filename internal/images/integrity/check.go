@@ -143,7 +143,7 @@ func (checker *Checker) Run(ctx context.Context, opt Options) error {
 		}
 		if !more {
 			a.rewriteDamaged(ctx)
-			return nil
+			return a.checkPrimaryLists(ctx)
 		}
 		a.laterPass = true
 		if opt.Checkpoint != nil {

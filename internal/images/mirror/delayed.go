@@ -49,14 +49,11 @@ func (m *Mirror) delayedManifest(ctx context.Context, repository, tag string, ca
 		err = &remote.Error{Upstream: m.up.URL.Host, Status: http.StatusNotFound, Err: fmt.Errorf("it no longer has %s", served)}
 	default:
 		// Moving on would let an attacker end the delay by deleting the previous image.
-		err = delayRefusal(m.cache.name(repository)+":"+tag, "the upstream registry has deleted its previous image")
+		err = &images.PolicyError{Rule: "mirror delay", Message: fmt.Sprintf(
+			"%s is delayed, and the upstream registry has deleted its previous image (to allow its current image: mirror release %[1]s)", m.cache.name(repository)+":"+tag)}
 		m.opt.Logger.Warn("cannot serve a delayed tag", "error", err) // containerd does not show the response.
 	}
 	return manifest, err
-}
-
-func delayRefusal(image, reason string) error {
-	return &images.PolicyError{Rule: "mirror delay", Message: fmt.Sprintf("%s is delayed, and %s (to allow its current image: mirror release %[1]s)", image, reason)}
 }
 
 // checkServed returns an error unless the mirror may look up the digest that a delayed tag serves.
@@ -100,7 +97,7 @@ func (m *Mirror) advance(ctx context.Context, repository, tag string) (now advan
 		return now, err
 	}
 	if old.Current() == "" && old.Damaged {
-		return now, delayRefusal(old.Repository+":"+tag, `the list of delayed tags is damaged, and may have lost this tag; run "scrub"`)
+		return now, fmt.Errorf("%s:%s: %w", old.Repository, tag, delay.ErrDamaged)
 	}
 	// A candidate with a date in the past would be due as soon as the clock is corrected.
 	if old.Moved.Sub(m.DB().Options().Now()) > maxClockSkew {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/delay"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirror"
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
@@ -365,7 +366,8 @@ func TestDamagedStateDoesNotMakeATagNew(t *testing.T) {
 		m.store, err = images.New(records, images.Options{})
 		require.NoError(t, err)
 		m.start(testDelay)
-		require.Contains(t, string(m.refused("app/manifests/stable", http.StatusForbidden, "DENIED").body), "mirror release")
+		_, err = m.Tagged(t.Context(), "app", "stable")
+		require.ErrorIs(t, err, delay.ErrDamaged)
 		_, err = m.registries.Release(t.Context(), mirror.Image{Repository: delayedName, Tag: "stable"})
 		require.NoError(t, err)
 		m.mustPull("amd64", second)

@@ -180,15 +180,22 @@ func (l *List) Environments() []Environment {
 	}
 	for e := range l.entries("") {
 		i, ok := positions[e.environment]
-		switch {
-		case !ok:
-		case e.state == unconfirmed:
+		if !ok {
+			// Damage has destroyed the environment's header. Its entries still protect images, so
+			// show it as stale, which prompts an operator to report or remove it.
+			i = len(all)
+			positions[e.environment] = i
+			all = append(all, Environment{Name: e.environment, Reported: e.since.Time().UTC().Truncate(time.Second), Stale: true})
+		}
+		switch e.state {
+		case unconfirmed:
 			all[i].Unconfirmed++
-		case e.state == departed:
+		case departed:
 			all[i].Departed++
 		default:
 			all[i].Images++
 		}
 	}
+	slices.SortFunc(all, func(a, b Environment) int { return strings.Compare(a.Name, b.Name) })
 	return all
 }

@@ -16,16 +16,21 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// maxEntries limits the entries of all environments together, because readers cache them.
-const maxEntries = 200_000
+const (
+	// maxEntries limits the entries of all environments together, because readers cache them.
+	maxEntries = 200_000
+	// maxEntriesPerReporter keeps one reporter from using up maxEntries, which would leave the new
+	// images of all other reporters unprotected.
+	maxEntriesPerReporter = maxEntries / 4
+)
 
 var (
 	// ErrInvalid means that a report is empty, or has an invalid name.
 	ErrInvalid = errors.New("the report is invalid")
 	// ErrOtherReporter means that an environment belongs to another reporter.
 	ErrOtherReporter = errors.New(`another user reports this environment; choose another name, or ask an administrator to run "running rm"`)
-	// ErrFull means that a report would exceed the limit for all environments.
-	ErrFull = fmt.Errorf(`all environments together are limited to %d tags and digests; remove unused environments with "running rm"`, maxEntries)
+	// ErrFull means that a report would exceed the limit for its reporter, or for all reporters.
+	ErrFull = errors.New(`remove unused environments with "running rm"`)
 	// ErrUnknown means that an environment does not exist.
 	ErrUnknown = errors.New("no such environment")
 )
@@ -131,11 +136,32 @@ func Replace(ctx context.Context, s *images.Store, r Report) error {
 			growth--
 		}
 	}
-	if growth > 0 && l.list.Len()+growth > maxEntries {
-		return ErrFull
+	if err := l.checkRoom(string(header.Value), growth); err != nil {
+		return err
 	}
 	// Write the header last, so that a list whose reports keep failing halfway becomes stale.
 	return l.write(ctx, append(changes, header))
+}
+
+// checkRoom fails with ErrFull unless a reporter may add the given number of entries. Without
+// authentication, reporters cannot be told apart, so only the total is limited.
+func (l *List) checkRoom(reporter string, growth int) error {
+	if growth <= 0 {
+		return nil
+	}
+	owned := 0
+	for _, e := range l.Environments() {
+		if e.Reporter == reporter {
+			owned += e.Images + e.Unconfirmed + e.Departed
+		}
+	}
+	switch {
+	case reporter != "" && owned+growth > maxEntriesPerReporter:
+		return fmt.Errorf("the environments of one reporter are limited to %d tags and digests; use another reporter, or %w", maxEntriesPerReporter, ErrFull)
+	case l.list.Len()+growth > maxEntries:
+		return fmt.Errorf("all environments together are limited to %d tags and digests; %w", maxEntries, ErrFull)
+	}
+	return nil
 }
 
 // hasShrunk reports whether a list has lost half of its repositories, or more than half of its
@@ -182,14 +208,17 @@ func Remove(ctx context.Context, s *images.Store, environment string) (int, erro
 	for _, e := range l.entriesOf(environment) {
 		changes = append(changes, format.Drop(e.name(), e.since))
 	}
+	removed := len(changes)
 	// Drop the header last, so that an interrupted removal can be repeated.
-	header, _ := l.list.Get(separator + environment)
-	return len(changes), l.write(ctx, append(changes, format.Drop(header.Name, header.Timestamp)))
+	if header, ok := l.list.Get(separator + environment); ok {
+		changes = append(changes, format.Drop(header.Name, header.Timestamp))
+	}
+	return removed, l.write(ctx, changes)
 }
 
 func readExisting(ctx context.Context, s *images.Store, environment string) (*List, error) {
 	l, err := Read(ctx, s)
-	if err == nil && !l.list.Has(separator+environment) {
+	if err == nil && !l.list.Has(separator+environment) && len(l.entriesOf(environment)) == 0 {
 		err = fmt.Errorf("%.110q: %w", environment, ErrUnknown)
 	}
 	return l, err

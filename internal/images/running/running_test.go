@@ -14,6 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/imagestest"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/running"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
 )
 
@@ -30,6 +31,15 @@ func reportOf(environment string, names ...string) running.Report {
 	for _, name := range names {
 		repository, reference, _ := strings.Cut(name, ":")
 		r.Images = append(r.Images, running.Image{Repository: repository, Reference: reference})
+	}
+	return r
+}
+
+// reportOfSize returns a report of n different tags.
+func reportOfSize(environment, reporter string, n int) running.Report {
+	r := running.Report{Environment: environment, Reporter: reporter}
+	for i := range n {
+		r.Images = append(r.Images, running.Image{Repository: "a", Reference: strconv.Itoa(i)})
 	}
 	return r
 }
@@ -134,11 +144,7 @@ func TestRefusedReportsChangeNothing(t *testing.T) {
 	other := reportOf("production", "app:2")
 	other.Reporter = "robot:other"
 	require.ErrorIs(t, running.Replace(t.Context(), r.Store, other), running.ErrOtherReporter)
-	huge := reportOf("huge")
-	for i := range 200_000 {
-		huge.Images = append(huge.Images, running.Image{Repository: "a", Reference: strconv.Itoa(i)})
-	}
-	require.ErrorIs(t, running.Replace(t.Context(), r.Store, huge), running.ErrFull)
+	require.ErrorIs(t, running.Replace(t.Context(), r.Store, reportOfSize("huge", "", 200_000)), running.ErrFull)
 	require.Equal(t, before, r.list().Environments())
 
 	_, err := running.Remove(t.Context(), r.Store, "production")
@@ -180,4 +186,30 @@ func TestDamagedListProtectsEveryImage(t *testing.T) {
 	protected, err := new(running.Guard).Protects(t.Context(), restarted, "other", digest.FromString("any"))
 	require.NoError(t, err)
 	require.True(t, protected)
+}
+
+func TestReporterCannotFillTheList(t *testing.T) {
+	r := newRegistry(t)
+	replace := func(environment, reporter string, n int) error {
+		return running.Replace(t.Context(), r.Store, reportOfSize(environment, reporter, n))
+	}
+	require.NoError(t, replace("large", "robot:greedy", 49_999))
+	require.NoError(t, replace("small", "robot:greedy", 1))
+	require.NoError(t, replace("large", "robot:greedy", 40_000), "a report without new images always fits")
+	err := replace("small", "robot:greedy", 2)
+	require.ErrorIs(t, err, running.ErrFull, "departed images count")
+	require.ErrorContains(t, err, "one reporter")
+	require.NoError(t, replace("production", "robot:k8s", 2))
+}
+
+func TestEnvironmentWithoutHeaderCanBeRemoved(t *testing.T) {
+	r := newRegistry(t)
+	records := r.DB().Records()
+	require.NoError(t, records.Append(t.Context(), db.RunningList, format.Add("app 1 production", records.Now())))
+	require.Equal(t, [3]int{1, 0, 0}, r.counts())
+	require.True(t, r.list().Environments()[0].Stale)
+	n, err := running.Remove(t.Context(), r.Store, "production")
+	require.NoError(t, err)
+	require.Equal(t, 1, n)
+	require.True(t, r.list().Empty())
 }
