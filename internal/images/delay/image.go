@@ -6,12 +6,13 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// Image is a waiting image, as commands and pages show it.
+// Image describes an image that a delayed tag does not serve yet, for commands and web pages.
 type Image struct {
 	Repository string        `json:"repository"`
 	Tag        string        `json:"tag"`
 	Digest     digest.Digest `json:"digest"`
 	Served     digest.Digest `json:"served"` // the image that clients get meanwhile
 	Since      time.Time     `json:"since"`
-	Until      time.Time     `json:"until"` // the image waits longer if upstream cannot confirm it then
+	// Until is when the delay ends. The image waits longer if upstream is unavailable at that time.
+	Until time.Time `json:"until"`
 }

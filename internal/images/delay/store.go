@@ -24,11 +24,13 @@ var ErrDamaged = errors.New(`the list of delayed tags is damaged, and may have l
 
 // Store keeps the states of tags in db.DelayedList, and is safe for concurrent use.
 //
-// Each digest of a tag is one entry, named REPOSITORY:TAG@DIGEST. The Size of a candidate's entry
-// is Candidate.Since in nanoseconds since 1970. Served digests have the Size 0, and are ordered by
-// their timestamps. A change writes only the entries that differ, with the timestamp of the read on
-// which it is based. Registries therefore need no lock: a slow comparison cannot undo a later
-// decision.
+// Each digest of a tag is one list entry, named REPOSITORY:TAG@DIGEST. For a waiting digest, the
+// entry's field Size holds Candidate.Since, in nanoseconds since 1970. For a served digest, Size is
+// 0, and the timestamps of the entries give the order in which the digests were served.
+//
+// Registries that share the storage need no lock. Write appends only the entries that have changed,
+// and gives them the timestamp of the preceding Read. A registry that waits long for upstream
+// between the two calls therefore cannot undo a decision that was stored in the meantime.
 type Store struct {
 	records *store.Records
 	last    atomic.Pointer[store.List] // the result of the last successful read
@@ -86,8 +88,8 @@ func (s *Store) list(ctx context.Context) (*store.List, error) {
 	return list, nil
 }
 
-// Write replaces a state that Read has returned. Apart from its current digest, the next state must
-// have no new served digest.
+// Write changes the state of a tag from old, which Read has returned, to next. The only digest that
+// next may add to Served is its current digest.
 func (s *Store) Write(ctx context.Context, old Stored, next Tag) error {
 	name := func(d digest.Digest) string { return images.Name(old.Repository, old.Name, d) }
 	var entries []format.ListEntry
@@ -110,7 +112,8 @@ func (s *Store) Write(ctx context.Context, old Stored, next Tag) error {
 	if len(entries) == 0 {
 		return nil
 	}
-	// A mirror keeps serving on a full disk, so it must still note new tags and withdrawn images.
+	// Use the reserved disk space. A mirror keeps serving on a full disk, so it must still record
+	// which digest a new tag serves, and which candidates upstream has withdrawn.
 	if err := s.records.Append(kv.UseReserve(ctx), db.DelayedList, entries...); err != nil {
 		return err
 	}

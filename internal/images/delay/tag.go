@@ -16,17 +16,19 @@ const (
 	// maxServed limits how many served digests a tag remembers.
 	maxServed = 10
 	// maxWaiting limits the candidates of a tag. Beyond the limit, a new candidate replaces the
-	// newest one, so that the older ones still mature.
+	// newest candidate, so that the older candidates still reach the end of their delay.
 	maxWaiting = 100
 )
 
 // Tag is the state of a delayed tag. The zero value is a tag that has never been served. Methods
 // return a new state, and do not modify the receiver's slices.
 type Tag struct {
-	// Served lists the digests that were served, the current one last. It omits those that
-	// upstream has taken back, so a second hijack with the same image waits again.
+	// Served lists the digests that were served, with the current digest last. If upstream returns
+	// to an earlier digest, the later digests are removed, so a second hijack with the same image
+	// is delayed again.
 	Served []digest.Digest
-	// Waiting lists the digests that the tag has pointed to since, the oldest first.
+	// Waiting lists the digests that the tag has had upstream after the current digest, oldest
+	// first.
 	Waiting []Candidate
 }
 
@@ -53,7 +55,8 @@ type Observation struct {
 	TagDeleted bool
 	// IsBlocked reports whether an operator has blocked a digest.
 	IsBlocked func(digest.Digest) bool
-	// Check is called only for candidates that are due.
+	// Check asks upstream whether it still has a digest. It is called only for a candidate that is
+	// about to be served.
 	Check func(digest.Digest) Availability
 }
 
@@ -70,7 +73,7 @@ func (t Tag) Next(o Observation, delay time.Duration) Tag {
 	t = t.observe(o)
 	t.Waiting = slices.DeleteFunc(slices.Clone(t.Waiting), func(c Candidate) bool { return o.IsBlocked(c.Digest) })
 	if o.Digest == "" {
-		return t // Upstream may have taken the candidates back.
+		return t // Without the tag's value, a withdrawal of a candidate would go unnoticed.
 	}
 	hasUsableImage := t.Current() != "" && !o.IsBlocked(t.Current())
 	for i := len(t.Waiting) - 1; i >= 0; i-- {
@@ -92,7 +95,8 @@ func (t Tag) Next(o Observation, delay time.Duration) Tag {
 	return t
 }
 
-// observe records the tag's value upstream. A return to a known digest takes back all later ones.
+// observe records the tag's value upstream. If the tag has returned to a digest that was served or
+// is waiting, the digests that appeared after that digest count as withdrawn, and are removed.
 func (t Tag) observe(o Observation) Tag {
 	position := t.Position(o.Digest)
 	switch {

@@ -14,14 +14,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
 )
 
-// maxClockSkew is how far the clock may be behind the last move of a delayed tag.
+// maxClockSkew is how far in the future the last move of a delayed tag may lie before this
+// registry's clock counts as wrong.
 const maxClockSkew = time.Minute
 
-// isDelayed reports whether Options.Delay applies to a tag. Signatures must stay current.
+// isDelayed reports whether Options.Delay applies to a tag. Tags that hold another image's
+// signatures or attestations are never delayed, because clients need their current content.
 func (m *Mirror) isDelayed(tag string) bool { return m.opt.Delay > 0 && images.AttachedTo(tag) == "" }
 
-// delayedManifest returns the manifest that a delayed tag should point to. It replaces revalidate,
-// and has the same errors. If the tag is not cached, cached is nil.
+// delayedManifest returns the manifest that a delayed tag should point to. It is the counterpart of
+// revalidate for delayed tags, and reports upstream failures in the same way. The argument "cached"
+// is the manifest of the cached tag, or nil if the tag is not cached.
 func (m *Mirror) delayedManifest(ctx context.Context, repository, tag string, cached *images.Manifest) (*images.Manifest, error) {
 	now, err := m.advance(ctx, repository, tag)
 	served := now.Current()
@@ -48,15 +51,19 @@ func (m *Mirror) delayedManifest(ctx context.Context, repository, tag string, ca
 	case cached != nil:
 		err = &remote.Error{Upstream: m.up.URL.Host, Status: http.StatusNotFound, Err: fmt.Errorf("it no longer has %s", served)}
 	default:
-		// Moving on would let an attacker end the delay by deleting the previous image.
+		// Refuse the pull instead of serving the tag's new image. Otherwise, an attacker could end
+		// the delay by deleting the previous image.
 		err = &images.PolicyError{Rule: "mirror delay", Message: fmt.Sprintf(
 			"%s is delayed, and the upstream registry has deleted its previous image (to allow its current image: mirror release %[1]s)", m.cache.name(repository)+":"+tag)}
-		m.opt.Logger.Warn("cannot serve a delayed tag", "error", err) // containerd does not show the response.
+		// Log the reason too, because containerd does not show the body of the response.
+		m.opt.Logger.Warn("cannot serve a delayed tag", "error", err)
 	}
 	return manifest, err
 }
 
-// checkServed returns an error unless the mirror may look up the digest that a delayed tag serves.
+// checkServed returns an error if a delayed tag has no digest to serve, if upstream refuses the
+// served image, or if the tag could not be resolved upstream. If upstream refuses only the tag's
+// newer image, the served image is still allowed.
 func (m *Mirror) checkServed(ctx context.Context, repository, tag string, now advanced) error {
 	served := now.Current()
 	var failed *remote.Error
@@ -64,12 +71,13 @@ func (m *Mirror) checkServed(ctx context.Context, repository, tag string, now ad
 	switch {
 	case now.upstreamErr != nil && (!isRefused || served == ""):
 		return now.upstreamErr
-	case served == "": // Only a block keeps a new tag from being served.
+	case served == "": // The tag is new, and would have a digest if its image were not blocked.
 		return m.checkBlocked(ctx, repository, tag, now.upstream)
 	case served == now.upstream:
 		return nil
 	}
-	// Upstream's verdict on the tag concerns another image, so ask about the served one.
+	// Upstream's response for the tag was about another image than the served image. Ask separately
+	// whether upstream refuses the served image.
 	_, err := m.resolve(ctx, repository, string(served))
 	if err != nil && isRefused {
 		return now.upstreamErr
@@ -84,12 +92,13 @@ func (m *Mirror) checkServed(ctx context.Context, repository, tag string, now ad
 type advanced struct {
 	delay.Tag
 	upstream    digest.Digest // the tag's value upstream
-	upstreamErr error         // why upstream is empty
+	upstreamErr error         // why the tag could not be resolved upstream
 	checkErr    error         // why a candidate that is due could not be checked
 }
 
-// advance compares a delayed tag with upstream, and stores its next state. The error is a failure
-// of the storage or of the clock. The result then has the last known state, which may be empty.
+// advance compares a delayed tag with upstream, and stores its next state. Upstream failures are
+// reported in the fields of the result. An error means that the storage has failed or that the
+// clock is wrong. The result then holds the last known state, which may be empty.
 func (m *Mirror) advance(ctx context.Context, repository, tag string) (now advanced, err error) {
 	old, err := m.readDelayed(ctx, repository, tag)
 	now.Tag = old.Tag
@@ -99,7 +108,8 @@ func (m *Mirror) advance(ctx context.Context, repository, tag string) (now advan
 	if old.Current() == "" && old.Damaged {
 		return now, fmt.Errorf("%s:%s: %w", old.Repository, tag, delay.ErrDamaged)
 	}
-	// A candidate with a date in the past would be due as soon as the clock is corrected.
+	// If the clock is behind, a new candidate would be recorded with a time in the past. Its delay
+	// would then end early, as soon as the clock is corrected.
 	if old.Moved.Sub(m.DB().Options().Now()) > maxClockSkew {
 		return now, fmt.Errorf("the tag last moved at %s, which is ahead of this registry's clock; see 'A clock was wrong' in the runbooks", old.Moved.UTC().Format(time.RFC3339))
 	}
@@ -149,8 +159,8 @@ func (m *Mirror) resolve(ctx context.Context, repository, reference string) (dig
 	return got.Digest, nil
 }
 
-// readDelayed returns the state of a delayed tag. If the tag was cached while the delay was off,
-// its cached digest becomes the served one.
+// readDelayed returns the state of a delayed tag. If the tag was cached or moved while the delay
+// was off, readDelayed first records the cached digest as the served digest.
 func (m *Mirror) readDelayed(ctx context.Context, repository, tag string) (delay.Stored, error) {
 	name := m.cache.name(repository)
 	stored, err := m.delayed.Read(ctx, name, tag)

@@ -2,14 +2,16 @@ package running
 
 // This file has the documents of the JSON API that the server and the commands share.
 
-// Receipt is the response to a report. It counts tags and digests separately.
+// Receipt is the response to a report. In its counts, a tag and a digest are two references, even
+// if they name the same image.
 type Receipt struct {
 	Environment Environment `json:"environment"`
-	// Others is the number of references of other registries, and OtherHosts names these
-	// registries.
+	// Others is the number of reported references that belong to other registries. OtherHosts lists
+	// the host names of those registries.
 	Others     int      `json:"others"`
 	OtherHosts []string `json:"other_hosts"`
-	// Denied lists the references in repositories on which the reporter may not report.
+	// Denied lists the references that were ignored, because the reporter lacks the report
+	// permission for their repositories.
 	Denied  []string  `json:"denied"`
 	Missing []Missing `json:"missing"`
 	// Warning says why the images may not be protected, or is "".
@@ -21,7 +23,7 @@ type EnvironmentList struct {
 	Environments []Environment `json:"environments"`
 }
 
-// Release is the response to Confirm or Remove.
+// Release is the response to a request that confirms or removes an environment.
 type Release struct {
 	Environment string `json:"environment"`
 	Images      int    `json:"images"` // the number of affected tags and digests

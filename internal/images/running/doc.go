@@ -4,11 +4,12 @@
 // All data is in one list (db.RunningList), so a reader gets a consistent state from one cached
 // read. The list has two kinds of entries:
 //
-//	" ENVIRONMENT"                       the last report; the value is the reporter
-//	"REPOSITORY REFERENCE ENVIRONMENT"   a tag or digest; Size is its state
+//	" ENVIRONMENT"                       the header: the time and the user of the last report
+//	"REPOSITORY REFERENCE ENVIRONMENT"   a tag or digest; the field Size holds its state
 //
-// An image is protected for as long as it has an entry, in any state. Time alone never removes an
-// entry. Only a report does, so the protection outlasts a reporter that has stopped.
+// An image is protected for as long as it has an entry, in any state. An entry never expires by
+// itself: only a later report or Remove deletes it. The protection therefore continues if the
+// reporter stops. A report is suspicious if it is much shorter than the previous report.
 //
 //	          a report omits it               a report omits it seven days later
 //	listed ----------------------> departed -------------------------------------> removed
@@ -16,6 +17,7 @@
 //	   | a suspicious report omits it | Confirm
 //	   +-------> unconfirmed ---------+
 //
-// Reports need no lock. A report removes an entry with the timestamp of the version that it has
-// read, so a concurrent report that lists the image again always wins.
+// Reports need no lock. A report gives the tombstone of an entry the timestamp of the version that
+// it has read. If a concurrent report lists the image again, its entry is newer than the tombstone,
+// and wins.
 package running

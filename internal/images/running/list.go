@@ -16,11 +16,14 @@ import (
 const (
 	// RollbackPeriod is how long an image stays protected after it has left an environment.
 	RollbackPeriod = 7 * 24 * time.Hour
-	// StaleAfter is the age at which a report is stale. It allows for daily reports.
+	// StaleAfter is the age at which an environment's last report counts as stale. It is long
+	// enough for an environment that is reported once a day.
 	StaleAfter = 48 * time.Hour
 )
 
-// state is the state of an entry. Its values are stored.
+// state says why an entry is kept: its image is in the last report (listed), was omitted by a
+// report that is not trusted (unconfirmed), or has stopped running (departed). The numbers are
+// stored, so they must not change.
 type state uint64
 
 const (
@@ -29,7 +32,9 @@ const (
 	departed    state = 2
 )
 
-// separator occurs in no name, and sorts before every character that does.
+// separator joins the repository, the reference, and the environment in the name of an entry. It
+// occurs in none of them, and sorts before all of their characters, so entries are sorted by
+// repository first.
 const separator = " "
 
 // entry is a tag or digest in one environment.
@@ -43,7 +48,7 @@ func (e entry) name() string {
 	return e.repository + separator + e.reference + separator + e.environment
 }
 
-// in returns the list entry that puts e into a state.
+// in returns the list entry to append in order to give e the state s at the time ts.
 func (e entry) in(s state, ts format.Timestamp) format.ListEntry {
 	added := format.Add(e.name(), ts)
 	added.Size = uint64(s)
@@ -94,7 +99,7 @@ func (l *List) withPrefix(prefix string) iter.Seq[format.ListEntry] {
 	}
 }
 
-// entries yields the entries of images whose names begin with a prefix, in order.
+// entries is like withPrefix, but skips the headers of environments, and decodes the other entries.
 func (l *List) entries(prefix string) iter.Seq[entry] {
 	return func(yield func(entry) bool) {
 		for e := range l.withPrefix(prefix) {
@@ -131,7 +136,8 @@ func (l *List) WhereAny(repository string) (environments []string) {
 	return slices.Compact(environments)
 }
 
-// Protects is like Where, but also counts an image that is kept for a rollback.
+// Protects reports whether any environment runs exactly this tag or digest, or keeps it for a
+// rollback. It does no I/O.
 func (l *List) Protects(repository, reference string) bool {
 	if l.Empty() {
 		return false
@@ -152,7 +158,8 @@ func (l *List) Repositories() (names []string) {
 	return slices.Compact(names)
 }
 
-// Environment describes a named list of running images. It counts tags and digests separately.
+// Environment summarizes the running images of one place, such as a Kubernetes cluster. In its
+// counts, a tag and a digest are two references, even if they name the same image.
 type Environment struct {
 	Name     string    `json:"name"`
 	Reporter string    `json:"reporter"` // "" without authentication
@@ -160,9 +167,10 @@ type Environment struct {
 	Stale    bool      `json:"stale"`    // the last report is older than StaleAfter
 	// Images is the number of references in the last report.
 	Images int `json:"images"`
-	// Unconfirmed is the number of references that are protected until Confirm is called.
+	// Unconfirmed is the number of references that were omitted by a much shorter report, or after
+	// the reporter lost a permission. They count as running until Confirm is called.
 	Unconfirmed int `json:"unconfirmed"`
-	// Departed is the number of references that are protected for a rollback.
+	// Departed is the number of references that no longer run, but are kept for a rollback.
 	Departed int `json:"departed"`
 }
 

@@ -30,8 +30,9 @@ type Missing struct {
 	Until time.Time `json:"until,omitzero"`
 }
 
-// FindMissing returns the images of a list that do not exist, in order. It omits a digest that is
-// restored together with a missing tag.
+// FindMissing returns those of the given images that this registry lacks, in the given order. If
+// both a tag and the digest of its last manifest are missing, it returns only the tag, because
+// restoring the tag also restores the manifest.
 func FindMissing(ctx context.Context, s *images.Store, list []Image) (missing []Missing, err error) {
 	results, manifests := make([]*Missing, len(list)), make([]digest.Digest, len(list))
 	err = concurrently(ctx, len(list), func(ctx context.Context, i int) (err error) {
@@ -54,8 +55,9 @@ func FindMissing(ctx context.Context, s *images.Store, list []Image) (missing []
 	return slices.DeleteFunc(missing, func(m Missing) bool { return covered[m.Image] }), nil
 }
 
-// checkImage returns nil if an image exists. Otherwise it also returns the image's last manifest,
-// or "".
+// checkImage describes an image that is missing, or returns nil if the image exists. For a missing
+// image, it also returns the digest of the manifest that the image last had, or "" if none is
+// known.
 func checkImage(ctx context.Context, d *db.DB, image Image) (*Missing, digest.Digest, error) {
 	m, manifest := &Missing{Image: image.String()}, digest.Digest(image.Reference)
 	if !isDigest(image.Reference) {
@@ -85,8 +87,8 @@ func checkImage(ctx context.Context, d *db.DB, image Image) (*Missing, digest.Di
 	return m, manifest, nil
 }
 
-// Affected returns the sorted environments that would miss an image if the given tags and manifest
-// were deleted. The digest is "" if the manifest stays.
+// Affected returns the sorted environments that run an image that a deletion would remove. The
+// deletion removes the given tags and the manifest d. If it removes only tags, d is "".
 func (l *List) Affected(ctx context.Context, repository string, tags []string, d digest.Digest) (environments []string, err error) {
 	if d != "" {
 		running, err := l.Images(ctx, repository)

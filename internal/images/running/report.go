@@ -35,8 +35,9 @@ var (
 	ErrUnknown = errors.New("no such environment")
 )
 
-// namePattern admits the names of hosts and of kubectl's contexts, but nothing that a shell
-// interprets, because the status advises commands that contain the name.
+// namePattern matches valid names of environments. It admits host names and the names of kubectl's
+// contexts. It admits no character that a shell interprets, because operators copy names from the
+// status into commands.
 var namePattern = regexp.MustCompile(`^[\pL\pN][\pL\pN._:@/-]{0,99}$`)
 
 // CheckName returns an error unless name is a valid name of an environment.
@@ -72,16 +73,18 @@ type Report struct {
 	Environment string
 	Reporter    string // the user; "" without authentication
 	Images      []Image
-	// Covers reports whether the reporter may report on a repository. If it is nil, the reporter
-	// may report on all of them. The caller must leave other repositories out of Images.
+	// Covers reports whether the reporter has the report permission for a repository. A nil Covers
+	// permits all repositories. Images must contain only permitted repositories; Replace does not
+	// check that.
 	Covers func(repository string) bool
 }
 
-// Replace stores a report. An unchanged list costs one write. If Replace is interrupted, the next
-// report completes the update.
+// Replace replaces an environment's running images with those of a report. If they are unchanged,
+// it costs one write. If Replace is interrupted, the next report completes the update.
 //
-// Images that the report omits stay protected for RollbackPeriod. They stay protected until Confirm
-// if the list has shrunk suspiciously, or if the reporter has lost the permission for them.
+// Images that the report omits stay protected for RollbackPeriod. In two cases, that period begins
+// only when Confirm is called: if the report is much shorter than the previous report, and if the
+// reporter has lost the permission for the image's repository.
 func Replace(ctx context.Context, s *images.Store, r Report) error {
 	if err := CheckName(r.Environment); err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalid, err)
@@ -139,7 +142,8 @@ func Replace(ctx context.Context, s *images.Store, r Report) error {
 	if err := l.checkRoom(string(header.Value), growth); err != nil {
 		return err
 	}
-	// Write the header last, so that a list whose reports keep failing halfway becomes stale.
+	// The header holds the time of the last report. Write it last, so that the environment becomes
+	// stale if its reports keep failing halfway.
 	return l.write(ctx, append(changes, header))
 }
 
@@ -164,8 +168,9 @@ func (l *List) checkRoom(reporter string, growth int) error {
 	return nil
 }
 
-// hasShrunk reports whether a list has lost half of its repositories, or more than half of its
-// references. The end of a rollout, which replaces images, causes neither.
+// hasShrunk reports whether a report has at most half as many repositories as the previous report,
+// or fewer than half as many references. Exactly half of the references is normal: during a
+// rollout, both the old and the new images run, and afterwards only the new images do.
 func hasShrunk(old []entry, reported map[Image]bool) bool {
 	references, before, after := 0, make(map[string]bool), make(map[string]bool)
 	for _, e := range old {
@@ -209,7 +214,8 @@ func Remove(ctx context.Context, s *images.Store, environment string) (int, erro
 		changes = append(changes, format.Drop(e.name(), e.since))
 	}
 	removed := len(changes)
-	// Drop the header last, so that an interrupted removal can be repeated.
+	// Drop the header last, so that the environment keeps its reporter if the removal is
+	// interrupted.
 	if header, ok := l.list.Get(separator + environment); ok {
 		changes = append(changes, format.Drop(header.Name, header.Timestamp))
 	}
@@ -235,7 +241,8 @@ func (l *List) entriesOf(environment string) (entries []entry) {
 
 // write appends changes to the stored list, one batch after the other.
 func (l *List) write(ctx context.Context, changes []format.ListEntry) error {
-	// Retention also runs on a full disk, so the lists that restrain it must stay writable.
+	// Retention also runs on a full disk, and would delete images that could not be reported. So
+	// let these writes use the reserved disk space.
 	ctx, cancel := l.images.DB().Detach(kv.UseReserve(ctx))
 	defer cancel()
 	for batch := range slices.Chunk(changes, db.MaxAppendEntries) {

@@ -13,15 +13,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Images returns the sorted environments of each manifest of a repository that runs. A manifest
-// runs if its digest or one of its tags was reported. The indexes that list such a manifest also
-// run, and so do its platforms. The result may include deleted manifests. Images costs a few reads
-// for each running image, and none for a repository without any.
+// Images maps each running manifest of a repository to the sorted environments that run it. A
+// manifest runs if its digest or one of its tags was reported. The indexes that list such a
+// manifest also count as running, and so do the platform manifests of a reported index. The result
+// may include deleted manifests. Images costs a few reads for each running image, and no read if
+// the repository has no running image.
 func (l *List) Images(ctx context.Context, repository string) (map[digest.Digest][]string, error) {
 	return l.resolve(ctx, repository, entry.runs)
 }
 
-// resolve implements Images for the selected entries.
+// resolve is like Images, but considers the entries for which the function "selected" returns true.
 func (l *List) resolve(ctx context.Context, repository string, selected func(entry) bool) (map[digest.Digest][]string, error) {
 	byReference := make(map[string][]string)
 	for e := range l.entries(repository + separator) {
@@ -64,7 +65,8 @@ func concurrently(ctx context.Context, n int, f func(ctx context.Context, i int)
 	return g.Wait()
 }
 
-// manifestsOf returns the manifest of a tag or digest, with its indexes and its platforms.
+// manifestsOf returns the manifest that a tag or digest names, the indexes that list that manifest,
+// and, if it is an index, the manifests that it lists.
 func (l *List) manifestsOf(ctx context.Context, repository, reference string) ([]digest.Digest, error) {
 	d := digest.Digest(reference)
 	if !isDigest(reference) {
@@ -117,8 +119,8 @@ func closure(ctx context.Context, repository string, start digest.Digest, next r
 	return slices.Collect(maps.Keys(seen)), nil
 }
 
-// indexes returns the indexes that list a manifest. Some runtimes report the digest of a platform,
-// although the pod names the index.
+// indexes returns the indexes that list a manifest. They need protection too, because some
+// container runtimes report the digest of a platform manifest, although the pod pulls the index.
 func (l *List) indexes(ctx context.Context, repository string, d digest.Digest) (indexes []digest.Digest, err error) {
 	backrefs, err := l.images.DB().Records().List(ctx, db.BackrefList(repository, d))
 	for e := range backrefs.All() {
@@ -129,7 +131,8 @@ func (l *List) indexes(ctx context.Context, repository string, d digest.Digest) 
 	return indexes, err
 }
 
-// platforms returns the manifests that an index lists, as long as the index can be restored.
+// platforms returns the manifests that the index d lists. It returns none if d is not an index, or
+// if d is deleted and can no longer be restored.
 func (l *List) platforms(ctx context.Context, repository string, d digest.Digest) (platforms []digest.Digest, err error) {
 	rec, err := l.images.DB().Records().Read(ctx, db.ManifestKey(repository, d))
 	if err != nil || !db.Visible(rec) && !db.Restorable(rec) {
@@ -151,14 +154,15 @@ func (l *List) platforms(ctx context.Context, repository string, d digest.Digest
 	return platforms, nil
 }
 
-// Guard tells one pass of automatic deletion which manifests it must keep. The zero value is ready
-// to use. A Guard is not safe for concurrent use.
+// Guard tells a job that deletes images, such as retention, which manifests it must keep. It caches
+// its results until the list of running images changes, so use a new Guard for each pass of the
+// job. The zero value is ready to use. A Guard is not safe for concurrent use.
 type Guard struct {
 	version   listVersion
 	protected map[string]map[digest.Digest][]string // by repository
 }
 
-// listVersion changes when the list does.
+// listVersion identifies a version of the list of running images, so that a Guard notices changes.
 type listVersion struct {
 	newest  format.Timestamp
 	entries int
