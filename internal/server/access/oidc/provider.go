@@ -162,6 +162,10 @@ func discover(ctx context.Context, client *http.Client, url, jwks string) (*meta
 	if err := found.Claims(&more); err != nil {
 		return nil, err
 	}
+	// An issuer must not make the registry read a local file.
+	if !strings.Contains(more.Keys, "://") {
+		return nil, fmt.Errorf("jwks_uri in the issuer's configuration is not a URL: %q", clip(more.Keys))
+	}
 	return readKeys(ctx, client, found, more.Keys)
 }
 

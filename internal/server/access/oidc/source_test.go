@@ -356,6 +356,10 @@ func TestBadIssuer(t *testing.T) {
 			w.Header().Set("Content-Type", "application/json")
 			fmt.Fprintf(w, `{"issuer":%q,"jwks_uri":%q,"keys":[{"kty":"oct","k":"c2VjcmV0"},{"kty":"new"},{}]}`, github, github+"/keys")
 		},
+		"is not a URL": func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "application/json")
+			fmt.Fprintf(w, `{"issuer":%q,"jwks_uri":"source_test.go"}`, github)
+		},
 		"from https to http": func(w http.ResponseWriter, r *http.Request) {
 			http.Redirect(w, r, "http://token.actions.githubusercontent.com/", http.StatusFound)
 		},
