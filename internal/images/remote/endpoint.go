@@ -239,7 +239,8 @@ func (u *Endpoint) broken(ctx context.Context, err error, sent int64) error {
 // isRedirected reports whether a redirect has led a request out of upstream's API, such as to an
 // object store or a web page. The response then says nothing about upstream itself.
 func (u *Endpoint) isRedirected(r *http.Request) bool {
-	return r.Response != nil && (HostName(r.URL.Host, r.URL.Scheme) != u.Names[0] || !strings.HasPrefix(r.URL.Path, u.URL.JoinPath("v2/").Path))
+	api := strings.TrimSuffix(u.URL.Path, "/") + "/v2/"
+	return r.Response != nil && (HostName(r.URL.Host, r.URL.Scheme) != u.Names[0] || !strings.HasPrefix(r.URL.Path, api))
 }
 
 // retryAfterTransport records Retry-After headers, which the errors of package auth omit, and marks
