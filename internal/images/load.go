@@ -29,6 +29,9 @@ type Loader struct {
 	// sending is held while a batch is written. Concurrent batches would queue up in the storage,
 	// and time out there on a slow machine.
 	sending sync.Mutex
+	// failed is the error of a batch that could not be written, and is guarded by sending. That
+	// batch held the writes of other callers too, so every later call fails as well.
+	failed error
 
 	mu      sync.Mutex
 	pending batch
@@ -121,6 +124,9 @@ func (l *Loader) add(ctx context.Context, f func(*batch)) error {
 func (l *Loader) sendIf(ctx context.Context, condition func(*batch) bool) (err error) {
 	l.sending.Lock()
 	defer l.sending.Unlock()
+	if l.failed != nil {
+		return l.failed
+	}
 	var b batch
 	l.mu.Lock()
 	if condition(&l.pending) {
@@ -141,6 +147,7 @@ func (l *Loader) sendIf(ctx context.Context, condition func(*batch) bool) (err e
 			break
 		}
 	}
+	l.failed = err
 	return err
 }
 
