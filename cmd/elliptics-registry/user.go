@@ -112,7 +112,7 @@ func namesUser(a *policy.Access, name string) bool {
 	}
 	entries := slices.Concat(slices.Collect(maps.Values(a.Groups))...)
 	for _, r := range a.Rules {
-		entries = slices.Concat(entries, r.Pull, r.Push, r.Delete, r.Admin, r.Scan)
+		entries = append(entries, r.Clients()...)
 	}
 	for _, r := range a.Robots {
 		entries = append(entries, r.Managers...)

@@ -115,6 +115,11 @@ func (a *Access) HasScanners() bool {
 	return a != nil && slices.ContainsFunc(a.Rules, func(r AccessRule) bool { return len(r.Scan) > 0 })
 }
 
+// Clients returns every user and group that the rule names, for any action.
+func (r *AccessRule) Clients() []string {
+	return slices.Concat(r.Pull, r.Push, r.Delete, r.Admin, r.Scan, r.Report)
+}
+
 // HasReporters reports whether any rule permits Report.
 func (a *Access) HasReporters() bool {
 	return a != nil && slices.ContainsFunc(a.Rules, func(r AccessRule) bool { return len(r.Report) > 0 })

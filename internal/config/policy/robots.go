@@ -84,7 +84,7 @@ func (r *Rules) Privilege(u User) string {
 // Names reports whether any access rule gives a user more than an anonymous client gets.
 func (a *Access) Names(u User) bool {
 	return slices.ContainsFunc(a.Rules, func(r AccessRule) bool {
-		return slices.ContainsFunc(slices.Concat(r.Pull, r.Push, r.Delete, r.Scan, r.Report, r.Admin), func(entry string) bool {
+		return slices.ContainsFunc(r.Clients(), func(entry string) bool {
 			return a.names([]string{entry}, u) && !a.names([]string{entry}, User{})
 		})
 	})
