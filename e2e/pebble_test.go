@@ -29,7 +29,7 @@ const isolatedEnv = "ELLIPTICS_TEST_ISOLATED"
 func isolated(t *testing.T, env ...string) bool {
 	t.Helper()
 	if os.Getenv(isolatedEnv) != "" {
-		// Docker trusts any certificate at a loopback address, so the registries use other addresses.
+		// Docker trusts any certificate at a loopback address, so the registries use others.
 		must(t, nil, "sh", "-ec", "ip link set lo up; ip route add local 192.0.2.0/24 dev lo")
 		mountFile(t, "/etc/hosts", "127.0.0.1 localhost\n")
 		mountFile(t, "/etc/resolv.conf", "nameserver 127.0.0.1\n")

@@ -87,7 +87,7 @@ func (f *restoreFlags) run(cmd *cobra.Command, args []string) error {
 	if err := errors.Join(checkJobs(f.options.Jobs), f.report.Check()); err != nil {
 		return err
 	}
-	warnAboutFuture(cmd, f.options.Choice.At)
+	warnAboutFuture(cmd, f.options.At)
 	f.settings.findInstalled()
 	settings, err := f.settings.load()
 	if err != nil {

@@ -215,7 +215,7 @@ func (l *load) runJobs() {
 	})
 }
 
-// changeBucketKey replaces the bucket's key with a wrong one, and back, while the pod keeps running.
+// changeBucketKey sets a wrong key for the bucket, and then the right one, without a restart.
 func (l *load) changeBucketKey() {
 	const setKey = `kubectl patch secret bucket -p '{"stringData": {"AWS_SECRET_ACCESS_KEY": "'%s'"}}'`
 	const status = "kubectl exec registry-0 -- elliptics-registry status"
