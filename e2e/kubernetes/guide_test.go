@@ -89,9 +89,20 @@ func TestGuide(t *testing.T) {
 		l.run("kubectl delete pvc data-registry-1 data-registry-2")
 	})
 	l.restoreBackup()
-	l.loseNamespace("recovery without Helm's release", func() { l.follow("sign-on secret", "render") })
-	l.unnoticed("second rendering", func() { l.follow("render") })
+	delete(s.blocks, "render") // TestRenderedManifests runs it.
 	require.Empty(t, s.blocks, "these parts of the guide have not run")
+}
+
+// "kubectl apply" replaces a release that was lost, and later changes the registry.
+func TestRenderedManifests(t *testing.T) {
+	l := install(newShell(t), "{cluster: {replicas: 1}, backup: {enabled: true}}")
+	l.loseNamespace("recovery without a release", func() { l.follow("render") })
+	l.unnoticed("change of a rule", func() {
+		l.set("auth: {admins: [admin, ann]}")
+		l.follow("render")
+		l.await("kubectl get jobs | grep 'check-config.*Complete'")
+	})
+	l.requireRefused("helm template registry deploy/helm -f values.yaml --dry-run=server --take-ownership --set cluster.replicas=0", "is a cluster")
 }
 
 func TestWithoutVolume(t *testing.T) {
