@@ -34,7 +34,7 @@ var (
 	// doubt that a command follows.
 	commandStart = regexp.MustCompile("((?:[\"'`]|\\b(?:[Rr]un|see|with) )elliptics-registry |\\b[Rr]un [\"`])|\\b(?:[Rr]un|see|with|use) |[\"`]")
 	commandWord  = regexp.MustCompile(`^(?:--)?[A-Za-z][A-Za-z0-9-]*`)
-	// otherPrograms are named in messages and runbooks too.
+	// otherPrograms lists the other programs whose commands appear in messages and runbooks.
 	otherPrograms = []string{"aws", "chown", "docker", "helm", "systemctl"}
 )
 
@@ -92,7 +92,7 @@ func parseAdvice(root *cobra.Command, words []string) (a advice, known bool) {
 	cmd.InitDefaultHelpFlag()
 	for _, word := range words {
 		name, isFlag := strings.CutPrefix(word, "--")
-		if !isFlag && word != strings.ToUpper(word) { // the sentence continues
+		if !isFlag && word != strings.ToUpper(word) { // A word that is neither a flag nor a placeholder ends the command.
 			break
 		}
 		if a.words = append(a.words, word); isFlag && cmd.Flag(name) == nil {
@@ -228,8 +228,8 @@ var rehearsals = map[string]string{
 	"scrub --accept-loss":           "cmd/elliptics-registry/rehearsal_test.go:TestRunbookDataFilesAreMissing",
 }
 
-// Advice for an emergency is rehearsed, because an operator cannot afford to be the first to try
-// it.
+// Every emergency command that a message or a runbook advises has a test that runs it, because an
+// operator cannot afford to be the first to try the command.
 func TestEmergencyAdviceIsRehearsed(t *testing.T) {
 	t.Parallel()
 	advised := map[string]bool{}

@@ -191,7 +191,7 @@ func (c *client) change(i int) {
 	}
 }
 
-// snapshot describes a backup and the time span in which it was taken.
+// snapshot describes a dated export and the time span in which it was taken.
 type snapshot struct {
 	path       string
 	begun, end time.Time
@@ -238,8 +238,9 @@ func TestBackupWhileClientsPush(t *testing.T) {
 		require.NoError(t, err)
 		require.Empty(t, report.Problems)
 		snapshots = append(snapshots, snapshot{report.Path, begun, time.Now()})
-		// A snapshot is named after its millisecond, and the export of an empty registry can take
-		// less than that.
+		// Wait for the next millisecond. A dated export is named after the millisecond in which it
+		// was taken, and the export of an empty registry is so fast that the next export could get
+		// the same name.
 		time.Sleep(time.Until(report.Moment.Add(time.Millisecond)))
 	}
 

@@ -170,9 +170,10 @@ func (t *bucketTool) finish(s bucket.Status, good bool) error {
 	return err
 }
 
-// finishSync prints the backup status after a sync, and fails if there are problems or other open
-// branches. It does not require the state "in sync", because the backup may already lag again after
-// long uploads.
+// finishSync prints the backup status after a sync. It fails if the backup has problems, or if
+// another copy of the registry has its own active branch in the bucket. It does not require the
+// state "in sync", because changes made during a long upload may already have left the backup
+// behind again.
 func (t *bucketTool) finishSync(s bucket.Status, err error) error {
 	if err != nil {
 		return err
@@ -234,7 +235,9 @@ last found it. Any state other than "in sync" counts as a problem.`,
 		if err != nil {
 			return err
 		}
-		if t.isAlone() && s.Running { // The server crashed, but its backup lease has not expired yet.
+		// The stored status says that a backup is running, but no server is. The server has
+		// crashed, and its backup lease has not expired yet.
+		if t.isAlone() && s.Running {
 			s.Running = false
 			if s.ReadOnly == "" {
 				s.State = bucket.StateStopped

@@ -115,8 +115,8 @@ func (s *bucketSite) requireImage(reference string, want v1.Descriptor, layer st
 	require.True(s.t, blob == layer, "the layer of %s", reference)
 }
 
-// awaitPushStatus waits until the start of an upload gets a status, and returns the response's
-// body.
+// awaitPushStatus waits until a request to start an upload is answered with the HTTP status want,
+// and returns the response's body.
 func (s *bucketSite) awaitPushStatus(want int) (body string) {
 	s.t.Helper()
 	require.Eventually(s.t, func() bool {
@@ -365,7 +365,8 @@ func TestImportDistributionFromBucket(t *testing.T) {
 	require.Contains(t, site.run(cli.StatusUsage, "import "+dir), "GitLab")
 }
 
-// Without the cursors, du on a store with one image takes several seconds of CPU time.
+// A store that "restore" or "import" creates has the cursors that record how far garbage collection
+// has got. Without them, "du" on a store with one image takes several seconds of CPU time.
 func TestStoresThatCommandsCreateHaveCursors(t *testing.T) {
 	t.Parallel()
 	fake := s3test.NewServer(t)

@@ -63,7 +63,8 @@ func TestGroupsRecoverIntoNewGroups(t *testing.T) {
 	site.run(0, "fsck")
 }
 
-// Groups that do not answer may be empty, so the registry must not begin to serve them.
+// A registry with a bucket does not start serving while most of its groups are unreachable, because
+// these groups may be empty although the bucket holds a backup.
 func TestUnreachableGroupsAreCheckedLater(t *testing.T) {
 	t.Parallel()
 	fake, groups := s3test.NewServer(t), ellipticstest.Start(t, 1, 2, 3)

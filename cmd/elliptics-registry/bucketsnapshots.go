@@ -27,8 +27,8 @@ type snapshotEntry struct {
 	Name       string `json:"name"`
 	Branch     string `json:"branch"`
 	Superseded bool   `json:"superseded"`
-	// Inherited is true if the snapshot is on a superseded branch, but is an ancestor of the
-	// current branch and therefore part of its history.
+	// Inherited is true if the snapshot's branch has been replaced by a newer branch, but the
+	// snapshot is an ancestor of the current branch and therefore part of its history.
 	Inherited bool      `json:"inherited"`
 	Time      time.Time `json:"time"`
 	Manifests int       `json:"manifests"`

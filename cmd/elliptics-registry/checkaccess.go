@@ -24,10 +24,10 @@ type permission struct {
 	Allowed bool          `json:"allowed"`
 	Rules   []string      `json:"rules"`
 	// Violations lists the pull rules that the image named on the command line violates for this
-	// user, now or soon.
+	// user, or will violate within 14 days.
 	Violations []pullrules.Violation `json:"violations,omitempty"`
-	// Unscanned names the pull rules with a severity limit that accept the image only because it
-	// has no scan result.
+	// Unscanned names the pull rules that limit the severity of vulnerabilities, and that accept
+	// the image only because it has no scan result.
 	Unscanned []string `json:"unscanned,omitempty"`
 }
 
@@ -195,7 +195,8 @@ func permissionsOf(s *config.Settings) access.Permissions {
 // permissions returns the user's permission for each action.
 func permissions(s *config.Settings, user policy.User, repository string) (list []permission) {
 	actions := []policy.Action{policy.Pull, policy.Push, policy.Delete, policy.Admin}
-	if s.Policy.Access.HasScanners() { // Most registries have no scanner, so the row would be noise.
+	// Most registries have no scanner, so list the scan permission only if a rule grants it.
+	if s.Policy.Access.HasScanners() {
 		actions = append(actions, policy.Scan)
 	}
 	if s.Policy.Access.HasReporters() {

@@ -18,8 +18,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
-// checkImage applies the pull rules to a stored image, and records the outcome in result, which is
-// the user's permission to pull. It returns an explanation with one line for each rule.
+// checkImage applies the pull rules to a stored image. The parameter result is the user's
+// permission to pull, which checkImage updates with the outcome. The returned explanation has one
+// line for each rule.
 func checkImage(cmd *cobra.Command, s *config.Settings, user policy.User, image images.ImageRef, mirrored bool, result *permission) (explanation string, err error) {
 	rules := s.Policy.PullRules(image.Repository)
 	if len(rules) == 0 {

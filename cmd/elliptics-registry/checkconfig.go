@@ -141,7 +141,8 @@ func summarizeConfig(s *config.Settings) string {
 	return summary
 }
 
-// configNotes returns the ignored keys, and the warnings that do not concern a single setting.
+// configNotes returns lines for "check-config" to print. They name the configuration keys that have
+// no effect, and give the warnings that concern more than a single setting.
 func configNotes(s *config.Settings) (notes []string) {
 	for _, key := range s.Ignored {
 		notes = append(notes, "ignored: "+key)
@@ -158,7 +159,8 @@ func configNotes(s *config.Settings) (notes []string) {
 	return notes
 }
 
-// checkStorage compares the configuration with the nodes or the data directory.
+// checkStorage checks that the data directory or the Elliptics nodes have the configured groups,
+// and that all nodes are reachable. It returns a line that describes what it found.
 func checkStorage(ctx context.Context, cmd *cobra.Command, s *config.Settings) (string, error) {
 	if s.Storage.Embedded != "" {
 		groups, err := node.Groups(s.Storage.Embedded)
@@ -199,7 +201,8 @@ func checkStorage(ctx context.Context, cmd *cobra.Command, s *config.Settings) (
 	return fmt.Sprintf("every node is connected, and each group is on one: %v", s.Storage.Groups), nil
 }
 
-// minPartTimeout gives the upload of a large part enough time on a slow link.
+// minPartTimeout is the minimum timeout for the test that sends the bucket a request as large as
+// the backup's largest upload. That request needs this much time on a slow link.
 const minPartTimeout = 2 * time.Minute
 
 // versioningWarning is printed if the bucket has S3 object versioning enabled.

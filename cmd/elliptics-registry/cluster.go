@@ -32,8 +32,8 @@ add the new one to the file as a second line on each machine and reload the regi
 SIGHUP; then remove the first line everywhere, and reload again.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			// If the output is redirected to a file, the shell has probably created that file
-			// world-readable.
+			// If the secret is redirected to a file, the shell has probably created that file
+			// world-readable, so remove the permissions of other users.
 			if f, ok := cmd.OutOrStdout().(*os.File); ok {
 				if info, err := f.Stat(); err == nil && info.Mode().IsRegular() {
 					_ = f.Chmod(info.Mode().Perm() &^ 0o007) // If this fails, "serve" warns about the file's mode.

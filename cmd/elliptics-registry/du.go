@@ -101,7 +101,9 @@ func measure(cmd *cobra.Command, store *images.Store, within string, unique bool
 	defer show.End()
 	show.Update(cli.Stage{Name: "reading manifests"})
 	collector, reporter := gc.New(store, gc.Options{}), usage.New(store)
-	if !flags.WantsJSON() { // scripts get exact numbers
+	// Only the text output may estimate the size of unreferenced blobs. JSON is for scripts, which
+	// get exact numbers.
+	if !flags.WantsJSON() {
 		reporter = reporter.Estimating()
 	}
 	var done spaceReport
@@ -130,7 +132,8 @@ func measure(cmd *cobra.Command, store *images.Store, within string, unique bool
 		if status, err = bucket.ReadStatus(cmd.Context(), store); status.EvictedBlobs > 0 {
 			done.Evicted = &evictedSpace{status.EvictedBlobs, status.EvictedBytes}
 		}
-		if errors.Is(err, bucket.ErrUnfinished) { // A restore is unfinished; the sizes show its progress.
+		// An unfinished restore is not an error here, because the sizes show how far it has got.
+		if errors.Is(err, bucket.ErrUnfinished) {
 			err = nil
 		}
 	}

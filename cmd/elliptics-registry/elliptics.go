@@ -110,8 +110,8 @@ func (f *storeFlags) open(cmd *cobra.Command) (*target, *elliptics.Session, erro
 	}
 	wait, cancel := context.WithTimeout(cmd.Context(), f.timeout)
 	defer cancel()
-	// Wait for the connections, because keys map to the wrong owners while some nodes of a group
-	// are missing.
+	// Wait for the connections to all nodes. While some nodes of a group are not connected, their
+	// keys would be routed to the wrong nodes.
 	if err := s.client.Settle(wait); err != nil {
 		return nil, nil, errors.Join(err, s.close())
 	}
@@ -184,7 +184,8 @@ func (f *storeFlags) connectTo(remotes []string) (*target, error) {
 // node until the command ends.
 func (f *storeFlags) openStorage(cmd *cobra.Command, settings *config.Settings, groups []uint32, namespace string) (*target, error) {
 	section := settings.Config.Log
-	section.Level = "error" // the command's own error reports unreachable nodes
+	// Suppress warnings about unreachable nodes, because the command's own error reports them.
+	section.Level = "error"
 	log, err := startLog(cmd, section)
 	if err != nil {
 		return nil, err
@@ -208,7 +209,8 @@ func (f *storeFlags) run(do func(cmd *cobra.Command, n *elliptics.Client, s *ell
 	}
 }
 
-// key returns the key of a KEY argument.
+// key converts a KEY argument to an Elliptics key. The argument is a record's name, or its ID if
+// f.rawID is set.
 func (f *storeFlags) key(s *elliptics.Session, arg string) (elliptics.Key, error) {
 	if f.rawID {
 		return elliptics.ParseKey(arg)

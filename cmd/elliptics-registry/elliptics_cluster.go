@@ -154,8 +154,9 @@ func (f *storeFlags) owners(cmd *cobra.Command, s *elliptics.Session, key ellipt
 	return errors.Join(append(errs, t.end())...)
 }
 
-// shareOfKeys returns, for each backend, the fraction of its group's ring that the backend owns. A
-// backend owns the range from each of its IDs up to the next ID of any backend in the group.
+// shareOfKeys returns, for each Elliptics backend (a storage unit of a node), the fraction of its
+// group's hash ring that it owns. A backend owns the range from each of its IDs up to the next ID
+// of any backend in the group.
 func shareOfKeys(remotes []elliptics.RemoteStatus) map[elliptics.BackendRef]float64 {
 	type place struct {
 		id    elliptics.Key
@@ -179,7 +180,7 @@ func shareOfKeys(remotes []elliptics.RemoteStatus) map[elliptics.BackendRef]floa
 		for i, p := range ring {
 			next := ring[(i+1)%len(ring)].id
 			size := new(big.Int).Sub(new(big.Int).SetBytes(next[:]), new(big.Int).SetBytes(p.id[:]))
-			if size.Sign() <= 0 { // wraps around
+			if size.Sign() <= 0 { // The range wraps around the end of the ring.
 				size.Add(size, whole)
 			}
 			share, _ := new(big.Rat).SetFrac(size, whole).Float64()

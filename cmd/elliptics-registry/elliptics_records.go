@@ -75,8 +75,8 @@ user flags, and encodes the data in base64.`,
 	return cmd
 }
 
-// part returns the size of the next read request for a record. If wanted is zero, the entire record
-// is to be read.
+// part returns how many bytes of a record to request next. wanted is the total number of bytes to
+// read, or zero for the entire record.
 func part(alreadyRead, wanted uint64) uint64 {
 	if wanted == 0 {
 		return pieceSize
@@ -190,7 +190,8 @@ type resultDocument struct {
 	Error     string `json:"error,omitempty"`
 }
 
-// results prints the outcome of an operation in each group.
+// results prints a table with one row for each group, which shows the record's size, timestamp, and
+// location in that group, or the group's error.
 func (f *storeFlags) results(cmd *cobra.Command, key elliptics.Key, results []elliptics.GroupResult, checksum bool) error {
 	if len(results) == 0 {
 		return nil

@@ -112,7 +112,9 @@ func TestToolsWithoutTheirBucketKeepEvictedBlobs(t *testing.T) {
 		}
 		require.Contains(t, s.run(cli.StatusIncomplete, "fsck"), "4 blobs: not checked\nnothing found on the disk\n")
 		require.Contains(t, s.run(0, "scrub --accept-loss"), `4 blobs: not checked; "fsck --download"`)
-		if fault.refusal != "NoSuchBucket" { // An export waits half a minute for the end of an outage.
+		// Skip the export if the bucket is missing, because the export would treat that as an
+		// outage and wait for half a minute.
+		if fault.refusal != "NoSuchBucket" {
 			require.Contains(t, s.run(cli.StatusIncomplete, "export "+filepath.Join(t.TempDir(), "all.tar")), fault.cause)
 		}
 		for _, args := range []string{"garbage-collect", "fsck --rewrite-future", "merge", "du"} {
@@ -131,7 +133,7 @@ func TestToolsWithoutTheirBucketKeepEvictedBlobs(t *testing.T) {
 	}
 }
 
-// The listing succeeds in this test, so only the downloads fail.
+// "fsck" quarantines no evicted blob if the bucket lists the blobs but their downloads fail.
 func TestFsckQuarantinesNothingIfDownloadsFail(t *testing.T) {
 	t.Parallel()
 	s := newEvictedSite(t)
@@ -276,7 +278,9 @@ func TestExportWaitsForTheEndOfAnOutage(t *testing.T) {
 	var downloads atomic.Int32
 	s.fake.Intercept(func(w http.ResponseWriter, r *http.Request) bool {
 		refused := strings.Contains(r.URL.Path, "/blobs/") && downloads.Add(1) <= evictedLayers
-		if refused { // The S3 client would retry a 503 itself, which takes seconds.
+		// Answer with 403 rather than 503, because the S3 client would retry a 503 itself, which
+		// takes seconds.
+		if refused {
 			w.WriteHeader(http.StatusForbidden)
 		}
 		return refused

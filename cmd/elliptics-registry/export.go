@@ -141,7 +141,9 @@ func (f *exportFlags) load() (*config.Settings, error) {
 			p.Groups = append(p.Groups, uint32(g))
 		}
 	} else if there, err := node.Groups(p.Embedded); f.settings.given("data") && err == nil && len(there) == 1 {
-		p.Groups = there // The data directory belongs to one node of a cluster, so read only its group.
+		// The data directory belongs to one node of an Elliptics cluster, and holds only one of the
+		// registry's groups. Read only that group.
+		p.Groups = there
 	}
 	return settings, checkStore(*p)
 }
@@ -183,7 +185,7 @@ func (f *exportFlags) runExport(cmd *cobra.Command, ex *backup.Exporter, destina
 	return nil
 }
 
-// errIncompleteExport means that an export has finished without some items.
+// errIncompleteExport means that an export has finished, but had to leave out some of the content.
 var errIncompleteExport = errors.New("cannot export")
 
 func describeNewestTag(r *backup.ExportReport) string {
@@ -235,8 +237,8 @@ func printExported(w io.Writer, r *backup.ExportReport, quiet bool) {
 // stale.
 type replicaTool func(store *images.Store, tokens *tokens.Store, outdated bool) error
 
-// withReplicas runs a read-only tool on the images of a registry, which need not be running or even
-// able to start. Some of the registry's groups may be missing.
+// withReplicas opens a registry's storage for reading, and passes its images and tokens to tool.
+// The registry need not be running or even able to start, and some of its groups may be missing.
 func withReplicas(cmd *cobra.Command, settings *config.Settings, tool replicaTool) (err error) {
 	limitMemory(toolMemoryLimit)
 	ctx := cmd.Context()

@@ -19,12 +19,12 @@ import (
 
 // unusedFlags describes when a command does not use some of its flags.
 type unusedFlags struct {
-	command string // includes its subcommands
+	command string // the command's name; the entry also applies to its subcommands
 	flags   []string
 	// These fields give the condition under which the flags are ignored: if the flag named by with
 	// is given, if the flag named by without is missing, or if the command has no arguments. At
 	// most one field is set. If none is set, the flags are always ignored.
-	with, without string // another flag
+	with, without string // each is the name of another flag
 	withoutArgs   bool
 }
 
@@ -84,7 +84,7 @@ func refusesEmptyLists(cmd *cobra.Command) bool {
 	return name == "token create" || name == "merge"
 }
 
-// ignoredFlags describes the flags of a parsed command line that have no effect.
+// ignoredFlags returns warnings about the flags on a parsed command line that have no effect.
 func ignoredFlags(cmd *cobra.Command, args []string) (warnings []string) {
 	for _, u := range flagConditions {
 		why := u.why(cmd, args)
@@ -108,7 +108,8 @@ func overriddenFlags(cmd *cobra.Command, commandLine []string) (warnings []strin
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	flags.AddFlagSet(cmd.Flags())
 	values := make(map[string]string)
-	_ = flags.ParseAll(commandLine, func(f *pflag.Flag, value string) error { // The command has already parsed this line.
+	// Ignore the error, because the command has already parsed the same command line successfully.
+	_ = flags.ParseAll(commandLine, func(f *pflag.Flag, value string) error {
 		_, isList := f.Value.(pflag.SliceValue)
 		if earlier, seen := values[f.Name]; seen && earlier != value && !isList {
 			warnings = append(warnings, fmt.Sprintf("--%s takes one value, so only the last one has an effect", f.Name))

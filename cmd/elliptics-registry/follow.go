@@ -30,15 +30,18 @@ type followStatusReport struct {
 // followChangeReport is the JSON output of the "follow" subcommands that make changes, such as
 // "follow confirm" and "follow promote".
 type followChangeReport struct {
-	DryRun bool     `json:"dry_run"`
-	Source string   `json:"source"`
-	Names  []string `json:"names"` // repositories, tags for follow confirm, or differences for follow acknowledge
+	DryRun bool   `json:"dry_run"`
+	Source string `json:"source"`
+	// Names lists what the command has changed. These are tags for "follow confirm", differences
+	// from the source for "follow acknowledge", and repositories for the other commands.
+	Names []string `json:"names"`
 	// LocalOnly lists the repositories that follow failback has left unchanged because the source
 	// does not offer them.
 	LocalOnly []string `json:"local_only,omitempty"`
 }
 
-// print writes the report as text. Except in a dry run, each changed name has the given prefix.
+// print writes the report as text, with one line for each changed name. Each such line begins with
+// prefix, except in a dry run.
 func (r *followChangeReport) print(w io.Writer, prefix string) {
 	for _, name := range r.Names {
 		if r.DryRun {
@@ -159,8 +162,9 @@ func checkPatterns(patterns []string) error {
 }
 
 // followChangeCommand adds flags and a body to cmd, which is a "follow" subcommand that calls
-// change. The text done is printed before each name that change returns. If change returns no
-// names, the command fails with the format string nothing, whose %q is the name of the source.
+// change. The command prints each name that change returns, preceded by the parameter done. If
+// change returns no names, the command fails. The parameter nothing is the format string of that
+// error, and its %q is the name of the source.
 func followChangeCommand(cmd *cobra.Command, done, nothing string, change func(context.Context, followRequest) ([]string, error)) *cobra.Command {
 	var flags settingsFlags
 	var report cli.ReportFlags

@@ -116,7 +116,9 @@ func TestFollowOnEveryBackend(t *testing.T) {
 				(&client{t: t, base: m.base}).do("POST", "/v2/shop/app/blobs/uploads/", "", "", http.StatusForbidden)
 			}
 			last := members[len(members)-1]
-			if len(members) > 1 { // The first process to start usually has the lease.
+			// Stop the first member, which usually holds the lease for following, so that another
+			// member has to take over.
+			if len(members) > 1 {
 				require.NoError(t, members[0].process.Process.Signal(os.Interrupt))
 				require.NoError(t, members[0].process.Wait())
 			}
@@ -133,7 +135,8 @@ func TestFollowOnEveryBackend(t *testing.T) {
 	}
 }
 
-// The summary shows a follower only what its login may pull, and nothing to anonymous clients.
+// The source's summary of repositories lists only those that the follower's login may pull.
+// Anonymous clients are refused.
 func TestFollowWithAccessRules(t *testing.T) {
 	t.Parallel()
 	hash, err := bcrypt.GenerateFromPassword([]byte("s3cr3t"), bcrypt.MinCost)

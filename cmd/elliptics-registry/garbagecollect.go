@@ -27,7 +27,7 @@ type collectReport struct {
 	Ended       time.Time `json:"ended"`
 	Complete    bool      `json:"complete"`
 	Expired     int       `json:"expired"`     // tags and untagged manifests deleted by retention rules
-	Notes       int       `json:"notes"`       // queued checks for references ("reviews") that were due
+	Notes       int       `json:"notes"`       // due reviews (scheduled checks of whether an object is still referenced)
 	Memberships int       `json:"memberships"` // blobs removed from a repository
 	Blobs       int       `json:"blobs"`
 	Bytes       int64     `json:"bytes"` // the size of the removed blobs
@@ -38,24 +38,25 @@ type collectReport struct {
 	Condemned   int       `json:"condemned"` // unreferenced objects, to be removed after a grace period
 	Young       int       `json:"young"`     // objects that changed too recently, and are checked again later
 
-	// RemovedManifests counts each manifest once, even if both Manifests and Forgotten include it.
+	// RemovedManifests is the number of manifests that were removed. A manifest counts once, even
+	// if both Manifests and Forgotten include it.
 	RemovedManifests int `json:"removed_manifests"`
 
 	// Retention lists the images that retention rules deleted, up to maxExpired of them.
 	Retention []gc.Expired `json:"retention"`
 
-	Waiting int       `json:"waiting"` // queued checks that are not due yet
+	Waiting int       `json:"waiting"` // scheduled reference checks that are not due yet
 	First   time.Time `json:"first"`   // when the first of the waiting checks is due
 	Last    time.Time `json:"last"`
 	// FreeBy is when the disk space of everything deleted will be free.
 	FreeBy *time.Time `json:"free_by,omitempty"`
-	// Items lists each decision, up to maxItems. LeftOut is the number of decisions that are not
-	// listed.
+	// Items lists what was decided for each object, up to maxItems entries. LeftOut is the number
+	// of further decisions that are not listed.
 	Items   []collectItem `json:"items"`
 	LeftOut int           `json:"left_out"`
 
-	// UnfinishedPushes describes the layers that --now kept, because their manifest may still be
-	// pushed.
+	// UnfinishedPushes describes the layers that were kept despite --now, because a client may
+	// still push the manifest that refers to them.
 	UnfinishedPushes db.AwaitedBlobs `json:"unfinished_pushes,omitzero"`
 	// Unfinished are uploads that clients can still continue, oldest first.
 	Unfinished []gc.UnfinishedUpload `json:"unfinished_uploads"`
@@ -72,7 +73,7 @@ type collectItem struct {
 	Until *time.Time `json:"until,omitempty"`
 }
 
-// maxItems limits the number of items in a report.
+// maxItems limits the number of objects, and of unfinished uploads, that a report lists.
 const maxItems = 10_000
 
 func garbageCollectCommand() *cobra.Command {
@@ -260,7 +261,9 @@ func printCollection(w io.Writer, r *collectReport) {
 	printUnfinished(w, r.Unfinished)
 	if r.FreeBy != nil {
 		flags := "--now"
-		if r.Now { // The images that are left were deleted by retention rules, or during the run.
+		// This run already had --now, so the deleted images that still take space were deleted
+		// either by retention rules or during the run.
+		if r.Now {
 			flags = "--now --include-expired, or only --now for images that were deleted during this run"
 		}
 		fmt.Fprintf(w, "the space of deleted images and unfinished pushes will be free by %s; to free it immediately, use %s\n", r.FreeBy.Format(time.RFC3339), flags)

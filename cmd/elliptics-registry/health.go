@@ -96,7 +96,7 @@ func findHealth(ctx context.Context, flags *settingsFlags, settings *config.Sett
 	if running, ok := withRunningAddress(settings); ok {
 		if condition, err := askHealth(ctx, running); !isRefusedConnection(err) {
 			return condition, err
-		} // the address is left over from a killed registry
+		} // Connection refused: the stored address is left over from a killed registry.
 	} else if flags.given("data") {
 		if err := checkStore(settings.Storage); err != nil {
 			return nil, err
@@ -109,8 +109,8 @@ func findHealth(ctx context.Context, flags *settingsFlags, settings *config.Sett
 	return condition, err
 }
 
-// withRunningAddress returns settings with the address that a running registry has written to its
-// data directory.
+// withRunningAddress returns a copy of s whose HTTP address is the address that a running registry
+// has recorded in its data directory. It returns false if no address can be read there.
 func withRunningAddress(s *config.Settings) (*config.Settings, bool) {
 	if s.Storage.Embedded == "" {
 		return nil, false
@@ -138,8 +138,8 @@ func isRefusedConnection(err error) bool {
 	return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT)
 }
 
-// askHealth requests /readyz. It returns an error unless the registry is ready. The returned
-// condition is nil if the response does not contain a condition.
+// askHealth requests /readyz, and returns an error unless the registry is ready. It also returns
+// the registry's own description of its health, or nil if the response contains none.
 func askHealth(ctx context.Context, s *config.Settings) (*server.Condition, error) {
 	network, address, base, err := selfAddress(s)
 	if err != nil {
@@ -184,8 +184,8 @@ func scheme(c *config.HTTP) string {
 	return "http"
 }
 
-// selfAddress returns the address at which this machine can reach the registry with the given
-// settings. It also returns the URL to request.
+// selfAddress returns the network and the address at which this machine can reach the registry with
+// the given settings. The result base is the URL of the registry's /readyz endpoint.
 func selfAddress(s *config.Settings) (network, address, base string, err error) {
 	c := s.Config.HTTP
 	const path = "/readyz" // not affected by http.prefix
@@ -197,7 +197,7 @@ func selfAddress(s *config.Settings) (network, address, base string, err error) 
 		return "", "", "", fmt.Errorf("http.addr: %w", err)
 	}
 	if ip := net.ParseIP(host); host == "" || ip != nil && ip.IsUnspecified() {
-		host = "127.0.0.1" // a container image may lack /etc/hosts
+		host = "127.0.0.1" // not "localhost", because a container image may lack /etc/hosts
 	}
 	address = net.JoinHostPort(host, port)
 	return "tcp", address, scheme(&c) + "://" + address + path, nil

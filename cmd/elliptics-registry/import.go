@@ -138,7 +138,8 @@ func (f *importFlags) run(cmd *cobra.Command, name string, repositories []string
 	}
 	name = backup.Newest(name)
 	source, err := backup.Open(cmd.Context(), name)
-	if errors.Is(err, os.ErrNotExist) && !filepath.IsAbs(name) { // The name may be a registry's host name.
+	// The argument is not an existing file, so the user may have meant a registry's host name.
+	if errors.Is(err, os.ErrNotExist) && !filepath.IsAbs(name) {
 		if strings.Contains(name, "@") { // Do not echo a name that may contain a password.
 			err = errors.New("the SOURCE is not a file or directory")
 		}
@@ -152,7 +153,9 @@ func (f *importFlags) run(cmd *cobra.Command, name string, repositories []string
 	if err != nil {
 		return explainPermission(err)
 	}
-	if len(names) > 0 && importer.IsUnnamed(names[len(names)-1]) { // names are sorted, and Unnamed sorts before any valid name
+	// The names are sorted, and the placeholder importer.Unnamed sorts before any valid name. If
+	// even the last name is a placeholder, the input names none of its repositories.
+	if len(names) > 0 && importer.IsUnnamed(names[len(names)-1]) {
 		if len(repositories) != 1 {
 			return cli.Usagef("%s is a single layout without a name; choose one: import %s team/app", name, name)
 		}
@@ -164,7 +167,8 @@ func (f *importFlags) run(cmd *cobra.Command, name string, repositories []string
 // importInto opens the registry's storage, and runs an importer on it.
 func (f *importFlags) importInto(cmd *cobra.Command, newImporter func(*images.Store) *importer.Importer) (err error) {
 	load := f.settings.loadExisting
-	// Allow a missing store, because a restore may create the store.
+	// An import may restore a backup into a new registry, so the store need not exist if a flag
+	// selects it, or in a dry run.
 	if f.settings.given("data") || f.settings.given("config") || f.options.DryRun {
 		f.settings.findInstalled()
 		load = f.settings.load
@@ -264,7 +268,7 @@ func checkJobs(n int) error {
 	return nil
 }
 
-// transferStage returns the progress of an import or an export.
+// transferStage converts the progress of an import or an export for the progress line.
 func transferStage(name string, p transfer.Progress) cli.Stage {
 	note := fmt.Sprintf("%d of %d repositories, %s", p.RepositoriesDone, p.Repositories, cli.Plural(int(p.Manifests), "manifest"))
 	if p.Problems > 0 {
@@ -310,7 +314,9 @@ func printImported(w io.Writer, r *importer.Report, quiet bool) {
 	if n := r.ProblemCount - len(r.Problems); n > 0 {
 		fmt.Fprintln(w, "and", cli.Plural(n, "other problem"))
 	}
-	if !quiet && (listed != 1 || len(r.Repositories) > 1) { // Unchanged repositories appear only in the total.
+	// Print the total unless it would repeat the only line above. Unchanged repositories have no
+	// line of their own, and appear only in the total.
+	if !quiet && (listed != 1 || len(r.Repositories) > 1) {
 		line("all", r.Total)
 	}
 	if !quiet && r.Tokens > 0 {

@@ -13,7 +13,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/importer"
 )
 
-// importBucket imports from this program's backup in a bucket, or from Distribution's storage.
+// importBucket imports images from an S3 bucket, which holds either a backup that this program
+// wrote or the storage of CNCF Distribution.
 func (f *importFlags) importBucket(cmd *cobra.Command, url string) (err error) {
 	b, err := findBucket(cmd, &f.settings, []string{url})
 	if err != nil {

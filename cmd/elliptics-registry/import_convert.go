@@ -18,10 +18,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
-// isOwnStore reports whether a source is the command's own data directory.
+// isOwnStore reports whether the path to import from is the data directory of the registry itself.
 func (f *importFlags) isOwnStore(source string) bool {
 	there, err := os.Stat(source)
-	// Check the format too, because "serve" may have been started on the data directory of a
+	// If the directory holds registry:2 files, import those files like any others. The directory
+	// can hold both formats, because "serve" may have been started on the data directory of a
 	// registry:2 container.
 	if err != nil || server.HasDistributionImages(source) {
 		return false
@@ -93,7 +94,7 @@ func warnOfConversion(w io.Writer, p config.Parameters) {
 	}
 }
 
-// conversionStage returns the progress of a conversion.
+// conversionStage converts the progress of a format conversion for the progress line.
 func conversionStage(p upgrade.Progress) cli.Stage {
 	if p.Removing {
 		return cli.Stage{Name: "removing the old records"}

@@ -25,7 +25,7 @@ import (
 
 const (
 	// importAttempts is the number of attempts per request. Together, the attempts outlast an
-	// outage of about eight seconds at the source.
+	// outage of about eight seconds at the registry that is being imported.
 	importAttempts = 6
 )
 

@@ -186,10 +186,12 @@ func (f *importV1Flags) options() (importv1.Options, error) {
 	return opt, nil
 }
 
-// elsewhere reports whether the old registry has its own cluster.
+// elsewhere reports whether the flags place the old registry in a different Elliptics cluster from
+// the new registry.
 func (f *importV1Flags) elsewhere() bool { return f.sourceConfig != "" || len(f.sourceNodes) > 0 }
 
-// source opens the old registry's storage, by default in the same cluster.
+// source opens the storage of the old registry. By default, that storage is in the same Elliptics
+// cluster as the new registry's storage s.
 func (f *importV1Flags) source(ctx context.Context, s *backend.Storage) (store *v1.Store, closeIt func() error, err error) {
 	client := s.Client
 	p := s.Parameters
@@ -218,11 +220,13 @@ func (f *importV1Flags) source(ctx context.Context, s *backend.Storage) (store *
 	return v1.New(client.NewSession(p.Groups...).WithNamespace(p.Namespace)), closeIt, nil
 }
 
-// sourceTimeout limits the wait for all groups of the old registry. Images can be read without some
-// of them.
+// sourceTimeout limits the wait for connections to all Elliptics groups of the old registry. The
+// import continues after the timeout, because images can be read even if some groups are
+// unreachable.
 const sourceTimeout = 30 * time.Second
 
-// override sets the groups and the namespace from flags.
+// override replaces the Elliptics groups and the namespace in p with those that the flags give for
+// the old registry.
 func (f *importV1Flags) override(p *config.Parameters) error {
 	if len(f.sourceGroups) > 0 {
 		groups, err := config.ParseGroups(strings.Join(f.sourceGroups, " "))

@@ -45,14 +45,14 @@ const (
 // setup holds the options of the command "init" and the values derived from them. All paths are
 // absolute.
 type setup struct {
-	Address, Host, Port string // Address is the host, with the port unless that is 443
+	Address, Host, Port string // Address is Host:Port, or only Host if the port is 443
 	TLS                 string
 	Certificate, Key    string // empty with Let's Encrypt or a proxy
 	Admin, Bucket       string
-	Password            string // empty if the user has chosen the password
+	Password            string // the generated password; empty if the user has chosen one
 
 	Config, Users, Data string
-	Package, Container  bool   // how the registry is started
+	Package, Container  bool   // whether the registry runs as the package's service, or in a container
 	Program             string // the name by which the user has called this program
 	Executable          string // the path of this program
 	NeedsCapability     bool   // whether listening on the port needs a Linux capability
@@ -263,7 +263,7 @@ func createAll(files []newFile, commit func() error) (err error) {
 		}
 		defer func() {
 			if err != nil {
-				_ = os.Remove(f.path) // The first error matters more.
+				_ = os.Remove(f.path) // Report the original error, not a failed cleanup.
 			}
 		}()
 	}

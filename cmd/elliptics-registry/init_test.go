@@ -170,7 +170,8 @@ func TestInitOverwritesOnlyAnUneditedConfiguration(t *testing.T) {
 	}
 }
 
-// The second file cannot be created, because the first has taken its name.
+// "init" removes the files that it has created if it fails. Here it fails because the configuration
+// file and the htpasswd file have the same path.
 func TestInitLeavesNothingAfterAFailure(t *testing.T) {
 	dir := t.TempDir()
 	r := runCommand(t, "init", "registry.example.test", "--config", filepath.Join(dir, "htpasswd"))

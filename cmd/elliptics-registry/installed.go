@@ -60,7 +60,7 @@ func createFile(path string, data []byte, secret bool) error {
 	}
 	_, err = f.Write(data)
 	if err = errors.Join(err, setAccess(f, secret), fsync.File(f), f.Close()); err != nil {
-		_ = os.Remove(path) // The first error matters more.
+		_ = os.Remove(path) // Report the original error, not a failed cleanup.
 	}
 	return err
 }

@@ -163,7 +163,7 @@ func TestLargeReview(t *testing.T) {
 		reads.Store(0)
 		begun := time.Now()
 		var sum gc.Result
-		for range 8 * 25 { // enough runs for every level of references to be collected
+		for range 8 * 25 { // enough hourly runs to collect the manifests, and then what they refer to
 			ahead.Add(int64(time.Hour))
 			r, err := gc.New(store, gc.Options{}).Run(ctx, gc.RunOptions{})
 			require.NoError(t, err)

@@ -129,7 +129,7 @@ func TestLongCommands(t *testing.T) {
 
 	// Findings are printed above the progress line and remain visible.
 	t.Run("findings", func(t *testing.T) {
-		loseLargest(t, dir) // this record belongs to the old registry
+		loseLargest(t, dir) // the largest record belongs to the docker-registry 0.9 data
 		loseLargest(t, dir)
 		everywhere(t, cli.StatusProblems, []string{
 			`lost content blob:.*: run fsck --repair to mark it as missing, then push the file again, or delete the images that refer to it`, `\S+ records, .*`, `found: 1 × lost content`,

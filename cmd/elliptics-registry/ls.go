@@ -159,7 +159,8 @@ func describeTag(ctx context.Context, store *images.Store, repository string, t 
 	row := listedTag{Name: t.Name, Digest: t.Digest, Set: t.Set.UTC(), By: t.By}
 	m, err := store.Manifest(ctx, repository, t.Digest)
 	if errors.Is(err, images.ErrManifestUnknown) {
-		return row, nil // "fsck" reports the details
+		// The tag's manifest is missing. List the tag anyway, and leave the diagnosis to "fsck".
+		return row, nil
 	}
 	if err == nil {
 		row.MediaType = m.MediaType

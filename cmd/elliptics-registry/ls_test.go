@@ -78,7 +78,7 @@ func TestListAndRemove(t *testing.T) {
 		{"purge shop/app@" + string(leak.Digest)[:19], cli.StatusUsage, "give the full digest"},
 		// Docker and other clients write references as name:tag@digest.
 		{"purge shop/web:1.0@" + string(web.Digest), cli.StatusUsage, "to purge it, add --yes"},
-		{"purge shop/app@" + string(leak.Digest), cli.StatusUsage, "to purge it, add --yes"}, // A finished undelete is no obstacle.
+		{"purge shop/app@" + string(leak.Digest), cli.StatusUsage, "to purge it, add --yes"}, // An earlier, finished "undelete" does not prevent the purge.
 	} {
 		r := runIn(t, dir, strings.Fields(c.args)...)
 		require.Equal(t, c.status, r.status, "%s: %s", c.args, r.errOut)

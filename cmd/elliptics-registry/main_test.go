@@ -30,9 +30,9 @@ const asProgram = "ELLIPTICS_REGISTRY_TEST_AS_PROGRAM"
 func TestMain(m *testing.M) {
 	fsync.SkipInTests()
 	engine.LimitReserveInTests()
-	// On a store that garbage collection has never visited, commands look up the lists of every
-	// hour since the epoch. No store in these tests is older than the oldest archive in
-	// testdata/stores.
+	// On a store that garbage collection has never visited, commands look up its work lists for
+	// every hour since timescale.Epoch. Move the epoch forward to save time. This is safe, because
+	// no store in these tests is older than the oldest archive in testdata/stores.
 	timescale.Epoch = time.Date(2026, 12, 19, 0, 0, 0, 0, time.UTC)
 	// "mirror block" waits several seconds for running registries to notice the block. No test
 	// depends on that wait.

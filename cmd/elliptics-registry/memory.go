@@ -15,7 +15,8 @@ import (
 // make the garbage collector run continuously.
 func adaptCollector(ctx context.Context, indexBytes func() int64) {
 	for applied := int64(0); sleep.For(ctx, time.Second) == nil; {
-		if index := indexBytes() &^ (1<<20 - 1); index != applied { // in whole MiB
+		// Round the size down to whole MiB, so that small changes do not adjust the settings.
+		if index := indexBytes() &^ (1<<20 - 1); index != applied {
 			limit, percent := collectorSettings(index)
 			limitMemory(limit)
 			setGarbagePercent(percent)
@@ -28,7 +29,7 @@ func adaptCollector(ctx context.Context, indexBytes func() int64) {
 func collectorSettings(indexBytes int64) (limit int64, percent int) {
 	const (
 		otherBytes   = 16 << 20 // the typical live heap without the index
-		indexPercent = 25       // the garbage allowed for the index, as a percentage of its size
+		indexPercent = 25       // the heap garbage allowed on top of the search index, in percent of the index's size
 	)
 	limit = memoryLimit + indexBytes*(100+indexPercent)/100
 	return limit, int((otherBytes*garbagePercent + indexBytes*indexPercent) / (otherBytes + indexBytes))

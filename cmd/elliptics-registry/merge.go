@@ -52,7 +52,9 @@ Only the records of this registry are moved, unless --all-namespaces is given.` 
 				if err != nil {
 					return cli.Usagef("--leave: %w", err)
 				}
-				opt.Leaving[i] = r.String() // with the address family, as in routes
+				// Normalize the address to include the address family, as the addresses in the
+				// route table do.
+				opt.Leaving[i] = r.String()
 			}
 			opt.Rate = int64(rate)
 			settings, err := flags.loadFor(&report)

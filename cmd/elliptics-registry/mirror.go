@@ -41,7 +41,8 @@ func mirrorCommand() *cobra.Command {
 	return cmd
 }
 
-// withMirror runs a tool on the mirrored images of a registry, which may be running.
+// withMirror opens the image store and the pull-through cache of a registry, and passes both to
+// tool. The registry may be running.
 func withMirror(cmd *cobra.Command, settings *config.Settings, tool func(*images.Store, mirror.Cache) error) error {
 	return withImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error {
 		cache, err := options.OpenMirror(settings, store, slog.Default())

@@ -25,7 +25,8 @@ type blockList struct {
 // blockEntry is the JSON output of "mirror block" and "mirror unblock".
 type blockEntry struct {
 	Image string `json:"image"`
-	// Digest is the image that the tag pointed to in the cache. That image is blocked too.
+	// Digest identifies the image that the blocked tag pointed to in the cache. That image is
+	// blocked too.
 	Digest  digest.Digest `json:"digest,omitempty"`
 	Reason  string        `json:"reason,omitempty"`
 	By      string        `json:"by,omitempty"`
@@ -124,7 +125,9 @@ func blockImage(ctx context.Context, store *images.Store, image mirror.Image, re
 		return done, err
 	}
 	done = entryOfBlock(&block)
-	if err := awaitBlocks(ctx); err != nil { // otherwise a running registry could fetch the image again
+	// Wait until running registries know of the block. Otherwise, one of them could fetch the image
+	// again after its removal.
+	if err := awaitBlocks(ctx); err != nil {
 		return done, fmt.Errorf("%s is blocked, but was not removed: %w", block.Image, err)
 	}
 	d := image.Digest
@@ -188,7 +191,9 @@ a cluster follow within seconds.` + cli.ExitHelp,
 				return err
 			}
 			return withMirror(cmd, settings, func(store *images.Store, cache mirror.Cache) error {
-				if name, err := cache.Mirrored(image.Repository); err == nil { // ignore the error, because the repository may no longer be mirrored
+				// Use the repository's name in the cache if possible. Otherwise keep the given
+				// name, so that a repository that is no longer mirrored can still be unblocked.
+				if name, err := cache.Mirrored(image.Repository); err == nil {
 					image.Repository = name
 				}
 				record := &access.Record{Action: access.ActionUnblock, Repository: image.Repository, Digest: image.Digest}

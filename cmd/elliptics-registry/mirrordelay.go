@@ -27,8 +27,9 @@ type releaseReport struct {
 	Digest digest.Digest `json:"digest"`
 }
 
-// withDelayedMirror runs a tool on the pull-through cache of a registry, which may be running. It
-// fails unless at least one upstream registry is configured to delay moved tags.
+// withDelayedMirror opens the pull-through cache of a registry, which may be running, and passes it
+// to tool. It fails unless at least one upstream has a delay, which makes the cache wait before it
+// serves the new image of a moved tag.
 func withDelayedMirror(cmd *cobra.Command, settings *config.Settings, tool func(*mirror.Registries) error) error {
 	return withMirror(cmd, settings, func(_ *images.Store, cache mirror.Cache) error {
 		registries, ok := cache.(*mirror.Registries)

@@ -24,8 +24,8 @@ import (
 // nodeShutdownTimeout limits how long a stopping node takes to finish the requests in progress.
 const nodeShutdownTimeout = 8 * time.Second
 
-// nodeStartExtension is how long the service manager waits for the next progress report of a slow
-// start.
+// nodeStartExtension is how much longer systemd waits for a starting node each time that the node
+// reports its progress.
 const nodeStartExtension = 2 * time.Minute
 
 func nodeCommand() *cobra.Command {

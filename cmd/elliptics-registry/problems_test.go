@@ -24,7 +24,7 @@ func problemCodes() (codes []string) {
 	return codes
 }
 
-// Scripts and the routes of alerts rely on the codes.
+// Problem codes never change, because scripts and alert routing rules rely on them.
 func TestProblemsAreStable(t *testing.T) { stabletest.Check(t, "problems", problemCodes()) }
 
 // Each problem has a test that reaches the state, follows the remedy, and sees the problem
@@ -50,7 +50,8 @@ func TestEveryProblemIsRehearsed(t *testing.T) {
 	}
 }
 
-// problemsOfAlerts names the problem that reports the condition of each specific alert.
+// problemsOfAlerts maps the name of an alert to the code of the problem that reports the same
+// condition.
 var problemsOfAlerts = map[string]string{
 	"RegistryNotReady":               "registry-unavailable",
 	"RegistryClusterWeak":            "cluster-machine-down",

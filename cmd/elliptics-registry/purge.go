@@ -26,7 +26,7 @@ type purgeReport struct {
 	Complete  bool            `json:"complete"`
 	Manifest  bool            `json:"manifest"` // whether the digest identifies a manifest
 	Tags      []string        `json:"tags"`     // tags that were removed with the manifest
-	Children  []digest.Digest `json:"children"` // the manifests of a purged index, which stay
+	Children  []digest.Digest `json:"children"` // the manifests that a purged index listed; they are not removed
 	Blobs     []digest.Digest `json:"blobs"`    // blobs that were removed from the repository
 	Gone      []digest.Digest `json:"gone"`     // the entries of Blobs whose content was removed
 	Bytes     int64           `json:"bytes"`    // the total size of the objects in Gone
@@ -154,7 +154,9 @@ func purgeBucket(t *bucketTool, backup *bucket.Backup, request bucket.Purge) (do
 	verb := "would delete"
 	if !request.DryRun {
 		verb = "deleted"
-		_, err = t.sync(defaultSyncTimeout) // A running upload could otherwise bring a deleted blob back.
+		// Let the backup finish first. Otherwise, an upload in progress could put a blob back into
+		// the bucket after its deletion.
+		_, err = t.sync(defaultSyncTimeout)
 	}
 	if err == nil {
 		done, err = backup.Purge(t.cmd.Context(), request)

@@ -13,7 +13,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
-// An import names the purged content in a backup and skips it, unless the operator asks for it.
+// If a backup holds content that has since been purged, "import" reports that content and skips it,
+// unless the operator asks for it.
 func TestImportSkipsPurgedContent(t *testing.T) {
 	t.Parallel()
 	layer := func(content string) string { return string(digest.FromString(content)) }

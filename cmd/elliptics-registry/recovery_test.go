@@ -21,7 +21,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/s3/s3test"
 )
 
-// newRecoveringSite is like newBucketSite, with bucket.restore.
+// newRecoveringSite returns a site whose configuration names a bucket and sets bucket.restore, so
+// that an empty registry restores itself when it starts.
 func newRecoveringSite(t *testing.T, fake *s3test.Server) *bucketSite {
 	site := newBucketSite(t, fake)
 	site.configure("bucket: {", "bucket: {restore: true, ")
@@ -37,7 +38,8 @@ func (s *bucketSite) configure(old, replacement string) {
 	require.NoError(s.t, os.WriteFile(path, []byte(strings.Replace(string(text), old, replacement, 1)), 0o600))
 }
 
-// startInBackground starts the registry at a known address, and returns the result of the start.
+// startInBackground starts the registry, and waits only until it answers /livez. It returns a
+// client for the registry, and a channel that receives the result of the start.
 func (s *bucketSite) startInBackground() (client *bucketSite, result <-chan error) {
 	address := unusedAddresses(s.t, 1)[0]
 	s.configure("127.0.0.1:0", address)
@@ -107,7 +109,9 @@ func TestEmptyRegistryWaitsForItsBucket(t *testing.T) {
 	unused.awaitPushStatus(http.StatusAccepted)
 }
 
-// The start with the mistyped prefix has begun a backup, but the registry is still empty.
+// A registry that was started with a mistyped bucket prefix begins a new backup there, and stays
+// empty. After the prefix is corrected, the registry asks for empty storage, and then restores
+// itself.
 func TestEmptyRegistryWithCorrectedPrefix(t *testing.T) {
 	t.Parallel()
 	fake := s3test.NewServer(t)
@@ -176,8 +180,8 @@ func TestRecoveryReportsWhatIsMissing(t *testing.T) {
 	})
 }
 
-// A recovery that is overtaken erases its load, so that a tag that was deleted in the meantime does
-// not come back.
+// If the original registry writes a newer snapshot during a recovery, the recovery erases what it
+// has loaded and starts again. A tag that was deleted in the meantime therefore does not come back.
 func TestRecoveryLoadsAgain(t *testing.T) {
 	t.Parallel()
 	fake := s3test.NewServer(t)
@@ -256,7 +260,8 @@ func TestReadOnlyRecoveryNeverWrites(t *testing.T) {
 	require.Zero(t, writes.Load())
 }
 
-// An empty cluster does not form on a used bucket, so that both remedies work on its directories.
+// An empty cluster refuses to form if its bucket already holds a backup. Its data directories thus
+// stay usable for both remedies: setting bucket.restore, and running "restore".
 func TestEmptyClusterOnUsedBucket(t *testing.T) {
 	t.Parallel()
 	fake := s3test.NewServer(t)
@@ -283,7 +288,7 @@ func TestEmptyClusterOnUsedBucket(t *testing.T) {
 		site.stop()
 	}
 
-	// A cluster that has formed without the bucket cannot be filled any more.
+	// Once a cluster has formed without the bucket, it can no longer be restored from the bucket.
 	site := newMember()
 	site.configure("bucket: {", "#bucket: {")
 	require.NoError(t, site.start())

@@ -16,8 +16,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 )
 
-// Group 1 is wiped before group 3 has ever run. The registry cannot tell that from the loss of two
-// disks, so /readyz advises a command. After that command, the two new disks alone serve the image.
+// Group 1 is wiped before group 3 has ever run. The registry cannot distinguish this state from the
+// loss of two disks, so /readyz advises a command. After that command, groups 1 and 3 alone can
+// serve the image.
 func TestWipeBeforeLastGroupStarts(t *testing.T) {
 	t.Parallel()
 	dir, addresses := t.TempDir(), unusedAddresses(t, 4)

@@ -114,7 +114,8 @@ func TestSurvivorsLackALayer(t *testing.T) {
 	}
 }
 
-// A scheduled backup on a machine that is out of its cluster fails, and removes no snapshot.
+// "export --snapshot" fails on a machine that has lost contact with its cluster, and removes no
+// earlier dated export.
 func TestBackupOfOutdatedMember(t *testing.T) {
 	t.Parallel()
 	members, _ := startTestCluster(t, 3)
@@ -144,7 +145,8 @@ func TestBackupOfOutdatedMember(t *testing.T) {
 	backup(0, 1)
 }
 
-// The only machine of a cluster has all changes, even while it is stopped.
+// If a cluster has only one machine, that machine's data cannot be outdated, so a dated export
+// succeeds even while the machine is stopped.
 func TestBackupOfStoppedOnlyMember(t *testing.T) {
 	t.Parallel()
 	members, _ := startTestCluster(t, 1)
@@ -186,7 +188,8 @@ func TestRecoverWithMissingData(t *testing.T) {
 	t.Parallel()
 	members, _ := startTestCluster(t, 2)
 	m := members[0]
-	// Without a later write, the record that is lost below could be the image's tag.
+	// The test destroys the last record below. Write another record first, so that the last record
+	// is not the image's tag.
 	(&client{t: t, base: m.base}).blob("other", "the last write")
 	members[1].kill()
 	require.NoError(t, m.process.Process.Signal(os.Interrupt))

@@ -37,7 +37,7 @@ func (f *repairFlags) add(cmd *cobra.Command) {
 // repairTool is fsck.Fsck or fsck.Scrub.
 type repairTool func(context.Context, *backend.Storage, fsck.Options) (*fsck.Report, error)
 
-// run opens the storage and runs a tool on it.
+// run checks the flags, opens the storage, and runs tool (fsck or scrub) on the storage.
 func (f *repairFlags) run(cmd *cobra.Command, flags *settingsFlags, tool repairTool) error {
 	if f.options.Parallel < 1 || f.options.Parallel > 64 {
 		return cli.Usagef("--parallel: bad value %d; expected a number from 1 to 64", f.options.Parallel)
@@ -57,7 +57,7 @@ func (f *repairFlags) run(cmd *cobra.Command, flags *settingsFlags, tool repairT
 	})
 }
 
-// examine runs a tool and reports its findings.
+// examine runs tool (fsck or scrub) on the open storage, and reports its progress and findings.
 func (f *repairFlags) examine(cmd *cobra.Command, s *backend.Storage, tool repairTool) error {
 	show := cli.StartProgress(cmd, f.report.Quiet)
 	defer show.End()

@@ -71,7 +71,7 @@ func restoreCommand() *cobra.Command {
 	return cmd
 }
 
-// choiceVars defines the flags that select a snapshot.
+// choiceVars defines the flags that select the snapshot to restore, and stores their values in c.
 func choiceVars(flags *pflag.FlagSet, c *restore.Choice) {
 	flags.StringVar(&c.Snapshot, "snapshot", "", "`name` of the snapshot or the branch to read from a bucket (default: the newest snapshot)")
 	flags.Var((*localTime)(&c.At), "at", "read the newest snapshot of a bucket up to this `time`, as in 2026-12-20T09:00 or '2 hours ago'")
@@ -121,10 +121,15 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 	}
 	limitMemory(memoryLimit)
 	f.options.Erase = t.storage.Erase
-	t.store.SetBucket(nil) // The restore has listed the objects itself, and has no branch to check yet.
+	// Detach the bucket from the image store, which would otherwise check the registry's branch
+	// before it accepts an evicted blob. The new registry has no branch yet, and the restore has
+	// already listed the bucket's objects itself.
+	t.store.SetBucket(nil)
 	if t.storage.Node != nil {
 		for _, st := range t.storage.Node.Stores() {
-			if st.DiskBytes > 0 { // Count stored bytes as free: an interrupted restore wrote them.
+			// Count the bytes that are already stored as available too, because they are from an
+			// interrupted attempt at this restore.
+			if st.DiskBytes > 0 {
 				f.options.Room = func() int64 { return st.FreeBytes + st.Bytes }
 			}
 		}

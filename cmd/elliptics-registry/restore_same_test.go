@@ -45,7 +45,8 @@ import (
 
 var sameSeeds = flag.Int("same.seeds", 2, "the number of seeds of TestRestoredRegistryIsTheSame")
 
-// sameRules has each kind of rule that decides by what a registry remembers.
+// sameRules is a configuration with every kind of rule whose decisions depend on the registry's
+// stored history.
 const sameRules = `
 auth: {htpasswd: {realm: test, path: DIR/htpasswd}}
 mirror: {registries: [{name: docker.io, url: "http://127.0.0.1:1", delay: 3d}]}
@@ -64,7 +65,8 @@ var (
 	sameTags         = []string{"latest", "stable", "a", "b", "c", "v1"}
 )
 
-// A registry with a random history of two months must show and decide the same after a restore.
+// After a restore, a registry with a random history of two months must show the same pages and
+// command output, and its rules must make the same decisions.
 func TestRestoredRegistryIsTheSame(t *testing.T) {
 	t.Parallel()
 	for seed := range *sameSeeds {
@@ -111,7 +113,8 @@ func newSiteWithRules(t *testing.T, fake *s3test.Server, bucketKeys string) *buc
 	return site
 }
 
-// partsOf returns the fingerprints of a snapshot's parts, by kind.
+// partsOf returns the fingerprints of a snapshot's content, for each kind of record that the
+// snapshot holds.
 func partsOf(t *testing.T, fake *s3test.Server, snapshot string) map[string]string {
 	var name layout.Name
 	require.NoError(t, name.UnmarshalText([]byte(snapshot)))
@@ -124,7 +127,7 @@ func partsOf(t *testing.T, fake *s3test.Server, snapshot string) map[string]stri
 	return fingerprints
 }
 
-// randomHistory uses every feature that stores something.
+// randomHistory makes random changes to a registry, using every feature that stores data.
 type randomHistory struct {
 	*pusher
 	rand   *rand.Rand
@@ -166,7 +169,7 @@ func writeRandomHistory(t *testing.T, site *bucketSite, seed int) (questions []s
 		h.issued = nil
 		h.changeTokens() // At least one token remains.
 		h.moveUpstreamTag("latest")
-		h.moveUpstreamTag("latest") // At least one image waits.
+		h.moveUpstreamTag("latest") // Ensure that at least one image is waiting for the mirror's delay to end.
 		leak := h.image("prod/app", "leak", "anna", "a password", nil)
 		h.pushed["prod/app"] = append(h.pushed["prod/app"], leak)
 		_, err = gc.New(s, gc.Options{}).Purge(t.Context(), gc.Purge{Repository: "prod/app", Digest: leak.Digest, By: images.ByPurge})
@@ -261,7 +264,8 @@ func (h *randomHistory) newImage(repository, by string) v1.Descriptor {
 	return h.put(repository, "", by, json.RawMessage(imagestest.Image(h.t, config, nil, layer)))
 }
 
-// reportRunning reports a list whose length varies enough to need confirmation.
+// reportRunning reports a random list of running images. The lengths vary so much that some lists
+// are suspiciously short, and need an operator's confirmation.
 func (h *randomHistory) reportRunning(r *rand.Rand) {
 	report := running.Report{Environment: pickFrom(r, []string{"production", "staging"}), Reporter: "robot:k8s"}
 	for range 1 + r.IntN(4) {
@@ -270,7 +274,7 @@ func (h *randomHistory) reportRunning(r *rand.Rand) {
 	require.NoError(h.t, running.Replace(h.t.Context(), h.store, report))
 }
 
-// moveUpstreamTag lets the mirror see a delayed tag with a new digest.
+// moveUpstreamTag records that the mirror has seen a delayed upstream tag point to a new digest.
 func (h *randomHistory) moveUpstreamTag(tag string) {
 	h.serial++
 	delayed := delay.NewStore(h.store.DB().Records())
@@ -294,7 +298,8 @@ func (h *randomHistory) changeTokens() {
 	require.NoError(h.t, err)
 }
 
-// questions returns paths of the JSON API, and commands.
+// questions returns the JSON API paths and the command lines whose output is compared before and
+// after the restore.
 func (h *randomHistory) questions() []string {
 	questions := map[string]bool{
 		"/ui/": true, "/ui/space": true, "/ui/refusals": true, "/ui/scans": true, "/ui/running": true, "/ui/search?q=CVE-2026-1005": true,
@@ -323,13 +328,14 @@ func (h *randomHistory) questions() []string {
 
 // mayDiffer matches the parts of answers that a restore may change.
 var mayDiffer = regexp.MustCompile(strings.Join([]string{
-	`"read": "[^"]*"|127\.0\.0\.1:\d+`,                           // the time and the address of the question
+	`"read": "[^"]*"|127\.0\.0\.1:\d+`,                           // the time of the request, and the server's address
 	`"free_by": "[^"]*"|(?m:^(kept until|recently pushed) .*\n)`, // the schedule of garbage collection
-	`"bytes": \d+,\s+"images": \d+`,                              // the users of a layer, including deleted images
+	`"bytes": \d+,\s+"images": \d+`,                              // the images that use a layer, including deleted images
 	`"with_packages": \d+`,                                       // lists of packages
 }, "|"))
 
-// answers asks a running registry.
+// answers sends each question, which is a JSON API path or a command line, to the running registry,
+// and returns the output for each question.
 func (s *bucketSite) answers(questions []string) map[string]string {
 	opened, err := images.New(s.storage.Store(), images.Options{})
 	require.NoError(s.t, err)

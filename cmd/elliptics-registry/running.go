@@ -215,9 +215,10 @@ can use its name again. The login needs the admin permission.` + cli.ExitHelp,
 	return withRelease(cmd, (*apiclient.Client).RemoveEnvironment, "removed %s, which protected %s\n")
 }
 
-// withRelease adds flags and a body to cmd, which calls release to stop protecting some or all of
-// an environment's images from deletion. The format string message is printed afterwards, with the
-// environment's name and a count such as "3 references" as its arguments.
+// withRelease completes cmd, a "running" subcommand that stops protecting some or all of an
+// environment's images from deletion. It adds the flags, and makes cmd call release and then print
+// the format string message. The arguments of message are the environment's name and a count such
+// as "3 references".
 func withRelease(cmd *cobra.Command, release func(*apiclient.Client, context.Context, string) (*running.Release, error), message string) *cobra.Command {
 	var flags runningFlags
 	flags.add(cmd)

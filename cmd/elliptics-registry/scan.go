@@ -103,8 +103,8 @@ func (f *scanFlags) run(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// repeat scans the due images periodically until the command is stopped. It continues after an
-// error, and prints the error only if it differs from the previous one.
+// repeat periodically scans the images that are due for a scan, until the command is stopped. It
+// continues after an error, and prints the error only if it differs from the previous error.
 func (f *scanFlags) repeat(cmd *cobra.Command, s *scanner.Scanner) error {
 	ctx, previous := cmd.Context(), ""
 	for {
@@ -122,12 +122,15 @@ func (f *scanFlags) repeat(cmd *cobra.Command, s *scanner.Scanner) error {
 	}
 }
 
-// scanErrorPause is the shortest pause after an error, because each attempt may download an image.
+// scanErrorPause is the minimum pause before a failed scan is retried. It keeps retries infrequent,
+// because each attempt may download an image.
 const scanErrorPause = 30 * time.Second
 
 func (f *scanFlags) print(out io.Writer, o scanner.Outcome) {
 	if f.json {
-		_ = json.NewEncoder(out).Encode(o) // The result is stored, even if the output is closed.
+		// Ignore write errors, because the registry stores the scan result whether or not it is
+		// printed.
+		_ = json.NewEncoder(out).Encode(o)
 		return
 	}
 	parts := []string{cli.Plural(o.Packages, "package")}

@@ -79,8 +79,10 @@ func comparisonFindings(c cluster.Comparison) (findings []check.Finding) {
 			Remedy: "run cluster rejoin --export DIRECTORY on that machine",
 		})
 	}
-	// A diverged member that does not differ from this machine means that this machine has diverged
-	// too. The members in c.Differing are then the healthy majority, so do not report them.
+	// c.Diverged names the members that differ from the majority, and c.Differing names the members
+	// that differ from this machine. If a diverged member agrees with this machine, this machine
+	// has diverged too. The members in c.Differing are then the healthy majority, so do not report
+	// them.
 	if slices.ContainsFunc(c.Diverged, func(name string) bool { return !slices.Contains(c.Differing, name) }) {
 		return findings
 	}

@@ -74,7 +74,9 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 				}
 				return cli.Usagef("unexpected %q; did you mean %s %s? %s", args[0], flag, args[0], cli.SeeHelp(cmd))
 			}
-			volume := newProjectedVolume(flags.config) // before the file is read, so that no update is missed
+			// Note the version of a Kubernetes volume before reading the configuration from it, so
+			// that an update in between still causes a reload.
+			volume := newProjectedVolume(flags.config)
 			settings, err := flags.load()
 			if err != nil {
 				return err
@@ -206,7 +208,7 @@ func printWelcome(w io.Writer, s *config.Settings, server *server.Server) {
 		here := server.PushAddress(&s.Config.HTTP)
 		prefix := strings.TrimRight(s.Config.HTTP.Prefix, "/")
 		switch mirrored := s.Config.Proxy.RemoteURL; {
-		case prefix != "": // Container clients cannot be told a prefix.
+		case prefix != "": // Container clients always request /v2/, and cannot add a path prefix.
 			fmt.Fprintf(w, "  listens on %s; clients need a reverse proxy that rewrites /v2/ to %s/v2/ (http.prefix)\n", here, prefix)
 		case mirrored != "":
 			fmt.Fprintf(w, "  pull from  %s, a cache of %s\n", here, config.WithoutLogin(mirrored))

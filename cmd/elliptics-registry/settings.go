@@ -81,8 +81,8 @@ func (f *settingsFlags) load() (*config.Settings, error) {
 	return settings, nil
 }
 
-// loadExisting is like load, but fails if there is no store yet. It is for tools that need existing
-// data.
+// loadExisting loads the settings, and fails if the data directory holds no store yet. It is for
+// commands that need existing data.
 func (f *settingsFlags) loadExisting() (*config.Settings, error) {
 	f.findInstalled()
 	settings, err := f.load()
@@ -92,7 +92,8 @@ func (f *settingsFlags) loadExisting() (*config.Settings, error) {
 	return settings, checkStore(settings.Storage)
 }
 
-// loadFor is like loadExisting, but first checks that the report can be written.
+// loadFor loads the settings of an existing registry for a command that writes a report. It first
+// checks that the report file can be written.
 func (f *settingsFlags) loadFor(report *cli.ReportFlags) (*config.Settings, error) {
 	if err := report.Check(); err != nil {
 		return nil, err
@@ -100,7 +101,8 @@ func (f *settingsFlags) loadFor(report *cli.ReportFlags) (*config.Settings, erro
 	return f.loadExisting()
 }
 
-// checkStore returns an error if the data directory lacks one of the groups.
+// checkStore returns an error if the data directory is missing or lacks one of the configured
+// Elliptics groups. It does nothing if the storage is on external nodes.
 func checkStore(p config.Parameters) error {
 	if p.Embedded == "" {
 		return nil
@@ -126,7 +128,8 @@ func checkStore(p config.Parameters) error {
 	return nil
 }
 
-// openTool opens the storage for a tool, with the registry's log settings.
+// openTool opens the registry's storage for a maintenance command, and starts logging with the
+// registry's log settings.
 func openTool(cmd *cobra.Command, settings *config.Settings) (*backend.Storage, *slog.Logger, error) {
 	log, err := startToolLog(cmd, settings.Config.Log)
 	if err != nil {
@@ -135,7 +138,8 @@ func openTool(cmd *cobra.Command, settings *config.Settings) (*backend.Storage, 
 	warnWithoutEmbeddedNode(cmd, &settings.Storage, "data")
 	storageLog := log
 	if settings.Storage.Embedded == "" && settings.Config.Log.Level != "debug" {
-		storageLog = slog.New(errorsOnly{log.Handler()}) // the tool reports unreachable nodes itself
+		// Drop the storage's warnings, because the command reports unreachable nodes itself.
+		storageLog = slog.New(errorsOnly{log.Handler()})
 	}
 	open := backend.OpenForTool
 	if onlyReads(cmd) {
@@ -160,7 +164,8 @@ func onlyReads(cmd *cobra.Command) bool {
 	return false
 }
 
-// explainPermission adds advice to an error about a data directory of another user.
+// explainPermission adds advice to a permission error, which usually means that the data directory
+// belongs to another user. It returns other errors unchanged.
 func explainPermission(err error) error {
 	if errors.Is(err, fs.ErrPermission) {
 		return fmt.Errorf("%w; run this command as root or as the registry's user", err)
@@ -168,8 +173,9 @@ func explainPermission(err error) error {
 	return err
 }
 
-// explainFull adds advice to the error of a removal on a full disk. Deleted images take space until
-// garbage collection, and the reserve for deletions is small.
+// explainFull adds advice to the error of a removal that failed on a full disk. Removing images can
+// fill the disk, because only a little space is reserved for recording deletions, and the images
+// keep their space until garbage collection.
 func explainFull(err error) error {
 	if errors.Is(err, elliptics.ErrNoSpace) {
 		return fmt.Errorf("the disk is full: make room with \"garbage-collect --now\", and run the same command again: %w", err)
@@ -177,7 +183,8 @@ func explainFull(err error) error {
 	return err
 }
 
-// withImages runs a tool on the images of a registry, which may be running.
+// withImages opens the storage and the image store of a registry, passes both to tool, and closes
+// the storage afterwards. The registry may be running.
 func withImages(cmd *cobra.Command, settings *config.Settings, tool func(*backend.Storage, *images.Store) error) (err error) {
 	limitMemory(toolMemoryLimit)
 	ctx := cmd.Context()
@@ -196,7 +203,8 @@ func withImages(cmd *cobra.Command, settings *config.Settings, tool func(*backen
 	return tool(s, all)
 }
 
-// openImages returns the images of a registry, which must be in the current format.
+// openImages returns the image store on top of records. It fails if the stored data is not in the
+// current format.
 func openImages(ctx context.Context, settings *config.Settings, records *store.Records, log *slog.Logger) (*images.Store, error) {
 	if err := upgrade.Check(ctx, records); err != nil {
 		return nil, err
@@ -207,12 +215,14 @@ func openImages(ctx context.Context, settings *config.Settings, records *store.R
 	}
 	all, err := images.New(records, opt)
 	if err == nil {
-		_, _ = attachBucket(settings, all) // Only reads of evicted blobs need the bucket.
+		// Ignore the error, because only reads of evicted blobs need the bucket.
+		_, _ = attachBucket(settings, all)
 	}
 	return all, err
 }
 
-// withStorage runs a tool on the storage of a registry, which may be running.
+// withStorage opens the storage of a registry, passes it to tool, and closes it afterwards. The
+// registry may be running.
 func withStorage(cmd *cobra.Command, settings *config.Settings, tool func(*backend.Storage) error) (err error) {
 	s, log, err := openTool(cmd, settings)
 	if err != nil {
@@ -225,8 +235,9 @@ func withStorage(cmd *cobra.Command, settings *config.Settings, tool func(*backe
 	return tool(s)
 }
 
-// reportUnreachable adds the unreachable nodes to err. If err is nil, it only logs them as a
-// warning, because tools tolerate a minority of missing groups.
+// reportUnreachable adds the list of unreachable nodes to err. If err is nil, it logs the list as a
+// warning and returns nil, because commands still work while a minority of the groups is
+// unreachable.
 func reportUnreachable(s *backend.Storage, log *slog.Logger, err error) error {
 	if err != nil {
 		return s.Explain(err)

@@ -134,7 +134,8 @@ func statusKey(settings *config.Settings) (string, error) {
 	case backend.InUse(settings.Storage) == nil: // The directory is not in use by any registry.
 		return "", fmt.Errorf("no registry is running on %s; start it, or give its URL, --config, or --data", dir)
 	}
-	return key, nil // A registry that is starting, or that runs an earlier version, has no key.
+	// The key is empty if the registry is still starting, or runs an earlier version.
+	return key, nil
 }
 
 // completeStatus turns the outcome of a status request into the status to print. If the registry

@@ -115,7 +115,8 @@ func TestStatus(t *testing.T) {
 	require.Contains(t, run(cli.StatusIncomplete, "status", "--config", m.config).errOut, "no registry is running")
 }
 
-// The command works while a load balancer sends some requests to machines without a status.
+// "status" works behind a load balancer that sends some requests to servers without the status
+// endpoint.
 func TestStatusOfOtherServers(t *testing.T) {
 	t.Parallel()
 	target, err := url.Parse(startSite(t, "embedded", "")[0].base)

@@ -24,7 +24,7 @@ const archivedBucket = "s3://images/production"
 type storeBackup struct {
 	EvictedBlobs int           `json:"evicted_blobs"`
 	Earlier      string        // a snapshot from before the last purge
-	Purged       []storeAnswer // an image that only this snapshot has
+	Purged       []storeAnswer // responses for a purged image, which only the snapshot Earlier has
 }
 
 // serve starts an S3 server with the objects in dir/bucket, and enters its address in all

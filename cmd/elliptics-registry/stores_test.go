@@ -87,7 +87,8 @@ func storeOf(t *testing.T, commit string) (dir string, contents storeContents) {
 		content := make([]byte, h.Size)
 		_, err = io.ReadFull(archive, content)
 		require.NoError(t, err)
-		if filepath.Base(name) == "registry.yml" { // absolute paths, for commands that run in another directory
+		// Make the paths in the configuration absolute, because commands run in another directory.
+		if filepath.Base(name) == "registry.yml" {
 			content = regexp.MustCompile(`(embedded|path|secret|credentials): `).ReplaceAll(content, []byte("${0}"+filepath.Dir(name)+"/"))
 			content = bytes.Replace(content, []byte("embedded: "), []byte("reviewwindow: "+distantWindow()+", embedded: "), 1)
 		}
@@ -359,7 +360,8 @@ func requirePages(t *testing.T, address string, pages []storePage) {
 	}
 }
 
-// withoutNewFields removes the fields that the recorded JSON value lacks from a value.
+// withoutNewFields removes from the JSON value all fields that do not occur in recorded, and
+// returns value.
 func withoutNewFields(value, recorded any) any {
 	switch value := value.(type) {
 	case map[string]any:

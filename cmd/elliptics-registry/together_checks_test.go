@@ -43,12 +43,13 @@ func (w *world) isUnchecked(m *modelImage) bool {
 	return w.policy.reportOnly || w.policy.excepted == m.Digest
 }
 
-// accepts is the model of the pull rule at the main site.
+// accepts reports whether, according to the model, the main site's pull rule allows an image.
 func (w *world) accepts(m *modelImage) bool {
 	return w.isUnchecked(m) || w.isSigned(m) && m.scanned && !m.vulnerable
 }
 
-// awaitFollower waits until the follower has seen the current state, and confirms what it holds.
+// awaitFollower waits until the follower has seen the main site's current state. If the follower
+// holds back changes until an operator confirms them, awaitFollower confirms them.
 func (w *world) awaitFollower() {
 	start := time.Now()
 	var last follow.Status
@@ -101,7 +102,9 @@ func (w *world) checkContent(s *worldSite) {
 		if m.signature != "" {
 			s.get("ci", prodApp+"manifests/"+m.signature)
 		}
-		if m.revoked != "" { // Another violation may hide this signature from checkRefusals.
+		// Check directly that the revoked signature is gone. checkRefusals would miss it if the
+		// image is refused for another reason.
+		if m.revoked != "" {
 			require.Equal(w.t, http.StatusNotFound, s.pull("ci", m.revoked), "%s has a revoked signature of %s, although it is in sync", s.name, m.tag)
 		}
 	}
@@ -137,8 +140,9 @@ func (w *world) checkAgreement(s *worldSite, m *modelImage) {
 	}
 }
 
-// checkCache requires that the cache answers as the main site does. While a verdict is pending
-// there, the cache may serve what it has.
+// checkCache requires that the pull-through cache answers each pull with the same status as the
+// main site. It skips images that the main site has not yet decided to allow or refuse, because the
+// cache may still serve those images.
 func (w *world) checkCache() {
 	cached := strings.Replace(prodApp, "/v2/", "/v2/hq.test/", 1)
 	for _, m := range w.images {

@@ -83,7 +83,7 @@ func TestFeaturesTogetherFindsPlantedBugs(t *testing.T) {
 // modelImage is an image in prod/app, which has one tag.
 type modelImage struct {
 	v1.Descriptor
-	platform   digest.Digest // the manifest that is scanned: its own, or the only entry of its index
+	platform   digest.Digest // the manifest that is scanned: the image's manifest, or the only entry of its index
 	tag        string
 	layer      []byte
 	signature  string // the digest or tag of its signature; "" if it is unsigned
@@ -91,7 +91,7 @@ type modelImage struct {
 	signer     int
 	scanned    bool
 	vulnerable bool
-	deleted    bool // it can be undeleted
+	deleted    bool // the image is deleted, but can still be undeleted
 	runs       bool // an environment lists its tag
 }
 
@@ -101,7 +101,7 @@ func (m *modelImage) isNightly() bool   { return strings.HasPrefix(m.tag, "night
 // worldStep is something that users or operators do.
 type worldStep struct {
 	name  string
-	count int // how often it occurs in a history
+	count int // how often the step occurs in a random history
 	run   func(w *world)
 }
 
@@ -238,7 +238,9 @@ func (w *world) undelete() {
 	if i := slices.IndexFunc(w.images, func(m *modelImage) bool { return m.deleted }); i >= 0 {
 		m := w.images[i]
 		w.t.Log("  ", m.tag)
-		w.await("the undeletion", func() bool { // A restored registry must first compare its evicted blobs with the bucket.
+		// Retry, because a restored registry refuses the command until it has compared its evicted
+		// blobs with the bucket.
+		w.await("the undeletion", func() bool {
 			return runIn(w.t, w.hq.dir, "undelete", "prod/app:"+m.tag).status == 0
 		})
 		m.deleted = false
@@ -254,8 +256,8 @@ func (w *world) deploy(m *modelImage) {
 	m.runs = true
 }
 
-// noteExpired updates the model. Retention may delete any nightly builds except for the newest, and
-// those that run.
+// noteExpired marks the images that retention rules have deleted as deleted in the model. Retention
+// may delete any nightly build that is neither among the newest nor running.
 func (w *world) noteExpired() {
 	nightly := slices.DeleteFunc(w.live(), func(m *modelImage) bool { return !m.isNightly() })
 	for _, m := range nightly[:max(0, len(nightly)-keptNightlies)] {

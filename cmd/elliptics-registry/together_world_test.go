@@ -43,7 +43,7 @@ type world struct {
 
 	policy    worldPolicy
 	images    []*modelImage // in the order of their pushes
-	touched   *modelImage   // the subject of the last step that had one
+	touched   *modelImage   // the image that a step has most recently acted on
 	serial    uint64
 	quotaTags int
 	promoted  bool
@@ -59,7 +59,7 @@ type worldPolicy struct {
 type worldSite struct {
 	bucketSite
 	name, address string
-	sections      string // the end of its configuration, starting with further keys of policy
+	sections      string // YAML appended to the configuration; its first lines may continue the policy section
 	hasScanner    bool
 	client        *http.Client
 }

@@ -26,7 +26,7 @@ type tokenList struct {
 	Tokens []tokenEntry `json:"tokens"`
 }
 
-// tokenEntry is the JSON output of "token revoke".
+// tokenEntry describes one token in the JSON output of the "token" commands.
 type tokenEntry struct {
 	ID           string          `json:"id"`
 	Name         string          `json:"name,omitempty"`
@@ -39,7 +39,7 @@ type tokenEntry struct {
 	Used         string          `json:"used,omitempty"` // the day of the last use, in UTC
 	Ended        bool            `json:"ended,omitempty"`
 	ExpiresSoon  bool            `json:"expires_soon,omitempty"` // within 14 days
-	Warnings     []string        `json:"warnings,omitempty"`     // where the token does not agree with the rules
+	Warnings     []string        `json:"warnings,omitempty"`     // mismatches between the token and the access rules
 }
 
 // newToken is the JSON output of "token create".
@@ -75,7 +75,8 @@ func tokenCommand() *cobra.Command {
 	return cmd
 }
 
-// withTokens runs a tool on the tokens of a registry, which may be running.
+// withTokens opens the token store and the audit log of a registry, and passes both to tool. The
+// registry may be running.
 func withTokens(cmd *cobra.Command, settings *config.Settings, tool func(*tokens.Store, *access.Audit) error) error {
 	audit, err := openAudit(settings)
 	if err != nil {
@@ -93,8 +94,8 @@ func withTokens(cmd *cobra.Command, settings *config.Settings, tool func(*tokens
 	})
 }
 
-// localOwners returns a function for tokens.Options.Check that knows only the users in
-// auth.htpasswd. It returns nil if these users cannot be read.
+// localOwners returns a function for tokens.Options.Check that checks a token's owner against the
+// users in the file auth.htpasswd. It returns nil if that file is not in use or cannot be read.
 func localOwners(settings *config.Settings) func(context.Context, access.Identity) error {
 	passwords := settings.Config.Auth.HTPasswd
 	if passwords == nil || settings.Config.Auth.Token != nil {
@@ -171,7 +172,9 @@ All registries accept the token immediately.` + cli.ExitHelp,
 				return cli.Usagef("--for is missing; name the owner, for example --for robot:shop-ci")
 			}
 			for _, flag := range []string{"repositories", "actions"} {
-				if isEmptyList(cmd.Flag(flag)) { // An unset shell variable must not lift a restriction.
+				// Reject an empty list, which would mean "unrestricted". Otherwise, an unset shell
+				// variable could silently remove a restriction.
+				if isEmptyList(cmd.Flag(flag)) {
 					return cli.Usagef("--%s is empty; omit the flag if the token needs no such restriction", flag)
 				}
 			}

@@ -25,7 +25,7 @@ type undeleteReport struct {
 	Manifests []digest.Digest `json:"manifests"`        // restored manifests, including children and referrers
 	Tags      []string        `json:"tags"`             // restored tags
 	Digest    digest.Digest   `json:"digest,omitempty"` // where the requested tag points now
-	Until     *time.Time      `json:"until"`            // when the restore period of the oldest item ends
+	Until     *time.Time      `json:"until"`            // the earliest end of a restore period among Manifests
 }
 
 func undeleteCommand() *cobra.Command {
@@ -83,7 +83,7 @@ func refuseAddress(name string) error {
 	return nil
 }
 
-// checkRepository checks a repository name in an argument.
+// checkRepository returns a usage error if a command-line argument is not a valid repository name.
 func checkRepository(name string) error {
 	if err := refuseAddress(name); err != nil {
 		return err
@@ -94,8 +94,8 @@ func checkRepository(name string) error {
 	return nil
 }
 
-// parseReference parses REPOSITORY[:TAG][@DIGEST]. The digest may be abbreviated; see
-// cli.ExpandDigest.
+// parseReference parses REPOSITORY[:TAG][@DIGEST]. The digest may be abbreviated, in which case the
+// caller must complete it with cli.ExpandDigest.
 func parseReference(s string) (want images.ImageRef, err error) {
 	if err := refuseAddress(s); err != nil {
 		return want, err

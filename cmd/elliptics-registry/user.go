@@ -183,7 +183,8 @@ func (f *userFile) find() (err error) {
 	return nil
 }
 
-// change changes a user by calling edit, and records that in the audit log.
+// change calls edit, which modifies the named user in the htpasswd file. If a configuration was
+// loaded, it also records the action in the audit log.
 func (f *userFile) change(cmd *cobra.Command, action, name string, edit func() error) (err error) {
 	if f.settings == nil {
 		err = edit()

@@ -9,8 +9,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// version and commit are variables that are set by release builds: -ldflags "-X main.version=v1.2.3
-// -X main.commit=0123456789ab".
+// version and commit are set by release builds, with -ldflags "-X main.version=v1.2.3 -X
+// main.commit=0123456789ab".
 var version, commit string
 
 // buildInfo parses the program's build information only once, because every command needs it

@@ -28,7 +28,9 @@ func newProjectedVolume(file string) projectedVolume {
 		return projectedVolume{}
 	}
 	link := filepath.Join(filepath.Dir(file), "..data")
-	version, _ := os.Readlink(link) // Other directories have no such link.
+	// The version stays empty for a directory that is not a Kubernetes volume, which has no such
+	// link.
+	version, _ := os.Readlink(link)
 	return projectedVolume{link, version}
 }
 
