@@ -34,7 +34,8 @@ func (l accessLog) ended(x *exchange) {
 		attrs = append(attrs, slog.String("digest", x.digest))
 	}
 	if x.refused != "" && x.status >= 400 {
-		attrs = append(attrs, slog.String("reason", fmt.Sprintf("%.500s", x.refused))) // It can quote a token's claims.
+		// Truncate the reason, because it can quote the claims of a token that the client has sent.
+		attrs = append(attrs, slog.String("reason", fmt.Sprintf("%.500s", x.refused)))
 	} else if x.cut {
 		attrs = append(attrs, slog.String("reason", "the request ended before its body was complete: the client gave up, or a proxy has a time limit"))
 	}

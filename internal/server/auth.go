@@ -28,8 +28,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
-// logins holds the authentication sources of the configuration's auth section. These sources can be
-// created before the storage is opened.
+// logins holds the authentication methods that the configuration's auth section sets up, such as an
+// htpasswd file and OIDC issuers. They can be created before the storage is opened.
 type logins struct {
 	sources   []access.Source
 	passwords *access.Passwords                                 // one of sources; nil without auth.htpasswd
@@ -37,8 +37,9 @@ type logins struct {
 	external  func(*http.Request, []api.Access) (string, error) // nil if no external server issues tokens
 }
 
-// newLogins creates the configured authentication sources, and fails if one of their files is
-// unusable. The htpasswd source comes last, so that a token is never counted as a wrong password.
+// newLogins sets up the configured authentication methods, and fails if one of their files is
+// unusable. The htpasswd file is consulted last, so that a token is never counted as a wrong
+// password.
 func newLogins(c *config.Config, log *slog.Logger) (l logins, err error) {
 	if len(c.Auth.OIDC) > 0 {
 		if l.issuers, err = newIssuers(c.Auth.OIDC, log); err != nil {
@@ -68,7 +69,8 @@ func (l *logins) tokens(s *config.Settings, records *store.Records, log *slog.Lo
 			}
 		}
 		if l.external != nil && !strings.Contains(id.Name, ":") {
-			return nil // only the external server knows its users
+			// Assume that the user exists, because only the external token server knows its users.
+			return nil
 		}
 		return access.ErrUnknown
 	}
@@ -84,8 +86,9 @@ func (l *logins) close() {
 	}
 }
 
-// newAuthorizer returns the authorizer, or nil if every client has full access. Stored tokens are
-// tried first, because they are cheap to distinguish from passwords.
+// newAuthorizer returns the authorizer, or nil if every client has full access. The authorizer
+// first checks whether a password is one of the registry's stored tokens, because these tokens are
+// cheap to recognize by their format.
 func newAuthorizer(s *config.Settings, parts hostParts, stored *tokens.Store, secret func(context.Context) ([]byte, error), log *slog.Logger) *access.Authorizer {
 	if s.Policy.Access == nil && len(parts.logins.sources) == 0 && parts.logins.external == nil {
 		return nil
@@ -149,9 +152,10 @@ func newExternalTokens(c *config.Config, log *slog.Logger) (func(*http.Request, 
 		case errors.As(err, &challenge):
 			h := header{}
 			challenge.SetHeaders(r, h)
-			// If this package's own verifier has accepted the token, then the token is valid but
-			// lacks the permission. Distribution cannot verify a token without a certificate chain,
-			// and reports it as invalid, so correct the error code in the challenge.
+			// If known is true, this package's own verifier has found the token valid, so the token
+			// only lacks the permission. Distribution calls the same token invalid, because it
+			// cannot verify a token without a certificate chain. Correct the error code in its
+			// challenge.
 			if known {
 				h.Header().Set("WWW-Authenticate", strings.Replace(h.Header().Get("WWW-Authenticate"), "invalid_token", "insufficient_scope", 1))
 			}

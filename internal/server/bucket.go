@@ -20,8 +20,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
-// firstStatusTimeout limits how long a starting registry waits for its storage to provide the
-// status of the backup.
+// firstStatusTimeout limits how long a starting registry spends reading the status of the backup
+// from its storage.
 const firstStatusTimeout = 3 * time.Second
 
 // attachBucket sets up reads of evicted blobs, which exist only in the bucket, and a local disk
@@ -47,8 +47,8 @@ func (h *host) attachBucket(s *config.Settings, b *layout.Bucket, storage *backe
 	return nil
 }
 
-// unavailable returns the reason why a request should be retried, or "" if the error has another
-// cause.
+// unavailable returns the message for a client whose request has failed with err and should be
+// retried later, for example because the bucket is unavailable. It returns "" for all other errors.
 func unavailable(err error) string {
 	if errors.Is(err, images.ErrBucketUnavailable) {
 		return `a layer is only in the bucket, which is unavailable; "bucket status" and the log say why`
@@ -68,8 +68,9 @@ func unavailable(err error) string {
 func (s *Server) newBackup(ctx context.Context, b *layout.Bucket) error {
 	h, standalone := s.host, s.storage.Cluster == nil && s.storage.Node != nil
 	if standalone && b == nil {
-		// The error is ignored. If the storage cannot be read, the status is empty and passes the
-		// checks below, but requests to the storage then fail anyway.
+		// Ignore the error. If the storage cannot be read, the status is empty, and the registry
+		// starts without the restrictions below. That does no harm, because requests that need the
+		// storage then fail anyway.
 		status, _ := bucket.ReadStatus(ctx, h.store)
 		if status.Evicts {
 			return fmt.Errorf(`some layers are only in the bucket; restore the configuration's bucket section, with the url %s and with bucket.local`, status.URL)
@@ -96,8 +97,9 @@ func (s *Server) newBackup(ctx context.Context, b *layout.Bucket) error {
 	return nil
 }
 
-// suspended returns the reason why the backup currently makes the registry read-only, for example
-// during a trial restore. It returns "" if the backup permits writes.
+// suspended returns the reason why the state of the backup currently makes the registry read-only,
+// for example because its data comes from a trial restore. It returns "" if the backup permits
+// writes.
 func (h *host) suspended() string {
 	if h.backup == nil {
 		return h.drill

@@ -42,9 +42,9 @@ func Check(s *config.Settings) error {
 	return checkTraces()
 }
 
-// checkMachines returns an error for an entry with port 0, and for a duplicate entry. Either
-// mistake makes the cluster smaller than its operator believes. Unlike the errors of cluster.Check,
-// these errors do not prevent a start.
+// checkMachines returns an error if the configured list of cluster machines has an entry with port
+// 0, or a duplicate entry. Either mistake makes the cluster smaller than its operator believes. A
+// registry still starts with these mistakes, whereas the errors of cluster.Check prevent a start.
 func checkMachines(machines []string) error {
 	seen := make(map[string]bool)
 	for _, machine := range machines {

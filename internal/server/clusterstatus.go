@@ -76,7 +76,8 @@ func clusterReasons(s *cluster.Status) (problems []string) {
 	return problems
 }
 
-// machines converts the cluster status for the web page.
+// machines converts the cluster status to the list of machines and the advice that the web page
+// shows.
 func machines(s *cluster.Status) (list []web.Machine, advice string) {
 	if s == nil {
 		return nil, ""

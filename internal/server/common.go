@@ -24,7 +24,7 @@ func commonSettings(running *config.Settings) map[string]string {
 	auth := c.Auth
 	var users []byte
 	if auth.HTPasswd != nil {
-		users, _ = os.ReadFile(auth.HTPasswd.Path) // An unreadable file means that this member has no users.
+		users, _ = os.ReadFile(auth.HTPasswd.Path) // An unreadable file counts as an empty file.
 		auth.HTPasswd = &config.HTPasswd{Realm: auth.HTPasswd.Realm}
 	}
 	parts := map[string]any{

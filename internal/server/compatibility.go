@@ -18,14 +18,16 @@ import (
 // compatibilityTimeout limits how long a request waits for the compatibility check.
 const compatibilityTimeout = 10 * time.Second
 
-// isRefused reports whether err means that the storage holds images that this registry must not
-// serve.
+// isRefused reports whether err means that this registry must not serve the stored images. Either
+// the images need a conversion from an older format, or their origin (pushes, or a particular
+// upstream registry) does not match the configuration.
 func isRefused(err error) bool {
 	return errors.Is(err, upgrade.ErrNeeded) || errors.Is(err, images.ErrOrigin)
 }
 
-// compatibilityCheck checks the storage until it is known to be compatible. Requests that arrive
-// during a check share its result.
+// compatibilityCheck checks whether this registry may serve the images in the storage. It repeats
+// the check for each request until the check has succeeded once. Requests that arrive during a
+// check share its result.
 type compatibilityCheck struct {
 	run   func(context.Context) error
 	known atomic.Bool
@@ -61,8 +63,9 @@ func (c *compatibilityCheck) check(ctx context.Context) error {
 }
 
 // isCompatible returns a check that refuses requests if the storage contains images in CNCF
-// Distribution's format, or belongs to another mirror. Whether the storage is compatible is usually
-// known at startup. If the storage was unavailable at startup, it is checked later.
+// Distribution's format, or if it belongs to a pull-through cache of a different upstream registry.
+// Whether the storage is compatible is usually known at startup. If the storage was unavailable at
+// startup, it is checked when requests arrive.
 func isCompatible(run func(context.Context) error, log *slog.Logger) check {
 	c := newCompatibilityCheck(run)
 	return func(r *http.Request) *api.Problem {

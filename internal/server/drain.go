@@ -75,7 +75,9 @@ func (q *requests) logProgress(log *slog.Logger, level slog.Level, message strin
 	downloads := q.downloads
 	q.mu.Unlock()
 	args = append(args, "requests", all, "uploads", uploads, "downloads", downloads)
-	if q.watch != nil && level < slog.LevelWarn { // warnings are printed anyway
+	// Print the progress on the terminal, unless it is logged as a warning, which the terminal
+	// shows anyway.
+	if q.watch != nil && level < slog.LevelWarn {
 		q.watch.waiting(all, uploads, downloads)
 	}
 	log.Log(context.Background(), level, message, args...)

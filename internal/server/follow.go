@@ -85,9 +85,9 @@ func (h *host) mergeTokens(source string) func(context.Context, []byte) error {
 	}
 }
 
-// serveTokens sends the tokens of robots to a follower registry. The response contains no secrets.
-// It still requires the admin permission, because the web pages show the same information only to
-// administrators.
+// serveTokens sends the tokens of robots to a follower registry. The response describes the tokens,
+// but does not contain their secrets. The request nevertheless requires the admin permission,
+// because the web pages show the same information only to administrators.
 func (h *host) serveTokens(w http.ResponseWriter, r *http.Request) {
 	var document []byte
 	id, err := h.authorizer.Identify(r)
@@ -96,8 +96,8 @@ func (h *host) serveTokens(w http.ResponseWriter, r *http.Request) {
 	case err != nil:
 	case id.Name == "":
 		err = &api.Refusal{Status: http.StatusUnauthorized, Message: "a login is required", Header: http.Header{"Www-Authenticate": {`Basic realm="tokens"`}}}
-	// Without access rules, every user counts as an administrator. That is not enough here: a rule
-	// must grant the permission explicitly.
+	// Without access rules, every user counts as an administrator. Refuse the request in that case
+	// too, because exporting the tokens requires a rule that grants admin explicitly.
 	case !isAdmin || !h.authorizer.HasRules():
 		err = &api.Refusal{Status: http.StatusForbidden, Message: "no rule in policy.access grants admin to this login, or its token does not allow it"}
 	default:
@@ -129,7 +129,7 @@ func (h *host) startFollowers(ctx context.Context) (stop func()) {
 	return func() { cancel(); wg.Wait() }
 }
 
-// followStatus returns the last known status of each source.
+// followStatus returns the last known status of the copying from each source registry.
 func (h *host) followStatus() (list []follow.Status) {
 	for _, f := range h.followers {
 		list = append(list, f.Status())
@@ -138,9 +138,10 @@ func (h *host) followStatus() (list []follow.Status) {
 }
 
 // checkUpload returns a function that refuses blob uploads to a repository that is copied from
-// another registry. This is only an optimization, which spares the client from sending its layers:
-// the store would refuse the manifest in any case. To keep other uploads free of an extra read, the
-// function consults the store only if the configuration's follow section matches the repository.
+// another registry. The store would refuse the manifest of such a push in any case, so the early
+// refusal only spares the client from sending its layers. The function reads from the store only if
+// the configuration's follow section matches the repository, so that other uploads need no extra
+// read.
 func (h *host) checkUpload(c *config.Config) func(context.Context, string) error {
 	return func(ctx context.Context, repository string) error {
 		if !slices.ContainsFunc(c.Follow, func(f config.FollowedRegistry) bool { return f.Selects(repository) }) {

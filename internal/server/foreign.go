@@ -16,8 +16,10 @@ func HasDistributionImages(dir string) bool {
 	return err == nil
 }
 
-// foreignImages returns a warning if the operator probably expects this registry to serve the files
-// of another registry, and "" otherwise. A registry without a data directory gets no warning.
+// foreignImages returns a warning if it finds images in another registry's file format, which the
+// operator probably expects this registry to serve. It looks in the data directory and in
+// distributionRoot, the root directory of Distribution's filesystem driver. It returns "" if it
+// finds none, or if the registry has no data directory.
 func foreignImages(dataDir, distributionRoot string) string {
 	if dataDir == "" {
 		return ""

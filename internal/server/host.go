@@ -44,21 +44,23 @@ type host struct {
 	mirror     func() mirror.Stats // nil without a mirror
 	registries *mirror.Registries  // nil without a mirror section
 	cache      *mirrorcache.Cache  // nil without a mirror section
-	// waiting lists the upstream images that the mirror holds back until a configured delay has
-	// passed. It is nil if no delay is configured.
+	// waiting lists the upstream images that the pull-through cache does not serve under their tags
+	// yet, because the configured delay has not passed. It is nil if no delay is configured.
 	waiting   func(ctx context.Context, repository string) ([]delay.Image, error)
 	notifier  *webhook.Notifier // nil without notification endpoints
 	followers []*follow.Follower
 	backup    *bucket.Backup // nil without a bucket
-	// drill says why the registry is read-only if its data comes from a trial restore. It is set
-	// only if no bucket is configured.
+	// drill is the message that explains why the registry is read-only, if its data comes from a
+	// trial restore (a drill). It is set only if no bucket is configured, because the backup
+	// otherwise provides the message.
 	drill   string
 	audit   *access.Audit
 	event   func(method string, e api.Event) // called for each pull and change; set before requests arrive
 	closers []func()
 }
 
-// hostParts are the parts of a host that need no storage.
+// hostParts holds the registry's components and options that can be created from the configuration
+// alone, before the storage is opened. newHost builds a host from them.
 type hostParts struct {
 	images  images.Options
 	logins  logins
@@ -72,8 +74,8 @@ type hostParts struct {
 	bucket     *layout.Bucket // nil if none is configured
 }
 
-// newHostParts creates the parts of a host that need no storage. It fails if the configuration is
-// unusable.
+// newHostParts creates the registry's components that do not need the storage. It fails if the
+// configuration is unusable.
 func newHostParts(s *config.Settings, log *slog.Logger) (p hostParts, err error) {
 	defer func() { err = s.InFile(err) }()
 	c := s.Config
@@ -102,8 +104,8 @@ func newHostParts(s *config.Settings, log *slog.Logger) (p hostParts, err error)
 	if p.logins, err = newLogins(c, log); err != nil {
 		return p, err
 	}
-	// Repeat this check of the configuration, because --listen may have changed the address since
-	// the file was validated.
+	// Validation of the configuration file has already made this check. Repeat it, because the flag
+	// --listen may have changed http.addr since then.
 	if s.Policy.Access != nil && config.NeedsHost(c) {
 		return p, fmt.Errorf("http.host: missing; with policy.access, clients of %s need this setting to log in", c.HTTP.Addr)
 	}
@@ -234,7 +236,8 @@ func (h *host) apiOptions(s *config.Settings, parts hostParts, log *slog.Logger)
 	}
 }
 
-// onEvent reports a pull or a change to the event hook, the webhooks, and the audit log.
+// onEvent reports a pull or a change to the callback h.event, to the webhooks, and to the audit
+// log.
 func (h *host) onEvent(r *http.Request, e api.Event) {
 	if h.event != nil {
 		h.event(r.Method, e)
@@ -278,7 +281,9 @@ func (h *host) setRules(s *config.Settings, log *slog.Logger) error {
 	return nil
 }
 
-// checkCompatibility checks that this registry may serve the images in the storage.
+// checkCompatibility returns an error if the stored images need a conversion from an older format,
+// or if their origin does not match the configuration. For example, a pull-through cache must not
+// serve images that were pushed, or that came from a different upstream registry.
 func (h *host) checkCompatibility(ctx context.Context) error {
 	if err := upgrade.Check(ctx, h.records); err != nil {
 		return err

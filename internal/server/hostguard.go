@@ -43,9 +43,9 @@ type hostGuard struct {
 }
 
 // newHostGuard returns a guard against DNS rebinding, or nil if no guard is needed. No guard is
-// needed if the registry authenticates clients, uses TLS, or allows all hosts. No guard is needed
-// either if the registry does not listen on loopback, because it is then reachable without a
-// browser anyway.
+// needed if the registry authenticates clients, uses TLS, or allows all host names. A registry that
+// listens on an address other than loopback gets no guard either, because an attacker can then
+// connect to it directly and has no need for DNS rebinding.
 func newHostGuard(s *config.Settings, addr net.Addr, log *slog.Logger) *hostGuard {
 	c := s.Config
 	tls := c.HTTP.TLS.Certificate != "" || c.HTTP.TLS.LetsEncrypt.CacheFile != ""

@@ -9,7 +9,8 @@ import (
 
 var delayDamaged = problem.Define("mirror-delay-damaged", problem.Critical)
 
-// delayProblems reports a damaged list of delayed tags.
+// delayProblems reports a problem if the stored list of delayed tags is damaged. A delayed tag is a
+// mirrored tag that follows a change in the upstream registry only after a configured delay.
 func (s *Server) delayProblems(ctx context.Context) ([]problem.Problem, error) {
 	if !s.config.Mirror.HasDelay() {
 		return nil, nil

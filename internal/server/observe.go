@@ -42,7 +42,8 @@ type observer interface {
 
 type exchangeKey struct{}
 
-// exchangeOf returns the exchange of a request, or nil if the request did not pass through observe.
+// exchangeOf returns the exchange that records the request r and its response. It returns nil if
+// the request did not pass through the handler that observe returns.
 func exchangeOf(r *http.Request) *exchange {
 	x, _ := r.Context().Value(exchangeKey{}).(*exchange)
 	return x
@@ -51,7 +52,8 @@ func exchangeOf(r *http.Request) *exchange {
 // requestIDHeader carries the request ID, which also appears in the log.
 const requestIDHeader = "X-Request-Id"
 
-// observe passes every request to the observers.
+// observe returns a handler that serves each request with next, and notifies the observers when the
+// request begins and when it ends.
 func observe(next http.Handler, prefix string, proxies trustedProxies, observers []observer) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		x := &exchange{began: time.Now(), client: proxies.client(r), id: proxies.requestID(r)}
@@ -136,7 +138,8 @@ func (w *countingResponse) Write(p []byte) (int, error) {
 	}
 	n, err := w.ResponseWriter.Write(p)
 	w.n += int64(n)
-	// Writing the body of a response to HEAD is not an error.
+	// net/http returns ErrBodyNotAllowed if the response must not have a body. That error does not
+	// count as a failed response.
 	w.failed = w.failed || err != nil && !errors.Is(err, http.ErrBodyNotAllowed)
 	return n, err
 }

@@ -57,9 +57,11 @@ type gracePeriods struct {
 
 // monitor computes the status of the registry.
 type monitor struct {
-	version       string
-	cluster       *cluster.Cluster // nil unless this is a cluster member
-	local, shared *problem.Monitor // the checks of this machine, and of the whole registry
+	version string
+	cluster *cluster.Cluster // nil unless this is a cluster member
+	// local runs the checks that concern only this machine. shared runs the checks that concern the
+	// whole registry.
+	local, shared *problem.Monitor
 	started       time.Time
 	grace         gracePeriods
 	members       atomic.Pointer[[]problem.Machine] // the result of the last check of the cluster
@@ -82,12 +84,13 @@ func (s *Server) newMonitor() *monitor {
 
 func (m *monitor) isStarting() bool { return time.Since(m.started) < m.grace.startup }
 
-// check runs all checks.
+// check runs all checks for problems now, and returns the resulting status.
 func (m *monitor) check(ctx context.Context) problem.Status {
 	return m.status(ctx, statusTimeout, (*problem.Monitor).Check)
 }
 
-// recent returns the status from recent results of the checks.
+// recent returns the status for web pages and metrics. It is cheaper than the method check, because
+// it reuses the result of each check until that result is outdated.
 func (m *monitor) recent(ctx context.Context) problem.Status {
 	return m.status(ctx, recentTimeout, (*problem.Monitor).Recent)
 }

@@ -11,7 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/follow"
 )
 
-// The sources in this file report the states that "bucket status" and "follow status" show.
+// The checks in this file report problems of the backup and of repositories that are copied from
+// other registries. They use the states that "bucket status" and "follow status" show.
 
 var (
 	backupBehind     = problem.Define("backup-behind", problem.Warning)

@@ -49,8 +49,9 @@ func (s *Server) tokenProblems(ctx context.Context) ([]problem.Problem, error) {
 }
 
 // abandonedScans is how long after the last vulnerability scan the registry assumes that scanning
-// was discontinued on purpose, and stops warning about it. It applies only if there are neither
-// access rules nor pull rules, because no setting then says whether scans are wanted.
+// was discontinued on purpose, and stops warning about it. The registry makes this assumption only
+// if it has neither access rules nor pull rules. If it has such rules, they show whether scans are
+// still wanted.
 const abandonedScans = 30 * 24 * time.Hour
 
 // scanProblems reports a problem if images await a vulnerability scan, but scan results have
@@ -87,7 +88,8 @@ func (s *Server) scanProblems(ctx context.Context) ([]problem.Problem, error) {
 	return []problem.Problem{scansStopped.New(fmt.Sprintf("No scan has arrived for %s. Images that wait: %d.", elapsed(last), backlog.Due), remedy)}, nil
 }
 
-// forecastProblems reports the pull rules that are about to refuse images that clients use.
+// forecastProblems reports each pull rule that will soon refuse recently pulled images, or that
+// would refuse them if it were enforced. It also updates the metrics of rule violations.
 func (s *Server) forecastProblems(ctx context.Context) (list []problem.Problem, err error) {
 	forecast, err := s.host.pullRules.Forecast(ctx)
 	if err != nil {

@@ -62,7 +62,9 @@ func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _
 		case groupFull:
 			list = append(list, storageFull.New(fmt.Sprintf("The disk of group %d is full.", g.Group), freeSpace))
 		case groupBackfilling:
-			if s.monitor.isStarting() && c.backfillObstacle == "" { // New storage begins in this state.
+			// The groups of a newly created storage also begin in this state. Do not report it just
+			// after a start, unless something blocks the backfill.
+			if s.monitor.isStarting() && c.backfillObstacle == "" {
 				continue
 			}
 			list = append(list, storageBackfilling.New(fmt.Sprintf("Group %d has a new or wiped disk, and is not part of the quorum until it is backfilled.", g.Group),
@@ -84,7 +86,7 @@ func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _
 // maintenanceProblems then reports any damage that remains.
 func (s *Server) newContentCheck() func(context.Context) ([]problem.Problem, error) {
 	var known uint64      // the number of quarantined records at the last check
-	var noticed time.Time // when that number last rose; zero if fsck has run since then
+	var noticed time.Time // when known last rose; zero if fsck has run since then
 	return func(ctx context.Context) ([]problem.Problem, error) {
 		if n := s.host.records.Stats().Quarantined; n > known {
 			known = n
@@ -103,7 +105,8 @@ func (s *Server) newContentCheck() func(context.Context) ([]problem.Problem, err
 	}
 }
 
-// maintenanceProblems reports the results of the last fsck and scrub.
+// maintenanceProblems reports damage that the last run of fsck or scrub could not repair. It also
+// reports if either command is overdue.
 func (s *Server) maintenanceProblems(ctx context.Context) (list []problem.Problem, err error) {
 	runs, err := s.metrics.readChecks(ctx)
 	for _, run := range runs {

@@ -62,9 +62,10 @@ func (t trustedProxies) client(r *http.Request) string {
 	return address
 }
 
-// unconfirmed returns the unverified client address that the peer claims in X-Forwarded-For, or ""
-// if there is none. If http.trustedproxies is set, it always returns "", because unlisted peers are
-// then known not to be proxies.
+// unconfirmed returns the client address that the connection's peer claims in X-Forwarded-For, or
+// "" if there is none. The address is unverified, but the peer may be a proxy that the operator has
+// not configured. If http.trustedproxies is set, unconfirmed always returns "", because the
+// operator has then listed all proxies.
 func (t trustedProxies) unconfirmed(r *http.Request) string {
 	if len(t.networks) > 0 || t.unix {
 		return ""

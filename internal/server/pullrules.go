@@ -19,7 +19,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// newPullRules returns the checker for policy.pull. served is the store that the API serves.
+// newPullRules returns the checker that applies the rules in policy.pull to the images in store.
+// The parameter served is what the API reads from: either the same store or a pull-through cache on
+// top of it. A cache tells the checker which repositories are mirrored.
 func newPullRules(s *config.Settings, trust *signature.TrustStore, store *images.Store, served api.ImageStore) *pullrules.Checker {
 	var opt pullrules.Options
 	if cache, ok := served.(interface{ Mirrored(string) (string, error) }); ok {
@@ -87,8 +89,9 @@ const readBackPeriod = 10 * time.Minute
 
 // isReadBack reports whether a client requests, by digest, a manifest that the same user has just
 // pushed. "oras copy" does this before it copies the image's signature. Pull rules need not apply,
-// because the client already has the manifest. The request must accept only the manifest's own
-// media type. That excludes container runtimes with the same login, which accept several types.
+// because the client already has the manifest. The request counts only if its Accept header names
+// exactly the manifest's media type. Container runtimes accept several types, so their pulls stay
+// subject to the rules even if they use the same login.
 func isReadBack(r *http.Request, p api.Pull) bool {
 	m := p.Manifest
 	isOwn := p.Grant.User != "" && m.By == images.Author(p.Grant.User) && time.Since(m.Pushed) < readBackPeriod

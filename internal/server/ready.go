@@ -37,7 +37,7 @@ const (
 	groupReadOnly    = "read-only"
 	groupFull        = "full"
 	groupBackfilling = "backfilling" // accepts writes, but is not part of the read quorum
-	groupPartial     = "partial"     // some of its nodes are missing
+	groupPartial     = "partial"     // some of the group's nodes are unreachable
 )
 
 // GroupState is the state of one Elliptics group (a replica) in the response of /readyz.
@@ -76,7 +76,8 @@ const (
 	probeTimeout = 4 * time.Second
 )
 
-// writable reports which groups reject writes.
+// writable is the part of the storage that reports which groups reject writes, because they are
+// full or read-only.
 type writable interface {
 	Full() []uint32
 	ReadOnlyGroups() []uint32
@@ -125,8 +126,9 @@ func (r *readiness) probeGroups(ctx context.Context) []quorum.Probe {
 	}
 	var reads kv.StaleReads
 	probes := r.probe(kv.WithStaleReads(ctx, &reads))
-	// Treat a probe that needed stale reads as failed. Only cluster members get here, and a cluster
-	// presents its storage as a single group, so probes has exactly one element.
+	// If the probe succeeded only because it read local data without a quorum, mark it as failed.
+	// This happens only on cluster members. A cluster presents its storage as a single group, so
+	// probes has exactly one element.
 	if cause := reads.Used(); cause != nil && probes[0].Err == nil {
 		probes[0].Err = staleProbe{cause}
 	}
@@ -200,7 +202,9 @@ func (r *readiness) condition(ctx context.Context) Condition {
 			lack = "take writes"
 		}
 		reason := "too few groups " + lack + ": only pulls work"
-		if r.cluster != nil { // In a cluster, the other members may store what this member cannot.
+		// Use a weaker message in a cluster, because the other members may still be able to store
+		// what this member cannot.
+		if r.cluster != nil {
 			reason = "pushes through this machine can fail"
 		}
 		c.Reasons = append(c.Reasons, reason)
@@ -256,7 +260,7 @@ func failingTasks(statuses []task.Status) (names []string) {
 	return slices.Compact(names)
 }
 
-// numbers converts the current condition for the metrics.
+// numbers returns the state that /readyz currently reports, in the form that the metrics use.
 func (r *readiness) numbers() metrics.Health {
 	c := r.condition(context.Background())
 	h := metrics.Health{Ready: c.Status != statusUnavailable && !c.noQuorum, Degraded: c.Status == statusDegraded}
@@ -276,8 +280,9 @@ const (
 )
 
 // parameterQuorum is a query parameter that makes /readyz fail on a cluster member without a
-// quorum, even if that member still serves stale reads. Kubernetes probes need this, because
-// Kubernetes stops the next pod as soon as the other pods report that they are ready.
+// quorum, even if that member still serves stale reads. Kubernetes probes need this. During a
+// rolling restart, Kubernetes stops the next pod as soon as the other pods are ready, so a pod must
+// not count as ready while the cluster has no quorum.
 const parameterQuorum = "quorum"
 
 var healthPaths = []string{pathLive, pathReady, pathStartup}

@@ -22,8 +22,8 @@ func backfillObstacle(probes []quorum.Probe, refusingGroups []uint32, readOnlyRe
 			return fmt.Sprintf("the backfill waits until group %d accepts writes", p.Group)
 		}
 	}
-	// Check this after the obstacles above, because the recommended "scrub --accept-loss" also
-	// needs every node to be running.
+	// This case comes after the loop above, because its message recommends "scrub --accept-loss",
+	// which works only if every node is running. The operator must learn of a missing node first.
 	if quorum.MajorityLost(probes) {
 		return "no backfill can run, because too many groups have new or wiped disks; " +
 			"mount the old disks or, if they are gone permanently, run 'elliptics-registry scrub --accept-loss'"

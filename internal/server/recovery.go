@@ -46,9 +46,10 @@ var errNoQuorum = errors.New("this machine is empty, and cannot reach a quorum")
 // errNoGroups means that too few Elliptics groups have answered to tell whether they are empty.
 var errNoGroups = errors.New("cannot check whether the groups are empty")
 
-// checkOpened blocks until it is safe to serve from the opened storage. It fails if the storage is
-// empty although the bucket b holds a backup, unless a single server can restore that backup. b is
-// nil if no bucket is configured.
+// checkOpened blocks until it is safe to serve from the opened storage. If the storage is empty
+// although the bucket b holds a backup, checkOpened fails, so that clients do not see an empty
+// registry. The exception is a single server that is configured to restore the backup. b is nil if
+// no bucket is configured.
 func (s *Server) checkOpened(ctx context.Context, b *layout.Bucket) error {
 	if s.storage.Node != nil && s.storage.Cluster == nil {
 		return s.prepare(ctx, s.storage, b)
@@ -79,7 +80,8 @@ func (s *Server) checkOpened(ctx context.Context, b *layout.Bucket) error {
 			return fmt.Errorf("%w: %w", errNoGroups, err)
 		}
 		// Ignore any other error. A cluster member that cannot read its records must still start,
-		// so that it can be repaired. This is safe because the other members run the same check.
+		// so that it can be repaired. If the cluster is empty although the bucket holds a backup,
+		// the other members detect that, because they run the same check.
 		return nil
 	})
 }
@@ -186,7 +188,7 @@ func (s *Server) withOwnStore(storage *backend.Storage, f func(*store.Records, *
 	return f(records, store)
 }
 
-// recoverFrom makes one attempt to fill a store from its bucket.
+// recoverFrom makes one attempt to restore the backup in the bucket b into the empty store.
 func (s *Server) recoverFrom(ctx context.Context, b *layout.Bucket, storage *backend.Storage, records *store.Records, store *images.Store) error {
 	opt := restore.Options{
 		Claim: !options.ReadOnly(s.config), Jobs: restore.DefaultJobs, Room: storage.Free, Erase: storage.Erase,

@@ -20,7 +20,8 @@ var (
 // could not be restored. The warning ends earlier if all of them are pushed again.
 const incompleteFor = 24 * time.Hour
 
-// recoveryProblems reports what a recovery from the bucket has not brought back yet.
+// recoveryProblems reports what is still missing after the registry was restored from the bucket:
+// blobs that have not been copied back to the disk yet, and images that could not be restored.
 func (s *Server) recoveryProblems(ctx context.Context) (problems []problem.Problem, err error) {
 	if s.host.backup == nil {
 		return nil, nil
@@ -49,8 +50,8 @@ func (s *Server) recoveryProblems(ctx context.Context) (problems []problem.Probl
 	return problems, nil
 }
 
-// isPushedAgain reports whether a client has replaced the tag or the image that a recovery has left
-// out.
+// isPushedAgain reports whether a client has pushed the tag or the image in p again, after the
+// recovery r failed to restore it from the bucket.
 func (s *Server) isPushedAgain(ctx context.Context, r *state.Recovery, p images.Problem) (bool, error) {
 	switch {
 	case p.Tag != "":

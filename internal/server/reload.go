@@ -17,20 +17,22 @@ import (
 // actionReload is the action of a reload in the audit log.
 const actionReload = "reload"
 
-// reloader is a part of the registry that can reload its files.
+// reloader is a component of the registry that can reload its files, such as the TLS certificate.
 type reloader struct {
 	name   string
 	reload func() error
 }
 
-// onReload registers a function that Reload calls to reload one part of the registry. If the
-// function fails, it must leave the part unchanged. onReload may only be called before Run.
+// onReload registers a function that Reload calls to reload one component of the registry. partName
+// names the component in messages. If the function fails, it must leave the component unchanged.
+// onReload may only be called before Run.
 func (s *Server) onReload(partName string, reload func() error) {
 	s.reloaders = append(s.reloaders, reloader{partName, reload})
 }
 
-// Reload reloads the registry's files while the registry keeps serving. This is what SIGHUP
-// triggers. A part whose reload fails stays unchanged. Failures are logged and returned.
+// Reload reloads the registry's files, such as the configuration and the TLS certificate, while the
+// registry keeps serving. SIGHUP triggers it. If the files of one component cannot be loaded, that
+// component keeps its previous settings. Failures are logged and returned.
 func (s *Server) Reload() error {
 	s.reloading.Lock()
 	defer s.reloading.Unlock()
@@ -64,7 +66,8 @@ func (s *Server) Reload() error {
 
 var reloadFailed = problem.Define("config-reload-failed", problem.Warning)
 
-// reloadProblems reports the parts that the last reload has left unchanged.
+// reloadProblems reports a problem for each component, such as the configuration, that the last
+// call of Reload failed to reload.
 func (s *Server) reloadProblems(context.Context) ([]problem.Problem, error) {
 	if problems := s.failedReloads.Load(); problems != nil {
 		return *problems, nil
@@ -106,7 +109,7 @@ func reloadConfiguration(running *config.Settings, setRules func(*config.Setting
 	return nil
 }
 
-// status returns the status for systemctl.
+// status returns the line that "systemctl status" shows for the running registry.
 func (s *Server) status() string { return "serving on " + s.listener.Addr().String() }
 
 // logWarning logs an error that does not affect clients.

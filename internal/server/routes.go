@@ -36,8 +36,8 @@ func (s *Server) routes(checks *health.Registry) http.Handler {
 		table[root] = table[root+"/ui"]
 		table[root+"/{$}"] = table[root+"/ui"]
 	}
-	// Links in the pages include the path of http.host. A proxy strips that path, but a browser
-	// that bypasses the proxy sends it unchanged.
+	// If http.host has a path, the links in the web pages begin with that path. A proxy normally
+	// strips the path. Serve the pages below that path too, for a browser that bypasses the proxy.
 	if host, err := url.Parse(c.HTTP.Host); err == nil && strings.Trim(host.Path, "/") != "" {
 		table[literal(host.Path)+"/ui/"] = gate(http.StripPrefix(strings.TrimRight(host.Path, "/"), s.pages), known)
 	}

@@ -45,9 +45,9 @@ func (s *Server) runningOptions(parts hostParts) web.RunningOptions {
 	return opt
 }
 
-// mirroredRepository returns the local name under which the mirror caches the repository path of an
-// upstream registry, or "" if that repository is not mirrored. If upstream is empty, path is a name
-// as a client of this registry would write it.
+// mirroredRepository returns the local name of the repository that caches the given path of the
+// given upstream registry. It returns "" if that repository is not mirrored. If upstream is empty,
+// path is interpreted as a repository name in a request to this registry.
 func (h *host) mirroredRepository(ctx context.Context, upstream, path string) string {
 	known := h.registries != nil
 	if known && upstream != "" {
@@ -93,8 +93,9 @@ func (s *Server) runningProblems(ctx context.Context) (list []problem.Problem, e
 			`Check the input and the permissions of "running report". If the images no longer run, run "running confirm URL ENVIRONMENT".`))
 	}
 
-	// Leave out mirrored images. If such an image is deleted, the next pull fetches it from
-	// upstream again, and pull rules do not refuse it.
+	// Leave out mirrored images, because neither problem can affect them. If a mirrored image is
+	// deleted, the next pull fetches it from upstream again. Pull rules do not refuse mirrored
+	// images.
 	pushed := slices.DeleteFunc(l.All(), func(i running.Image) bool { return s.host.mirroredRepository(ctx, "", i.Repository) != "" })
 	deleted, err := s.deletedRunningImages(ctx, pushed)
 	if err != nil {
@@ -112,7 +113,8 @@ func (s *Server) runningProblems(ctx context.Context) (list []problem.Problem, e
 	return list, err
 }
 
-// deletedRunningImages describes the images that are deleted, but can still be restored.
+// deletedRunningImages returns a description of each image in list that was deleted from the
+// registry but can still be restored. list holds images that clients have reported as running.
 func (s *Server) deletedRunningImages(ctx context.Context, list []running.Image) (deleted []string, err error) {
 	missing, err := running.FindMissing(ctx, s.host.store, list)
 	for _, m := range missing {
@@ -123,8 +125,9 @@ func (s *Server) deletedRunningImages(ctx context.Context, list []running.Image)
 	return deleted, err
 }
 
-// refusedRunningImages describes the images that a pull rule refuses to a client without an
-// exemption.
+// refusedRunningImages returns a description of each image in list that a pull rule would refuse to
+// a client that is not exempt from the rule. list holds images that clients have reported as
+// running.
 func (s *Server) refusedRunningImages(ctx context.Context, list []running.Image) (refused []string, err error) {
 	rules := s.host.store.Rules()
 	for _, image := range list {

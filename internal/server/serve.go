@@ -191,8 +191,9 @@ func warn(s *config.Settings, log *slog.Logger) {
 
 // listen starts the HTTP servers. Until Run is called, s.starting handles their requests.
 func (s *Server) listen(settings *config.Settings, checks *health.Registry) error {
-	// If a registry is already running, both the data directory and the address are in use. Check
-	// the directory first, because its error is more helpful.
+	// If another registry process is already running with this configuration, both the data
+	// directory and the address are in use. Check the directory first, because its error is more
+	// helpful.
 	if err := backend.InUse(settings.Storage); err != nil {
 		return err
 	}

@@ -22,8 +22,9 @@ func servesStale(p *config.Parameters) bool {
 	return len(p.Cluster) > 0 && p.StaleReads != config.StaleNone
 }
 
-// tolerateStale returns a context that allows stale reads. It is for a check that must also pass on
-// a member that is serving without a quorum.
+// tolerateStale returns a context that lets a cluster member read its local data without a quorum,
+// if the member is configured to serve such stale reads. It is meant for a check that must not fail
+// merely because the quorum is missing.
 func tolerateStale(ctx context.Context, p *config.Parameters) context.Context {
 	if !servesStale(p) {
 		return ctx
@@ -48,11 +49,13 @@ func withStaleReads(next http.Handler, p *config.Parameters) http.Handler {
 	})
 }
 
-// mayBeStale reports whether a request may be served without a quorum. That is always true for
-// logins and for pulls by digest. With includeTags, it is also true for pulls by tag and for
-// listings of tags and referrers. A follower registry's pull by tag is excluded, because a follower
-// must not see a tag move backward. Only the end of the path is examined, because the beginning
-// depends on http.prefix and on the base path of a mirrored registry.
+// mayBeStale reports whether a cluster member without a quorum may answer a request from its local
+// data. That is always true for logins and for pulls by digest. With includeTags, it is also true
+// for pulls by tag and for listings of tags and referrers. A follower registry's pull by tag is
+// excluded, because an outdated answer could move the follower's tag back to an older image.
+//
+// Only the end of the URL path is examined, because the beginning depends on http.prefix and on the
+// base path of a mirrored registry.
 func mayBeStale(r *http.Request, includeTags bool) bool {
 	p := strings.TrimSuffix(r.URL.Path, "/")
 	kind, reference := path.Base(path.Dir(p)), path.Base(p)

@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	// startWait is the time, from the beginning of startup, during which requests wait instead of
-	// being rejected. A start usually takes less than a second, so clients notice nothing.
+	// startWait is how long after the beginning of startup the registry makes requests wait instead
+	// of rejecting them. A start usually takes less than a second, so clients usually see only a
+	// short delay and no error.
 	startWait = 10 * time.Second
 	// startExtension is how long each progress report asks the service manager to extend its
 	// startup timeout.
@@ -27,7 +28,7 @@ type starting struct {
 	groups   []uint32
 	log      *slog.Logger
 	waited   <-chan struct{} // closed after startWait
-	serves   chan struct{}   // closed by Run
+	serves   chan struct{}   // closed when Server.Run begins to serve
 	progress atomic.Pointer[string]
 	blocked  atomic.Pointer[localStatus] // nil unless an error blocks the startup
 }

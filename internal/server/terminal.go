@@ -104,8 +104,8 @@ func (t *terminal) ended(x *exchange) {
 			}
 			fmt.Fprintf(t.out, "%s  deleted %s%s from %s\n", t.now().Format(time.TimeOnly), v.repository, printable(reference), v.client)
 		}
-		// Clients read a manifest before they delete it. Reset the visit, so that this read is not
-		// printed as a pull.
+		// Clients read a manifest before they delete it. Forget the client's earlier requests, so
+		// that this read is not printed as a pull.
 		v.reset(t.now())
 	case x.route == "manifest" && x.status < 300:
 		v.manifest(x, t)
@@ -115,8 +115,9 @@ func (t *terminal) ended(x *exchange) {
 	}
 }
 
-// manifest adds a successful manifest request to the visit. A push by tag is printed immediately,
-// and starts a new visit.
+// manifest records a successful manifest request in v, which groups one client's requests into a
+// push or a pull. A push by tag completes the push, so it is printed immediately, and v is reset
+// for the client's next requests.
 func (v *visit) manifest(x *exchange, t *terminal) {
 	reference := baseName(x.request.URL.Path)
 	byDigest := strings.Contains(reference, ":")
@@ -125,7 +126,7 @@ func (v *visit) manifest(x *exchange, t *terminal) {
 		if tags := x.request.URL.Query()["tag"]; len(tags) > 0 {
 			reference, byDigest = tags[0], false
 		}
-		if byDigest { // usually a part of an index
+		if byDigest { // usually an image of an index that is pushed afterwards
 			v.pushed = reference
 			return
 		}
@@ -144,15 +145,15 @@ func (v *visit) manifest(x *exchange, t *terminal) {
 
 func baseName(path string) string { return path[strings.LastIndexByte(path, '/')+1:] }
 
-// short returns an abbreviated digest to append to a repository.
+// short abbreviates a digest and prefixes it with "@", so that it can follow a repository name.
 func short(digest string) string { return "@" + digest[:min(len(digest), 19)] }
 
-// reset starts a new visit.
+// reset clears v, so that the client's next requests count as a new push or pull.
 func (v *visit) reset(now time.Time) {
 	*v = visit{visitKey: v.visitKey, began: now, last: now, running: v.running}
 }
 
-// idle ends a visit after its client has been idle for visitTimeout.
+// idle prints the push or pull that v represents, once its client has been idle for visitTimeout.
 func (t *terminal) idle(v *visit) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -162,7 +163,7 @@ func (t *terminal) idle(v *visit) {
 	t.leave(v)
 }
 
-// leave prints the result of a visit. t.mu must be held.
+// leave prints the result of the push or pull that v represents. t.mu must be held.
 func (t *terminal) leave(v *visit) {
 	delete(t.visits, v.visitKey)
 	switch {
@@ -200,7 +201,7 @@ func (t *terminal) waiting(all, uploads, downloads int) {
 	}
 }
 
-// close prints the results of visits in progress.
+// close prints the results of the pushes and pulls that are still in progress.
 func (t *terminal) close() {
 	t.mu.Lock()
 	defer t.mu.Unlock()

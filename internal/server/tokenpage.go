@@ -14,7 +14,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
 )
 
-// tokenPage manages tokens and reads the audit log for the web pages.
+// tokenPage gives the web pages access to the token store and to the audit log.
 type tokenPage struct {
 	store     *tokens.Store
 	passwords *access.Passwords // nil without auth.htpasswd

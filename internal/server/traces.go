@@ -108,7 +108,8 @@ func traceGroups() kv.Tracer {
 		ctx, span := tracer.Start(ctx, "elliptics "+op, trace.WithSpanKind(trace.SpanKindClient),
 			trace.WithAttributes(attribute.Int64("elliptics.group", int64(group)), attribute.String("elliptics.kind", kind)))
 		return ctx, func(err error) {
-			// A missing record is a valid answer, so it does not mark the span as failed.
+			// A missing record and a write conflict are valid answers, so they do not mark the span
+			// as failed.
 			if err != nil && !errors.Is(err, wire.ErrNotFound) && !errors.Is(err, wire.ErrConflict) {
 				span.RecordError(err)
 				span.SetStatus(codes.Error, "request failed")

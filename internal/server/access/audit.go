@@ -30,9 +30,9 @@ const (
 	ActionUserRemove  = "user rm"
 )
 
-// Record is a line of the audit log, which describes an action or its denial. A field must never
-// contain a secret. An unverified user name is treated as a secret, because it may be a password
-// typed into the wrong field.
+// Record is a line of the audit log. It describes an action that was performed or denied. A field
+// must never contain a secret. An unverified user name is treated as a secret, because it may be a
+// password typed into the wrong field.
 type Record struct {
 	Time       time.Time     `json:"time"` // default: now
 	Action     string        `json:"action"`

@@ -22,8 +22,9 @@ func openLog(path string) (*os.File, error) {
 	return os.OpenFile(path, logFlags, 0o640)
 }
 
-// shareWithOwner makes a file writable for the users who can create files in its directory. It
-// ignores errors, because the registry logs its own failure to write.
+// shareWithOwner gives the file f the owner and group of the directory dir. If the directory is
+// group-writable, it makes the file group-writable too. It ignores errors, because the registry
+// logs an error itself if it later cannot write to the file.
 func shareWithOwner(f *os.File, dir string) {
 	info, err := os.Stat(dir)
 	if err != nil {

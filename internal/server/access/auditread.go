@@ -47,7 +47,9 @@ func (a *Audit) Backward(before time.Time, each func(Record) bool) error {
 	if !before.IsZero() {
 		end = offsetOfTime(f, end, before)
 	}
-	var rest []byte // the end of a line that begins in the next block
+	// The file is read backward, block by block. rest holds the end of a line whose beginning is in
+	// an earlier block, which has not been read yet.
+	var rest []byte
 	for stop := max(end-maxAuditRead, 0); end > stop; {
 		block := make([]byte, min(end-stop, auditReadBlock))
 		end -= int64(len(block))
@@ -74,9 +76,9 @@ func (a *Audit) Backward(before time.Time, each func(Record) bool) error {
 	return nil
 }
 
-// offsetOfTime finds, by binary search, an offset after which all records are later than the given
-// time. It adds one block as a margin, because the records of different processes may be slightly
-// out of order.
+// offsetOfTime uses binary search to find an offset in the log f after which no record is older
+// than the time before. It adds one block as a margin, because the records of different processes
+// may be slightly out of order.
 func offsetOfTime(f io.ReaderAt, size int64, before time.Time) int64 {
 	low, high := int64(0), size
 	for high-low > auditReadBlock {

@@ -30,7 +30,8 @@ type Options struct {
 	// External checks the tokens of another token server. If nil, the Authorizer issues tokens
 	// itself.
 	External func(r *http.Request, access []api.Access) (user string, err error)
-	// Secret returns the secret that all registries of a cluster share.
+	// Secret returns the secret from which the Authorizer derives the key that signs its tokens.
+	// All registry processes that use the same storage share this secret.
 	Secret func(ctx context.Context) ([]byte, error)
 	// SignOuts stores the web sessions that users have signed out of. It is required if the
 	// Authorizer is used for the web pages.
@@ -68,7 +69,8 @@ type Authorizer struct {
 	refused counters
 }
 
-// login is a successful login.
+// login is a cache entry for a successful login. It holds the authenticated identity, and the time
+// at which the password was verified.
 type login struct {
 	id Identity
 	at time.Time
@@ -90,9 +92,9 @@ func New(opt Options) *Authorizer {
 	return a
 }
 
-// SetRules replaces the access rules. It cannot switch between nil and non-nil rules, and returns
-// an error for such a change. The reason is that clients use bearer tokens when there are rules,
-// and Basic authentication when there are none.
+// SetRules replaces the access rules. It returns an error if the change would switch between nil
+// and non-nil rules. Such a switch would change how clients log in: they use bearer tokens when
+// there are rules, and Basic authentication when there are none.
 func (a *Authorizer) SetRules(rules *policy.Access) error {
 	if (rules == nil) != (a == nil || a.opt.Rules == nil) {
 		return errors.New("policy.access: adding or removing the section needs a restart; an empty list denies everything")
@@ -121,7 +123,8 @@ func (a *Authorizer) May(id Identity, repository string, action policy.Action) (
 }
 
 // Manages returns the rules in policy.robots that let an identity manage the tokens of robots. It
-// returns nil if the identity has logged in with a token whose limits exclude the admin permission.
+// returns nil if the identity has logged in with a restricted token that does not allow the admin
+// permission.
 func (a *Authorizer) Manages(id Identity) []policy.RobotRule {
 	if !id.Limits.Allow("", policy.Admin) {
 		return nil
@@ -265,8 +268,9 @@ func (a *Authorizer) Authorize(r *http.Request, access []api.Access) (api.Grant,
 	if err != nil {
 		return api.Grant{}, a.refusal(r, access, err)
 	}
-	// Some clients send credentials only after a challenge. So always challenge a request for /v2/
-	// or the catalog that has no credentials, because the response depends on the user.
+	// Challenge a request for /v2/ or for the catalog if it has no credentials, even if anonymous
+	// access is allowed. The response depends on the user, and some clients send their credentials
+	// only after a challenge.
 	if !s.header && !isForRepository(access) {
 		return api.Grant{}, a.refusal(r, access, errScheme)
 	}
@@ -317,8 +321,10 @@ func (a *Authorizer) Challenge(r *http.Request, repository string) http.Header {
 // authorizeExternally verifies a token from the external token server.
 func (a *Authorizer) authorizeExternally(r *http.Request, access []api.Access) (s authentication, err error) {
 	s.header = true
-	// Check the token against the full repository names. Otherwise a token for the local repository
-	// team/app would also give access to the repository team/app of a mirrored registry.
+	// Without rules, the token alone decides what is allowed, so check it against the full
+	// repository names, which include the upstream registry of a mirrored repository. Otherwise a
+	// token for the local repository team/app would also give access to the repository team/app of
+	// a mirrored registry.
 	if a.opt.Rules == nil {
 		access = slices.Clone(access)
 		for i := range access {
@@ -350,7 +356,8 @@ func isForRepository(access []api.Access) bool {
 	return len(access) > 0 && access[0].Type == "repository"
 }
 
-// permits uses May to check one of the accesses that a request needs.
+// permits reports whether an identity has the single permission want, such as pull access to one
+// repository. It also returns the name of the rule that grants the permission, if there is one.
 func (a *Authorizer) permits(id Identity, want api.Access) (rule string, ok bool) {
 	if want.Type == "repository" {
 		return a.May(id, cmp.Or(want.FullName, want.Name), policy.Action(want.Action))
@@ -358,8 +365,9 @@ func (a *Authorizer) permits(id Identity, want api.Access) (rule string, ok bool
 	if want == api.PullAny {
 		return "", a.opt.Rules == nil && id.Name != "" && id.Limits == nil
 	}
-	// What remains is the catalog. With rules, every client may request it, because it lists only
-	// the repositories that the client may pull.
+	// The only remaining case is a request for the catalog. With rules, every client may request
+	// the catalog, because it lists only the repositories that the client may pull. Without rules,
+	// the client must be logged in.
 	return "", a.opt.Rules != nil || id.Name != ""
 }
 
@@ -402,9 +410,9 @@ var (
 	// errScheme refuses a request without credentials, or with an unsupported scheme.
 	errScheme = errors.New("authentication is required: log in with an account that has the required permission")
 	errScope  = errors.New("the token was requested for a different scope")
-	// errAnonymous refuses a token that was issued to an anonymous client. It is separate from
-	// errScheme so that the challenge gets an error code, because containerd would otherwise repeat
-	// the request.
+	// errAnonymous refuses a token that was issued to an anonymous client. It has the same message
+	// as errScheme, but its WWW-Authenticate challenge includes an error code. Without that code,
+	// containerd would repeat the request.
 	errAnonymous = errors.New(errScheme.Error())
 )
 
@@ -464,8 +472,8 @@ func (a *Authorizer) host(r *http.Request) *url.URL {
 		return h.JoinPath(a.opt.Prefix)
 	}
 	u := &url.URL{Scheme: "https", Host: r.Host}
-	// Ignore the header "Connection: close". podman and skopeo always send this header, and
-	// api.Direct would then mistake these clients for a proxy.
+	// api.Direct takes the header "Connection: close" as a sign of a proxy. podman and skopeo
+	// always send this header, so hide it from api.Direct.
 	kept := r.Clone(r.Context())
 	kept.Close = false
 	// If the client connects through a tunnel, such as ssh -L, the requested host and the local

@@ -14,10 +14,12 @@ import (
 // Identity is an authenticated client; the zero value is an anonymous one.
 type Identity struct {
 	policy.User
-	// Limits restrict what the rules permit. nil means no restriction.
+	// Limits restrict the client to a subset of what the access rules permit its user to do. nil
+	// means no restriction.
 	Limits *Limits
 	// Credential identifies the password or token that was used to log in, without revealing it.
-	// The Source and the audit log use it. It is "" if there is nothing to revoke.
+	// Source.Check uses it to detect a revocation, and the audit log records it. It is "" if the
+	// login cannot be revoked.
 	Credential string
 	// Expires is when the identity expires, even if its credential is still valid. The zero value
 	// means never.
@@ -84,10 +86,11 @@ func (e *ExplainedRefusal) Is(target error) bool { return target == ErrRefused }
 // Source checks one kind of login. Its methods are safe for concurrent use, and fast for logins
 // that they have checked before.
 type Source interface {
-	// Login checks a password. A secret that identifies its user is accepted with any user name.
+	// Login checks a password and returns the user's identity. If the password is a token that
+	// itself identifies its user, any user name is accepted.
 	Login(ctx context.Context, user, password string) (Identity, error)
 	// Check returns an error unless an identity is still valid: its user exists, and its credential
-	// was not revoked. The identity may come from Login on any registry of the cluster. If it has
-	// no credential, Check only verifies that the user exists.
+	// was not revoked. The identity may come from a call of Login in another registry process that
+	// shares the storage. If id.Credential is empty, Check only verifies that the user exists.
 	Check(ctx context.Context, id Identity) error
 }

@@ -95,8 +95,9 @@ func (p *Passwords) Login(ctx context.Context, user, password string) (Identity,
 
 const passwordPrefix = "password:"
 
-// credentialOf returns an ID that changes with the password. The ID does not help to guess the
-// password, because it depends on the secret salt.
+// credentialOf returns the Identity.Credential for a user with the given password hash. The result
+// changes whenever the password changes. It does not help to guess the password, because it also
+// depends on the hash's salt, which is secret.
 func credentialOf(user string, hash []byte) string {
 	s := sha256.Sum256([]byte(user + ":" + string(hash)))
 	return passwordPrefix + hex.EncodeToString(s[:8])
@@ -119,9 +120,9 @@ func (p *Passwords) Credential(user string) (string, error) {
 // debounceDelay is how long a file must be unchanged before it is assumed to be completely written.
 const debounceDelay = time.Second
 
-// Removed reports whether a user who existed at the given time has since been removed from the
-// file. It returns false if the file has no users or was last written before that time, because the
-// file is then probably the wrong one.
+// Removed reports whether a user who existed at the time since has been removed from the htpasswd
+// file afterwards. It returns false if the file has no users, or was last written before that time.
+// In these cases the user is probably missing because the registry is reading the wrong file.
 func (p *Passwords) Removed(user string, since time.Time) bool {
 	users, err := p.current()
 	if err != nil || len(users) == 0 || users[user] != nil {

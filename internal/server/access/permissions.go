@@ -8,13 +8,13 @@ type Permissions struct {
 	// Rules are nil if the configuration has no policy.access. Every user then has every
 	// permission, including admin.
 	Rules *policy.Access
-	// NoLogins is true if the configuration has no auth section. Without rules, every client then
-	// has the permissions of a user.
+	// NoLogins is true if the configuration has no auth section. If Rules is also nil, anonymous
+	// clients have every permission.
 	NoLogins bool
 }
 
-// May reports whether an identity may do something, and which rule permits it. For policy.Admin,
-// the repository is ignored.
+// May reports whether an identity may perform an action in a repository, and returns the name of
+// the rule that permits it. For the action policy.Admin, the repository is ignored.
 func (p Permissions) May(id Identity, repository string, action policy.Action) (rule string, ok bool) {
 	if !id.Limits.Allow(repository, action) {
 		if p.Rules == nil || action != policy.Pull {

@@ -15,14 +15,15 @@ import (
 // SessionLifetime is how long a session of the web pages lasts.
 const SessionLifetime = 12 * time.Hour
 
-// sessionAudience is the JWT audience of web sessions. The registry API does not accept tokens with
-// this audience, which protects the API from cross-site request forgery.
+// sessionAudience is the JWT audience of the tokens in the session cookies of the web pages. The
+// registry API does not accept tokens with this audience, so a request that another site forges
+// with the user's cookie cannot use the API (cross-site request forgery).
 var sessionAudience = jwt.Audience{"pages"}
 
-// Session is a session of the web pages.
+// Session describes the session of a user who has signed in to the web pages.
 type Session struct {
 	User    string
-	ID      string // does not reveal the session's secret
+	ID      string // identifies the session, but cannot be used to sign in
 	Expires time.Time
 }
 
@@ -48,7 +49,8 @@ func (a *Authorizer) SignIn(r *http.Request, user, password string) (id Identity
 	return id, session, err
 }
 
-// Session returns a session for a user who was authenticated elsewhere.
+// Session starts a session of the web pages, and returns its signed token. It checks no password,
+// so the caller must already have authenticated the user, for example with an OIDC issuer.
 func (a *Authorizer) Session(ctx context.Context, id Identity) (string, error) {
 	now := time.Now()
 	session, _, err := a.tokens.sign(ctx, sessionAudience, id, nil, now, now.Add(SessionLifetime))

@@ -29,9 +29,10 @@ var (
 )
 
 const (
-	// proxyFactor multiplies the limits for an address that sends forwarding headers but is not a
-	// trusted proxy. Each client that these headers name has its own limit. The sender can invent
-	// any number of such clients, so the sending address also has this larger, overall limit.
+	// proxyFactor applies to an address that sends forwarding headers but is not a trusted proxy.
+	// Each client that these headers name gets the normal limits on wrong passwords. Because the
+	// sender can invent any number of such clients, all of them together are also limited to
+	// proxyFactor times the normal limits.
 	proxyFactor = 10
 	// refusalDelay is how long the refusal of a login takes. It is longer than a bcrypt comparison,
 	// so that response times do not reveal which users exist.
@@ -44,20 +45,22 @@ const (
 )
 
 // throttle verifies passwords and rate-limits wrong passwords. Many people may share an address, so
-// wrong passwords never block
+// it limits the effect of one client's wrong passwords on other logins:
 //
-//   - a password that was right before,
-//   - the same user at another client, even if both use a proxy that is not in http.trustedproxies,
-//   - other users, until perClient is reached. Names that do not exist never count against those
-//     that do.
+//   - A password that was accepted before is still accepted.
+//   - The same user can still log in from another client, even if both clients use a proxy that is
+//     not in http.trustedproxies.
+//   - Other users can still log in from the same client, until the limit perClient is reached.
+//     Attempts with user names that do not exist never count against existing users.
 //
 // A refusal does not reveal whether the user exists.
 type throttle struct {
 	log      *slog.Logger
 	accepted *secretCache[struct{}]
 	users    attempts
-	// unknownUsers tracks logins with unknown user names. Its perClient buckets also count the
-	// wrong passwords of existing users.
+	// unknownUsers tracks login attempts with user names that do not exist. Its per-client
+	// counters, which enforce the limit perClient, also count the wrong passwords of existing
+	// users.
 	unknownUsers     attempts
 	checks           chan struct{} // semaphore for bcrypt comparisons
 	lastProxyWarning atomic.Int64  // in Unix seconds
@@ -210,7 +213,8 @@ func (o origin) buckets(purpose string, l limit) []bucket {
 	return list
 }
 
-// bucket identifies a leaky bucket and its limit.
+// bucket identifies a leaky bucket, which counts wrong passwords for rate limiting, and holds the
+// limit that applies to it.
 type bucket struct {
 	key bucketKey
 	limit
@@ -234,10 +238,11 @@ func network(address string) string {
 	return p.String()
 }
 
-// maxCounters limits each of the two maps of counters.
+// maxCounters limits the number of entries in each of the maps counters.recent and counters.older.
 const maxCounters = 20000
 
-// counters holds the levels of the buckets. The zero value is ready for use.
+// counters holds the fill levels of the leaky buckets that count wrong passwords. The zero value is
+// ready for use.
 type counters struct {
 	mu sync.Mutex
 	// The counters are kept in two generations. When the map in the field recent is full, it
@@ -246,7 +251,7 @@ type counters struct {
 	recent, older map[bucketKey]counter
 }
 
-// counter is the level of a bucket.
+// counter is the fill level of one leaky bucket, measured in wrong passwords.
 type counter struct {
 	wrong float64
 	at    time.Time // time of the last wrong password

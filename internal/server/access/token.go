@@ -22,7 +22,8 @@ import (
 
 // tokenLifetime is how long a bearer token is valid, unless its identity expires earlier. The
 // lifetime is long because a client on a slow link may request its final layer long after it got
-// the token. Rules and credentials are still checked on each request.
+// the token. The long lifetime does not delay a revocation, because rules and credentials are
+// checked on each request.
 const tokenLifetime = 15 * time.Minute
 
 // Scope is a resource with the requested actions.
@@ -47,13 +48,14 @@ func parseScopes(texts []string) (scopes []Scope, err error) {
 		if len(scopes) == maxScopes || len(rest) > 1024 {
 			return nil, errors.New("too many scopes for one token")
 		}
-		kind, _, _ = strings.Cut(kind, "(") // a class, as in repository(plugin)
+		// Drop the optional resource class, such as "(plugin)" in "repository(plugin)".
+		kind, _, _ = strings.Cut(kind, "(")
 		scopes = append(scopes, Scope{kind, rest[:at], strings.Split(rest[at+1:], ",")})
 	}
 	return scopes, nil
 }
 
-// covers reports whether scopes include an access.
+// covers reports whether any of a token's scopes includes the resource and the action in a.
 func covers(scopes []Scope, a api.Access) bool {
 	return slices.ContainsFunc(scopes, func(s Scope) bool {
 		return s.Type == a.Type && s.Name == a.Name && slices.ContainsFunc(s.Actions, func(action string) bool {
@@ -74,7 +76,8 @@ type claims struct {
 	GroupsProblem string           `json:"groups_problem,omitempty"`
 }
 
-// tokens signs identities with a key derived from the cluster's secret.
+// tokens issues and verifies the signed JWTs that represent a client's identity. The signing key is
+// derived from the secret that all registry processes on the same storage share.
 type tokens struct {
 	secret func(context.Context) ([]byte, error)
 	key    atomic.Pointer[[]byte]
@@ -113,7 +116,8 @@ func (t *tokens) issue(ctx context.Context, id Identity, scopes []Scope, now tim
 	return t.sign(ctx, nil, id, scopes, now, now.Add(tokenLifetime))
 }
 
-// sign returns a token for one audience.
+// sign returns a signed JWT with the given audience, identity, and scopes, and its expiry. The
+// token expires at the time until, or earlier if the identity does.
 func (t *tokens) sign(ctx context.Context, audience jwt.Audience, id Identity, scopes []Scope, now, until time.Time) (token string, expires time.Time, err error) {
 	key, err := t.signingKey(ctx)
 	if err != nil {
@@ -150,7 +154,7 @@ var (
 	errForeignToken = fmt.Errorf("%w: this registry did not issue it for the API; send a password or an OpenID Connect token with Basic authentication", errToken)
 )
 
-// open verifies a token for the API.
+// open verifies a bearer token for the registry API, and returns the identity and the scopes in it.
 func (t *tokens) open(ctx context.Context, token string, now time.Time) (id Identity, scopes []Scope, err error) {
 	c, err := t.verify(ctx, nil, token, now)
 	return c.identity(), c.Scopes, err

@@ -22,9 +22,10 @@ const minTokenLifetime = time.Minute
 // maxForm limits the body of a token request.
 const maxForm = 64 << 10
 
-// tokenResponse has the fields of both Docker's token authentication and OAuth 2. It omits the
-// refresh token. Docker would save a refresh token in place of the password, and Kubernetes could
-// not use the saved credentials.
+// tokenResponse is the response to a token request. It has the fields of both Docker's token
+// authentication and OAuth 2, except for a refresh token. Docker would save a refresh token in its
+// configuration file in place of the password, and Kubernetes could then not use that file to pull
+// images.
 type tokenResponse struct {
 	Token       string    `json:"token"`
 	AccessToken string    `json:"access_token"`
@@ -46,7 +47,9 @@ func (a *Authorizer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		query = r.URL.Query()
 		var s authentication
 		if s, err = a.authenticate(r); s.token {
-			err = errScheme // a token cannot renew itself
+			// Refuse a bearer token as the credential here, so that a client cannot use one token
+			// to obtain the next.
+			err = errScheme
 		}
 		id = s.Identity
 	case http.MethodPost:

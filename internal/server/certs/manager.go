@@ -37,7 +37,8 @@ type Options struct {
 // offer it.
 const Protocol = acme.ALPNProto
 
-// firstAttemptWait is how long a handshake waits for the first attempt to obtain a certificate.
+// firstAttemptWait limits how long a TLS handshake waits while the registry makes its first attempt
+// to obtain a certificate.
 const firstAttemptWait = 20 * time.Second
 
 // placeholderName is the only name in the certificate that is served while there is no real one.

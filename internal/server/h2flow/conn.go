@@ -8,19 +8,20 @@ import (
 )
 
 const (
-	// allowance is how many bytes each connection may buffer even when the shared budget is
-	// exhausted, so that every connection makes progress. The value must exceed 4 KiB, because
-	// handlers can consume that many bytes before net/http sends a WINDOW_UPDATE frame, and until
-	// then the bytes still count as buffered.
+	// allowance is how many bytes each connection may buffer even when the memory budget of all
+	// connections is exhausted, so that every connection makes progress. Bytes count as buffered
+	// until net/http reports them in a WINDOW_UPDATE frame, and net/http may wait until handlers
+	// have consumed 4 KiB. The value must exceed that amount, or else a connection could stay
+	// paused although its handlers have consumed everything.
 	allowance = 32 << 10
 	// recheckInterval is how often a paused connection checks whether other connections have freed
 	// memory. If the connection's own handlers free memory, the connection resumes immediately.
 	recheckInterval = 250 * time.Millisecond
 
-	// net/http sends WINDOW_UPDATE frames after every read of a body, and each write wakes the
-	// client. These frames are therefore delayed and sent in a batch. The batch is sent when it
-	// grants maxHeldCredit bytes of window, when it is maxHeldBytes long, when another frame is
-	// sent, or after maxHeldTime.
+	// net/http sends WINDOW_UPDATE frames after every read of a request body, and each of these
+	// writes wakes the client. To save wake-ups, the frames are held back and sent in a batch. The
+	// batch is sent after maxHeldTime, when its frames together increase the window by
+	// maxHeldCredit bytes, when it is maxHeldBytes long, or when another frame is sent.
 	maxHeldTime   = 10 * time.Millisecond
 	maxHeldCredit = window / 16
 	maxHeldBytes  = 1 << 10
@@ -47,8 +48,9 @@ type conn struct {
 	writing    sync.Mutex  // guards the fields below, and is held during writes
 	flushTimer *time.Timer // created on first use
 	out        frameScanner
-	// opening is the window credit that net/http has yet to send to enlarge the initial window.
-	// Unlike later credit, it does not mean that buffered bytes were consumed.
+	// opening is the number of bytes by which net/http has yet to enlarge the window of the new
+	// connection to its full size. The WINDOW_UPDATE frame that does this, unlike later ones, does
+	// not mean that buffered bytes were consumed.
 	opening    int
 	held       []byte // WINDOW_UPDATE frames that have not been sent yet
 	heldCredit int
@@ -82,7 +84,9 @@ func (c *conn) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// reserve adds n to the number of buffered bytes, and reports whether reading may continue.
+// reserve adds n to the number of buffered bytes and returns true, unless that would exceed the
+// memory budget. In that case it changes nothing and returns false, and reading must pause. A
+// connection that has buffered less than allowance may exceed the budget.
 func (c *conn) reserve(n int) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -58,9 +58,10 @@ func Serve(server *http.Server, listener net.Listener) error {
 }
 
 func serve(server *http.Server, listener net.Listener, buffers *budget) error {
-	// BaseContext is used as a hook: http.Server.Serve installs the HTTP/2 handlers before it calls
-	// BaseContext and accepts the first connection. If these handlers are missing, connections keep
-	// the default window.
+	// Wrap net/http's HTTP/2 handlers from within BaseContext. That is the right moment, because
+	// http.Server.Serve calls BaseContext after it has installed these handlers, and before it
+	// accepts the first connection. If the handlers are missing, connections keep the default
+	// flow-control window.
 	server.BaseContext = func(net.Listener) context.Context {
 		if next := server.TLSNextProto[protocolPlain]; next != nil {
 			h := &handler{next: next, buffers: buffers, largeFrames: semaphore.NewWeighted(largeFrameConnections)}
@@ -71,7 +72,8 @@ func serve(server *http.Server, listener net.Listener, buffers *budget) error {
 	return server.Serve(listener)
 }
 
-// handler passes connections to net/http's handler for unencrypted HTTP/2, because only that
+// handler wraps each HTTP/2 connection to track its buffered bytes, and passes it on to net/http.
+// Even a TLS connection goes to net/http's handler for unencrypted HTTP/2, because only that
 // handler accepts a wrapped connection.
 type handler struct {
 	next        protocolHandler
@@ -107,7 +109,8 @@ func (h *handler) serveTLS(server *http.Server, c *tls.Conn, requests http.Handl
 	h.serveFrames(server, tlsConn{newConn(c, h.buffers), c.ConnectionState()}, requests)
 }
 
-// tlsConn provides the state for http.Request.TLS, which includes client certificates.
+// tlsConn is a conn that also reports its TLS state, including any client certificates. net/http
+// uses that state to fill http.Request.TLS.
 type tlsConn struct {
 	*conn
 	state tls.ConnectionState

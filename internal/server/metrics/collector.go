@@ -15,8 +15,8 @@ import (
 // any number of nodes.
 const maxNodes = 200
 
-// descs collects the descriptors that the function desc creates. They describe all metrics that are
-// read at scrape time.
+// descs holds the descriptors of all metrics that are read at scrape time. The function desc
+// appends each descriptor that it creates.
 var descs []*prometheus.Desc
 
 func desc(name, help string, labels ...string) *prometheus.Desc {
@@ -103,7 +103,8 @@ var (
 	mirrorRemoved = desc("mirror_removed_total", "Mirrored images that this registry has removed for mirror.space, for keep, or because the disk was nearly full.")
 )
 
-// collector reads the sources at each scrape.
+// collector is a prometheus.Collector that calls the functions in Sources at each scrape, and
+// exports their results as metrics.
 type collector struct {
 	s     Sources
 	scans *atomic.Pointer[scanBacklog]

@@ -64,7 +64,9 @@ type Cluster struct {
 	// The remaining fields describe the member itself.
 	IsLeader                             bool
 	Term, Lag, MissingChunks, LostChunks uint64
-	Compared                             time.Time // zero before the first comparison
+	// Compared is when this member last finished comparing its data with the other members. It is
+	// zero before the first comparison.
+	Compared time.Time
 }
 
 // GroupHealth is the state of a group.

@@ -61,7 +61,8 @@ func (m *Metrics) Catalogued(n int) {
 	m.repositories.total = n
 }
 
-// MostUsed lists the most used repositories, which have their own series.
+// MostUsed returns the names of the most used repositories. Only these repositories get their own
+// time series.
 func (m *Metrics) MostUsed() []string {
 	m.repositories.mu.Lock()
 	defer m.repositories.mu.Unlock()

@@ -9,7 +9,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/remote"
 )
 
-// Follow converts the follow section to the options of package follow.
+// Follow converts the configuration's follow section, which lists the registries to copy
+// repositories from, to the options of package follow.
 func Follow(c *config.Config, log *slog.Logger) (list []follow.Options, err error) {
 	for i := range c.Follow {
 		f := &c.Follow[i]

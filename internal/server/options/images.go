@@ -26,8 +26,9 @@ func Images(s *config.Settings, log *slog.Logger) (opt images.Options, err error
 
 func validation(c *config.Config) (v images.Validation, err error) {
 	given := c.Validation
-	// Disable validation for a mirror. A mirror stores a manifest before its layers, and stores
-	// only the images of an index that clients have pulled.
+	// Disable validation for a pull-through cache, whose manifests can refer to content that is not
+	// stored. The cache stores a manifest before its layers, and it stores an image that an index
+	// lists only once a client has pulled that image.
 	v.Disabled = given.Disabled || c.Proxy.RemoteURL != ""
 	compile := func(key string, patterns []string) (list []*regexp.Regexp) {
 		for _, p := range patterns {

@@ -25,7 +25,7 @@ const (
 	maxPause    = 30 * time.Second
 )
 
-// client is an otlptrace.Client on net/http.
+// client implements otlptrace.Client with net/http.
 type client struct {
 	settings
 	header   http.Header

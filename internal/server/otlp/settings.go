@@ -61,7 +61,7 @@ func readSettings() (settings, error) {
 		}
 		return nil
 	})
-	lookup("ENDPOINT", s.setEndpoint) // its scheme takes precedence over INSECURE
+	lookup("ENDPOINT", s.setEndpoint) // The endpoint's URL scheme overrides INSECURE.
 	lookup("CERTIFICATE", s.setCertificate)
 	lookup("CLIENT_CERTIFICATE", s.setClientCertificate)
 	lookup("HEADERS", s.setHeaders)

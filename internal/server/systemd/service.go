@@ -47,8 +47,8 @@ func closeAll(list []net.Listener) {
 // Ready notifies the service manager that the service is ready, with a line for `systemctl status`.
 func Ready(status string) error { return notify(daemon.SdNotifyReady, "STATUS="+status) }
 
-// Starting notifies the service manager that a long start makes progress, with a line for
-// `systemctl status`.
+// Starting tells the service manager that a long start is still making progress, and asks it to
+// extend the startup timeout by extendTimeoutBy. status is the line that `systemctl status` shows.
 func Starting(status string, extendTimeoutBy time.Duration) error {
 	return notify(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", extendTimeoutBy.Microseconds()), "STATUS="+status)
 }

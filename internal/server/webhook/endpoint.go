@@ -193,14 +193,15 @@ func (e *endpoint) deliver(body []byte) (finished bool) {
 	}
 }
 
-// statusError is the status of a response that does not accept an event.
+// statusError is an error that holds the HTTP status with which a receiver has refused an event.
 type statusError int
 
 func (s statusError) Error() string {
 	return fmt.Sprintf("the endpoint responds with %d %s", int(s), http.StatusText(int(s)))
 }
 
-// blamesReceiver reports whether the receiver is temporarily unable to accept any event.
+// blamesReceiver reports whether the status means that the receiver is temporarily unable to accept
+// any event.
 func (s statusError) blamesReceiver() bool {
 	return slices.Contains([]statusError{
 		http.StatusRequestTimeout, http.StatusTooManyRequests, http.StatusBadGateway, http.StatusServiceUnavailable, http.StatusGatewayTimeout,

@@ -34,7 +34,7 @@ func keepTLS(next *http.Request, via []*http.Request) error {
 	return nil
 }
 
-// limited limits the size of responses.
+// limited is an http.RoundTripper that limits the size of response bodies.
 type limited struct{ http.RoundTripper }
 
 func (l limited) RoundTrip(r *http.Request) (*http.Response, error) {

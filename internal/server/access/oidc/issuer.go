@@ -74,8 +74,8 @@ func (i *Issuer) identity(c claims) (id access.Identity, err error) {
 
 const refusedToken = "the OpenID Connect token was refused, and the registry's access log says why"
 
-// refusal refuses a token. The reason goes only to the logs, because it can quote the
-// configuration.
+// refusal returns the error that refuses a token of this issuer. The client gets only a general
+// message. The given reason goes only to the logs, because it can quote the configuration.
 func (i *Issuer) refusal(reason string) error {
 	return &access.ExplainedRefusal{Message: refusedToken, Detail: "issuer " + i.Name + ": " + reason}
 }

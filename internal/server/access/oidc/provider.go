@@ -162,15 +162,16 @@ func discover(ctx context.Context, client *http.Client, url, jwks string) (*meta
 	if err := found.Claims(&more); err != nil {
 		return nil, err
 	}
-	// An issuer must not make the registry read a local file.
+	// readKeys treats a location that is not a URL as a file name. Refuse such a location, so that
+	// an issuer cannot make the registry read a local file.
 	if !strings.Contains(more.Keys, "://") {
 		return nil, fmt.Errorf("jwks_uri in the issuer's configuration is not a URL: %q", clip(more.Keys))
 	}
 	return readKeys(ctx, client, found, more.Keys)
 }
 
-// readKeys reads the keys of an issuer from a URL. If the location comes from Issuer.JWKS, it may
-// also be a file.
+// readKeys reads an issuer's JSON Web Key Set from the location in the parameter from. The location
+// is a URL or, if it was configured in Issuer.JWKS, may also be the path of a file.
 func readKeys(ctx context.Context, client *http.Client, of *oidc.Provider, from string) (*metadata, error) {
 	var text []byte
 	var err error

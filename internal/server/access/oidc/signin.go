@@ -30,7 +30,7 @@ type Flow struct {
 	Issuer   string `json:"issuer"`
 	State    string `json:"state"`
 	Nonce    string `json:"nonce"`
-	Verifier string `json:"verifier"` // RFC 7636
+	Verifier string `json:"verifier"` // the PKCE code verifier (RFC 7636)
 }
 
 // ErrNoIssuer is returned for an unknown issuer, or for an issuer that does not allow browser

@@ -102,8 +102,9 @@ func (s *Source) Login(ctx context.Context, _, password string) (access.Identity
 		if ierr == nil {
 			return id, nil
 		}
-		// Replace the previous error only if it was a refusal. Any other error is temporary, and
-		// takes precedence because that issuer might accept the token later.
+		// Replace the previous error only if it was a refusal. Any other error means that an
+		// earlier issuer could not check the token at the moment. That error is kept, because that
+		// issuer might accept the token when the client retries.
 		if errors.Is(err, access.ErrRefused) {
 			err = ierr
 		}
@@ -175,8 +176,8 @@ func (s *Source) Check(_ context.Context, id access.Identity) error {
 	return nil
 }
 
-// Issued reports whether an identity comes from an issuer's own token, rather than from a password
-// or from a token that the registry has issued.
+// Issued reports whether a client has logged in directly with a token from one of the configured
+// OIDC issuers, rather than with a password or with a token that the registry has issued.
 func (s *Source) Issued(id access.Identity) bool {
 	return id.Credential == "" && s.Check(context.Background(), id) == nil
 }

@@ -34,7 +34,9 @@ func (c cookies) name() string {
 func (c cookies) cookie(value string, age time.Duration) *http.Cookie {
 	return &http.Cookie{
 		Name: c.name(), Value: value, Path: "/", MaxAge: int(age / time.Second),
-		Secure: c.secure, HttpOnly: true, SameSite: http.SameSiteLaxMode, // Strict would omit it when the issuer redirects back
+		// With SameSite=Strict, the browser would not send the cookie when the issuer redirects it
+		// back to the registry.
+		Secure: c.secure, HttpOnly: true, SameSite: http.SameSiteLaxMode,
 	}
 }
 

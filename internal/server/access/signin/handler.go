@@ -42,8 +42,8 @@ type Handler struct {
 	finishing chan struct{} // semaphore for requests to issuers
 }
 
-// maxFinishing limits the number of concurrent requests to issuers. The limit is needed because any
-// client can trigger such a request by sending a made-up authorization code.
+// maxFinishing limits how many sign-ins may be completed concurrently. Completing a sign-in sends a
+// request to the issuer, and any client can trigger that request with a made-up authorization code.
 const maxFinishing = 16
 
 // New returns a Handler.

@@ -16,7 +16,8 @@ var pageTemplate = template.Must(template.New("page").Parse(pageText))
 // style sheet of the web pages, and cannot be framed.
 const contentPolicy = "default-src 'none'; style-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
 
-// page shows a new token, or the issuers to choose from.
+// page holds the data for the HTML page of the sign-in. The page shows either a new token or the
+// issuers to choose from.
 type page struct {
 	Issuers []link
 	Problem string

@@ -50,7 +50,8 @@ func (s *Store) Restore(ctx context.Context, stored []byte) (restored bool, err 
 	if err != nil || old != nil {
 		return false, err
 	}
-	// Also check the list of revocations, because a revoked token's tombstone may have expired.
+	// The token has no record, but it may still have been revoked, because the tombstone that a
+	// revocation leaves expires. So check the list of revocations too.
 	if revoked, err := s.records.List(ctx, revokedList); err != nil || revoked.Has(id) {
 		return false, err
 	}
@@ -62,7 +63,8 @@ func (s *Store) Restore(ctx context.Context, stored []byte) (restored bool, err 
 	if err := s.records.Append(ctx, tokensList, entry); err != nil {
 		return false, err
 	}
-	// Use the oldest possible timestamp, so that a concurrent revocation wins.
+	// The write with the highest timestamp wins. Use the oldest possible timestamp, so that this
+	// write cannot undo a concurrent revocation.
 	rec.Timestamp, rec.Mtime = format.Timestamp(0).Next(), s.records.Now()
 	err = s.records.Write(ctx, rec)
 	s.cache.invalidate(id)

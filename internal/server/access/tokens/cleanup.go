@@ -31,8 +31,9 @@ type cleanup struct {
 	last time.Time
 }
 
-// scheduleCleanup removes expired tokens in the background. It is called only when a token is
-// created. That is enough, because expired tokens accumulate only if new tokens are created.
+// scheduleCleanup removes expired tokens in the background, at most once per cleanupInterval. It is
+// called only when a token is created or copied from another registry. No timer is needed, because
+// expired tokens can pile up only while new tokens are being added.
 func (s *Store) scheduleCleanup() {
 	t, now := &s.cleanup, s.opt.Now()
 	t.mu.Lock()

@@ -20,9 +20,10 @@ func (t *Token) ExpiresSoon(now time.Time) bool {
 	return !t.Ended && t.Expires.After(now) && t.Expires.Sub(now) <= expiryNotice
 }
 
-// Expiring returns up to limit working tokens that have an expiry, the earliest first. It omits the
-// tokens of OIDC users, who get new ones by signing in. Unlike List, it reads only the records that
-// it needs, because the list entries have each token's owner and expiry.
+// Expiring returns up to limit tokens that are still valid and have an expiry, sorted so that the
+// first to expire comes first. It omits the tokens of OIDC users, who get new tokens by signing in.
+// Unlike List, it does not read every token's record, because the stored list of tokens already
+// holds each token's owner and expiry.
 func (s *Store) Expiring(ctx context.Context, limit int) (tokens []Token, err error) {
 	list, err := s.records.List(ctx, tokensList)
 	if err != nil {

@@ -23,7 +23,8 @@ const (
 )
 
 // version is the format version of stored tokens. Older programs ignore unknown fields, but refuse
-// unknown versions. A new field that restricts a token therefore needs a new version.
+// unknown versions. A new field that restricts a token therefore needs a new version, or else older
+// programs would accept the token without the restriction.
 const version = 1
 
 // storedToken is the content of a token's record, in JSON.
@@ -41,15 +42,16 @@ type storedToken struct {
 	Actions      []policy.Action `json:"actions,omitempty"`
 	Created      time.Time       `json:"created"`
 	By           string          `json:"by,omitempty"`
-	// Creator is the role of the user who has created a robot's token. Older versions of the
-	// program ignore it, and give the token all rights of its robot.
+	// Creator says whether an administrator or a team's manager has created this robot token. Older
+	// versions of the program ignore the field, and give the token all permissions of its robot.
 	Creator Role      `json:"creator,omitempty"`
 	Expires time.Time `json:"expires,omitzero"`
 	Name    string    `json:"name,omitempty"`
 }
 
-// dayOf returns the number of days since 1970. The day of a token's last use is stored in a
-// separate list, because a late write to the token's own record could resurrect a revoked token.
+// dayOf returns the number of days from 1970 to t. The day of a token's last use is stored in this
+// form. It is kept in a separate list rather than in the token's record, because a delayed write to
+// that record could bring back a revoked token.
 func dayOf(t time.Time) uint64 { return uint64(t.Unix()) / secondsInDay }
 
 const secondsInDay = 24 * 3600
@@ -60,10 +62,12 @@ type storedSignIn struct {
 	At      time.Time `json:"at"`
 	Groups  []string  `json:"groups,omitempty"`
 	// Person identifies who has signed in, by the hash that access.PersonOf returns. It is empty in
-	// records from older versions of the program, which also left it out of tokens.
+	// records that older versions of the program wrote. Those versions did not store the hash in
+	// tokens either.
 	Person string `json:"person,omitempty"`
-	// Earlier is true if this person also owns the older tokens under this user name. Such tokens
-	// have no OwnerCredential, so they do not say which person they belong to.
+	// Earlier is true if the person who has signed in also owns the tokens that older versions of
+	// the program created under this user name. Such tokens have no OwnerCredential, so they do not
+	// say which person they belong to.
 	Earlier bool `json:"earlier,omitempty"`
 }
 
@@ -73,7 +77,7 @@ var errUnreadable = errors.New("a stored token cannot be used")
 // committed reports whether a record exists and is not a tombstone.
 func committed(rec *format.Record) bool { return rec != nil && rec.State == format.StateLive }
 
-// known is a token as it was read from the storage.
+// known is a token that was read from the storage, together with the hash of its secret.
 type known struct {
 	Token
 	hash string

@@ -10,10 +10,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// robotTokens holds the robots' tokens and revocations, which a follower registry copies from its
-// source registry. Entries leave these two sets only when a token expires, so two registries can
-// merge them in both directions and in any order. A token is never revoked merely because the
-// source lacks it, since the source may have lost its data.
+// robotTokens holds the tokens of robots and the revocations of such tokens. A follower registry
+// copies both sets from its source registry. An entry leaves its set only when the token expires,
+// so two registries can merge their sets in both directions and in any order. A follower revokes a
+// token only if the source lists a revocation. A token that is merely missing stays valid, because
+// the source may have lost its data.
 type robotTokens struct {
 	Tokens []json.RawMessage `json:"tokens"` // in the form of storedToken, which has no secret
 	// Revoked maps the ID of each revoked token to its expiry in Unix seconds, or to 0 if it has

@@ -8,8 +8,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
-// LimitLifetime applies policy.robots to a token that is about to be created. A token without an
-// expiry gets the maximum lifetime. It fails with ErrInvalid if the token would last longer.
+// LimitLifetime applies the maximum token lifetime from policy.robots to a token that is about to
+// be created. A token without an expiry gets the maximum lifetime. If the token's expiry exceeds
+// the maximum, LimitLifetime fails with ErrInvalid.
 func (t *Token) LimitLifetime(rules *policy.Access, now time.Time) error {
 	rule := rules.LifetimeRule(t.For.Name)
 	switch {
@@ -69,9 +70,9 @@ func (t *Token) Warnings(all *policy.Rules) (warnings []string) {
 	return warnings
 }
 
-// mayBeDelegated reports whether a token may have been created by a team's manager rather than by
-// an administrator. It applies only to tokens from older versions of the program, which did not
-// store the creator's role.
+// mayBeDelegated reports whether a robot's token may have been created by a manager rather than by
+// an administrator. A manager is a user whom policy.robots lets manage the robot. The result can be
+// true only for tokens from older versions of the program, which did not store the creator's role.
 func (t *Token) mayBeDelegated(rules *policy.Access) bool {
 	_, isAdmin := rules.Allows(policy.User{Name: t.By}, "", policy.Admin)
 	return t.Creator == "" && t.By != "" && t.By != ByCommand && !isAdmin && rules.IsManaged(t.For.Name)

@@ -27,8 +27,8 @@ func (s *Store) SignedIn(ctx context.Context, person access.Identity) error {
 		}
 		now := storedSignIn{Version: version, At: s.opt.Now().UTC(), Groups: person.Groups, Person: person.Credential}
 		switch {
-		// No earlier sign-in is recorded. Existing tokens may have been restored from a backup,
-		// which omits sign-ins, so assume that they belong to this person.
+		// No earlier sign-in is recorded under this name. Tokens can exist nevertheless, because a
+		// backup restores tokens but not sign-ins. Assume that such tokens belong to this person.
 		case last == nil:
 			now.Earlier = true
 		case last.Person == "":
@@ -57,7 +57,8 @@ func (s *Store) lastSignIn(ctx context.Context, name string) (*storedSignIn, err
 	return &last, err
 }
 
-// checkPerson returns an error if the user name of an identity now belongs to a different person.
+// checkPerson returns an error if a different person has since signed in with an OIDC issuer under
+// the identity's user name, or if Options.Check refuses the user.
 func (s *Store) checkPerson(ctx context.Context, id access.Identity) error {
 	last, err := s.lastSignIn(ctx, id.Name)
 	if err != nil {
@@ -69,9 +70,11 @@ func (s *Store) checkPerson(ctx context.Context, id access.Identity) error {
 	return s.opt.Check(ctx, access.Identity{User: id.User})
 }
 
-// addSignIn sets the groups and the expiry of a token according to its owner's last sign-in.
+// addSignIn updates t with its owner's last OIDC sign-in. The token gets the groups of that
+// sign-in, and expires no later than SignInLifetime after it.
 func (s *Store) addSignIn(ctx context.Context, t *Token) error {
-	end := t.Created // expired if the owner has not signed in
+	// Without a sign-in by its owner, the token counts as expired since its creation.
+	end := t.Created
 	last, err := s.lastSignIn(ctx, t.For.Name)
 	if err != nil {
 		return err

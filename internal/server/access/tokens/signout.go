@@ -20,9 +20,10 @@ type storedSignOuts struct {
 	Until time.Time `json:"until,omitzero"`
 }
 
-// maxSignOuts limits the number of signed-out sessions in a user's record. Above the limit, the
-// oldest session is dropped, and storedSignOuts.Until is set to its expiry. That keeps the dropped
-// session invalid, but also signs out all of the user's older sessions.
+// maxSignOuts limits how many signed-out sessions a user's record lists. Above the limit, the
+// oldest session is dropped from the list, and storedSignOuts.Until is set to that session's
+// expiry. All of the user's sessions that expire by that time are then invalid: the dropped
+// session, but also any older session that was not signed out.
 const maxSignOuts = 100
 
 // SignOut implements access.SignOuts.

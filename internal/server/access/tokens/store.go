@@ -30,19 +30,20 @@ type Token struct {
 	// For is the token's owner: a robot, a local user, or a user of an OIDC issuer. In the last
 	// case, it includes the user's groups as the issuer reported them.
 	For policy.User
-	// OwnerCredential is the owner's access.Identity.Credential. The token becomes invalid when the
-	// owner's credential changes, which happens when the password is changed or the user name is
-	// reassigned. The field is empty for robots and for tokens from older versions of the program.
-	// Such tokens are valid as long as the name exists.
+	// OwnerCredential is the access.Identity.Credential that the owner had when the token was
+	// created. The token becomes invalid when the owner's credential changes, which happens when
+	// the password is changed or the user name is reassigned. The field is empty for robots and for
+	// tokens from older versions of the program. Such tokens are valid as long as the owner's name
+	// exists.
 	OwnerCredential string
-	// SignIn makes the token expire SignInLifetime after its owner's last sign-in, and gives it the
-	// groups of that sign-in.
+	// SignIn ties the token to its owner's last sign-in with an OIDC issuer. The token then expires
+	// SignInLifetime after that sign-in, and has the groups that the issuer reported at that time.
 	SignIn  bool
 	Limits  *access.Limits // nil: whatever the rules permit
 	Created time.Time
 	By      string    // creator; "" if unknown
 	Creator Role      // the creator's role, if a robot's token was created on the web page
-	Expires time.Time // zero if the token never expires, or expires with the sign-in
+	Expires time.Time // zero if the token never expires, or if only SignIn limits it
 	Used    time.Time // the day of the last use, in UTC; zero if the token was never used
 	// Ended is true if the token has expired, or if its owner was removed or has a new password.
 	// Only List sets it.
@@ -52,8 +53,8 @@ type Token struct {
 // ByCommand is the value of Token.By for a token that the command "token create" has created.
 const ByCommand = "(token create)"
 
-// Role is the role in which the creator of a robot's token acted. It is "" for other tokens, and
-// for tokens that older versions have created.
+// Role says whether the creator of a robot's token acted as an administrator or as a manager of
+// that robot. It is "" for other tokens, and for tokens that older versions of the program created.
 type Role string
 
 // These values are written to the storage, so they must not change.
@@ -81,8 +82,8 @@ type Options struct {
 	// tokens are then revoked, so that a new user with the same name does not inherit them. Removed
 	// may be nil.
 	Removed func(user string, since time.Time) bool
-	// ReadOnly disables the background writes: the day of the last use, and the removal of expired
-	// tokens.
+	// ReadOnly disables the background writes. The Store then neither records when a token was last
+	// used, nor removes expired tokens.
 	ReadOnly bool
 	// Logger receives messages for the operator. By default they are discarded.
 	Logger *slog.Logger
@@ -295,7 +296,7 @@ func (s *Store) remove(ctx context.Context, id string) (removed *Token, err erro
 		if err != nil || !committed(rec) {
 			return err
 		}
-		ts := s.records.Now() // This is newer than the record that was read.
+		ts := s.records.Now() // This is later than the timestamp of rec.
 		removed = &Token{ID: id}
 		if t, err := parseToken(id, rec); err == nil { // even an unreadable token can be revoked
 			removed = &t.Token
