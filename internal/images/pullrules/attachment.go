@@ -41,9 +41,9 @@ type attachmentWalk struct {
 	attachments, texts map[digest.Digest]bool
 }
 
-// isExempt reports whether a pull is served although it violates a rule. That is true for
-// attachments, and for the download of a chart during "helm push". The result is false if there is
-// an error.
+// isExempt reports whether a pull is served although it violates a rule. Two kinds of pull are
+// exempt: the pull of an attachment, such as a signature or an SBOM, and the download of a chart
+// during "helm push". The result is false if there is an error.
 func (c *Checker) isExempt(ctx context.Context, p Pull) (ok bool, err error) {
 	w := &attachmentWalk{images: c.images, repository: p.Repository, attachments: make(map[digest.Digest]bool), texts: make(map[digest.Digest]bool)}
 	if p.MayPush && p.Tag == "" {

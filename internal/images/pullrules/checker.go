@@ -24,7 +24,8 @@ const (
 	Notice = 14 * 24 * time.Hour
 	// timeout limits the check of one manifest.
 	timeout = 15 * time.Second
-	// maxReads limits the manifests and blobs that one walk through related content reads.
+	// maxReads limits how many manifests and blobs are read in one traversal of a manifest's
+	// children, or of the indexes that list it.
 	maxReads = 1000
 	// maxDepth limits the nesting of indexes, because a walk keeps each level in memory.
 	maxDepth = 8
@@ -48,11 +49,15 @@ type Checker struct {
 	verifier *signatures.Verifier
 	config   atomic.Pointer[configuration]
 
-	signedIndexes memo.Cache[manifestKey, digest.Digest] // the index through which an image was last found signed
-	entries       memo.Cache[indexEntry, bool]           // whether an index lists a manifest
+	// signedIndexes remembers, for each image, the index that listed it and had a trusted signature
+	// at the last check.
+	signedIndexes memo.Cache[manifestKey, digest.Digest]
+	entries       memo.Cache[indexEntry, bool] // whether an index lists a manifest
 	fixable       memo.Cache[scanKey, []vulnerability]
-	scanned       memo.Cache[string, string] // each repository's fingerprint when it last had no unscanned images to report
-	decoding      ctxlock.Mutex              // held while a scan report is decoded
+	// scanned maps the name of a repository to the fingerprint of its contents at the time when it
+	// was last found to have no unscanned images to report.
+	scanned  memo.Cache[string, string]
+	decoding ctxlock.Mutex // held while a scan report is decoded
 }
 
 type manifestKey struct {
@@ -226,9 +231,9 @@ func (e undecided) Error() string { return string(e) }
 
 const errTooDeep = undecided("its indexes are nested too deeply to be checked")
 
-// fail postpones the start of a failure until the rule's exceptions for the manifest d have
-// expired. It returns the failure as a one-element slice, or nil if the failure then begins after
-// k.horizon.
+// fail applies the rule's exceptions to the failure f: if an exception covers the manifest d, the
+// failure begins only when the exception expires. It returns the failure as a one-element slice, or
+// nil if the failure begins after k.horizon, the latest time that the caller cares about.
 func (k *check) fail(ctx context.Context, d digest.Digest, f failure) []failure {
 	if f.from.After(k.horizon) {
 		return nil
@@ -248,8 +253,8 @@ func (k *check) fail(ctx context.Context, d digest.Digest, f failure) []failure 
 }
 
 // exceptedUntil returns the time until which the rule has an exception for a manifest, or for an
-// index that lists the manifest. An exception for an index would be useless if it did not cover the
-// index's platforms.
+// index that lists the manifest. An exception for an index must cover the images that the index
+// lists, because a client that pulls the index pulls one of these images next.
 func (k *check) exceptedUntil(ctx context.Context, d digest.Digest) (until time.Time, err error) {
 	mayApply := func(e policy.Exception) bool {
 		return e.IsForImage() && e.Until.After(k.now) && e.AppliesTo(k.repository)

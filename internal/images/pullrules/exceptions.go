@@ -39,7 +39,9 @@ func (c *Checker) ImageExceptions(ctx context.Context, repository string, d dige
 	for _, rule := range c.Rules(repository) {
 		k := &check{Checker: c, repository: repository, rule: rule, now: now, horizon: now.AddDate(100, 0, 0)}
 		until, err := k.exceptedUntil(ctx, d)
-		if err != nil && !errors.As(err, new(undecided)) { // If the search for indexes hit a limit, Check reports that.
+		// An undecided error means that the search for parent indexes has hit a limit. The error is
+		// ignored here, because Checker.Check reports it.
+		if err != nil && !errors.As(err, new(undecided)) {
 			return nil, err
 		}
 		if until.After(now) {

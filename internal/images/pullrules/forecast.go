@@ -37,7 +37,8 @@ type Image struct {
 	Repository string        `json:"repository"`
 	Digest     digest.Digest `json:"digest"`
 	Tags       []string      `json:"tags,omitempty"`
-	// Pulled is the time of the last pull, refused or not. It may be up to a day too early.
+	// Pulled is the recorded time of the last pull, whether or not that pull was refused. The
+	// actual pull may have been up to a day later.
 	Pulled     time.Time   `json:"pulled"`
 	Violations []Violation `json:"violations"`
 }
@@ -76,7 +77,9 @@ func (f *Forecast) add(list []Image) {
 		// Count an image once per rule, even if it both lacks a signature and is vulnerable.
 		counted := make(map[string]bool)
 		for _, v := range image.Violations {
-			if counts := f.Counts[v.Rule]; counts != nil && !counted[v.Rule] { // The rules may have been reloaded.
+			// counts is nil if a reload of the configuration has added the rule since the forecast
+			// began.
+			if counts := f.Counts[v.Rule]; counts != nil && !counted[v.Rule] {
 				counts[v.Status]++
 				counted[v.Rule] = true
 			}

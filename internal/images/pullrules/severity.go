@@ -20,7 +20,7 @@ import (
 // maxNamed limits the vulnerabilities that a reason names.
 const maxNamed = 3
 
-// vulnerability is a finding that has a fix.
+// vulnerability is a finding of a scan for which a fixed version of the package exists.
 type vulnerability struct {
 	names    []string // the ID, followed by the aliases
 	severity scan.Severity
@@ -33,9 +33,13 @@ type scanKey struct {
 	scanned int64 // in Unix nanoseconds
 }
 
-// severity checks that no platform of a manifest has a fixable vulnerability of the rule's severity
-// whose grace period has ended. If several platforms fail, it returns only one failure. It prefers
-// a definite failure that already applies, and otherwise the failure that begins first.
+// severity checks the images of a manifest against the rule's limit on severity. An image fails if
+// it has a fixable vulnerability of at least that severity, and the grace period for applying the
+// fix has ended.
+//
+// If several images of an index fail, severity returns only one failure. It prefers a failure that
+// is already in effect and was not caused by an error. Otherwise it returns the failure that begins
+// first.
 func (k *check) severity(ctx context.Context, m *images.Manifest) []failure {
 	platforms, err := k.platforms(ctx, k.repository, m)
 	if err != nil {
@@ -71,7 +75,7 @@ func (k *check) severity(ctx context.Context, m *images.Manifest) []failure {
 	return []failure{worst}
 }
 
-// platform is an image that needs a scan.
+// platform is a single-platform container image whose scan result must be checked.
 type platform struct {
 	digest digest.Digest
 	pushed time.Time
@@ -158,8 +162,9 @@ func (k *check) checkResult(ctx context.Context, p platform, result scans.Result
 	return f, failed
 }
 
-// needsScan returns the reason to refuse an image that has no usable scan result. The refusal is
-// temporary unless the image's last scan has failed.
+// needsScan returns the failure for an image that has no usable scan result. If the last attempt to
+// scan the image has failed, the image is refused. Otherwise the check is undecided until a result
+// arrives, and state supplies the explanation, such as "has not been scanned since 2 May 2026".
 func needsScan(p platform, result scans.Result, state string) failure {
 	if result.Failure != nil {
 		return failure{reason: p.noun() + " could not be scanned: " + result.Failure.Reason}

@@ -81,10 +81,10 @@ func explainIncomplete(err error) error {
 	return err
 }
 
-// lineage yields the manifest d, and every live index of the repository that lists it, directly or
-// through other indexes. If an earlier check found a signature on one of these indexes, that index
-// comes first, so that the caller can usually stop there. After yielding an error, lineage yields
-// nothing more.
+// lineage yields the manifest d, and every existing index of the repository that lists d, directly
+// or through other indexes. If an earlier check found a signature on one of these indexes, lineage
+// yields that index first, so that a caller who looks for a signature can usually stop there. After
+// yielding an error, lineage yields nothing more.
 func (c *Checker) lineage(ctx context.Context, repository string, d digest.Digest) iter.Seq2[digest.Digest, error] {
 	return func(yield func(digest.Digest, error) bool) {
 		if index, ok := c.signedIndexes.Get(manifestKey{repository, d}); ok {
@@ -138,9 +138,10 @@ func (c *Checker) eachAncestor(ctx context.Context, repository string, d digest.
 	return nil
 }
 
-// lists reports whether an index exists and has an entry for child. A back-reference from child to
-// the index is not enough proof, because a failed push can leave such a back-reference, and so can
-// an image that uses the child's digest as a layer.
+// lists reports whether an index exists and has an entry for the manifest child. It reads the index
+// itself, because a back-reference from child does not prove that there is such an entry. The
+// back-reference may be left over from a failed push, or may belong to an image that uses the
+// digest of child as a layer.
 func (c *Checker) lists(ctx context.Context, repository string, index, child digest.Digest) (bool, error) {
 	m, err := c.images.Manifest(ctx, repository, index)
 	if errors.Is(err, images.ErrManifestUnknown) {

@@ -14,25 +14,29 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 )
 
-// A severity rule accepts an unscanned image that predates the registry's first scan. In a follower
-// or after an import, that can be every image, including those that the original registry refuses.
-// This file finds such images, so that the status can report them.
+// A pull rule that limits the severity of vulnerabilities accepts an image without a scan result if
+// the image was pushed before the registry's first scan. Followers and imports copy no scan
+// results, so such a rule may accept every copied image, even an image that the original registry
+// refuses. This file finds the images that are accepted without a scan, so that the registry's
+// status can report them.
 
 // MaxUnscanned is the maximum number of images that Checker.Unscanned returns.
 const MaxUnscanned = 100
 
 func mayAcceptUnscanned(r *policy.PullRule) bool { return r.LimitsSeverity() && !r.RequireScan }
 
-// AcceptedUnscanned returns the names of the severity rules that accept a pull without knowing the
-// image's vulnerabilities. A rule that has an exception for the image is left out, because it
-// accepts the image on purpose.
+// AcceptedUnscanned returns the names of the rules that limit the severity of vulnerabilities, but
+// accept the pull although the image has no scan result. A rule that has an exception for the image
+// is left out, because it accepts the image on purpose.
 func (c *Checker) AcceptedUnscanned(ctx context.Context, p Pull) (names []string, err error) {
 	rules := slices.DeleteFunc(c.config.Load().rulesFor(p), func(r *policy.PullRule) bool { return !mayAcceptUnscanned(r) })
 	if len(rules) == 0 {
 		return nil, nil
 	}
 	platforms, err := c.platforms(ctx, p.Repository, p.Manifest)
-	if errors.As(err, new(undecided)) { // Check reports this as a violation.
+	if errors.As(err, new(undecided)) {
+		// The index is too large to check. Check already reports that as a violation, so the image
+		// does not count as accepted.
 		return nil, nil
 	}
 	if err != nil {
@@ -54,9 +58,9 @@ func (c *Checker) AcceptedUnscanned(ctx context.Context, p Pull) (names []string
 	return names, nil
 }
 
-// Unscanned returns up to MaxUnscanned images, as REPOSITORY@DIGEST, that an enforced severity rule
-// accepts without knowing their vulnerabilities. A repository that has no such images is not
-// examined again until it changes.
+// Unscanned returns up to MaxUnscanned images, as REPOSITORY@DIGEST, that have no scan result but
+// are nevertheless accepted by an enforced rule that limits the severity of vulnerabilities. A
+// repository that has no such images is not examined again until it changes.
 func (c *Checker) Unscanned(ctx context.Context) (list []string, err error) {
 	config := c.config.Load().rules
 	isIrrelevant := func(r *policy.PullRule) bool { return !r.Enforce || !mayAcceptUnscanned(r) }
@@ -113,9 +117,9 @@ func (c *Checker) unscannedIn(ctx context.Context, r images.RepositorySummary) (
 	return list, err
 }
 
-// acceptedUnscanned selects the manifests that need a scan, have no scan result, and predate the
-// registry's first scan. It reports complete as false if a manifest is not stored yet, which
-// happens during a push.
+// acceptedUnscanned returns the digests of the given manifests that need a scan, have no scan
+// result, and were pushed before the registry's first scan. The result complete is false if one of
+// the manifests is not stored yet, which happens during a push.
 func (c *Checker) acceptedUnscanned(ctx context.Context, repository string, digests []digest.Digest) (list []digest.Digest, complete bool, err error) {
 	began, err := c.scans.Began(ctx)
 	if err != nil {

@@ -56,7 +56,8 @@ const (
 	formatVersion = 1
 )
 
-// summaryAttr is the value of the attribute attrSummary.
+// summaryAttr is a Summary with a format version. It is stored as JSON in an attribute of a scan
+// result's record.
 type summaryAttr struct {
 	Version int `json:"version"`
 	Summary
@@ -153,7 +154,8 @@ func (r *Report) summarize(scanned time.Time) Summary {
 // compressors holds gzip writers, whose allocation costs more than compressing a typical report.
 var compressors = sync.Pool{New: func() any { return gzip.NewWriter(nil) }}
 
-// encode returns the attribute and the content of the report's record.
+// encode returns the two parts of the record that stores the report. The result attr is the summary
+// as JSON, and content is the entire report as gzip-compressed JSON.
 func (r *Report) encode(summary Summary) (attr, content []byte, err error) {
 	if attr, err = json.Marshal(summaryAttr{formatVersion, summary}); err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", scan.ErrInvalid, err)

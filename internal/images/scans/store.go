@@ -46,9 +46,10 @@ func (s *Store) Began(ctx context.Context) (time.Time, error) {
 	return rec.Mtime.Time(), nil
 }
 
-// Put normalizes a report and stores it as the result of a manifest. It returns the critical
-// findings that the previous result did not list as critical. It fails with scan.ErrInvalid,
-// images.ErrManifestUnknown, or ErrNotScannable if the caller is at fault.
+// Put normalizes a report and stores it as the scan result of a manifest. It returns the findings
+// that are critical in this report, but were not critical in the manifest's previous result. It
+// fails with scan.ErrInvalid, images.ErrManifestUnknown, or ErrNotScannable if the caller is at
+// fault.
 func (s *Store) Put(ctx context.Context, repository string, d digest.Digest, report *scan.Report) (newCritical []scan.Finding, err error) {
 	if err := report.Normalize(); err != nil {
 		return nil, err
@@ -80,8 +81,10 @@ func (s *Store) Fail(ctx context.Context, repository string, d digest.Digest, re
 	return s.attempt(ctx, repository, d, reason, func(context.Context) error { return nil })
 }
 
-// attempt calls writeResult and then adds the manifest to the list of attempts. If the manifest is
-// deleted concurrently, attempt removes the result again.
+// attempt records an attempt to scan the manifest d. It calls writeResult to store the result, and
+// then adds the manifest to the repository's list of scan attempts, together with the failure
+// message, which is "" after a successful scan. If the manifest is deleted concurrently, attempt
+// removes the result again.
 func (s *Store) attempt(ctx context.Context, repository string, d digest.Digest, failure string, writeResult func(context.Context) error) error {
 	ctx, cancel := s.db.Detach(ctx)
 	defer cancel()
@@ -98,8 +101,9 @@ func (s *Store) attempt(ctx context.Context, repository string, d digest.Digest,
 	if err := writeResult(ctx); err != nil {
 		return err
 	}
-	// Another machine may have stored the previous attempt. Reading the list advances the logical
-	// clock past that attempt's timestamp, so that the new entry supersedes it.
+	// The new list entry replaces the entry of the previous scan attempt only if it has a higher
+	// timestamp. Another machine may have written that entry, so read the list first: the read
+	// advances this machine's logical clock past the entry's timestamp.
 	if _, err := s.records.List(ctx, db.ScansList(repository)); err != nil {
 		return err
 	}

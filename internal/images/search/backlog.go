@@ -14,7 +14,8 @@ type Backlog struct {
 }
 
 // Backlog counts the images that need a scan, in the repositories for which visible returns true.
-// It fails if some of these repositories are not indexed yet.
+// An image counts as overdue if it has needed a scan for longer than delay. Backlog fails if some
+// of these repositories are not indexed yet.
 func (x *Index) Backlog(ctx context.Context, visible func(repository string) bool, delay time.Duration) (b Backlog, err error) {
 	v, err := x.view(ctx, visible)
 	if err != nil {

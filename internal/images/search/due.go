@@ -85,7 +85,8 @@ func (a activity) runs(m *manifest) bool {
 	return a.running.Protects(a.repository, string(m.digest)) || slices.ContainsFunc(m.tags, func(t *tag) bool { return a.running.Protects(a.repository, t.name) })
 }
 
-// eachImage calls f for each platform image in a view, with the activity in its repository.
+// eachImage calls f for each single-platform container image in the view v. It also passes f the
+// information on which images of the same repository were pulled or are running.
 func (x *Index) eachImage(ctx context.Context, v *view, f func(image found, used activity)) error {
 	environments, err := running.Read(ctx, x.images)
 	if err != nil {
@@ -111,9 +112,9 @@ func (x *Index) eachImage(ctx context.Context, v *view, f func(image found, used
 	return nil
 }
 
-// expiresSoon reports whether the last scan of an image has reached half the age that a pull rule
-// allows. Such an image is rescanned even if nobody uses it, because the rule would refuse its next
-// pull once the result is too old.
+// expiresSoon reports whether the last scan of an image is older than half the maximum scan age
+// that the pull rules allow. Such an image is rescanned even if nobody uses it, because a rule
+// would refuse the next pull once the scan result has exceeded the maximum age.
 func (x *Index) expiresSoon(f found, now time.Time) bool {
 	waited := now.Sub(f.manifest.scan.attempted.Time())
 	if waited <= rescanInterval {

@@ -228,8 +228,8 @@ func (u *update) run(ctx context.Context) error {
 	return first
 }
 
-// findChanged returns those of the named repositories that must be indexed again. It records that
-// this update has found the other repositories to be current.
+// findChanged returns the names of the given repositories that must be indexed again. It marks
+// every other given repository as up to date as of this update.
 func (u *update) findChanged(ctx context.Context, names []string) (changed []string, err error) {
 	current, err := u.changes.Fingerprints(ctx, names)
 	if err != nil {

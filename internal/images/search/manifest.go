@@ -18,7 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// manifest is an indexed image, index, or artifact.
+// manifest is the search index's entry for a container image, an image index, or an artifact.
 type manifest struct {
 	digest digest.Digest
 	content
@@ -30,12 +30,15 @@ type manifest struct {
 	sboms   []*attachedSBOM
 }
 
-// content is the part of a manifest that is read from the manifest itself.
+// content holds the indexed data that comes from reading a manifest, as opposed to the data that
+// comes from its tags and scan results.
 type content struct {
-	version  format.Timestamp // the timestamp in the repository's manifest list; 0 if the manifest does not exist
-	pushed   format.Timestamp
-	isImage  bool // the manifest is a container image, not an index or an artifact
-	retry    bool // read the manifest again, because an SBOM's blob was missing, as in a mirror before it is pulled
+	version format.Timestamp // the timestamp in the repository's manifest list; 0 if the manifest does not exist
+	pushed  format.Timestamp
+	isImage bool // the manifest is a container image, not an index or an artifact
+	// retry is true if the next update must read the manifest again, because the blob of an SBOM
+	// was missing. A pull-through cache, for example, lacks the blob until a client pulls it.
+	retry    bool
 	children []child
 	sbom     *attachedSBOM // nil unless the manifest contains an SBOM
 }
@@ -47,12 +50,12 @@ type child struct {
 	subject  digest.Digest // the image that a BuildKit attestation describes
 }
 
-// packageList holds the indexed packages and findings from one scan, or the packages from the SBOMs
-// in one manifest.
+// packageList holds a set of terms of the search index. The terms are either the packages and
+// findings from one scan, or the packages from all SBOMs in one manifest.
 type packageList struct {
 	terms    termList
 	complete bool // the list has packages, and none were left out
-	omitted  bool // the index was full
+	omitted  bool // the terms were left out, because the index was full
 }
 
 type attachedSBOM struct {
@@ -77,9 +80,10 @@ const (
 	maxSBOMs    = 8
 )
 
-// readManifest brings the indexed manifest m up to date. It reads the content again if version, the
-// timestamp in the repository's manifest list, has changed. It reads the scan result again if
-// attempt, the entry in the list of scan attempts, has changed.
+// readManifest brings the index entry m up to date. The argument version is the manifest's
+// timestamp in the repository's list of manifests; if it has changed, the manifest is read again.
+// The argument attempt is the manifest's entry in the list of scan attempts; if it has changed, the
+// scan result is read again.
 func (u *update) readManifest(ctx context.Context, repository string, m *manifest, version format.Timestamp, attempt format.ListEntry) (err error) {
 	if m.version != version || m.retry {
 		if m.content, err = u.readContent(ctx, repository, m.digest); isMissing(err) {
@@ -188,8 +192,9 @@ func (u *update) readScan(ctx context.Context, repository string, m *manifest, a
 	return state, nil
 }
 
-// eachList calls f with the package lists that describe an image. An SBOM that is attached to an
-// index does not name its platform, so it counts for every image of the index.
+// eachList calls f with each package list that describes the image m: the list from its scan, and
+// the lists from its SBOMs. An SBOM that is attached to a parent index does not say which platform
+// it describes, so it counts for every image of that index.
 func (m *manifest) eachList(f func(list *packageList, source string)) {
 	f(&m.scan.packageList, SourceScan)
 	for _, s := range m.sboms {

@@ -24,8 +24,8 @@ func queryError(format string, args ...any) error {
 var (
 	digestReference = regexp.MustCompile(`^(?:.*@)?sha\d+:([0-9a-f]+)$`)
 	shortDigest     = regexp.MustCompile(`^[0-9a-f]{12,}$`)
-	// advisory matches the names that the databases of Grype and Trivy use, also at the end of a
-	// URL.
+	// advisory matches a vulnerability ID of the kinds that the scanners Grype and Trivy report,
+	// such as a CVE or GHSA ID. The ID may stand alone or at the end of a URL.
 	advisory = regexp.MustCompile(`^(?:https?://.*[/=])?(ghsa-[\w*-]+|(?:cve|go|rustsec|pysec|osv|mal|dsa|dla|usn|rhsa|elsa|alsa|rlsa|alas\w*|suse-su|temp)-[\d*][\w:*-]*)/?$`)
 	// mavenCoordinates matches group:artifact[:packaging][:version[:scope]].
 	mavenCoordinates = regexp.MustCompile(`^([a-z][\w.-]*):([a-z*][\w.*-]*)(?::[a-z]+)??(?::(\d[^:]*)(?::[a-z]+)?)?$`)
@@ -70,13 +70,17 @@ func ParseQuery(text string) (Query, error) {
 	}
 	switch {
 	case len(words) == 1 && (len(others) == 1 || advisory.MatchString(words[0]) && !strings.Contains(words[0], "/")):
-		return parseName(words[0]), nil // A tag may be named after a vulnerability.
+		// Search for a single word in all kinds of names, even if it looks like a vulnerability ID,
+		// because a tag may be named after a vulnerability.
+		return parseName(words[0]), nil
 	case len(others) == 0:
 		return q, nil
 	case len(others) == len(words):
 		return parsePackage(words[0], words[1:])
 	case len(others) == len(words)-1 && others[0] != words[0] && len(q.packages) == 1 && len(q.packages[0].versions) == 0:
-		err := q.setVersions(&q.packages[0], others) // A package URL is followed by its versions.
+		// The first word named a package without a version, for example as a package URL, so take
+		// the remaining words as the versions of that package.
+		err := q.setVersions(&q.packages[0], others)
 		return q, err
 	}
 	return Query{}, queryError("%q cannot be combined with a vulnerability, a digest, or a version of another package; search for each separately", others[0])
@@ -157,7 +161,8 @@ func (q *Query) addIdentifier(word string) (known bool, err error) {
 // other types, such as deb and rpm, the namespace is a vendor, which SBOMs do not put into names.
 var namespacedTypes = []string{"composer", "github", "golang", "npm", "swift"}
 
-// addPackageURL adds the package of a URL. The location has the form [NAMESPACE/]NAME[@VERSION].
+// addPackageURL adds to the query the package that a package URL (pkg:KIND/LOCATION) names. The
+// location has the form [NAMESPACE/]NAME[@VERSION].
 func (q *Query) addPackageURL(kind, location string) error {
 	if kind == "oci" || kind == "docker" {
 		return queryError("a package URL of the type %s names an image; give REPOSITORY:TAG or a digest", kind)
@@ -198,7 +203,9 @@ func (q *Query) addPackage(name string, versions ...string) error {
 // setVersions restricts p to the versions that the words describe.
 func (q *Query) setVersions(p *packageQuery, words []string) (err error) {
 	p.versions, err = parseVersions(words)
-	if err != nil && len(words) == 1 { // Some packages have versions such as "latest".
+	if err != nil && len(words) == 1 {
+		// Search for the word literally, because some packages have versions such as "latest". The
+		// parse error is reported only if the search finds nothing.
 		p.versions = versionSet{{prefix: words[0]}}
 		q.ifEmpty = err
 		return nil
@@ -226,7 +233,9 @@ func parseName(word string) Query {
 	_ = q.addPackage(word) // addPackage fails only for invalid versions, and none are passed.
 	if colon := strings.LastIndexByte(word, ':'); colon > strings.LastIndexByte(word, '/') {
 		q.tagRepository, q.tag = word[:colon], cmp.Or(word[colon+1:], "*")
-		if !strings.Contains(q.tagRepository, ".") { // This is more likely an image than a Maven package.
+		if !strings.Contains(q.tagRepository, ".") {
+			// Without a dot before the colon, the word is more likely REPOSITORY:TAG than Maven's
+			// GROUP:ARTIFACT, so do not search for the artifact name alone.
 			q.packages[0].artifact = ""
 		}
 	}

@@ -103,7 +103,8 @@ func (q *Query) matchesDigest(d digest.Digest) bool {
 // hyphens.
 var nameSeparators = strings.NewReplacer(":", "/", "_", "-")
 
-// matchingTerms returns the set of terms that match the query, or nil if there are none.
+// matchingTerms returns a slice that says, for each of the given terms (packages and findings),
+// whether the term matches the query. It returns nil if no term matches.
 func (q *Query) matchingTerms(terms []term) (set []bool) {
 	packages := slices.Clone(q.packages)
 	for i, p := range packages {

@@ -17,12 +17,14 @@ import (
 // lists are the stored lists from which a repository is indexed.
 type lists struct{ manifests, tags, scans *store.List }
 
-// repository is the index of one repository. It never changes: an update replaces it.
+// repository holds the indexed data of one repository. It is immutable: an update of the index
+// replaces it with a new value.
 type repository struct {
 	name        string
 	fingerprint string
-	// settled is false if a manifest or tag was already listed but its record was not written yet,
-	// as happens during a push. The next update then reads that record again.
+	// settled is false if the repository's list of manifests or tags had an entry whose record was
+	// not written yet, as happens during a push. The next update of the index then tries again to
+	// read that record.
 	settled   bool
 	manifests []manifest // sorted by digest
 	tags      []tag      // sorted by name
@@ -55,7 +57,8 @@ func (u *update) readRepository(ctx context.Context, name string, l lists, old *
 	for e := range l.manifests.All() {
 		d, err := db.UnpackDigest(e.Name)
 		if err != nil {
-			continue // Skip an entry of a later version of the format.
+			// Skip an entry that a later version of the registry wrote in an unknown format.
+			continue
 		}
 		r.manifests = append(r.manifests, manifest{digest: d})
 		m := &r.manifests[len(r.manifests)-1] // The slice has enough capacity, so m stays valid.
@@ -96,7 +99,9 @@ func (u *update) readTags(ctx context.Context, r *repository, list *store.List, 
 			changed = append(changed, e.Name)
 		}
 	}
-	for batch := range slices.Chunk(changed, 1000) { // Read in batches, because each tag's record includes its history.
+	// Read the tags in batches to limit memory use, because each tag's record includes the tag's
+	// history.
+	for batch := range slices.Chunk(changed, 1000) {
 		tags, err := u.images.ReadTags(ctx, r.name, batch)
 		if err != nil {
 			return err

@@ -65,8 +65,8 @@ const (
 	maxPerHit       = 10 // tags or matches
 )
 
-// found is a manifest that was selected from the index. Search checks it against the storage before
-// turning it into a Hit.
+// found is a manifest in the search index, together with its repository. The index may be outdated,
+// so Search checks the manifest against the storage before returning it as a Hit.
 type found struct {
 	repository *repository
 	manifest   *manifest
@@ -75,8 +75,11 @@ type found struct {
 
 // Search returns up to limit hits, starting at the hit with the given offset. The results,
 // including all counts, cover only the repositories for which visible returns true. Each returned
-// hit has been checked against the storage. An error wraps ErrQuery if the query may have been
-// misread and has no results. All other errors come from the storage.
+// hit has been checked against the storage.
+//
+// If nothing is found, and part of the query may be in an unsupported notation, Search returns an
+// error that wraps ErrQuery instead of a misleading empty result. All other errors come from the
+// storage.
 func (x *Index) Search(ctx context.Context, q Query, visible func(repository string) bool, offset, limit int) (*Results, error) {
 	v, err := x.view(ctx, visible)
 	if err != nil {

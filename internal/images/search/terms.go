@@ -28,7 +28,8 @@ func findingTerm(f *scan.Finding) term {
 	return term(strings.Join([]string{"", strings.Join(f.Names(), " "), f.Severity.String(), f.Package, f.Version, f.Fix}, separator))
 }
 
-// match decodes the term.
+// match decodes a term, which is a package or a finding, into a Match. The argument source is
+// SourceScan or SourceSBOM.
 func (t term) match(source string) Match {
 	fields := strings.Split(string(t), separator)
 	if fields[0] != "" {
@@ -42,14 +43,15 @@ func (t term) match(source string) Match {
 func (t term) finding() scan.Finding {
 	fields := strings.Split(string(t), separator)
 	names := strings.Split(fields[1], " ")
-	severity, _ := scan.ParseSeverity(fields[2]) // findingTerm wrote a valid name.
+	// Parsing cannot fail, because findingTerm encodes only valid severities.
+	severity, _ := scan.ParseSeverity(fields[2])
 	return scan.Finding{ID: names[0], Aliases: names[1:], Severity: severity, Package: fields[3], Version: fields[4], Fix: fields[5]}
 }
 
 // termList is an ascending list of term numbers, encoded as varint differences.
 type termList []byte
 
-// each calls f with the numbers in the list that are also in the set, until f returns false.
+// each calls f with each term number n in the list for which set[n] is true, until f returns false.
 func (l termList) each(set []bool, f func(number int) bool) {
 	for number := 0; len(l) > 0; {
 		if l[0] < 0x80 { // This is the inner loop of a search, and most differences fit into one byte.
@@ -121,7 +123,8 @@ func (d *dictionary) all() []term {
 	return d.terms
 }
 
-// used returns the bytes of all terms and of all lists that were ever encoded.
+// used returns the memory, in bytes, that is counted against the dictionary's limit. It covers all
+// terms and every term list that was ever encoded, even a list that is no longer in use.
 func (d *dictionary) used() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()

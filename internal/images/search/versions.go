@@ -30,8 +30,9 @@ var (
 	versionParts = regexp.MustCompile(`^(?:(\d+):)?(?:v|go)?(\d+(?:\.\d+)*)(.*)$`)
 )
 
-// parseVersions parses versions such as 2.14 and 2.14.x, and bounds such as <2.15. Two adjacent
-// bounds form one range if any version can satisfy both.
+// parseVersions parses versions such as 2.14 and 2.14.x, and bounds such as <2.15. A lower bound
+// and an upper bound that are next to each other, such as >=2.0 <2.15, are combined into one range,
+// unless that range would be empty.
 func parseVersions(words []string) (set versionSet, err error) {
 	for _, word := range words {
 		m := constraint.FindStringSubmatch(word)
@@ -71,8 +72,9 @@ func isHyphenatedRange(text string) bool {
 	return dotted && strings.HasPrefix(last, major+".") && order < 0
 }
 
-// narrow combines two one-sided ranges, such as >=2.0 and <2.15, and stores the result in r. It
-// returns false if both ranges limit the same side, or if no version would match.
+// narrow intersects r with other, and stores the result in r. One of the two ranges must have only
+// a lower bound, such as >=2.0, and the other only an upper bound, such as <2.15. If that is not
+// the case, or if the intersection is empty, narrow returns false and leaves r unchanged.
 func (r *versionRange) narrow(other versionRange) bool {
 	if r.prefix != "" || other.prefix != "" || (r.lower == bound{}) == (other.lower == bound{}) || (r.upper == bound{}) == (other.upper == bound{}) {
 		return false
@@ -95,9 +97,10 @@ func (s versionSet) includes(version string) bool {
 	})
 }
 
-// admits reports whether a version may be on the given side of the bound: -1 is below, and +1 is
-// above. If the order is unknown, the answer is yes, because missing an affected package is worse
-// than listing an unaffected one.
+// admits reports whether a version may satisfy the bound. The argument side is -1 for an upper
+// bound, which admits lower versions, and +1 for a lower bound. If the version cannot be ordered
+// relative to the bound, admits returns true, because missing an affected package is worse than
+// listing an unaffected one.
 func (b bound) admits(version string, side int) bool {
 	if b.version == "" {
 		return true
@@ -106,9 +109,10 @@ func (b bound) admits(version string, side int) bool {
 	return !known || order == side || b.inclusive && (order == 0 || hasVersionPrefix(version, b.version))
 }
 
-// compareVersions compares the numbers of two versions, which all package formats order alike. The
-// formats disagree about suffixes: 1.0-1 follows 1.0 in Debian, but precedes it in npm. The order
-// is therefore unknown if only the suffixes differ. An epoch counts only if b has one.
+// compareVersions compares the numeric parts of two versions, because all package formats order
+// these parts in the same way. The formats disagree about suffixes: 1.0-1 follows 1.0 in Debian,
+// but precedes it in npm. The order is therefore unknown if only the suffixes differ. Epochs, such
+// as the "1:" in 1:2.3, are compared only if b has an epoch.
 func compareVersions(a, b string) (order int, known bool) {
 	x, y := versionParts.FindStringSubmatch(a), versionParts.FindStringSubmatch(b)
 	if x == nil || y == nil || x[1] == "" && y[1] != "" {

@@ -98,7 +98,8 @@ func (x *Index) Overview(ctx context.Context, visible func(repository string) bo
 	return o, nil
 }
 
-// deployment is a platform image with the environments in which it runs.
+// deployment is a single-platform image, together with the environments (such as Kubernetes
+// clusters) in which it runs.
 type deployment struct {
 	found
 	environments []string // may have duplicates
@@ -146,7 +147,8 @@ func newTally(terms []term) *tally {
 	return t
 }
 
-// vulnerability returns the entry for the term of a finding.
+// vulnerability returns the Vulnerability that a finding belongs to, and creates it if necessary.
+// The finding is identified by its term number in the dictionary.
 func (t *tally) vulnerability(number int) *Vulnerability {
 	if v := t.ofTerm[number]; v != nil {
 		return v
@@ -191,7 +193,8 @@ func (v *Vulnerability) count(image *deployment) {
 	}
 }
 
-// sorted completes the entries, and returns them in the order of Overview.List.
+// sorted returns the counted vulnerabilities in the order that Overview.List documents. It also
+// sorts and deduplicates the aliases and fixes of each vulnerability, and truncates the fixes.
 func (t *tally) sorted() []*Vulnerability {
 	list := make([]*Vulnerability, 0, len(t.byID))
 	for _, v := range t.byID {

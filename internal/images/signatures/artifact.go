@@ -59,8 +59,10 @@ type Verifier struct {
 	now    func() time.Time
 	memory *semaphore.Weighted // limits the bytes in use for verification to maxMemory
 
-	artifacts    memo.Cache[cacheKey, cachedArtifact]
-	lastVerified memo.Cache[cacheKey, digest.Digest] // the referrer that verified a subject
+	artifacts memo.Cache[cacheKey, cachedArtifact]
+	// lastVerified remembers, for each signed manifest, the referrer in which a trusted signature
+	// was last found.
+	lastVerified memo.Cache[cacheKey, digest.Digest]
 }
 
 // NewVerifier returns a Verifier that reads from store, and takes the current time from now.
@@ -70,7 +72,7 @@ func NewVerifier(store Images, now func() time.Time) *Verifier {
 	return v
 }
 
-// Signature is the verdict on one layer of an artifact.
+// Signature is the result of verifying the signature in one layer of an artifact.
 type Signature struct {
 	signature.Signature
 	// Layer is the digest of the layer.
@@ -81,7 +83,8 @@ type Signature struct {
 
 // Artifact is the result of verifying the signatures in one manifest.
 type Artifact struct {
-	// Signatures contains either only signatures or only attestations.
+	// Signatures holds the results for the manifest's layers. They are either all plain signatures
+	// or all attestations (signed statements about an image), never a mix.
 	Signatures []Signature
 	// Skipped is the number of layers that were not read because of MaxPerArtifact.
 	Skipped int
@@ -117,8 +120,8 @@ const (
 	InSignatureTag          // sha256-HEX.sig
 )
 
-// LocationOfTag returns InSignatureTag if an attached tag is cosign's signature tag
-// (sha256-HEX.sig), and otherwise 0.
+// LocationOfTag returns InSignatureTag for cosign's signature tag (sha256-HEX.sig). It returns 0
+// for the other tags that attach an artifact to an image by name, such as sha256-HEX.att.
 func LocationOfTag(name string) Location {
 	if strings.HasSuffix(name, ".sig") {
 		return InSignatureTag
@@ -233,9 +236,10 @@ func (v *Verifier) withBlob(ctx context.Context, repository string, d digest.Dig
 	return err
 }
 
-// Verdicts returns the artifact's signatures as they apply to the given subject at the time now. A
-// signature counts as verified only if it names that subject, and if cosign or notation would find
-// it at the location where.
+// Verdicts returns the verification results of the artifact's signatures for the manifest subject
+// at the time now. The argument where says how the artifact is attached to subject. A signature
+// counts as verified only if it names subject, and if it is attached in a place in which cosign or
+// notation would look for it.
 func (a *Artifact) Verdicts(now time.Time, subject digest.Digest, where Location) (list []Signature) {
 	for _, s := range a.Signatures {
 		s.Signature = s.At(now)

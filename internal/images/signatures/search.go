@@ -49,13 +49,15 @@ type LimitError string
 
 func (e LimitError) Error() string { return string(e) }
 
-// candidate is a manifest that may contain signatures of the subject.
+// candidate is a manifest that is attached to the image being checked, and may contain signatures
+// of that image.
 type candidate struct {
 	digest   digest.Digest
 	location Location
 }
 
-// cacheKey includes the trust store, so that new keys invalidate all earlier verdicts.
+// cacheKey identifies a manifest in the Verifier's caches. It includes the trust store, so that
+// results are not reused after the trusted keys have changed.
 type cacheKey struct {
 	trust      *signature.TrustStore
 	repository string
@@ -67,8 +69,9 @@ type cachedArtifact struct {
 	read time.Time
 }
 
-// rereadAfter is how long the rejection of a signature is cached. Rejections must expire, because a
-// certificate can be rejected only for not being valid yet, if the signer's clock is ahead.
+// rereadAfter is how long the rejection of a signature is cached. A rejection must expire, because
+// it can be temporary: if the signer's clock is ahead, the certificate is not valid yet, but will
+// become valid later.
 const rereadAfter = 10 * time.Minute
 
 // Search looks for a signature of a manifest that the trust store accepts. It caches the results of
@@ -86,7 +89,9 @@ func (v *Verifier) Search(ctx context.Context, q Query) (r Result, err error) {
 			continue
 		case errors.As(err, &limit):
 			r.Incomplete = err
-			continue // Later candidates may be cached.
+			// No more manifests may be read, but the remaining candidates can still be checked if
+			// their results are cached.
+			continue
 		case err != nil:
 			return Result{}, err
 		}
@@ -107,7 +112,8 @@ func (v *Verifier) Search(ctx context.Context, q Query) (r Result, err error) {
 	return r, nil
 }
 
-// add includes the verdicts on one artifact in the result.
+// add merges into r the verification results for the signatures in the artifact a. It ignores
+// attestations.
 func (r *Result) add(a *Artifact, verdicts []Signature) {
 	if a.Skipped > 0 {
 		r.Incomplete = LimitError(fmt.Sprintf("only the newest %d signatures in one manifest are checked", MaxPerArtifact))
@@ -125,8 +131,8 @@ func (r *Result) add(a *Artifact, verdicts []Signature) {
 		case s.Err == nil:
 			r.Problem = cmp.Or(r.Problem, s.Problem)
 		case !errors.Is(s.Err, images.ErrManifestUnknown):
-			// ErrManifestUnknown is ignored, because it means that the signature is for another
-			// image.
+			// A signature that could not be checked makes the result incomplete. The exception is
+			// ErrManifestUnknown, which means that the signature is for another image.
 			r.Incomplete = s.Err
 		}
 	}

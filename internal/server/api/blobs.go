@@ -70,7 +70,9 @@ func (c *call) sendSpan(b *images.Blob, s span, status int, open bool) error {
 		return nil
 	}
 	c.w.first = status
-	if open && !b.Evicted() { // An evicted blob is verified only if read in one piece.
+	// copyOpen reads the blob in several parts. Do not use it for an evicted blob, because the
+	// digest of a blob from the bucket can be verified only if the blob is read in one piece.
+	if open && !b.Evicted() {
 		return c.copyOpen(b, s)
 	}
 	return c.copy(b, s)

@@ -63,8 +63,9 @@ func (c *call) conditional() bool {
 	return len(c.r.Header.Values("If-Match"))+len(c.r.Header.Values("If-None-Match")) > 0
 }
 
-// conditions evaluates the preconditions for existing content in the order of RFC 9110, 13.2.2. The
-// result done reports whether the response has been sent.
+// conditions evaluates If-Match and If-None-Match against existing content with the digest d, in
+// the order of RFC 9110, 13.2.2. The result done is true if the caller must stop, because a
+// precondition has failed or 304 Not Modified has been sent.
 func (c *call) conditions(d digest.Digest) (done bool, err error) {
 	h := c.r.Header
 	if v := h.Values("If-Match"); len(v) > 0 && !matches(v, d, false) {

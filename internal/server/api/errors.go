@@ -131,7 +131,9 @@ func (c *call) problem(err error) *Problem {
 		return p
 	case errors.As(err, &used):
 		message := used.Error()
-		if c.route.kind == kindManifest { // many tools delete a tag by its digest
+		if c.route.kind == kindManifest {
+			// Many tools try to delete a tag by deleting the manifest that it points to, so explain
+			// how to delete only the tag.
 			message = fmt.Sprintf("%s is part of index %s: delete that first; to remove only the tag, DELETE the tag instead of the digest", used.Digest, used.User)
 		}
 		p := newProblem(http.StatusMethodNotAllowed, codeUnsupported, message, map[string]string{"digest": used.Digest.String(), "user": used.User})

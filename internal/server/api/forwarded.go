@@ -29,7 +29,8 @@ func forwarded(h http.Header) origin {
 	case o.scheme == "":
 		o.scheme = other
 	case o.scheme == "http" && other == "https":
-		o.scheme = "" // the proxies disagree
+		// Forwarded and X-Forwarded-Proto disagree, so the scheme is unknown.
+		o.scheme = ""
 	}
 	if port := first(h.Get("X-Forwarded-Port")); isPort(port) && port != defaultPort(o.scheme) {
 		o.port = port
@@ -40,8 +41,9 @@ func forwarded(h http.Header) origin {
 			o.host += ":" + o.port
 		}
 	}
-	// If the scheme is https, port 80 must have been reported by a second proxy, behind the proxy
-	// that terminates TLS. The origin is then uncertain.
+	// The scheme https with port 80 means that a second proxy, behind the proxy that terminates
+	// TLS, has reported its own port. The headers then do not reliably describe the client's URL,
+	// so treat the scheme as unknown.
 	if o.scheme == "https" && o.port == "80" {
 		o.scheme = ""
 	}

@@ -35,7 +35,7 @@ type Handler struct {
 	open           func(b *images.Blob, ctx context.Context, offset, length int64) images.BlobReader
 	secret         atomic.Pointer[[]byte] // cached secret of the store
 	large          *semaphore.Weighted    // the memory budget for large manifests, in bytes
-	largeLimit     int64                  // the capacity of large
+	largeLimit     int64                  // the total size of that budget, in bytes
 	reserveTimeout time.Duration          // how long a request waits for memory from that budget
 	openPause      time.Duration          // the pause between the first parts of an open-ended range
 }
@@ -227,7 +227,9 @@ func (c *call) authorize() (err error) {
 	}
 	_, both := c.h.opt.Authorize(c.r, append(slices.Clone(access), c.named(Access{Type: "repository", Name: from, Action: "pull"})))
 	if err != nil {
-		return c.refused(cmp.Or(both, err)) // the challenge names both repositories
+		// Prefer the error from authorizing both repositories, so that the WWW-Authenticate
+		// challenge asks for access to the source of the mount too.
+		return c.refused(cmp.Or(both, err))
 	}
 	if both != nil {
 		c.query.Del("mount")

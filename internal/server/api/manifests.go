@@ -156,7 +156,8 @@ func (c *call) deleteManifest() error {
 		return c.empty(http.StatusAccepted)
 	}
 	tags, err := c.h.store.DeletedTags(c.change(), c.route.name, c.digest)
-	if err != nil { // The deletion itself has succeeded.
+	if err != nil {
+		// Only log the error, because the deletion itself has succeeded.
 		c.log().Warn("cannot read the tags of a deleted manifest; notifications will lack them", "error", err)
 	}
 	if len(tags) > 0 {

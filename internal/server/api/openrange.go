@@ -7,8 +7,9 @@ import (
 )
 
 const (
-	// The response to an open-ended range pauses after each of its first openSteps parts of
-	// openStep bytes, so that little data is wasted if the client closes the connection early.
+	// The response to an open-ended range (bytes=N-) begins with openSteps steps of openStep bytes
+	// each. The handler pauses after each step, so that little data is wasted if the client closes
+	// the connection early.
 	openStep  = 1 << 20
 	openSteps = 16
 	// openPause is the pause after each step. It gives the client time to close the connection.
@@ -16,10 +17,11 @@ const (
 )
 
 // copyOpen sends an open-ended range (bytes=N-). Clients that download in parallel request such a
-// range, read a few MiB, and close the connection. Network buffers would absorb much more than
-// that, so copyOpen pauses after each of the first steps and stops if the client has closed the
-// connection. This avoids reading and sending data that the client discards. A client that reads
-// the entire range is delayed by less than 0.1 s in total.
+// range, read a few MiB, and close the connection. At full speed, the registry would by then have
+// written much more into the network buffers, only for it to be discarded. copyOpen therefore sends
+// the start of the range in steps of openStep bytes, pauses after each step, and stops if the
+// client has closed the connection. A client that reads the entire range is delayed by less than
+// 0.1 s in total.
 //
 // Smaller socket buffers are not an alternative: in measurements they sent more data, were much
 // slower, and had no effect with TLS and HTTP/2.

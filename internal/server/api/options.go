@@ -26,7 +26,7 @@ type Options struct {
 	// Host, if not nil, supplies the scheme and host of all Location URLs. By default, they follow
 	// the proxy headers, and are relative if those do not report the scheme.
 	Host *url.URL
-	// RelativeLocations makes all locations relative.
+	// RelativeLocations makes the URLs in all Location headers relative.
 	RelativeLocations bool
 	// Header is added to every response.
 	Header http.Header
@@ -65,9 +65,10 @@ type Options struct {
 	// Public reports whether a client without a login may pull a repository, so that shared caches
 	// may store its content. It must be set if Authorize is. By default, everything is public.
 	Public func(repository string) bool
-	// PullsUnknown is true if an external token server decides who may pull, so that Grant.Visible
-	// may include repositories that the user must not pull. The repository summary that is served
-	// to followers then omits the fingerprints of the repositories' contents.
+	// PullsUnknown is true if the registry cannot tell which repositories a user may pull, because
+	// an external token server decides that. The list of repositories that is served to followers
+	// then omits the fingerprints of the repositories' contents, because the list may include
+	// repositories that the user must not pull.
 	PullsUnknown bool
 	// Followable serves the endpoints that other registries poll to replicate this one. If it is
 	// nil, these endpoints respond with 404.
@@ -107,7 +108,8 @@ func normalPrefix(prefix string) string {
 func (o *Options) fill() {
 	o.Prefix = normalPrefix(o.Prefix)
 	header := http.Header{}
-	for key, values := range o.Header { // keys from the configuration may not be canonical
+	// Copy the header with Add, which canonicalizes the names from the configuration.
+	for key, values := range o.Header {
 		for _, v := range values {
 			header.Add(key, v)
 		}
@@ -163,8 +165,8 @@ type Access struct {
 	FullName string
 }
 
-// PullAny is the permission to pull blobs from all repositories. It does not name a repository, so
-// a repository pattern in a rule cannot grant this permission.
+// PullAny is the permission to pull blobs from all repositories. Its type is "registry" rather than
+// "repository", so it is never matched against the repository patterns of access rules.
 var PullAny = Access{Type: "registry", Name: "blobs", Action: "pull"}
 
 // Grant is the result of an authorization.
@@ -182,8 +184,9 @@ type Grant struct {
 	Pusher bool
 	// Groups lists the user's groups at an OIDC issuer.
 	Groups []string
-	// Delegated is true if the client has logged in with a robot's token that was created by a team
-	// manager, that is, by a user whom policy.robots allows to manage that robot.
+	// Delegated is true if the client has logged in with a robot's token that was created by a
+	// manager of that robot. A manager is a user whom the setting policy.robots allows to manage
+	// the robot's tokens.
 	Delegated bool
 }
 

@@ -10,9 +10,10 @@ import (
 )
 
 const (
-	// defaultListSize is the page size of a tag list if the client sends no n. It is large because
-	// many programs read only the first page. The same value is the default maximum page size,
-	// because some programs request n=10000 and read only a few pages.
+	// defaultListSize is the page size of a tag list if the client sends no query parameter n. It
+	// is large because many programs read only the first page. It is also the default for the
+	// maximum page size, because some programs request n=10000 and read only a few pages, so they
+	// would miss tags if the pages were shorter.
 	defaultListSize = 10000
 	// defaultCatalogSize is the page size of the catalog if the client sends no query parameter n,
 	// as in Docker's registry.
@@ -31,7 +32,7 @@ func (c *call) pageSize(defaultSize, maxSize int) (int, error) {
 		return 0, newProblem(http.StatusBadRequest, codeUnsupported, "invalid n, which must be a non-negative number: "+clip(s), map[string]string{"n": clip(s)})
 	}
 	n, err := strconv.Atoi(s)
-	if err != nil { // overflow
+	if err != nil { // The number is too large for an int.
 		n = maxSize
 	}
 	return min(n, maxSize), nil
@@ -46,7 +47,8 @@ func (c *call) tags() error {
 	page, more, err := c.h.store.Tags(c.r.Context(), c.route.name, c.query.Get("last"), n)
 	var incomplete Warning
 	if errors.As(err, &incomplete) {
-		c.w.Header().Set("Warning", `299 - `+string(appendText(nil, incomplete.Warning()))) // The specification prescribes this format.
+		// The OCI specification prescribes the code 299 and the agent "-" for warnings.
+		c.w.Header().Set("Warning", `299 - `+string(appendText(nil, incomplete.Warning())))
 	} else if err != nil {
 		return err
 	}

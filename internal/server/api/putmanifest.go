@@ -129,7 +129,9 @@ func (c *call) putConditions(put *images.PutManifest) error {
 	return nil
 }
 
-// conditionDigests returns the digests in a condition, or "*".
+// conditionDigests returns the digests that the values of an If-Match or If-None-Match header list.
+// For the wildcard, it returns the single element "*". Weak entity tags are included only if weakly
+// is true.
 func conditionDigests(values []string, weakly bool) (digests []digest.Digest) {
 	tags, any := parseTags(values)
 	if any {

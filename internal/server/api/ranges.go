@@ -21,8 +21,8 @@ const maxSpans = 2048
 var errRange = errors.New("range is not satisfiable")
 
 // parseRange parses a Range header (RFC 9110, 14.2) for content of the given size in bytes. If it
-// returns neither spans nor an error, the header must be ignored. Only a single range counts as
-// open-ended.
+// returns neither spans nor an error, the header must be ignored. The result openEnded is true only
+// if the header has a single range, and that range has the form "N-".
 func parseRange(header string, size int64) (spans []span, openEnded bool, err error) {
 	unit, set, ok := strings.Cut(header, "=")
 	if !ok || !strings.EqualFold(strings.TrimSpace(unit), "bytes") || size == 0 {

@@ -10,11 +10,11 @@ import (
 	"time"
 )
 
-// These constants set the size of the writes of a response. A write normally has at most piece
-// bytes, and the write deadline is extended between writes. A client therefore counts as stalled
-// only if it reads less than about one piece per StallTimeout. If a write completes within
-// StallTimeout/fastShare, the next write has up to largest bytes, because larger writes are
-// cheaper.
+// These constants set how many bytes of a response are passed to one Write. The normal maximum is
+// the constant piece. The write deadline is extended between writes, so a client counts as stalled
+// only if it reads less than about that many bytes per StallTimeout. After a fast write, which
+// completes within StallTimeout/fastShare, the maximum for the next write is the constant largest,
+// because larger writes are cheaper.
 const (
 	piece     = 64 << 10
 	largest   = 4 * piece
@@ -111,13 +111,16 @@ type body struct {
 	r       io.Reader
 	control *http.ResponseController
 	stall   time.Duration
-	until   time.Time     // the final deadline; zero if there is none
-	set     time.Time     // when the read deadline was last set; zero if it was never set
-	left    time.Time     // when the last Read returned
-	paused  time.Duration // time spent between Reads in excess of the time blocked in Read
-	size    int64         // the expected length in bytes; negative if any length is allowed
-	n       int64         // bytes read so far
-	err     error         // the first error other than io.EOF
+	until   time.Time // the final deadline; zero if there is none
+	set     time.Time // when the read deadline was last set; zero if it was never set
+	left    time.Time // when the last Read returned
+	// paused is how long the registry has kept the client waiting, and is added to the read
+	// deadline. It grows by the time between two calls of Read, and shrinks by the time spent in
+	// Read.
+	paused time.Duration
+	size   int64 // the expected length in bytes; negative if any length is allowed
+	n      int64 // bytes read so far
+	err    error // the first error other than io.EOF
 }
 
 // maxPaused limits how much the read deadline of a request body is extended to make up for pauses
@@ -149,9 +152,10 @@ func (b *body) Read(p []byte) (int, error) {
 	}
 	if now.Sub(b.set) > b.stall/8 {
 		b.set = now
-		// While the registry waits for memory, the TCP receive window is closed and the client's
-		// window probes back off exponentially. The client may therefore need as much time to
-		// resume sending as the pause itself took, so the pause is added to the deadline.
+		// While the registry does not read, for example because it waits for memory, its TCP
+		// receive window is closed. The client then probes the window at exponentially growing
+		// intervals, so it may need as long as the pause itself to notice that it can send again.
+		// The deadline is therefore extended by the length of the pause.
 		end := now.Add(b.stall + b.paused)
 		if !b.until.IsZero() && b.until.Before(end) {
 			end = b.until

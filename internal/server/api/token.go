@@ -58,8 +58,9 @@ func sealState(key []byte, repository, id string, ends time.Time, a digest.Algor
 	return base64.RawURLEncoding.EncodeToString(append(state, stateCode(key, repository, id, state)...))
 }
 
-// openState returns the expiry time and the algorithm of a token. The token is not valid if it
-// belongs to another upload, or was signed with another key.
+// openState verifies the signed token in an upload URL, and returns the expiry time and the digest
+// algorithm that the token contains. The token is not valid if it belongs to another upload, or was
+// signed with another key.
 func openState(key []byte, repository, id, token string) (expiry time.Time, a digest.Algorithm, valid bool) {
 	if len(token) > stateLimit {
 		return expiry, "", false

@@ -114,7 +114,9 @@ func (c *call) checkUploadID(id string) (digest.Algorithm, error) {
 		if ok && c.h.opt.Now().Before(ends) {
 			return algorithm, nil
 		}
-		foreign = !ok // Do not fail yet: the token may be from an earlier version, whose uploads can continue.
+		// Do not reject an invalid token yet. An earlier version of the registry may have issued
+		// it, and the upload can then continue if its data is in the store.
+		foreign = !ok
 	}
 	u, err := c.h.store.Upload(c.r.Context(), c.route.name, id)
 	if err == nil && u.Size == 0 && u.Started.IsZero() && u.Digest == "" {
@@ -168,7 +170,9 @@ func (c *call) finishUpload(id string, a digest.Algorithm) error {
 		return err
 	}
 	offset, length := int64(-1), int64(-1)
-	if c.r.ContentLength != 0 { // Some clients repeat the range of the last chunk without its data.
+	// Ignore Content-Range if there is no body, because some clients repeat the range of the last
+	// chunk without sending its data again.
+	if c.r.ContentLength != 0 {
 		var err error
 		if offset, length, err = c.part(); err != nil {
 			return err

@@ -35,11 +35,13 @@ type Access struct {
 	Rows  int    `json:"-"`
 	// AuditNotices explain which events are missing from Audit.
 	AuditNotices Notices `json:"audit_notices,omitempty"`
-	// MayCreate reports whether the viewer can create at least personal tokens.
+	// MayCreate reports whether the viewer may create at least one kind of token: a personal token,
+	// or a token for a robot.
 	MayCreate bool   `json:"may_create"`
 	Secret    string `json:"secret,omitempty"` // a new token's secret, which is shown only once
 	For       string `json:"for,omitempty"`    // the owner of the new token
-	// Warnings say where the new token does not agree with the access rules.
+	// Warnings describe mismatches between the new token and the access rules, such as a permission
+	// that no rule gives to the token's owner.
 	Warnings []string `json:"-"`
 }
 
@@ -102,7 +104,8 @@ type Token struct {
 	Ended        bool      `json:"ended,omitempty"`
 	By           string    `json:"by,omitempty"`           // the creator
 	ExpiresSoon  bool      `json:"expires_soon,omitempty"` // within 14 days
-	// Warnings say where the token does not agree with the access rules.
+	// Warnings describe mismatches between the token and the access rules, such as a permission
+	// that no rule gives to the token's owner.
 	Warnings []string `json:"warnings,omitempty"`
 }
 
@@ -112,7 +115,7 @@ type NewToken struct {
 	For      string    `json:"for"`
 	Secret   string    `json:"secret"`
 	Expires  time.Time `json:"expires,omitzero"`
-	Warnings []string  `json:"warnings,omitempty"` // where the token does not agree with the access rules
+	Warnings []string  `json:"warnings,omitempty"` // mismatches between the token and the access rules
 }
 
 // RevokedToken is the response to revoking a token.

@@ -31,7 +31,8 @@ type DeletedEntry struct {
 	Digest digest.Digest `json:"digest"`
 	// Tags are all tags that will be deleted.
 	Tags []string `json:"tags,omitempty"`
-	// Stays is the tag or index that still references the image, or "" if the image is deleted too.
+	// Stays names the other tag or the index that still references the image, and so keeps it from
+	// being deleted. It is "" if nothing keeps the image.
 	Stays string `json:"stays,omitempty"`
 	// TagOnly is true if the request asks to keep the image.
 	TagOnly bool `json:"tag_only,omitempty"`
@@ -150,8 +151,9 @@ func (h *Handler) confirmDelete(r *request) (*page, error) {
 	return &page{Title: "Delete from " + repository, Section: "repositories", template: "delete.html", view: v}, nil
 }
 
-// previewDeletion deletes the selected tags and images from scratch, which is a view of the store
-// that discards all changes. It describes the result in v.
+// previewDeletion simulates the deletion of the selected tags and images, and describes the outcome
+// in v. It performs the deletion on the store scratch, a view of the real store that discards all
+// changes.
 func (h *Handler) previewDeletion(r *request, scratch *images.Store, list []removal, v *Deletion) error {
 	finalUsers := make(map[digest.Digest]string)
 	for _, one := range list {
@@ -177,7 +179,9 @@ func (h *Handler) previewDeletion(r *request, scratch *images.Store, list []remo
 		if entry.Refused != "" {
 			continue
 		}
-		entry.Stays = finalUsers[entry.Digest] // A later entry may have deleted the image's last tag.
+		// Use the state after all deletions, because a later entry of the selection may have
+		// deleted the last tag that kept this image.
+		entry.Stays = finalUsers[entry.Digest]
 		deleted := entry.Digest
 		if entry.TagOnly || entry.Stays != "" {
 			deleted = ""
@@ -304,7 +308,9 @@ func (h *Handler) undelete(r *request) (*page, error) {
 		request.By = images.Author(r.viewer.Name)
 		got, err := h.opt.Images.Undelete(r.Context(), request)
 		if errors.Is(err, images.ErrNotDeleted) {
-			nothing = err // An earlier entry restored the image, or it was pushed again.
+			// There is nothing to restore: an earlier request in this loop has restored the image,
+			// or the image was pushed again.
+			nothing = err
 			if request.Tag != "" && !slices.Contains(tags, request.Tag) {
 				skipped = append(skipped, request.Tag)
 			}

@@ -85,8 +85,9 @@ func parse(m *images.Manifest) *manifest {
 		parsed.problem = contentError("one of its fields has an invalid value")
 		return parsed
 	}
-	// Clients use only the fields that belong to the media type, so the pages must ignore the other
-	// fields too.
+	// Clients ignore the layers and the configuration of an index, and the manifest list of an
+	// image. Copy only the fields that clients use, so that the pages show what a client would
+	// pull.
 	parsed.Annotations = doc.Annotations
 	if parsed.isIndex {
 		parsed.Manifests = doc.Manifests
@@ -162,15 +163,15 @@ func (a *artifact) weight() int {
 	return a.Weight() + len(a.documents)/4 + (len(a.platforms)+len(a.scannable.digests)+len(a.scannable.absent))/8
 }
 
-// artifactKey identifies a cached artifact. It includes the trust store, so that new keys
-// invalidate the verdicts on signatures.
+// artifactKey identifies a cached artifact. It includes the trust store, so that signatures are
+// verified again after the trusted keys have changed.
 type artifactKey struct {
 	trust      *signature.TrustStore
 	repository string
 	digest     digest.Digest
 }
 
-// maxArtifacts bounds the total weight of the cached artifacts.
+// maxArtifacts limits the memory of the cache of artifacts, in units of about a kilobyte.
 const maxArtifacts = 30_000
 
 // maxChildren limits how many images of an index are read to summarize the index.

@@ -19,10 +19,12 @@ const verdictAccepted = "accepted"
 // Assessment says whether an image is signed, has vulnerabilities, is refused by a pull rule, and
 // runs in any environment. All pages compute it with assessor.assess, so that they agree.
 type Assessment struct {
-	Signed    bool `json:"signed,omitempty"`    // a signature is attached, from any signer
-	Verified  bool `json:"verified,omitempty"`  // a signature is from a trusted signer
-	Unchecked bool `json:"unchecked,omitempty"` // no signature is verified, but not all were checked
-	// Scan covers all platforms. It is nil for an artifact, and before the registry's first scan.
+	Signed   bool `json:"signed,omitempty"`   // a signature is attached, from any signer
+	Verified bool `json:"verified,omitempty"` // a signature is from a trusted signer
+	// Unchecked is true if no trusted signature was found, but some signatures were not checked.
+	Unchecked bool `json:"unchecked,omitempty"`
+	// Scan is the combined vulnerability scan status of all platforms of the image. It is nil for
+	// an artifact, and before the registry's first scan.
 	Scan *ScanStatus `json:"scan,omitempty"`
 	// Verdict is "accepted", or the status of the first violation. It is "" if the repository has
 	// no pull rules.

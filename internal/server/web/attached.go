@@ -49,7 +49,8 @@ func (h *Handler) attachments(ctx context.Context, t *target) ([]Attached, Notic
 	g.SetLimit(16)
 	for i := range list {
 		item := &list[i]
-		item.At, _ = time.Parse(time.RFC3339, item.Created) // The annotation can be any text.
+		// The annotation can be any text. If it is not a valid time, At stays zero.
+		item.At, _ = time.Parse(time.RFC3339, item.Created)
 		g.Go(func() error {
 			a, err := h.artifact(ctx, t.repository, item.Digest)
 			item.Kind = cmp.Or(a.kind, kindArtifact)

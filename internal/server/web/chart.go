@@ -12,8 +12,9 @@ var chartSuffixes = map[string]string{
 	"application/vnd.cncf.helm.chart.provenance.v1.prov":  ".tgz.prov",
 }
 
-// chartFields reads the metadata of a Helm chart. Helm does not annotate its layers, so chartFields
-// also gives them the names that "helm pull" uses.
+// chartFields reads the metadata of a Helm chart. Helm stores no file names in the annotations of
+// its layers, so chartFields also labels each layer with the file name that "helm pull" would give
+// it.
 func (h *Handler) chartFields(ctx context.Context, repository string, config *v1.Descriptor, layers []Layer) ([]Field, error) {
 	var chart struct {
 		Name       string `json:"name"`

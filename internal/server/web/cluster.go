@@ -73,7 +73,7 @@ type Check struct {
 	Left     int64     `json:"left"` // problems that the command could not repair
 }
 
-// up returns the number of replicas that can answer every read.
+// up returns the number of replicas that are reachable and have all of the data.
 func (c *Cluster) up() (n int) {
 	for _, r := range c.Replicas {
 		if r.State != "away" && r.State != "backfilling" && r.State != "partial" {

@@ -24,8 +24,8 @@ type Comparison struct {
 	// New is the number of bytes that a client must download to pull the image To if it already has
 	// the image From.
 	New int64 `json:"new"`
-	// SameLayers is the number of layers that both images share at their start and at their end.
-	// Layers lists the remaining layers in pairs.
+	// SameLayers is the number of layers in the common prefix and the common suffix of the two
+	// images' layer lists. Layers lists the remaining layers in pairs.
 	SameLayers int          `json:"same_layers"`
 	Layers     []LayerPair  `json:"layers"`
 	Packages   []Difference `json:"packages"`
@@ -144,8 +144,8 @@ func (r *request) completed(reference string) string {
 	return reference
 }
 
-// side reads the layers, configuration, and packages of one image of a comparison. It adds a notice
-// to t for anything that it cannot read.
+// side reads the layers, configuration, and packages of t, which is one of the two compared images.
+// For anything that it cannot read, it adds a message for the viewer to t.notices.
 func (h *Handler) side(ctx context.Context, t *target) (s side, err error) {
 	config, err := h.readConfig(ctx, t.repository, t.image)
 	s = side{

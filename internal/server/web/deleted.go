@@ -14,8 +14,8 @@ type Deleted struct {
 	Images []DeletedImage `json:"images"`
 	// More is true if older deletions are not listed.
 	More bool `json:"more,omitempty"`
-	// Read is when the list was read, or zero if it is still being read. Later deletions on other
-	// machines are missing.
+	// Read is when the list was read, or zero if it is still being read. The list lacks any
+	// deletions that other machines have performed since then.
 	Read    time.Time `json:"read,omitzero"`
 	Notices Notices   `json:"notices,omitempty"`
 	Reading bool      `json:"-"` // a refresh is in progress

@@ -26,8 +26,9 @@ type Document struct {
 // number of provenance documents that one page tries to read.
 const maxDocuments = 8
 
-// listDocuments finds the documents of a manifest by their declared types, and stores them in the
-// artifact. The artifact's signatures must already have been read.
+// listDocuments finds the layers of a manifest that are declared to be SBOMs or provenance, and
+// stores them in a.documents. The artifact's signatures must already have been read, because a
+// signed attestation may declare its type only in the signed statement.
 func (a *artifact) listDocuments(m *images.Manifest, parsed *manifest) {
 	for i := range parsed.Layers {
 		layer := &parsed.Layers[i]

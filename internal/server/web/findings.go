@@ -114,7 +114,8 @@ func (m *manifest) isScannable() bool {
 
 // combinedStatus returns one scan status for all container images in s, or nil if s has none.
 func (h *Handler) combinedStatus(ctx context.Context, repository string, s scannable) (*ScanStatus, error) {
-	s.digests = slices.Clone(s.digests) // Copy the slice, because it belongs to a cached artifact.
+	// Copy the slice before appending to it, because it is shared with a cached artifact.
+	s.digests = slices.Clone(s.digests)
 	for _, d := range s.absent {
 		if _, m, err := h.readManifest(ctx, repository, d); err == nil {
 			s.add(d, m)

@@ -41,17 +41,18 @@ var (
 	textField   = fieldType{description: "a string that is not empty"}
 	listField   = fieldType{description: "a string or a list of strings, none of them empty", list: true}
 	numberField = fieldType{description: "an integer", number: true}
-	// pageField holds the page that a browser returns to.
+	// pageField is the type of a form field that names the page to which the browser returns after
+	// the action.
 	pageField = fieldType{blankInForm: true, formOnly: true}
 )
 
-// orBlank returns a type that also accepts an empty value in a form, but not in JSON.
+// orBlank returns a copy of t that also accepts an empty value in a form, but not in JSON.
 func (t fieldType) orBlank() fieldType {
 	t.blankInForm = true
 	return t
 }
 
-// required returns a type that a JSON body must not omit.
+// required returns a copy of t for a parameter that every JSON body must contain.
 func (t fieldType) required() fieldType {
 	t.inEveryJSON = true
 	return t

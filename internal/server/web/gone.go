@@ -24,7 +24,8 @@ func gonePage(title string, deleted *DeletedImage, mayRestore bool) *page {
 	return &page{Title: title, Section: "repositories", template: "gone.html", view: v, status: http.StatusNotFound}
 }
 
-// goneTag returns the page that shows when a tag was deleted, or errUnknown if it never existed.
+// goneTag returns the page for a deleted tag, which gives the time of the deletion. If the tag
+// never existed, goneTag returns the error that the caller has passed as errUnknown.
 func (h *Handler) goneTag(r *request, repository, tag string, errUnknown error) (*page, error) {
 	versions, err := h.opt.Images.History(r.Context(), repository, tag)
 	if errors.Is(err, images.ErrTagUnknown) {
@@ -46,8 +47,8 @@ func (h *Handler) goneTag(r *request, repository, tag string, errUnknown error) 
 	return gonePage(repository+":"+tag, deleted, mayRestore), nil
 }
 
-// goneImage returns the page that shows when an image was deleted, or errUnknown if it never
-// existed.
+// goneImage returns the page for a deleted image, which gives the time of the deletion. If the
+// image never existed, goneImage returns the error that the caller has passed as errUnknown.
 func (h *Handler) goneImage(r *request, repository string, d digest.Digest, errUnknown error) (*page, error) {
 	deleted := &DeletedImage{Repository: repository, Digest: d, Images: 1}
 	plan, err := h.opt.Images.Undelete(r.Context(), images.Undelete{Repository: repository, Digest: d, DryRun: true})

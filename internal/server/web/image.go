@@ -46,8 +46,9 @@ type Image struct {
 	Annotations []Field     `json:"annotations,omitempty"`
 	Attached    []Attached  `json:"attached,omitempty"`
 	Provenance  *Provenance `json:"provenance,omitempty"`
-	// Signatures are the results of verifying the signatures on Digest. If the page shows a
-	// signature or an attestation, they are the results of verifying that artifact against Subject.
+	// Signatures are the results of verifying the signatures of the manifest that the field Digest
+	// names. If that manifest is itself a signature or an attestation, they instead say whether it
+	// validly signs the manifest that the field Subject names.
 	Signatures []Signature `json:"signatures,omitempty"`
 	// PlatformSignatures are the results of verifying the signatures on the selected image of an
 	// index. They say nothing about the index or its other images.
@@ -65,9 +66,10 @@ type Image struct {
 	// apply to the image Digest.
 	Rules      []string              `json:"-"`
 	Exceptions []pullrules.Exception `json:"exceptions,omitempty"`
-	// Violations repeats Assessment.Violations, for compatibility.
+	// Violations is a copy of Assessment.Violations, for compatibility with existing JSON clients.
 	Violations []pullrules.Violation `json:"violations,omitempty"`
-	// SignsSubject reports whether Signatures are for Subject instead of Digest.
+	// SignsSubject is true if the page shows a signature or an attestation. The field Signatures
+	// then describes signatures of the manifest Subject, not of the manifest Digest.
 	SignsSubject bool `json:"-"`
 
 	Immutable  bool `json:"immutable,omitempty"` // a rule protects the tag
@@ -226,8 +228,8 @@ func (h *Handler) addAssessment(ctx context.Context, v *Image, t *target) error 
 	return h.addFindings(ctx, v, t)
 }
 
-// addSignatures fills in the results of signature verification. The artifact a is the summary of
-// the target.
+// addSignatures verifies the signatures of the image t, and stores the results in v. The argument a
+// is the cached summary of t's manifest.
 func (h *Handler) addSignatures(ctx context.Context, v *Image, t *target, a *artifact) (err error) {
 	v.SignsSubject = len(a.Signatures) > 0
 	if v.SignsSubject {
@@ -332,8 +334,8 @@ func (h *Handler) file(r *request) (*page, error) {
 	return &page{file: blob}, err
 }
 
-// commands returns the build command of each layer. Steps that changed only the configuration have
-// no layer.
+// commands returns the build command of each layer, taken from the image's history. It skips the
+// history entries that changed only the configuration, because they created no layer.
 func commands(history []v1.History, layers int) []string {
 	list := make([]string, layers)
 	i := 0

@@ -55,8 +55,8 @@ func newReaders() readers {
 // errBusy is the response if a request times out while it waits for other readers.
 var errBusy = &Problem{http.StatusServiceUnavailable, "The registry is busy reading other images. Try again in a moment."}
 
-// withReader acquires the given weight of a semaphore, calls the function read, and releases the
-// semaphore.
+// withReader calls read while holding the given weight of the semaphore s, which limits concurrent
+// reads. It returns errBusy if ctx ends before the semaphore is acquired.
 func withReader[T any](ctx context.Context, s *semaphore.Weighted, weight int64, read func() (T, error)) (result T, err error) {
 	if s.Acquire(ctx, weight) != nil {
 		return result, errBusy

@@ -19,8 +19,8 @@ type Session struct {
 	SignedIn bool `json:"signed_in"`
 }
 
-// next returns the page to open after signing in, relative to /ui/. It returns "" for any target
-// outside these pages, to prevent an open redirect.
+// next converts the requested path s into the page to open after signing in, relative to /ui/. To
+// prevent an open redirect, it returns "" for any path that is not below /ui/.
 func (h *Handler) next(r *request, s string) string {
 	rest, ok := strings.CutPrefix(s, h.Base(r.Request))
 	if !ok || strings.HasPrefix(rest, "log") || strings.ContainsAny(rest, "\\\r\n") || strings.HasPrefix(rest, "/") || strings.Contains(rest, "..") {

@@ -46,7 +46,9 @@ func (h *Handler) redirect(ctx context.Context, path string, q url.Values) *page
 }
 
 func (h *Handler) seal(ctx context.Context, q url.Values) (string, error) {
-	secret, err := h.opt.Images.SharedSecret(ctx) // another registry process may serve the next page
+	// Sign with the secret that all registry processes share, because another process may serve the
+	// next page and must then verify the signature.
+	secret, err := h.opt.Images.SharedSecret(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -108,7 +110,9 @@ func (h *Handler) note(ctx context.Context, q url.Values) (n note) {
 // restored redirects to a page that confirms a restore and offers to undo it.
 func (h *Handler) restored(r *request, path, repository string, results []images.Undeleted, tagsSkipped bool) *page {
 	query, err := h.undoRestore(r.Context(), repository, results)
-	if err != nil { // The image was deleted again.
+	if err != nil {
+		// The image was deleted again after the restore. Confirm the restore anyway, but without
+		// offering to undo it.
 		h.opt.Logger.Info("cannot offer to undo a restore", "repository", repository, "error", err)
 	}
 	if len(query.Encode()) > maxNote {
@@ -139,7 +143,9 @@ func (h *Handler) undoRestore(ctx context.Context, repository string, restored [
 	for _, one := range restored {
 		tagged := false
 		for _, name := range one.Tags {
-			if images.AttachedTo(name) != "" { // A cosign tag is deleted with the image that it belongs to.
+			if images.AttachedTo(name) != "" {
+				// Leave out cosign's tags, such as sha256-HEX.sig, because deleting an image
+				// deletes these tags too.
 				continue
 			}
 			if len(undo["tag"])+len(undo["untag"]) == maxSelected {
@@ -157,7 +163,9 @@ func (h *Handler) undoRestore(ctx context.Context, repository string, restored [
 			}
 		}
 		if n := len(one.Manifests); !tagged && n > 0 {
-			undo.Add("digest", string(one.Manifests[n-1])) // An index is restored after its children.
+			// An index is restored after its children, so the last manifest is the top-level one,
+			// which the undo must delete.
+			undo.Add("digest", string(one.Manifests[n-1]))
 		}
 	}
 	return undo, nil

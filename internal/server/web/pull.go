@@ -32,11 +32,14 @@ func pullCommands(kind string, m *manifest, hostAndRepository, tag string, d dig
 		add("podman pull "+hostAndRepository, "")
 		return list
 	case kindChart:
-		if tag != "" { // Helm stores the + of a version as _.
+		if tag != "" {
+			// A tag cannot contain "+", so Helm replaces it with "_" in the tag of a chart version.
+			// Convert the tag back to the version.
 			list = append(list, PullCommand{"helm", "tag", "helm pull oci://" + hostAndRepository + " --version " + strings.ReplaceAll(tag, "_", "+")})
 		}
 		list = append(list, PullCommand{"helm", "digest", "helm pull oci://" + hostAndRepository + "@" + string(d)})
-	case kindModel: // These clients cannot pull by digest.
+	case kindModel:
+		// The clients for AI models cannot pull by digest, so they get commands only for a tag.
 		switch {
 		case tag == "" || m.Config == nil:
 		case isOllamaModel(m):

@@ -41,8 +41,8 @@ type Freed struct {
 	Manifests int     `json:"manifests"`
 	Blobs     int     `json:"blobs"`
 	Quotas    []Quota `json:"quotas"` // the quotas of the selected repositories after the operation
-	// UnfinishedPushes describes the layers that were kept because they were uploaded recently, so
-	// their manifest may still be pushed.
+	// UnfinishedPushes describes the recently uploaded layers that no manifest refers to. They were
+	// not removed, because their manifest may still be pushed.
 	UnfinishedPushes db.AwaitedBlobs `json:"unfinished_pushes,omitzero"`
 }
 
@@ -99,7 +99,9 @@ func (h *Handler) confirmFree(r *request) (*page, error) {
 	}
 	deletions := make(map[string]int)
 	for _, d := range deleted {
-		if d.Manifests > 0 { // a tag that was deleted without its image stays restorable
+		// Count only deletions of images. If only a tag was deleted, it can still be restored after
+		// the space has been freed.
+		if d.Manifests > 0 {
 			deletions[d.Repository]++
 		}
 	}
@@ -137,7 +139,9 @@ func (h *Handler) free(r *request) (*page, error) {
 	defer h.freeing.Unlock()
 	done, err := h.opt.Collector.FreeQuota(r.Context(), repositories)
 	v := &Freed{Manifests: done.Erased, Blobs: done.Links, UnfinishedPushes: done.Awaited}
-	if err == nil || v.Manifests+v.Blobs > 0 { // an interrupted request may have removed something
+	// Write the audit log and invalidate the caches even after an error, if something was removed
+	// before the error occurred.
+	if err == nil || v.Manifests+v.Blobs > 0 {
 		for _, name := range repositories {
 			h.opt.Done(r.Request, Change{Action: actionPurge, User: r.viewer.Name, Repository: name})
 			h.Changed(name)

@@ -18,7 +18,7 @@ type Refusals struct {
 	Reading bool      `json:"-"` // a refresh is in progress
 }
 
-// RefusedImage is a row of the page Refusals.
+// RefusedImage is one image on the Refusals page, which lists the images that violate a pull rule.
 type RefusedImage struct {
 	pullrules.Image
 	Environments []string `json:"environments,omitempty"` // where the image runs
@@ -67,7 +67,9 @@ func (h *Handler) refusals(r *request) (*page, error) {
 		v.Images = firstRows(v.Images, maxRows, "images", &v.Notices)
 	}
 	switch {
-	case now.At.IsZero() && r.wantsJSON(): // A script would mistake the empty list for the answer.
+	case now.At.IsZero() && r.wantsJSON():
+		// The list has not been computed yet. Return an error, because a script would take an empty
+		// list to mean that no image is refused.
 		return nil, errBusy
 	case now.Err != nil:
 		v.Notices.add("The list could not be refreshed, so it may be out of date.")

@@ -180,8 +180,9 @@ func (h *Handler) sort(names []string, order string) {
 	})
 }
 
-// letters returns one link for each letter that follows the common prefix of the sorted names. Each
-// link leads to the first name with that letter.
+// letters returns the links of an alphabetical index for the sorted names. A name's letter is its
+// first character after the common prefix, which has prefixLength bytes. Each link leads to the
+// first name with that letter.
 func letters(query url.Values, names []string, prefixLength, rows int) (list []Letter) {
 	for i, name := range names {
 		letter := name[prefixLength : prefixLength+1]
@@ -228,7 +229,8 @@ func pageQuery(query url.Values, n int) string {
 	return "?" + q.Encode()
 }
 
-// pages returns the Paging for one page of a list.
+// pages returns the page numbers and navigation links for the page that starts at firstRow, in a
+// list of total rows with size rows per page.
 func pages(query url.Values, firstRow, total, size int) Paging {
 	p := Paging{Page: firstRow/size + 1, Pages: max((total+size-1)/size, 1)}
 	if p.Page > 1 {

@@ -53,7 +53,8 @@ type TagLine struct {
 	Partial   bool          `json:"partial,omitempty"`   // Platforms and Bytes cover only a part of a large index
 	Set       time.Time     `json:"set"`
 	By        string        `json:"by,omitempty"` // who set the tag
-	// Pushed and PushedBy are like Set and By, but do not change when a deleted tag is restored.
+	// Pushed and PushedBy say when and by whom the tag was pushed. Unlike Set and By, they do not
+	// change when a deleted tag is restored.
 	Pushed   time.Time `json:"pushed"`
 	PushedBy string    `json:"pushed_by,omitempty"`
 	Also     []string  `json:"-"` // other tags on the page for the same image
@@ -64,7 +65,7 @@ type TagLine struct {
 // maxAlso bounds TagLine.Also.
 const maxAlso = 5
 
-// joinTags adds to each line the other tags that point to the same image.
+// joinTags sets the field Also of each row to the tags of other rows that point to the same image.
 func joinTags(lines []TagLine) {
 	of := make(map[digest.Digest][]string)
 	for _, l := range lines {
@@ -125,7 +126,7 @@ func (h *Handler) repository(r *request) (*page, error) {
 		// Show the pull command for the first image that no pull rule refuses, if there is one.
 		newest := &v.Images[max(slices.IndexFunc(v.Images, func(l TagLine) bool { return !l.Blocked() }), 0)]
 		v.Blocked = newest.Blocked()
-		// An error means that the image has just been deleted.
+		// An error means that the image has just been deleted. The page then shows no pull command.
 		if t, err := h.target(r, name+"@"+string(newest.Digest), ""); err == nil {
 			v.Command = pullCommands(newest.Kind, t.parsed, h.host(r.Request)+"/"+name, newest.Tag, newest.Digest)[0].Command
 			config, _ := h.readConfig(r.Context(), name, t.image)
@@ -150,8 +151,9 @@ func signatureTags(tags []images.TagEntry) map[digest.Digest]string {
 	return names
 }
 
-// tagLines reads the images that the given tags point to. It skips tags that have been deleted
-// meanwhile.
+// tagLines returns one row of the tag list for each of the given tags, and skips tags that have
+// been deleted in the meantime. The argument signatures maps the digest of an image to its cosign
+// signature tag, if it has one.
 func (h *Handler) tagLines(ctx context.Context, repository string, tags []images.TagEntry, signatures map[digest.Digest]string) ([]TagLine, error) {
 	assessor, err := h.newAssessor(ctx)
 	if err != nil {
@@ -197,7 +199,9 @@ func (h *Handler) tagLines(ctx context.Context, repository string, tags []images
 // full sort, because a page shows only 50 of up to 100,000 tags.
 func first(tags []images.TagEntry, n int, compare func(a, b images.TagEntry) int) {
 	n = min(n, len(tags))
-	low, high := 0, len(tags) // the nth entry is in this range, and all entries before the range belong at the front
+	// Invariant: the nth smallest entry is in tags[low:high], and all entries in tags[:low] are
+	// among the n smallest.
+	low, high := 0, len(tags)
 	for high-low > 64 && n > low && n < high {
 		pivot := tags[low+(high-low)/2]
 		before, after := low, high

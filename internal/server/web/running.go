@@ -22,9 +22,9 @@ type RunningOptions struct {
 	Store *images.Store
 	// Hosts lists the host names that the configuration gives for this registry.
 	Hosts []string
-	// Mirrored returns the local repository that caches the repository path of the upstream
-	// registry host, or "" if there is none. If host is "", path is a repository name in this
-	// registry. Mirrored is nil if the registry has no pull-through cache.
+	// Mirrored returns the name of the local repository that caches the upstream repository
+	// host/path, or "" if there is none. If host is "", path is a repository name in this registry.
+	// Mirrored is nil if the registry has no pull-through cache.
 	Mirrored func(ctx context.Context, host, path string) string
 	// MixedVersions reports whether the members of a cluster run different versions. It may be nil.
 	MixedVersions func(ctx context.Context) bool
@@ -34,7 +34,8 @@ const (
 	reportRoute = "POST /ui/running/report"
 	// maxReportBytes limits the body of a report.
 	maxReportBytes = 8 << 20
-	// maxHosts limits the number of host names that a report can declare as names of this registry.
+	// maxHosts limits the field "hosts" in a report of running images. The field lists host names
+	// under which the reporting client knows this registry.
 	maxHosts = 100
 )
 
@@ -46,7 +47,9 @@ var (
 func (h *Handler) addRunningRoutes() {
 	h.page("GET /ui/running", onlyJSON(h.environments))
 	h.page(reportRoute, onlyJSON(h.report))
-	h.routes[reportRoute] = reportParameters // report parses its own body, after it has checked the login
+	// Declare the route's parameters directly instead of using h.action, because h.report parses
+	// the body itself, after the login has been checked.
+	h.routes[reportRoute] = reportParameters
 	h.action("/ui/running/confirm", environmentParameters, onlyJSON(h.release("running-confirm", running.Confirm)))
 	h.action("/ui/running/remove", environmentParameters, onlyJSON(h.release("running-remove", running.Remove)))
 }
@@ -123,7 +126,9 @@ func (h *Handler) report(r *request) (any, error) {
 			receipt.Environment = e
 		}
 	}
-	missing, err := running.FindMissing(r.Context(), opt.Store, pushed) // Mirrored images can be fetched again.
+	// Look for missing images only among the pushed images, because a missing mirrored image can be
+	// fetched from upstream again.
+	missing, err := running.FindMissing(r.Context(), opt.Store, pushed)
 	if err != nil {
 		return nil, err
 	}
@@ -134,9 +139,10 @@ func (h *Handler) report(r *request) (any, error) {
 	return receipt, nil
 }
 
-// sortReferences classifies the image references in a report. It returns the images of this
-// registry on which the viewer may report, split into pushed and mirrored images. It records
-// references to other registries, and references that the viewer may not report, in the receipt.
+// sortReferences classifies the image references in a client's report of running images. It returns
+// the images that belong to this registry and that the viewer has permission to report, split into
+// pushed and mirrored images. All other references are noted in receipt, which is the response to
+// the client.
 func (h *Handler) sortReferences(r *request, receipt *running.Receipt) (pushed, mirrored []running.Image, err error) {
 	texts, opt := r.PostForm["images"], &h.opt.Running
 	if len(texts) > workload.MaxReferences || len(r.PostForm["hosts"]) > maxHosts {
@@ -189,9 +195,10 @@ func withoutPort(host string) string {
 	return strings.ToLower(strings.Trim(host, "[]"))
 }
 
-// release returns the handler of an administrator's action that stops protecting some or all of an
-// environment's images from deletion. The function apply makes the change, and action is its name
-// in the audit log.
+// release returns the handler for an administrative action on an environment's list of running
+// images. The action declares that some or all of these images no longer run, so that they need not
+// be protected from deletion indefinitely. The function apply changes the list, and action is the
+// action's name in the audit log.
 func (h *Handler) release(action string, apply func(context.Context, *images.Store, string) (int, error)) func(*request) (any, error) {
 	return func(r *request) (any, error) {
 		name := r.PostForm.Get("environment")

@@ -41,7 +41,7 @@ func (h *Handler) dueImages(r *request) (*page, error) {
 	return &page{template: jsonOnly, view: due}, err
 }
 
-// jsonOnly is a placeholder for the template name of a response that has no HTML form.
+// jsonOnly takes the place of a template name for a response that exists only as JSON.
 const jsonOnly = "(JSON only)"
 
 const storeScanRoute = "POST /ui/scans/{reference...}"
@@ -102,7 +102,8 @@ const maxUploadEntries = 1_500_000
 func (r *request) readUpload() (upload scan.Upload, err error) {
 	control := http.NewResponseController(r.w)
 	deadline, _ := r.Context().Deadline()
-	_ = control.SetReadDeadline(deadline) // tests have no connection
+	// Ignore the error: the response writers in tests do not support deadlines.
+	_ = control.SetReadDeadline(deadline)
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
 		return upload, badRequest("The request body is incomplete or larger than %d MiB.", scan.MaxBytes>>20)

@@ -78,7 +78,8 @@ func (h *Handler) assessHits(ctx context.Context, v *SearchPage) error {
 	return nil
 }
 
-// refuseSearch turns an error that wraps search.ErrQuery into a sentence.
+// refuseSearch converts an error that wraps search.ErrQuery into a 400 response, with the error's
+// text formatted as a sentence.
 func refuseSearch(err error) error {
 	text := err.Error()
 	return badRequest("%s%s.", strings.ToUpper(text[:1]), text[1:])

@@ -64,13 +64,17 @@ func signaturesOn(subject digest.Digest, attached []Attached) (list []Signature)
 		return cmp.Or(cmp.Compare(min(len(b.Verified), 1), min(len(a.Verified), 1)), cmp.Compare(a.Verified, b.Verified),
 			cmp.Compare(a.Identity, b.Identity), cmp.Compare(a.Issuer, b.Issuer), cmp.Compare(a.Problem, b.Problem))
 	})
-	return slices.Compact(list) // A reproducible build can sign the same digest many times.
+	// Remove duplicates, because a reproducible build produces and signs the same digest every time
+	// it runs.
+	return slices.Compact(list)
 }
 
 // maxRowSignatures limits the signature artifacts that are verified for one row of a list.
 const maxRowSignatures = 16
 
-// markSigned fills in the fields of an assessment that describe the signatures.
+// markSigned searches for the signatures of an image, and sets v.Signed, v.Verified, and
+// v.Unchecked. A caller that knows that the image has no cosign signature tag passes false for
+// mayHaveTag, which saves a read.
 func (h *Handler) markSigned(ctx context.Context, image imageRef, v *Assessment, mayHaveTag bool) error {
 	found, err := h.verifier.Search(ctx, signatures.Query{
 		Trust: h.opt.Trust(), Repository: image.repository, Subject: image.digest, NoTag: !mayHaveTag, MaxReferrers: maxAttached, MaxReads: maxRowSignatures,

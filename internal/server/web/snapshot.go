@@ -56,10 +56,12 @@ func (s *snapshot[T]) get(ctx context.Context, timeout time.Duration) reading[T]
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	changes := s.changes
-	for range 2 { // The running refresh may have started before the change.
+	// Wait for up to two refreshes. A refresh that is already running may have started before the
+	// value was invalidated, and a second refresh is then needed.
+	for range 2 {
 		missing := s.at.IsZero() || s.included < changes
-		// Wait at least ten times as long as the last refresh took, so that slow refreshes run at
-		// most a tenth of the time.
+		// A value is not stale until its age is ten times the duration of the last refresh. This
+		// keeps slow refreshes from running for more than a tenth of the time.
 		old := missing || s.now().Sub(s.at) > max(s.age, 10*s.took)
 		if old && s.reading == nil && s.ctx.Err() == nil {
 			s.start()

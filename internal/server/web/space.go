@@ -15,8 +15,8 @@ import (
 type SpacePage struct {
 	// Read is when the sizes were computed. It is zero while they are being computed.
 	Read time.Time `json:"read,omitzero"`
-	// Total is the usage of the entire registry, with data that repositories share counted once.
-	// Only administrators see it.
+	// Total is the usage of the entire registry. Data that several repositories share is counted
+	// once. Only administrators see this field.
 	Total *SpaceTotal `json:"total,omitempty"`
 	// Quotas are the quotas of the repositories that the viewer may push to, the fullest first.
 	Quotas     []Quota `json:"quotas,omitempty"`
@@ -35,8 +35,8 @@ type SpacePage struct {
 // SpaceTotal is the space usage of the entire registry.
 type SpaceTotal struct {
 	Bytes int64 `json:"bytes"`
-	// Unused is the size in bytes of data that no image uses, or that no image uses yet. Such data
-	// is removed automatically.
+	// Unused is the size in bytes of the data that belongs only to deleted images and unfinished
+	// pushes. Such data is removed automatically.
 	Unused int64 `json:"unused"`
 	// FreeBy is when all currently unused space will have been freed.
 	FreeBy time.Time `json:"free_by"`
@@ -163,9 +163,9 @@ func (h *Handler) spacePage(r *request) (*page, error) {
 	return &page{Title: "Space", Section: "space", template: "space.html", view: v}, nil
 }
 
-// refresh makes the next call of get read the value again. Any viewer can request a refresh, so it
-// is rate-limited: it has no effect while a read is running, nor after a read until the duration of
-// that read has passed again.
+// refresh invalidates the cached value, so that the next call of get computes it again. Any viewer
+// can request this, so it is rate-limited. It has no effect while the value is being computed, nor
+// during a cooldown afterwards that lasts as long as the computation took.
 func (s *snapshot[T]) refresh() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -19,9 +19,12 @@ type target struct {
 	manifest        *images.Manifest
 	parsed          *manifest
 	platforms       []Platform // an index's platforms, with the selected one marked
-	// image is the selected image of an index. For other manifests, it equals the field parsed.
-	image   *manifest
-	shown   digest.Digest // the digest of the field image; "" if that image was never pushed
+	// image is the manifest whose layers the page shows. If the target is an index, image is the
+	// selected platform's manifest. Otherwise it equals the field parsed.
+	image *manifest
+	// shown is the digest of the manifest whose layers the page shows. It is "" if an index lists
+	// that manifest, but the manifest was never pushed.
+	shown   digest.Digest
 	notices Notices
 }
 
@@ -42,9 +45,10 @@ func splitReference(s string) (repository, tag string, d digest.Digest) {
 	return repository, tag, ""
 }
 
-// target resolves a reference, and selects the image for a platform. If the tag or digest is
-// unknown in a repository that the viewer may pull, it returns the parsed reference together with
-// the error.
+// target resolves a reference of the form REPOSITORY:TAG or REPOSITORY@DIGEST. If the reference
+// names an index, target also selects the image for the given platform. If the viewer may pull from
+// the repository but the tag or digest is unknown, target returns an error together with a non-nil
+// t that holds the parsed reference.
 func (h *Handler) target(r *request, reference, platform string) (t *target, err error) {
 	t = new(target)
 	t.repository, t.tag, t.digest = splitReference(reference)
@@ -81,8 +85,9 @@ func (t *target) imageWasRead() bool {
 // maxPlatforms bounds the images of an index that a page links to.
 const maxPlatforms = 100
 
-// selectImage lists the images of an index, and reads the one for the wanted platform or digest.
-// The default is linux/amd64, or else the first image.
+// selectImage lists the images of the index t, and reads the image whose platform name or digest
+// equals wanted. If there is no such image, it reads the image for linux/amd64, or else the first
+// image.
 func (h *Handler) selectImage(ctx context.Context, t *target, wanted string) error {
 	t.image, t.shown = new(manifest), ""
 	var list []Platform
@@ -102,7 +107,9 @@ func (h *Handler) selectImage(ctx context.Context, t *target, wanted string) err
 			t.notices.add("%s has no image for the requested platform, so %s is shown.", t.reference(), list[at].Name)
 		}
 	}
-	if last := maxPlatforms - 1; at > last { // The selected image stays in the list.
+	if last := maxPlatforms - 1; at > last {
+		// The list is about to be truncated, so move the selected image to the last position that
+		// is kept.
 		list[last], at = list[at], last
 	}
 	t.platforms = firstRows(list, maxPlatforms, "platforms", &t.notices)

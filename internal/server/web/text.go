@@ -43,7 +43,8 @@ func link(base string, parts ...string) string {
 	return base + strings.Join(parts, "")
 }
 
-// many returns "1 tag" or "2 tags".
+// many formats a count with a noun in the singular or plural, such as "1 tag" or "2 tags". The
+// argument one is the singular.
 func many(n int, one string) string {
 	if n == 1 {
 		return "1 " + one

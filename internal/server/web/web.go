@@ -73,8 +73,8 @@ type Collector interface {
 	// LastReviewDue returns when garbage collection is due to review the last of the deleted
 	// objects, that is, to check whether it can be removed.
 	LastReviewDue(ctx context.Context) (time.Time, error)
-	// FreeBy returns when the space of deleted objects will be free, given the time when their last
-	// review is due.
+	// FreeBy returns the time by which garbage collection will have freed the space of all deleted
+	// objects. The argument due is the result of LastReviewDue.
 	FreeBy(due time.Time) time.Time
 	// ApplyRetention is called as a dry run, to preview the retention rules.
 	ApplyRetention(ctx context.Context, dry bool, found func(gc.Expired)) error
@@ -87,7 +87,7 @@ type Options struct {
 	Collector Collector
 	Usage     Usage
 	Scans     *scans.Store
-	Search    *search.Index // Handler.Close closes it
+	Search    *search.Index // closed by Handler.Close
 	Sessions  Sessions
 	Running   RunningOptions
 	// PublicPath returns the path before /ui/ in the browser's URL, such as "/registry", without a
@@ -120,7 +120,8 @@ type Options struct {
 	// SharedStorage is true if other machines may serve the same registry. Each has its own audit
 	// log.
 	SharedStorage bool
-	// Done is called for each change and each denied change. It may be nil.
+	// Done is called to write the audit log, both after a change and after a request for a change
+	// has been denied. It may be nil.
 	Done func(r *http.Request, done Change)
 	// FoundCritical is called when a scan has found critical vulnerabilities that the image's
 	// previous scan did not have. It may be nil.
@@ -152,10 +153,12 @@ const downloadTimeout = 10 * time.Minute
 
 // Handler serves the pages below /ui/. It is safe for concurrent use.
 type Handler struct {
-	opt       Options
-	mux       *http.ServeMux
-	guarded   http.Handler
-	routes    map[string]parameters // by pattern; a test compares them with openapi.yaml
+	opt     Options
+	mux     *http.ServeMux
+	guarded http.Handler
+	// routes holds the accepted body parameters of each route, by ServeMux pattern. A test compares
+	// them with openapi.yaml.
+	routes    map[string]parameters
 	catalog   *catalog
 	artifacts memo.Cache[artifactKey, artifact]
 	verifier  *signatures.Verifier
@@ -164,8 +167,11 @@ type Handler struct {
 	space     *snapshot[spaceReport]
 	quotas    *snapshot[[]usage.QuotaUsage]
 	forecast  *snapshot[pullrules.Forecast]
-	freeing   ctxlock.Mutex // held while a quota is being freed
-	seenScans atomic.Bool   // caches that scanning has begun, so that the menu needs no storage read
+	// freeing is held while deleted images are permanently removed to make room in a quota.
+	freeing ctxlock.Mutex
+	// seenScans is set once the registry is known to have stored a vulnerability scan. From then
+	// on, the menu can be rendered without asking the storage about scans.
+	seenScans atomic.Bool
 }
 
 // New returns a Handler. The caller must call Close.
@@ -208,7 +214,9 @@ func New(opt Options) *Handler {
 	h.page("GET /ui/findings/{reference...}", limited(h.readers.sbomPages, h.findings))
 	h.page("GET /ui/scans", h.dueImages)
 	h.page(storeScanRoute, h.storeScan)
-	h.routes[storeScanRoute] = parameters{"report": {}, "failure": {}} // storeScan decodes its own body
+	// Declare the route's parameters directly instead of using h.action, because storeScan decodes
+	// the body itself.
+	h.routes[storeScanRoute] = parameters{"report": {}, "failure": {}}
 	h.addRunningRoutes()
 	h.page("GET /ui/deleted", h.deletedImages)
 	h.page("GET /ui/refusals", h.refusals)
@@ -349,7 +357,8 @@ func (h *Handler) handler(serve func(*request) (*page, error)) http.Handler {
 				http.Redirect(w, r, h.Base(r)+p.redirect, http.StatusSeeOther)
 				return
 			}
-			// Keep the status 303 for a posted form, because existing scripts treat it as success.
+			// A client that has posted a form and asked for JSON gets the JSON body, but still with
+			// the status 303, because existing scripts treat that status as success.
 			w.Header().Set("Location", h.Base(r)+p.redirect)
 			p.status = http.StatusSeeOther
 		}
@@ -362,10 +371,12 @@ func (h *Handler) download(w http.ResponseWriter, r *http.Request, file *images.
 	ctx, cancel := context.WithTimeout(r.Context(), downloadTimeout)
 	defer cancel()
 	control := http.NewResponseController(w)
-	_ = control.SetWriteDeadline(time.Now().Add(downloadTimeout)) // tests have no connection
+	// Ignore the error: the response writers in tests do not support deadlines.
+	_ = control.SetWriteDeadline(time.Now().Add(downloadTimeout))
 	defer func() { _ = control.SetWriteDeadline(time.Time{}) }()
 	w.Header().Set("Content-Type", "application/octet-stream")
-	w.Header().Set("Content-Disposition", "attachment") // The link provides the file name.
+	// The header needs no file name, because the page's download link supplies one.
+	w.Header().Set("Content-Disposition", "attachment")
 	w.Header().Set("Content-Length", strconv.FormatInt(file.Size, 10))
 	content := file.Reader(ctx, 0, -1)
 	if _, err := io.Copy(w, content); err != nil {
@@ -424,7 +435,8 @@ func (h *Handler) send(r *request, p *page) {
 	_, _ = r.w.Write(body.Bytes())
 }
 
-// frame is the data of a template: the page, its header, and its footer.
+// frame is the data that is passed to a template. It holds the page itself, and the values for the
+// header and the footer that all pages share.
 type frame struct {
 	*page
 	View      any
@@ -465,8 +477,9 @@ func (h *Handler) Base(r *http.Request) string { return h.opt.PublicPath(r) + "/
 // plainHost matches a host name or IP address with an optional port.
 var plainHost = regexp.MustCompile(`^([A-Za-z0-9_][A-Za-z0-9._-]*|\[[0-9A-Fa-f:.]+\])(:[0-9]+)?$`)
 
-// host returns the registry's name for commands. Users paste these into a shell, so a Host header
-// with other characters is replaced by a placeholder.
+// host returns the registry's host name for the shell commands that the pages show. Users paste
+// these commands into a shell, so if the Host header is not a plain host name with an optional
+// port, host returns a placeholder instead.
 func (h *Handler) host(r *http.Request) string {
 	switch {
 	case h.opt.Host != "":
