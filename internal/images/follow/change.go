@@ -75,11 +75,14 @@ func (c *comparison) suspect(ctx context.Context, local *db.Tag, theirs images.T
 	moved, extended := theirs.Digest != "", c.source.extended
 	switch {
 	case local.Undeleted && slices.ContainsFunc(local.History, func(h db.TagChange) bool { return h.By == c.actor }):
-		return "", nil // the tag was undeleted here, and an operator has since run "follow resume"
+		// The local tag was undeleted, and an operator has since run "follow resume", which allows
+		// the follower to overwrite the tag without a further confirmation.
+		return "", nil
 	case extended && theirs.Changed.Before(c.pushed[local.Name]):
 		if local.By != c.actor {
-			// The follower did not set this tag, so a client pushed it to this registry before the
-			// repository began to follow the source ("follow failback").
+			// The local tag is newer than the source's tag, and the follower did not set it. A
+			// client must therefore have pushed it to this registry before "follow failback" made
+			// the repository follow the source.
 			return lostPush, nil
 		}
 		if moved {
@@ -91,8 +94,9 @@ func (c *comparison) suspect(ctx context.Context, local *db.Tag, theirs images.T
 	case c.replaced:
 		return newID, nil
 	case !extended && moved && slices.ContainsFunc(local.History, func(h db.TagChange) bool { return h.Digest == theirs.Digest }):
-		// The source has no registry ID, so a restore of the source cannot be told apart from a
-		// deliberate rollback.
+		// The tag has moved back to one of its earlier images. The source may have been restored
+		// from a backup, or someone may have rolled the tag back on purpose. This source reports no
+		// registry ID that would reveal a restore, so an operator must decide.
 		return olderImage, nil
 	// If the follower did not set this tag, a client pushed it to this registry before the
 	// repository began to follow the source. The source may never have received that image.
@@ -110,10 +114,10 @@ func (c *comparison) suspect(ctx context.Context, local *db.Tag, theirs images.T
 	return "", nil
 }
 
-// isNeededByRunningImage reports whether a tag that the source has deleted belongs to an image that
-// this registry protects because the image is running. For an attached tag, such as a cosign
-// signature, the source must also have deleted the signed image. If the source still has that
-// image, it has revoked the signature on purpose.
+// isNeededByRunningImage reports whether a tag that the source has deleted must stay, because its
+// image is reported as running. A tag that is attached to a running image, such as a cosign
+// signature, stays only if the source has deleted the signed image too. If the source still has the
+// signed image, it has revoked the signature on purpose.
 func (c *comparison) isNeededByRunningImage(ctx context.Context, local *db.Tag) (bool, error) {
 	subject := images.AttachedTo(local.Name)
 	c.runningMu.Lock()
@@ -125,11 +129,14 @@ func (c *comparison) isNeededByRunningImage(ctx context.Context, local *db.Tag) 
 	return c.source.isDeleted(ctx, c.r.offered.Name, string(subject))
 }
 
-// apply applies the planned changes of a repository, except those that await confirmation. It
-// handles attached tags, such as cosign signatures, last. That way they are deleted together with
-// their image, and an undelete restores both. Each deletion is verified with the source first, so
-// deletions are postponed if reachable is false. The failure of a single change is recorded in r.
-// apply returns an error only if the source is unavailable or ctx has ended.
+// apply moves and deletes the tags of a repository as planned in r.changes, except for changes that
+// await an operator's confirmation. Tags that are attached to an image, such as cosign signatures,
+// come last. They are then deleted together with their image, and an undelete restores both.
+//
+// The argument reachable says whether the source can be contacted. If it is false, deletions are
+// postponed, because each deletion must first be verified with the source. The failure of a single
+// change is recorded in r. apply returns an error only if the source is unavailable or ctx has
+// ended.
 func (f *Follower) apply(ctx context.Context, r *repository, reachable bool) (err error) {
 	isAttached := func(c *change) int { return min(1, len(images.AttachedTo(c.reference()))) }
 	slices.SortStableFunc(r.changes, func(a, b *change) int { return isAttached(a) - isAttached(b) })
@@ -137,9 +144,9 @@ func (f *Follower) apply(ctx context.Context, r *repository, reachable bool) (er
 		var failed error
 		switch {
 		case c.held || c.to.Digest == "" && !f.opt.Deletions:
-			// Do not apply the change, but keep it in r.changes. This also applies to a confirmed
-			// deletion when deletions are not followed, because Follower.admit forgets the
-			// confirmation of any change that is no longer planned.
+			// Do not apply the change, but keep it in r.changes. A deletion that an operator has
+			// confirmed also stays there if Options.Deletions is off. If it were removed,
+			// Follower.admit would forget the confirmation, and the operator would be asked again.
 			return false
 		case c.to.Digest != "":
 			failed = f.setTag(ctx, r, c)

@@ -24,15 +24,16 @@ import (
 
 const (
 	maxConcurrentTags = 4
-	// searchInterval is how often the follower asks the source for new referrers of every image.
-	// This is needed only if the source lacks the extension endpoints of elliptics-registry, which
-	// list all referrers at once. Newly copied images are checked more often.
+	// searchInterval is how often the follower asks the source for the referrers of each image, in
+	// order to find new ones. This search is not needed if the source is an elliptics-registry,
+	// which lists all referrers of a repository in one response. Newly copied images are checked
+	// more often.
 	searchInterval = time.Hour
 	// maxRetryDelay limits the backoff for an image that the source cannot deliver.
 	maxRetryDelay = 15 * time.Minute
-	// maxFailures limits the failures that are remembered for a repository, so that a broken source
-	// cannot fill the memory. Images beyond this limit get no backoff, and are retried in every
-	// pass.
+	// maxFailures limits how many images of a repository the follower remembers as failed, so that
+	// a broken source cannot fill the memory. Further failed images get no backoff, and are retried
+	// in every pass.
 	maxFailures = 32
 	// maxItemFailures limits the tags and referrers of a repository that are reported individually.
 	maxItemFailures = 1000
@@ -40,11 +41,12 @@ const (
 
 // result is the outcome of the last comparison of a repository.
 type result struct {
-	replaced bool                        // the source has a new registry ID, and local tags do not match it yet
-	tags     int                         // the number of selected tags that exist locally
-	arrived  []time.Time                 // when each local tag first appeared, if that was within guardWindow
-	copying  map[digest.Digest]*download // images that are being copied
-	pending  map[string]*change          // for each tag, the oldest change whose image is still being copied
+	replaced bool // the source has a new registry ID, and local tags do not match it yet
+	tags     int  // the number of selected tags that exist locally
+	// arrived holds the creation times of those local tags that are younger than guardWindow.
+	arrived []time.Time
+	copying map[digest.Digest]*download // images that are being copied
+	pending map[string]*change          // for each tag, the oldest change whose image is still being copied
 	// next is the first tag whose download could not start because too many downloads were running.
 	// The next comparison begins with this tag.
 	next      string
@@ -89,26 +91,33 @@ type failure struct {
 // comparison holds the state of a running comparison of one repository with the source.
 type comparison struct {
 	*Follower
-	r             *repository
-	owner         images.Owner
-	copies        *transfer.Repository
-	start         time.Time
-	search        bool                       // look for new referrers of all images
-	listed        map[string]images.TagState // the source's tags
-	pushed        map[string]time.Time       // when the local tags were pushed to the source
-	synced        map[string]func() error    // for each attached tag, a function that syncs it at most once
-	pushTimes     map[string]time.Time       // when the source's tags were pushed; valid after loadPushTimes
+	r      *repository
+	owner  images.Owner
+	copies *transfer.Repository
+	start  time.Time
+	search bool                       // look for new referrers of all images
+	listed map[string]images.TagState // the source's tags
+	// pushed maps the name of each local tag to the time of the tag's original push to the source.
+	pushed map[string]time.Time
+	// synced maps each tag that is attached to an image, such as a cosign signature, to a function
+	// that syncs the tag. The function does its work only on the first call.
+	synced        map[string]func() error
+	pushTimes     map[string]time.Time // when the source's tags were pushed; valid after loadPushTimes
 	loadPushTimes func() error
 
 	runningMu sync.Mutex
 	running   running.Guard
 
-	mu            sync.Mutex
-	copiedEarlier map[digest.Digest]*transfer.Repository // the copier of each image whose download began in an earlier pass
+	mu sync.Mutex
+	// copiedEarlier holds the images whose download began in an earlier pass. It maps each image to
+	// the transfer.Repository that performed the download.
+	copiedEarlier map[digest.Digest]*transfer.Repository
 	result
 }
 
-// compare copies the new images and tags of a repository, and plans its moves and deletions.
+// compare compares one repository with the source. It copies new images and creates new tags at
+// once. Moves and deletions of existing tags are only recorded in r.changes, to be applied at the
+// end of the pass.
 func (f *Follower) compare(ctx context.Context, r *repository) error {
 	start := f.now()
 	owner, err := f.store.Owner(ctx, r.name)
@@ -117,8 +126,9 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 	}
 	r.noteOwner(&owner, f.opt.Name)
 	if f.failedOver && !r.followed.Load() {
-		// After a failover, the follower takes on no new repositories. Reset the time of the last
-		// comparison, so that this repository is compared as soon as following resumes.
+		// After a failover to this registry, the follower must not start to follow more
+		// repositories. Skip this repository, and clear the time of its last comparison, so that it
+		// is compared as soon as following resumes.
 		r.setResult(time.Time{}, result{})
 		return nil
 	}
@@ -141,7 +151,9 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 		inventory, err = f.source.inventory(ctx, r.offered.Name, maxResponse)
 	}
 	if err != nil && !errors.Is(err, images.ErrNameUnknown) {
-		r.changes = nil // do not delete any tags if the repository cannot be listed
+		// Discard the planned moves and deletions, because they cannot be checked without the
+		// source's tag list.
+		r.changes = nil
 		return err
 	}
 	r.examples = f.examples(inventory)
@@ -153,12 +165,15 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 		r.setResult(start, result{})
 		return nil
 	case !r.followed.Load() && len(r.examples) == 0:
-		return nil // there is nothing to copy, so do not mark it as followed, which is permanent
+		// The source has no selected tags in this repository. Do not mark the repository as
+		// followed yet, because the follower never removes that mark.
+		return nil
 	}
 	// Owner.Via lists the IDs of the registries that the repository was copied through, and ends
-	// with the source's ID. If that ID has changed, keep the old ID as the last entry. A restarted
-	// follower then still notices that the source was replaced, and still holds the changes back
-	// for confirmation.
+	// with the source's ID. If the source now reports a different ID, it was replaced, for example
+	// by a restore. In that case, keep the old ID as the last entry. After a restart, the follower
+	// then detects the replacement again, and continues to hold back changes until an operator
+	// confirms them.
 	via := r.offered.Via
 	replaced := r.followed.Load() && len(via) > 0 && len(owner.Via) > 0 && via[len(via)-1] != owner.Via[len(owner.Via)-1]
 	if replaced {
@@ -181,9 +196,9 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 		return err
 	})
 	err = c.run(ctx, inventory)
-	// Decide whether the local tags now match the replaced source, so that its old ID can be
-	// forgotten. The only changes that may remain are confirmed deletions, which stay in the plan
-	// forever if the follower is configured not to delete tags.
+	// If the source was replaced by a registry with a new ID, the old ID can be forgotten once the
+	// local tags match the new source. They match if no changes remain, apart from confirmed
+	// deletions. Those are ignored if Options.Deletions is off, because they will never be applied.
 	matched := replaced && err == nil && c.behind == nil && len(c.failures) == 0 && slices.EqualFunc(c.changes, r.changes, func(now, before *change) bool {
 		return before.confirmed && now.reference() == before.reference() && now.to.Digest == "" && !f.opt.Deletions
 	})
@@ -237,9 +252,11 @@ func (f *Follower) checkFollowable(ctx context.Context, r *repository, owner *im
 func (f *Follower) isMirrored(name string) bool { return f.opt.Mirrored != nil && f.opt.Mirrored(name) }
 
 // claim records that a repository follows this source (see images.Owner), or updates the source's
-// details in that record. The argument start must be a time before the caller checked that the
-// repository has no local images. A concurrent push that this check has missed is then newer than
-// start and counts as a local change, so the follower does not overwrite its tag.
+// details in that record.
+//
+// The caller must take the time start before it checks that the repository has no local images. If
+// that check misses a concurrent push, the pushed tag is then newer than start. The follower treats
+// such a tag as changed locally, and does not overwrite it.
 func (f *Follower) claim(ctx context.Context, r *repository, owner *images.Owner, via []string, start time.Time) (err error) {
 	if r.followed.Load() && owner.URL == f.opt.Client.URL && (via == nil || slices.Equal(owner.Via, via)) {
 		return nil
@@ -266,8 +283,9 @@ func (f *Follower) assign(owner *images.Owner, offered images.RepositorySummary)
 	owner.Promoted = false
 }
 
-// run syncs the ordinary tags, and then the attached tags and referrers of the images that exist
-// locally. It records the failures of individual items in the result, and continues after them.
+// run brings the repository's ordinary tags in step with the source. It then does the same for the
+// referrers and attached tags (such as cosign signatures) of the images that exist locally. If one
+// tag or referrer fails, run records the failure in c.result and continues.
 func (c *comparison) run(ctx context.Context, inventory images.Inventory) error {
 	local, err := c.readLocal(ctx, inventory)
 	if err != nil {
@@ -330,8 +348,9 @@ func (c *comparison) run(ctx context.Context, inventory images.Inventory) error 
 	return err
 }
 
-// noteItem records the outcome of syncing an item, such as a tag, and returns the error with the
-// item's name.
+// noteItem records in c.result that a tag or referrer has failed, or is still being copied. The
+// argument item names it, as in "tag v1". noteItem returns err with that name as a prefix, and does
+// nothing if err is nil.
 func (c *comparison) noteItem(ctx context.Context, item string, err error) error {
 	if err == nil {
 		return nil
@@ -343,7 +362,8 @@ func (c *comparison) noteItem(ctx context.Context, item string, err error) error
 		case !errors.Is(err, errCopying):
 			c.fail(item, err)
 		case c.behind == nil || named.Error() < c.behind.Error():
-			// Choose the alphabetically first item, so that every pass reports the same item.
+			// Several tags or referrers may still be being copied. Report the alphabetically first
+			// one, so that the message stays the same from pass to pass.
 			c.behind = named
 		}
 	})
@@ -430,9 +450,10 @@ func (c *comparison) record(change func()) {
 	change()
 }
 
-// countLocal counts a tag if it exists locally. The number of changes that need no confirmation is
-// a percentage of this count. countLocal is therefore called before the tags are synced, so that an
-// interrupted comparison does not leave the count too low.
+// countLocal adds a tag to the count of local tags, if the tag exists locally. The follower may
+// move or delete only a percentage of that count without an operator's confirmation. All tags are
+// counted before any is synced, because an interrupted comparison would otherwise leave the count
+// too low, and ordinary changes would be held back.
 func (c *comparison) countLocal(t *db.Tag) {
 	if n := len(t.History); t.Digest != "" && n > 0 {
 		c.count(t.History[n-1].Set)
@@ -441,7 +462,8 @@ func (c *comparison) countLocal(t *db.Tag) {
 	}
 }
 
-// count counts a local tag that first appeared at the given time. c.mu must be held.
+// count adds one to the number of local tags. If the tag first appeared (arrived) less than
+// guardWindow ago, count also records that time. c.mu must be held.
 func (c *comparison) count(arrived time.Time) {
 	c.tags++
 	if c.now().Sub(arrived) < guardWindow {

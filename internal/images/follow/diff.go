@@ -179,9 +179,10 @@ func (d *differ) repository(ctx context.Context, name, sourceName string) error 
 	return runAll(steps)
 }
 
-// lackingFinder returns a function that finds a child or referrer of an image that the source
-// serves and the local repository lacks. If nothing is lacking, the returned function returns ""
-// and the digests of all manifests that it has visited.
+// lackingFinder returns a function that checks whether the local copy of an image is complete. That
+// function returns the digest of a child manifest or referrer that the source serves, but that is
+// missing locally. If nothing is missing, it returns "" and the digests of all manifests that it
+// has visited.
 func (d *differ) lackingFinder(ctx context.Context, name, sourceName string, theirs images.Inventory) func(digest.Digest) (digest.Digest, []digest.Digest, error) {
 	inventoried := make(map[digest.Digest][]digest.Digest)
 	for referrer, subject := range theirs.Subjects {
@@ -233,8 +234,10 @@ func (d *differ) lackingFinder(ctx context.Context, name, sourceName string, the
 	}
 }
 
-// findRevoked looks at the local signatures of the manifests in parts. It returns the tag or digest
-// of the first signature that the source has deleted, or "" if there is none.
+// findRevoked checks whether the source has deleted a signature that this registry still has for
+// one image. The argument parts lists the manifests of that image, and signaturesOf holds their
+// local signatures. findRevoked returns the tag or digest of the first deleted signature, or "" if
+// there is none.
 func (d *differ) findRevoked(ctx context.Context, sourceName string, parts []digest.Digest, signaturesOf map[digest.Digest][]signature) (string, error) {
 	for _, part := range parts {
 		for _, s := range signaturesOf[part] {

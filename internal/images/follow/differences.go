@@ -24,15 +24,16 @@ type difference struct {
 	tags    int // the number of missing tags
 }
 
-// kind classifies differences. An acknowledgment covers only one kind, so that it does not hide a
-// new fault of the same repository.
+// kind classifies the differences between this registry and the source. When an operator
+// acknowledges a difference, the acknowledgment applies only to that kind. A later difference of
+// another kind in the same repository is therefore still reported.
 type kind string
 
 const (
 	kindUnmatched  kind = "unmatched"    // a pattern selects nothing
 	kindUnfollowed kind = "not followed" // a repository cannot be compared
 	kindVanished   kind = "vanished"     // the source no longer offers a repository
-	kindFailed     kind = "failed"       // an item cannot be copied
+	kindFailed     kind = "failed"       // a tag or referrer cannot be copied
 	kindPaused     kind = "paused"       // a tag was changed locally
 	kindPurged     kind = "purged"       // a tag was deleted locally
 	kindRevoked    kind = "revoked"      // the source has deleted a signature, but deletions are not followed
@@ -59,8 +60,9 @@ const (
 	acknowledged
 )
 
-// maxStoredDifferences limits the differences that wait for an acknowledgment. Differences beyond
-// the limit are stored only after earlier differences have been resolved or acknowledged.
+// maxStoredDifferences limits how many unacknowledged differences from the source are stored.
+// Further differences are stored only after some of the stored ones have been resolved, or
+// acknowledged by an operator.
 const maxStoredDifferences = 10_000
 
 // differences returns the differences of a repository.
@@ -111,8 +113,9 @@ func unmatched(coverage *transfer.Coverage) (list []difference) {
 	return list
 }
 
-// report builds the Report for a complete poll, and stores the differences that the poll has found.
-// The argument differences holds those that do not belong to a repository in all.
+// report builds the Report after all repositories have been compared, and stores the differences
+// that were found. It collects the differences of each repository in the list all. The caller
+// passes any other differences, such as invalid repository names, in the argument differences.
 func (f *Follower) report(ctx context.Context, all []*repository, differences []difference) (report Report, err error) {
 	coverage := f.selection.Coverage()
 	for _, r := range all {
@@ -144,8 +147,9 @@ func (f *Follower) describe(r *repository, report *Report) {
 		report.add(&report.Copying, r.name, r.behind.Error())
 	}
 	if r.promoted && f.failedOver {
-		// After a complete failover, no repository follows the source. Count the repository
-		// directly instead of as a difference, so that an operator cannot acknowledge it.
+		// All repositories have been promoted by a failover, so nothing follows the source any
+		// more. This is not recorded as a difference, because an operator could acknowledge a
+		// difference, and the status would then be "in sync".
 		report.Promoted++
 	}
 	if !r.followed.Load() {
@@ -161,7 +165,9 @@ func (f *Follower) describe(r *repository, report *Report) {
 		if c.held {
 			report.add(&report.Held, c.name(r.name), c.describe(f.opt.Deletions))
 		} else {
-			report.Kept++ // the source has lost the tag, and an operator has confirmed the loss
+			// The source has lost the tag, and an operator has confirmed the loss. The local tag
+			// stays, because deletions are not followed.
+			report.Kept++
 		}
 	}
 }
@@ -185,7 +191,9 @@ func (r *Report) addDifferences(differences []difference, isAcknowledged map[str
 		case d.tags > 0:
 			r.add(&missing, name, d.message)
 			r.Missing += d.tags
-		case !counted[name]: // A repository counts once, however many of its items have failed.
+		case !counted[name]:
+			// A repository counts as one problem, even if several of its tags or referrers have
+			// failed.
 			r.add(&r.Problems, name, d.message)
 			counted[name] = true
 		}

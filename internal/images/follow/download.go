@@ -27,7 +27,7 @@ var errCopying = errors.New("the image is still being copied")
 // download is a background job that copies an image. It can outlast the pass that started it.
 type download struct {
 	deadline time.Time            // no pass waits for the download beyond this time
-	copies   *transfer.Repository // the copier of the comparison that started the download
+	copies   *transfer.Repository // performs the copy; belongs to the comparison that started it
 	cancel   context.CancelFunc
 	done     chan struct{}
 	err      error // valid once done is closed
@@ -62,15 +62,17 @@ func (c *comparison) download(ctx context.Context, image digest.Digest) error {
 	}
 }
 
-// catchUp is called with a change whose image is still being copied. If the source moves a tag
-// faster than its images can be copied, the newest image never arrives. So catchUp also continues
-// the copy for the oldest unapplied change of the tag. It returns that change once its image has
-// arrived, and otherwise errCopying.
+// catchUp lets a tag make progress if the source moves it faster than its images can be copied. In
+// that situation, a follower that copied only the newest image would never finish. The argument
+// newest is the tag's latest change, whose image is still being copied. catchUp also continues to
+// copy the image of the tag's oldest unapplied change. It returns that oldest change once the image
+// is complete, and errCopying until then.
 func (c *comparison) catchUp(ctx context.Context, newest *change) (*change, error) {
 	name := newest.local.Name
 	oldest := newest
 	err := errCopying
-	// The earlier change is valid only for the local tag that was read before it.
+	// Continue with the change from an earlier pass only if the local tag has not changed since
+	// that pass read it.
 	if earlier := c.r.pending[name]; earlier != nil && earlier.local.Digest == newest.local.Digest && earlier.local.Set.Equal(newest.local.Set) {
 		oldest = earlier
 		if earlier.to.Digest != newest.to.Digest {
@@ -101,7 +103,9 @@ func (c *comparison) startDownload(ctx context.Context, image digest.Digest) *do
 		ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 		wait := cmp.Or(c.opt.Interval, time.Minute)
 		if c.r.large {
-			wait /= maxConcurrentRepositories // large repositories are compared one at a time, so their waits add up
+			// Large repositories are compared one at a time instead of concurrently, so their waits
+			// for downloads add up. Shorten each wait to compensate.
+			wait /= maxConcurrentRepositories
 		}
 		d = &download{copies: c.copies, deadline: time.Now().Add(wait), cancel: cancel, done: make(chan struct{})}
 		c.downloads.Add(1)
@@ -118,8 +122,8 @@ func (c *comparison) startDownload(ctx context.Context, image digest.Digest) *do
 	return d
 }
 
-// setResult replaces the result of a repository, and stops the downloads that are not part of the
-// new result.
+// setResult stores the outcome of a repository's latest comparison, and the time of that
+// comparison. It stops the running downloads that the new outcome no longer lists.
 func (r *repository) setResult(compared time.Time, next result) {
 	for image, d := range r.copying {
 		if next.copying[image] != d {

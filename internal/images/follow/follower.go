@@ -40,8 +40,8 @@ type Options struct {
 	// MaxChanged is the percentage of tags that the follower may move or delete within a day before
 	// an operator must confirm the changes.
 	MaxChanged int
-	// Exclusive means that no other process serves the storage, so the follower can take over a
-	// lease that a crash left behind, without waiting for the lease to expire.
+	// Exclusive means that no other process uses the storage. The follower can then take over a
+	// lease that a crashed process left behind, without waiting for the lease to expire.
 	Exclusive bool
 
 	// Room, if not nil, delays the copy of each image until the disk has enough free space for it.
@@ -73,8 +73,8 @@ type Follower struct {
 	// repositories is keyed by local name. The map changes only at the start of a pass. Changes
 	// require mu, because background downloads read the map.
 	repositories map[string]*repository
-	// failedOver is true if an operator has turned the source's repositories into ordinary ones
-	// ("follow promote"), and no repository still follows the source. Clients then push to this
+	// failedOver is true if an operator has run "follow promote", which turns followed repositories
+	// into ordinary ones, and no repository follows the source any more. Clients now push to this
 	// registry, so the follower must not start to follow new repositories. The value changes only
 	// at the start of a pass.
 	failedOver bool
@@ -82,8 +82,8 @@ type Follower struct {
 	// that pass. Further passes then continue the poll. The value is zero between polls.
 	pollStart time.Time
 	downloads atomic.Int64 // the number of running downloads
-	// largeComparison admits one large repository at a time, because a comparison needs memory for
-	// every tag.
+	// largeComparison ensures that only one repository with a very long tag list is compared at a
+	// time, because a comparison holds every tag in memory.
 	largeComparison *semaphore.Weighted
 
 	mu     sync.Mutex

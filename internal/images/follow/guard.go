@@ -31,10 +31,12 @@ const (
 	minLimit = 5
 )
 
-// admit decides which of the planned changes may be applied, and which are held back until an
-// operator confirms them. It stores these decisions before any change is applied. If complete is
-// false, some repositories were not compared, so admit keeps the stored decisions about changes
-// that are missing from the plan.
+// admit decides which of the planned moves and deletions of tags may be applied, and which are held
+// back until an operator confirms them. It stores these decisions before any change is applied.
+//
+// The argument complete says whether all repositories were compared. If so, admit removes the
+// stored decisions about changes that are no longer planned. Otherwise it keeps them, because the
+// changes may belong to a repository that was not compared.
 func (f *Follower) admit(ctx context.Context, all []*repository, complete bool) error {
 	records := f.store.DB().Records()
 	list, err := records.List(ctx, db.FollowChangesList(f.opt.Name))
@@ -59,13 +61,17 @@ func (f *Follower) admit(ctx context.Context, all []*repository, complete bool) 
 		case e.Size == admitted && f.now().Sub(e.Timestamp.Time()) < guardWindow:
 			counted[e.Name] = true
 			if len(e.Value) == 0 && c == nil {
-				tags++ // the limit is a percentage of the tags before any were deleted
+				// This tag was deleted recently. Count it anyway, so that deletions do not lower
+				// the limit, which is a percentage of the number of tags.
+				tags++
 			}
 		case c == nil && !complete:
 			stopped = stopped || e.Size == heldByLimit
 		case c == nil:
 			updates = append(updates, format.Drop(e.Name, ts))
-		case string(e.Value) != string(c.to.Digest): // the stored decision was about another change of this tag
+		case string(e.Value) != string(c.to.Digest):
+			// The stored decision was about moving the tag to a different digest, so it does not
+			// apply to this change.
 		case e.Size == heldByLimit:
 			stopped = true
 		case e.Size == confirmed:

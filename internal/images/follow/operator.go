@@ -36,13 +36,14 @@ func Resume(ctx context.Context, s *images.Store, source string, selected Select
 	return selected.updateFollowed(ctx, s, source, func(o *images.Owner) { o.Since, o.Repair = s.DB().Records().Now().Time(), true })
 }
 
-// Failback makes repositories follow the source even if they have local images or were promoted. It
-// changes only the repositories that the source offers. The source does not offer the repositories
-// that it is itself still following from this registry.
+// Failback reverses a failover: it makes the selected repositories follow the source, even if they
+// have local images or were promoted. It changes only the repositories that the source offers. The
+// source does not offer a repository while it is still following that repository from this
+// registry.
 //
-// The return value localOnly lists the selected local repositories that remain ordinary because the
-// source does not offer them. The source may have deleted them after the failover, and the
-// follower's status does not list them.
+// The result localOnly lists the selected local repositories that the source does not offer, and
+// that therefore remain ordinary repositories. The source may have deleted them after the failover.
+// The follower's status does not list them.
 func (f *Follower) Failback(ctx context.Context, selected Selection) (changed, localOnly []string, err error) {
 	offered, _, err := f.offered(ctx)
 	if err != nil {
@@ -62,8 +63,8 @@ func (f *Follower) Failback(ctx context.Context, selected Selection) (changed, l
 	return changed, localOnly, err
 }
 
-// localOnly returns the selected ordinary repositories that would follow the source if the source
-// offered them.
+// localOnly returns the selected local repositories that follow no source, and that this source
+// does not offer although their names match the follower's configuration.
 func (f *Follower) localOnly(ctx context.Context, selected Selection, offered map[string]images.RepositorySummary) (names []string, err error) {
 	unoffered, err := f.unoffered(ctx, selected, offered)
 	if err != nil {
@@ -81,8 +82,8 @@ func (f *Follower) localOnly(ctx context.Context, selected Selection, offered ma
 	return names, nil
 }
 
-// unoffered returns the selected local repositories that the configuration selects too, but that
-// the source does not offer.
+// unoffered returns the local repositories that the source does not offer. It includes only the
+// names that match both the operator's selection and the follower's configuration.
 func (f *Follower) unoffered(ctx context.Context, selected Selection, offered map[string]images.RepositorySummary) ([]string, error) {
 	catalog, _, err := f.store.Repositories(ctx, "", math.MaxInt)
 	return slices.DeleteFunc(catalog, func(name string) bool {

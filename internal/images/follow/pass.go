@@ -21,10 +21,11 @@ import (
 )
 
 const (
-	// recheckWindow is how long a repository keeps being compared after its fingerprint (a hash
-	// that the source reports to signal changes) has changed. The fingerprint changes when the
-	// source adds a tag to its tag list, but the source writes the tag itself afterwards. That
-	// second write can arrive up to an hour later, and does not change the fingerprint again.
+	// recheckWindow is how long the follower keeps comparing a repository after its fingerprint has
+	// changed. The fingerprint is a hash that the source reports to signal changes. One comparison
+	// is not enough, because the source sets a tag in two writes: it first updates its tag list,
+	// which changes the fingerprint, and then writes the tag itself. The second write can take
+	// effect up to an hour later, and does not change the fingerprint again.
 	recheckWindow = 70 * time.Minute
 	// As a safety net, each pass also compares up to maxOverdue repositories whose fingerprints are
 	// unchanged, but whose last comparison is older than overdueAfter.
@@ -42,17 +43,19 @@ type repository struct {
 	followed atomic.Bool              // the repository follows this source; see images.Owner
 	promoted bool                     // the repository followed this source until a failover
 	large    bool                     // the source's list of tags and referrers has exceeded smallResponse bytes
-	recheck  format.Timestamp         // its timestamp in db.FollowedList when its owner record was last read
-	changed  time.Time                // when the fingerprint last changed
-	compared time.Time                // when the last comparison began; zero forces a comparison
-	searched time.Time                // when all images were last checked for new referrers
-	local    string                   // the fingerprint of the local repository at the start of the last pass
-	sourceID string                   // the source's registry ID when noteSourceID last ran for this repository
-	examples []string                 // for each tag pattern that matches at the source, one such tag
-	polled   time.Time                // the start of the last poll that has finished comparing the repository
-	// tagged is set when the follower writes a tag, and forces another comparison. If that tag were
-	// purged before the next pass, the local fingerprint would return to its old value, and the
-	// purge would go unnoticed.
+	// recheck is the timestamp that the repository's entry in db.FollowedList had when the follower
+	// last read the owner record. A new timestamp means that the record must be read again.
+	recheck  format.Timestamp
+	changed  time.Time // when the fingerprint last changed
+	compared time.Time // when the last comparison began; zero forces a comparison
+	searched time.Time // when all images were last checked for new referrers
+	local    string    // the fingerprint of the local repository at the start of the last pass
+	sourceID string    // the source's registry ID when noteSourceID last ran for this repository
+	examples []string  // source tags that show which tag patterns match, one per pattern
+	polled   time.Time // when the last poll that finished comparing this repository began
+	// tagged is set when the follower writes a tag, and makes the next pass compare the repository
+	// again. The local fingerprint alone is not enough to trigger that comparison: if the new tag
+	// is purged before the next pass, the fingerprint returns to its old value.
 	tagged atomic.Bool
 	// verified maps the tags that this poll has already checked to their digests at the source. If
 	// a rate limit interrupts the poll, the next pass skips these tags. The map is cleared once the
@@ -66,8 +69,9 @@ type repository struct {
 	// kept between comparisons, because with some sources revocations are discovered only by the
 	// periodic search for referrers. Between searches, only these signatures are rechecked.
 	revoked map[string]bool
-	// deletedImages holds the signed images that the source has deleted. The follower does not ask
-	// the source about their signatures again until the next search for referrers has ended.
+	// deletedImages holds the images that have local signatures, but that the source has deleted.
+	// Their signatures do not count as revoked. The follower remembers these images to avoid asking
+	// the source about them again, until the next periodic search for referrers has ended.
 	deletedImages map[digest.Digest]bool
 	result
 
@@ -90,8 +94,8 @@ func (r *repository) isDue(now time.Time) bool {
 	return age < recheckWindow && now.Sub(r.changed) >= min(2*age, recheckWindow)
 }
 
-// isUnsettled reports whether the last comparison failed or left downloads running. Its result may
-// then omit tags that differ from the source.
+// isUnsettled reports whether the repository's last comparison failed or left downloads running. In
+// both cases, more tags may differ from the source than that comparison has recorded.
 func (r *repository) isUnsettled() bool { return r.err != nil || r.behind != nil }
 
 var (
@@ -105,8 +109,9 @@ var (
 func (f *Follower) Pass(ctx context.Context) Status {
 	concurrency := maxConcurrentRepositories
 	if !f.pollStart.IsZero() {
-		// A rate limit has interrupted this poll. Concurrent comparisons could use up all permitted
-		// requests before any of them has a result.
+		// A rate limit interrupted the previous pass, and this pass continues its work. Compare one
+		// repository at a time, because concurrent comparisons could use up all permitted requests
+		// before any of them finishes.
 		concurrency = 1
 	}
 	f.pollStart = cmp.Or(f.pollStart, f.now())
@@ -239,8 +244,9 @@ func each(ctx context.Context, list []*repository, concurrency int, work func(co
 	return cmp.Or(ctx.Err(), err)
 }
 
-// offered returns the selected repositories of the source by their local names, and a difference
-// for each selected repository whose name is invalid.
+// offered lists the source's repositories that the configuration selects, keyed by their local
+// names. A selected repository with an invalid name is returned in invalid instead, as a difference
+// to report to the operator.
 func (f *Follower) offered(ctx context.Context) (offered map[string]images.RepositorySummary, invalid []difference, err error) {
 	id, err := f.store.ID(ctx)
 	if err != nil {
@@ -277,7 +283,8 @@ func (f *Follower) checkNotSelf(ctx context.Context, id string) error {
 	if _, err := f.source.summary(ctx, id); err != nil {
 		return err
 	}
-	// Another process of this registry may have replaced the probe in the meantime.
+	// Read this registry's probe again. If another process has overwritten it in the meantime, the
+	// source's response proves nothing, so assume that the source is this registry.
 	own, err := f.store.Summarize(ctx, nil, id)
 	if err == nil && (f.source.probe == probe || own.Probe != probe) {
 		return errSelf
@@ -285,8 +292,8 @@ func (f *Follower) checkNotSelf(ctx context.Context, id string) error {
 	return err
 }
 
-// plan updates f.repositories from the source's list, and returns the repositories to compare, the
-// most recently changed first.
+// plan updates f.repositories from the list of repositories that the source offers. It returns the
+// repositories that this pass must compare, starting with the most recently changed.
 func (f *Follower) plan(ctx context.Context, offered map[string]images.RepositorySummary) (due []*repository, err error) {
 	now := f.now()
 	for name, r := range f.repositories {
@@ -328,8 +335,9 @@ func (f *Follower) plan(ctx context.Context, offered map[string]images.Repositor
 	return append(due, overdue[:min(len(overdue), maxOverdue)]...), nil
 }
 
-// noteLocalChanges forces a comparison of the repositories that have changed in this registry, for
-// example through a retention rule or a purge. The source's fingerprints cannot show such changes.
+// noteLocalChanges marks a repository for comparison if its local copy has changed, for example
+// through a retention rule or a purge. Otherwise, a pass would compare a repository only when the
+// source's fingerprint of it changes, and would miss local changes.
 func (f *Follower) noteLocalChanges(ctx context.Context, offered map[string]images.RepositorySummary) error {
 	var names []string
 	for name, r := range f.repositories {
@@ -351,18 +359,19 @@ func (f *Follower) hasRetention(repository string) bool {
 	return len(f.store.Rules().Retained(repository)) > 0
 }
 
-// noteSourceID handles a followed repository that the source no longer offers. If the source has a
-// new registry ID, noteSourceID adds that ID to Owner.Via, the list of registries that the
-// repository is never offered to. Otherwise, a source that was rebuilt empty could follow its own
-// former repository from this registry, and both registries would refuse pushes to it.
+// noteSourceID prevents a cycle in which two registries follow each other's copy of a repository.
+// It is called for a followed repository that the source no longer offers. The source may have been
+// rebuilt empty with a new registry ID, and may now follow this registry. If it copied its former
+// repository back, both registries would refuse pushes to that repository. noteSourceID therefore
+// adds the new ID to Owner.Via, the list of registries to which the repository is never offered.
 func (f *Follower) noteSourceID(ctx context.Context, r *repository) error {
 	if f.source.id == "" || f.source.id == r.sourceID {
 		return nil
 	}
 	owner, err := f.store.Owner(ctx, r.name)
 	if err == nil && owner.FollowedBy(f.opt.Name) && len(owner.Via) > 0 && !slices.Contains(owner.Via, f.source.id) {
-		// Insert the new ID at the front, because Follower.compare detects a replaced source by
-		// comparing the last ID.
+		// Insert the new ID at the front. The last entry must remain the source's old ID, because
+		// Follower.compare uses that entry to detect that the source was replaced.
 		owner.Via = append([]string{f.source.id}, owner.Via[max(0, len(owner.Via)-maxVia/2):]...)
 		err = f.store.SetOwner(ctx, r.name, owner)
 	}

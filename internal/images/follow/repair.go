@@ -45,22 +45,26 @@ func (c *comparison) repair(ctx context.Context, local []*db.Tag) error {
 		return err
 	}
 	owner, err := c.store.Owner(ctx, c.r.name)
-	if err != nil || !owner.Since.Equal(c.owner.Since) { // Resume has run again, so leave Repair set for the next pass.
+	if err != nil || !owner.Since.Equal(c.owner.Since) {
+		// If Since has changed, an operator has run "follow resume" again during this repair. Leave
+		// owner.Repair set, so that the next pass repeats the repair.
 		return err
 	}
 	owner.Repair = false
 	return c.store.SetOwner(ctx, c.r.name, owner)
 }
 
-// repairImage copies a manifest again if it, or something that it needs, is lost.
+// repairImage copies an image from the source again if its manifest, one of its blobs, or one of
+// its child manifests is missing locally. The argument tagged says whether a local tag points to
+// the image.
 func (c *comparison) repairImage(ctx context.Context, d digest.Digest, tagged bool) error {
 	m, err := c.store.Manifest(ctx, c.r.name, d)
 	if err == nil {
 		err = c.lookUpReferences(ctx, m, true)
 	} else if !tagged && errors.Is(err, images.ErrManifestUnknown) {
-		// A crash can leave an entry in the list of manifests without the manifest itself, so this
-		// is not necessarily a loss. If an index needs the manifest, the repair of that index
-		// restores it.
+		// This untagged manifest is listed, but does not exist. It may never have existed, because
+		// a crash can leave such a list entry behind, so do not copy it. If an index needs the
+		// manifest, the repair of that index restores it.
 		return nil
 	}
 	if !errors.Is(err, images.ErrManifestUnknown) && !errors.Is(err, images.ErrBlobUnknown) {
@@ -69,16 +73,18 @@ func (c *comparison) repairImage(ctx context.Context, d digest.Digest, tagged bo
 	switch deleted, err := c.source.isDeleted(ctx, c.r.offered.Name, string(d)); {
 	case err != nil:
 		return err
-	case deleted: // Do not fail, because no later pass could restore the image. fsck continues to report it.
+	case deleted:
+		// The source no longer has the image, so a retry in a later pass could not restore it
+		// either. Log a warning instead of failing. fsck continues to report the damage.
 		c.opt.Logger.Warn("cannot repair an image, because the source no longer has it", "name", c.r.name+"@"+string(d))
 		return nil
 	}
 	return c.copy(ctx, d)
 }
 
-// lookUpReferences fails with images.ErrBlobUnknown or images.ErrManifestUnknown if the repository
-// lacks something that a manifest needs. If withBlobs is false, it looks up only the children of an
-// index.
+// lookUpReferences checks that the child manifests and blobs that m refers to exist in the local
+// repository. If one is missing, it fails with images.ErrManifestUnknown or images.ErrBlobUnknown.
+// If withBlobs is false, it checks only the child manifests.
 func (c *comparison) lookUpReferences(ctx context.Context, m *images.Manifest, withBlobs bool) error {
 	_, references, err := c.store.References(m.Content, m.MediaType)
 	if err != nil {

@@ -27,9 +27,10 @@ type signature struct {
 	by        string // who stored the referrer
 }
 
-// unconfirmedSignatures returns the signatures of local images that the source's inventory does not
-// list. Only an elliptics-registry lists referrers in its inventory, so for any other source the
-// result includes every signature that is a referrer.
+// unconfirmedSignatures returns the local signatures that the source may have revoked, because they
+// are missing from its inventory (its list of tags and referrers). Only an elliptics-registry
+// includes referrers in that list. For any other source, the result therefore contains every local
+// signature that is stored as a referrer.
 func (f *Follower) unconfirmedSignatures(ctx context.Context, repository string, theirs images.Inventory) (list []signature, err error) {
 	ours, err := f.store.Inventory(ctx, repository)
 	if err != nil && !errors.Is(err, images.ErrNameUnknown) {
@@ -64,9 +65,10 @@ func (f *Follower) unconfirmedSignatures(ctx context.Context, repository string,
 	return list, nil
 }
 
-// findRevoked finds the local signatures that the source has revoked, and records them in
-// c.r.revoked. If deletions are followed, it also plans the deletion of those that are referrers.
-// Signatures in cosign's legacy format are tags, and are deleted like any other tag.
+// findRevoked finds the local signatures that the source has revoked, that is, deleted while
+// keeping the signed image. It records them in c.r.revoked. If Options.Deletions is set, it also
+// plans the deletion of the signatures that are stored as referrers. Signatures in cosign's legacy
+// format are tags, and are deleted like any other tag.
 func (c *comparison) findRevoked(ctx context.Context, theirs images.Inventory) error {
 	checksReferrers := c.source.extended || c.search
 	if !checksReferrers && len(c.kept)+len(c.r.revoked) == 0 {
@@ -143,8 +145,9 @@ func (c *comparison) suspectRevocation(s signature) string {
 	return ""
 }
 
-// deleteSignature deletes a revoked referrer, provided that the source still states that it does
-// not exist.
+// deleteSignature deletes the local copy of a signature that is stored as a referrer, and that the
+// source has revoked. It first asks the source again, and does nothing unless the source confirms
+// that the signature does not exist.
 func (f *Follower) deleteSignature(ctx context.Context, r *repository, d digest.Digest) error {
 	rec, err := f.store.DB().Records().Read(ctx, db.ManifestKey(r.name, d))
 	if err != nil || !db.Visible(rec) {

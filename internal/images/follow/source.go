@@ -20,10 +20,12 @@ import (
 const (
 	maxRepositories = 200_000
 	maxResponse     = 32 << 20 // bytes, enough for 200,000 tags in one repository
-	smallResponse   = 1 << 20  // bytes, the limit for responses that are read concurrently
-	bytesPerValue   = 32       // a response may have one JSON value per 32 bytes of its size limit, to bound memory
-	maxVia          = 16       // the maximum number of registries in a chain of followers
-	maxID           = 64       // bytes of a registry's ID or of a fingerprint
+	// smallResponse is the size limit, in bytes, for responses that are read concurrently.
+	// Repositories with longer tag lists are compared one at a time.
+	smallResponse = 1 << 20
+	bytesPerValue = 32 // a response may have one JSON value per 32 bytes of its size limit, to bound memory
+	maxVia        = 16 // the maximum number of registries in a chain of followers
+	maxID         = 64 // bytes of a registry's ID or of a fingerprint
 )
 
 // source reads a registry. It uses the extension endpoints for followers if the registry has them,
@@ -32,7 +34,9 @@ type source struct {
 	*remote.Client
 	extended bool   // whether the last listing of the source found the extension endpoints
 	id       string // the registry ID in the last listing; "" if it is unknown
-	probe    string // the random value in the last listing, by which a registry recognizes itself
+	// probe is the random value that the source reported in its last listing. Follower.checkNotSelf
+	// uses it to detect that the source is this very registry.
+	probe string
 }
 
 func newSource(opt remote.ClientOptions) (*source, error) {
@@ -147,7 +151,9 @@ func (s *source) inventory(ctx context.Context, repository string, limit int) (i
 	names, err := s.Tags(ctx, repository)
 	if err == nil && len(names) == 0 { // some registries list no tags instead of responding with 404
 		err = images.ErrNameUnknown
-	} else if maxTags := limit / bytesPerValue / 4; len(names) > maxTags { // an inventory has four values for each tag
+	} else if maxTags := limit / bytesPerValue / 4; len(names) > maxTags {
+		// Apply the same limit as for the tag list of an elliptics-registry, in which each tag
+		// takes four JSON values.
 		return inventory, fmt.Errorf("%w: the source lists more than %d tags", jsonlimit.ErrTooManyValues, maxTags)
 	}
 	tags := make([]remote.Tag, len(names))

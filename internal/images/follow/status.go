@@ -61,18 +61,20 @@ type Report struct {
 	Paused       int `json:"paused"`   // tags that were changed locally
 	Held         int `json:"held"`     // changes that wait for confirmation
 	Problems     int `json:"problems"` // incompletely followed repositories, and patterns that match nothing
-	Public       int `json:"public"`   // repositories that need a login only at the source
-	Copying      int `json:"copying"`  // repositories whose downloads were still running when the pass ended
-	Promoted     int `json:"promoted"` // selected repositories that a failover has detached from the source
-	Missing      int `json:"missing"`  // tags that the source serves, but that were deleted locally
+	// Public counts the repositories that require a login at the source, but that anyone can pull
+	// from this registry.
+	Public   int `json:"public"`
+	Copying  int `json:"copying"`  // repositories whose downloads were still running when the pass ended
+	Promoted int `json:"promoted"` // selected repositories that a failover has detached from the source
+	Missing  int `json:"missing"`  // tags that the source serves, but that were deleted locally
 	// Acknowledged counts the differences that an operator has accepted. No other field counts
 	// them.
 	Acknowledged int `json:"acknowledged"`
 	// UnusedTagPatterns lists the tag patterns that match no tag at the source. It is set only if
 	// some other tag pattern does match.
 	UnusedTagPatterns []string `json:"unused_tag_patterns,omitempty"`
-	// Details explains up to maxDetails of the items behind each counter of the report, except for
-	// Kept and Public.
+	// Details gives up to maxDetails examples, each with an explanation, for every counter of the
+	// report except Kept and Public.
 	Details []Detail `json:"details,omitempty"`
 }
 
@@ -100,7 +102,8 @@ func (r *Report) add(counter *int, name, message string) {
 	}
 }
 
-// clip returns a message, which may quote the source, as one short line.
+// clip turns a message into a single line of valid UTF-8, and truncates it after maxMessage bytes.
+// Messages need this because they can contain arbitrary text from the source.
 func clip(message string) string {
 	if len(message) > maxMessage {
 		message = message[:maxMessage] + "…"
@@ -186,7 +189,7 @@ func (s Settings) digest() digest.Digest {
 // storedStatus is the content of the lease's record.
 type storedStatus struct {
 	Status
-	Holder   string        `json:"holder"`   // "" if the lease was released
+	Holder   string        `json:"holder"`   // the process that holds the lease; "" if it was released
 	Settings digest.Digest `json:"settings"` // a hash of the Settings with which the status was computed
 }
 

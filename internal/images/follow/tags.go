@@ -14,8 +14,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
-// syncTag creates a tag that is new at the source, or plans the move or deletion of an existing
-// tag. The caller must have read the local tag before syncTag queries the source.
+// syncTag brings one tag in step with the source. If the tag exists only at the source, syncTag
+// creates it. If an existing local tag must be moved or deleted, syncTag only plans that change.
+// The argument local must have been read before the call, so that it is never newer than the state
+// that syncTag reads from the source.
 func (c *comparison) syncTag(ctx context.Context, local *db.Tag) error {
 	name := local.Name
 	listed, isListed := c.listed[name]
@@ -73,7 +75,9 @@ func (c *comparison) syncTag(ctx context.Context, local *db.Tag) error {
 	switch err := c.copyWithAttachedTags(ctx, name, theirs.Digest); {
 	case err == nil:
 		if !c.source.extended {
-			c.noteVerified(theirs) // The tag is skipped only once the local tag has this digest too.
+			// Remember the source's digest. A later pass of this poll skips the tag only if the
+			// local tag has that digest by then, so a failed copy is still retried.
+			c.noteVerified(theirs)
 		}
 		return c.submit(ctx, ch)
 	case !errors.Is(err, errCopying):
@@ -82,7 +86,9 @@ func (c *comparison) syncTag(ctx context.Context, local *db.Tag) error {
 	if ch, err = c.catchUp(ctx, ch); err != nil {
 		return err
 	}
-	return cmp.Or(c.submit(ctx, ch), errCopying) // the tag is still behind the source
+	// The older change is ready, but the source's newest image is still being copied. Return
+	// errCopying even if submit succeeds.
+	return cmp.Or(c.submit(ctx, ch), errCopying)
 }
 
 // noteVerified records the digest that the source has reported for a tag, so that the rest of this
@@ -107,7 +113,8 @@ func (c *comparison) noteSearched(d digest.Digest) {
 	})
 }
 
-// noteRemoved records a tag of the source that was deleted locally.
+// noteRemoved records that a tag was deleted in this registry although the source still has it.
+// Deletions by a retention rule are recorded separately from other deletions.
 func (c *comparison) noteRemoved(local *db.Tag) {
 	c.record(func() {
 		if db.IsRuleActor(local.By) {
@@ -119,10 +126,10 @@ func (c *comparison) noteRemoved(local *db.Tag) {
 }
 
 // isSearchDue reports whether to ask the source for new referrers of a tag's image. This is never
-// needed if the source has the extension endpoints, which list all referrers. Otherwise, every
-// image is checked once per searchInterval. Images are usually signed soon after their push, so a
-// tag that arrived after the initial copy is also checked after 1, 2, 4, and more polling
-// intervals.
+// needed if the source is an elliptics-registry, which lists all referrers together with the tags.
+// With any other source, every image is checked once per searchInterval. Images are usually signed
+// soon after their push, so a tag that is new since the follower's initial copy is also checked at
+// doubling intervals: after 1, 2, 4, and more times Options.Interval.
 func (c *comparison) isSearchDue(local *db.Tag) bool {
 	if c.source.extended {
 		return false
@@ -139,9 +146,10 @@ func (c *comparison) isSearchDue(local *db.Tag) bool {
 	return !copied.IsZero() && local.Set.After(copied) && c.now().Sub(local.Set) < searchInterval && step(c.start) > step(c.r.compared)
 }
 
-// completeIndex copies the children that an index lacked when it was copied, in case the source has
-// received them since. It does so only if the source is an elliptics-registry. For other sources,
-// the periodic search for referrers already copies the missing children.
+// completeIndex copies the child manifests that are missing from a local index. The source may have
+// lacked them when the index was first copied, and received them since. completeIndex acts only if
+// the source is an elliptics-registry. With other sources, the periodic search for referrers
+// already copies the missing children.
 func (c *comparison) completeIndex(ctx context.Context, d digest.Digest) error {
 	if !c.search || !c.source.extended {
 		return nil
@@ -186,8 +194,9 @@ func (c *comparison) readPushTimes(ctx context.Context) (map[string]time.Time, e
 	return times, err
 }
 
-// submit creates a new tag, or plans the move or deletion of an existing tag. The image must have
-// been copied.
+// submit handles a change of a tag whose image has already been copied. If the tag does not exist
+// locally, submit creates it at once. A move or deletion of an existing tag is only added to the
+// plan, which is applied at the end of the pass.
 func (c *comparison) submit(ctx context.Context, ch *change) (err error) {
 	local, theirs := ch.local, ch.to
 	if local.Digest == "" {
@@ -217,8 +226,9 @@ func (c *comparison) changedLocally(t *db.Tag) bool {
 	return t.By != c.actor && t.Set.After(c.owner.Since)
 }
 
-// wasRemoved reports whether a retention rule or a purge has deleted the local tag while it pointed
-// to the image that the source's tag still points to. The follower must not copy such a tag again.
+// wasRemoved reports whether the local tag was deleted on purpose, by a retention rule or a purge,
+// and the source's tag still points to the same image as the deleted tag did. The follower must not
+// copy such a tag again, because that would undo the deletion.
 func (c *comparison) wasRemoved(local *db.Tag, theirs images.TagState) bool {
 	if local.Digest != "" || len(local.History) == 0 || theirs.Digest == "" || local.History[0].Digest != theirs.Digest {
 		return false

@@ -34,7 +34,8 @@ type attachment struct {
 	digest     digest.Digest
 }
 
-// add fetches the referrers of an image in the background.
+// add queues an image, so that its signatures, SBOMs and attestations are fetched in the
+// background.
 func (c *attachments) add(repository string, d digest.Digest) {
 	if c.m.cache.origin == "" || c.m.opt.ReadOnly {
 		return

@@ -56,7 +56,8 @@ func (u *upstream) isBackingOff(key string) (active, failed bool) {
 // errBackingOff means that a request was not sent because earlier requests have just failed.
 var errBackingOff = errors.New("it is not contacted because recent requests have failed")
 
-// pauseAfter returns how long to wait after a failure.
+// pauseAfter returns how long to suppress upstream requests after the failure e: the time in its
+// Retry-After header, but at least minPause.
 func pauseAfter(e *remote.Error) time.Duration {
 	rest, _ := remote.ParseRetryAfter(e.RetryAfter)
 	return max(rest, minPause)

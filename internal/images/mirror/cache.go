@@ -39,7 +39,9 @@ func (s cache) isPushed(m *images.Manifest) bool { return s.origin != "" && m.Or
 
 // check returns an error if the storage is dedicated to caching a different upstream registry.
 func (s cache) check(ctx context.Context) error {
-	if s.origin != "" { // In a shared storage, each manifest records its own origin.
+	if s.origin != "" {
+		// The storage is not dedicated to one upstream registry. Each manifest records which
+		// registry it came from, so there is nothing to check.
 		return nil
 	}
 	return s.store.CheckOrigin(ctx)
@@ -74,9 +76,10 @@ func (s cache) blob(ctx context.Context, repository string, d digest.Digest) (*i
 	return s.store.Blob(ctx, s.name(repository), d)
 }
 
-// mount adds a blob from another cached repository of the same upstream registry. Blobs that came
-// from elsewhere are excluded, because otherwise an upstream registry could access any blob by
-// claiming to have it.
+// mount links a blob into a repository from another cached repository of the same upstream
+// registry. It never links blobs that were pushed or that came from another upstream registry.
+// Otherwise, upstream could expose such a blob, which may be private, by claiming to have its
+// digest.
 func (s cache) mount(ctx context.Context, repository string, d digest.Digest) (*images.Blob, error) {
 	var from func(string) bool
 	if s.origin != "" {

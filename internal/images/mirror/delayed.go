@@ -22,9 +22,10 @@ const maxClockSkew = time.Minute
 // signatures or attestations are never delayed, because clients need their current content.
 func (m *Mirror) isDelayed(tag string) bool { return m.opt.Delay > 0 && images.AttachedTo(tag) == "" }
 
-// delayedManifest returns the manifest that a delayed tag should point to. It is the counterpart of
-// revalidate for delayed tags, and reports upstream failures in the same way. The argument "cached"
-// is the manifest of the cached tag, or nil if the tag is not cached.
+// delayedManifest returns the manifest to serve for a tag to which Options.Delay applies. Such a
+// tag keeps its previous image for a while after it has moved upstream. Like revalidate, which
+// calls it for these tags, delayedManifest returns upstream failures to the caller. The argument
+// cached is the manifest of the cached tag, or nil if the tag is not cached.
 func (m *Mirror) delayedManifest(ctx context.Context, repository, tag string, cached *images.Manifest) (*images.Manifest, error) {
 	now, err := m.advance(ctx, repository, tag)
 	served := now.Current()
@@ -51,8 +52,9 @@ func (m *Mirror) delayedManifest(ctx context.Context, repository, tag string, ca
 	case cached != nil:
 		err = &remote.Error{Upstream: m.up.URL.Host, Status: http.StatusNotFound, Err: fmt.Errorf("it no longer has %s", served)}
 	default:
-		// Refuse the pull instead of serving the tag's new image. Otherwise, an attacker could end
-		// the delay by deleting the previous image.
+		// The image that the tag must serve during the delay is not cached, and upstream has
+		// deleted it. Refuse the pull instead of serving the tag's new image. Otherwise, an
+		// attacker could end the delay by deleting the previous image.
 		err = &images.PolicyError{Rule: "mirror delay", Message: fmt.Sprintf(
 			"%s is delayed, and the upstream registry has deleted its previous image (to allow its current image: mirror release %[1]s)", m.cache.name(repository)+":"+tag)}
 		// Log the reason too, because containerd does not show the body of the response.
@@ -61,9 +63,10 @@ func (m *Mirror) delayedManifest(ctx context.Context, repository, tag string, ca
 	return manifest, err
 }
 
-// checkServed returns an error if a delayed tag has no digest to serve, if upstream refuses the
-// served image, or if the tag could not be resolved upstream. If upstream refuses only the tag's
-// newer image, the served image is still allowed.
+// checkServed checks whether a delayed tag may be served with its current digest, which can be
+// older than the tag's digest upstream. It returns an error if the tag has no current digest, if
+// upstream refuses the image with that digest, or if the tag could not be resolved upstream. It is
+// not an error if upstream refuses only the tag's newer image.
 func (m *Mirror) checkServed(ctx context.Context, repository, tag string, now advanced) error {
 	served := now.Current()
 	var failed *remote.Error
@@ -71,13 +74,15 @@ func (m *Mirror) checkServed(ctx context.Context, repository, tag string, now ad
 	switch {
 	case now.upstreamErr != nil && (!isRefused || served == ""):
 		return now.upstreamErr
-	case served == "": // The tag is new, and would have a digest if its image were not blocked.
+	case served == "":
+		// A new tag is served without a delay. If it has no digest to serve, an operator must have
+		// blocked its image.
 		return m.checkBlocked(ctx, repository, tag, now.upstream)
 	case served == now.upstream:
 		return nil
 	}
-	// Upstream's response for the tag was about another image than the served image. Ask separately
-	// whether upstream refuses the served image.
+	// The request for the tag concerned upstream's current image, but this registry still serves an
+	// older image. Ask for the older image by digest, to learn whether upstream refuses it.
 	_, err := m.resolve(ctx, repository, string(served))
 	if err != nil && isRefused {
 		return now.upstreamErr
@@ -93,7 +98,9 @@ type advanced struct {
 	delay.Tag
 	upstream    digest.Digest // the tag's value upstream
 	upstreamErr error         // why the tag could not be resolved upstream
-	checkErr    error         // why a candidate that is due could not be checked
+	// checkErr is the reason why upstream could not confirm that it still has an image whose delay
+	// has ended.
+	checkErr error
 }
 
 // advance compares a delayed tag with upstream, and stores its next state. Upstream failures are
@@ -108,8 +115,8 @@ func (m *Mirror) advance(ctx context.Context, repository, tag string) (now advan
 	if old.Current() == "" && old.Damaged {
 		return now, fmt.Errorf("%s:%s: %w", old.Repository, tag, delay.ErrDamaged)
 	}
-	// If the clock is behind, a new candidate would be recorded with a time in the past. Its delay
-	// would then end early, as soon as the clock is corrected.
+	// Stop if this registry's clock is behind. Otherwise, the delay of a new image would be
+	// recorded as starting in the past, and would end too early once the clock is corrected.
 	if old.Moved.Sub(m.DB().Options().Now()) > maxClockSkew {
 		return now, fmt.Errorf("the tag last moved at %s, which is ahead of this registry's clock; see 'A clock was wrong' in the runbooks", old.Moved.UTC().Format(time.RFC3339))
 	}

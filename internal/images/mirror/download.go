@@ -143,7 +143,7 @@ type upload struct {
 	id           string
 	have         int64
 	started      time.Time
-	storePartial bool // store even a small blob in parts, since a request has failed
+	storePartial bool // store even a small blob in several parts, because a request has failed
 }
 
 // begin resumes the upload that an interrupted download left behind, or starts a new upload.
@@ -160,7 +160,9 @@ func (d *download) begin(ctx context.Context) *upload {
 	return u
 }
 
-// grown publishes the stored data to clients. The last part is published only after verification.
+// grown is called when another part of the blob has been stored. It makes the data stored so far
+// available to the waiting clients. It withholds the last part, which clients may read only after
+// the digest has been verified.
 func (u *upload) grown(part *images.Blob) {
 	u.have = part.Size
 	if u.size < 0 || u.have < u.size {
@@ -203,7 +205,8 @@ func (u *upload) requests(ctx context.Context) (*images.Blob, error) {
 	}
 }
 
-// request sends a request, and stores the response.
+// request sends one request to upstream for the bytes of the blob that are still missing, stores
+// them, and completes the blob.
 func (u *upload) request(ctx context.Context) (*images.Blob, error) {
 	if u.size < 0 || u.have < u.size {
 		body, err := u.m.up.Blob(ctx, u.repository, u.digest, u.have, 0)
@@ -270,8 +273,8 @@ func (p *part) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// exactReader reads exactly the rest of a blob and counts the bytes. It fails if the response ends
-// early.
+// exactReader reads the remaining bytes of a blob from a response, and adds their number to the
+// mirror's statistics. It ignores any excess data, and fails if the response ends early.
 type exactReader struct {
 	from io.Reader
 	m    *Mirror

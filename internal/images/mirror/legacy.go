@@ -14,8 +14,9 @@ import (
 // requested under its full name, it is linked to that name, so that nothing is downloaded again.
 // Images that clients later pushed to the short names are not reused in this way.
 
-// legacyCache reports whether the storage used to be a cache of only this upstream registry. If so,
-// it also returns when the storage stopped being such a cache.
+// legacyCache reports whether the storage was formerly configured to cache only this mirror's
+// upstream registry, and so holds images under names without a registry prefix. If so, f.Until is
+// the time at which that configuration ended.
 func (m *Mirror) legacyCache(ctx context.Context) (f images.LegacyUpstream, ok bool) {
 	if m.cache.origin == "" {
 		return f, false
@@ -24,8 +25,10 @@ func (m *Mirror) legacyCache(ctx context.Context) (f images.LegacyUpstream, ok b
 	return f, err == nil && f.Origin == remote.Origin(m.opt.URL)
 }
 
-// legacyManifest copies a manifest from its short name in a legacy cache (see legacyCache) to its
-// full name. It returns nil if the legacy cache does not have the manifest.
+// legacyManifest reuses a manifest from the time when the storage cached only this upstream
+// registry. It copies the manifest from its old repository, such as library/alpine, to the
+// repository with the full name, such as docker.io/library/alpine. It returns nil if the old
+// repository does not have the manifest.
 func (m *Mirror) legacyManifest(ctx context.Context, repository string, d digest.Digest, tags ...string) *images.Manifest {
 	f, ok := m.legacyCache(ctx)
 	if !ok {

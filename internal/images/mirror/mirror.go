@@ -91,19 +91,20 @@ type Mirror struct {
 	delayed   *delay.Store // the stored state of delayed tags; nil without Options.Delay
 	started   time.Time    // when the Mirror was created; zero without Options.Delay
 
-	readSlots                                   *semaphore.Weighted
-	downloadSlots                               *semaphore.Weighted
-	flights                                     singleflight.Group // coalesces requests for manifests and lists
-	lastList                                    cachedList
-	resumable                                   expiring.Map[string]        // upload IDs of interrupted downloads
-	proxyOnly                                   expiring.Map[struct{}]      // blobs that recently could not be stored
-	blockedTags                                 expiring.Map[digest.Digest] // tags that point to blocked digests upstream
-	loggedDeletions                             expiring.Map[struct{}]      // tags whose deletion upstream was logged
-	public                                      expiring.Map[struct{}]      // repositories that upstream serves anonymously
-	guarded                                     expiring.Map[struct{}]      // repositories in which upstream has refused a manifest
-	attachments                                 attachments
-	blocks                                      *blocks
-	knownTagTimeout, resumeTimeout, mismatchTTL time.Duration // tests override these constants
+	readSlots       *semaphore.Weighted
+	downloadSlots   *semaphore.Weighted
+	flights         singleflight.Group // coalesces requests for manifests and lists
+	lastList        cachedList
+	resumable       expiring.Map[string]        // upload IDs of interrupted downloads
+	proxyOnly       expiring.Map[struct{}]      // blobs that recently could not be stored
+	blockedTags     expiring.Map[digest.Digest] // tags that point to blocked digests upstream
+	loggedDeletions expiring.Map[struct{}]      // tags whose deletion upstream was logged
+	public          expiring.Map[struct{}]      // repositories that upstream serves anonymously
+	guarded         expiring.Map[struct{}]      // repositories in which upstream has refused a manifest
+	attachments     attachments
+	blocks          *blocks
+	// These fields default to the constants with the same names. Tests override them.
+	knownTagTimeout, resumeTimeout, mismatchTTL time.Duration
 	partWait                                    time.Duration // maxPartWait, unless a test overrides it
 
 	ctx  context.Context // the context of background work; canceled by Close
@@ -369,9 +370,10 @@ func (m *Mirror) Blob(ctx context.Context, repository string, d digest.Digest) (
 	}), nil
 }
 
-// mounted links a blob from another cached repository of the same upstream. It returns nil if no
-// such repository has the blob. Blobs that came from elsewhere are excluded, because upstream could
-// otherwise expose any stored blob by claiming to have it.
+// mounted tries to link a blob from another cached repository of the same upstream registry, and
+// returns nil if no such repository has the blob. It never links blobs that were pushed or that
+// came from another upstream registry. Otherwise, upstream could expose any stored blob by claiming
+// to have its digest.
 func (m *Mirror) mounted(ctx context.Context, repository string, d digest.Digest) *images.Blob {
 	if m.cache.check(ctx) != nil {
 		return nil

@@ -23,8 +23,8 @@ func (m *Mirror) Namespace(ctx context.Context, ns string) (context.Context, boo
 	return context.WithValue(ctx, otherRegistry{}, true), false
 }
 
-// checkNamespace returns nil unless the client has named a registry other than this mirror's
-// upstream (see Namespace). In that case, it returns an error that wraps err.
+// checkNamespace returns an error that wraps err if the client's ns query parameter named a
+// registry other than this mirror's upstream. Otherwise, it returns nil.
 func (m *Mirror) checkNamespace(ctx context.Context, name string, err error) error {
 	if ctx.Value(otherRegistry{}) == nil {
 		return nil

@@ -44,8 +44,8 @@ func (m *Mirror) prefetch(ctx context.Context, list []Pull) {
 	retry := prefetchRetry
 	for {
 		pause, failure := max(prefetchInterval, m.opt.CheckInterval), error(nil)
-		// The random order lets the members of a cluster start with different images, so that they
-		// share the work.
+		// Fetch the images in random order. The members of a cluster all run this loop, and a
+		// random order makes them start with different images instead of downloading the same one.
 		for _, i := range rand.Perm(len(list)) {
 			p := &list[i]
 			done, err := m.pull(ctx, p.Repository, *p)

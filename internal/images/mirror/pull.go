@@ -204,9 +204,10 @@ func (m *Mirror) newest(ctx context.Context, repository string, i Image) (resolv
 		return resolved{}, err
 	}
 	result, err := m.coalesce(ctx, newTagTimeout, "newest "+key, func(ctx context.Context) (any, error) {
-		// Skip the request to upstream only if this tag was recently compared successfully. Read
-		// the tag's own backoff entry for that, because isBackingOff would also report the backoff
-		// that suppresses requests for all tags during an outage.
+		// The request to upstream can be skipped only if this tag was recently compared
+		// successfully. The tag's own entry in backoffs records that. Do not use isBackingOff here,
+		// because during an outage it returns true for every tag, even for a tag that was never
+		// compared.
 		m.mu.Lock()
 		failed, checked := m.up.backoffs.Get(key)
 		isCurrent := checked && !failed && m.updates[key] == nil

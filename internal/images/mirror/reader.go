@@ -17,9 +17,10 @@ const (
 	// start of a requested range at which the client still waits for the download. Ranges further
 	// ahead are proxied, because lazy-pulling clients start reading at the end of an archive.
 	maxWaitAhead = 8 << 20
-	// maxPiece is the size in bytes of the largest range that a lazy-pulling client reads. A client
-	// that requests a larger range is assumed to be downloading the whole blob in parallel ranges.
-	// Such a client waits for up to maxPartWait, so that the blob is not fetched twice.
+	// maxPiece is the largest range, in bytes, that a lazy-pulling client is expected to request. A
+	// larger range suggests that the client is downloading the whole blob in parallel ranges. Such
+	// a client waits up to maxPartWait for the mirror's own download to reach the range, because
+	// proxying the range would fetch the same data twice.
 	maxPiece    = 4 << 20
 	maxPartWait = 20 * time.Second
 )

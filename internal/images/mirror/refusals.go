@@ -48,13 +48,14 @@ func passOn(refusal *remote.Error) *images.PolicyError {
 	return &images.PolicyError{Rule: "upstream", Message: message}
 }
 
-// guardedTTL is how long the mirror distrusts its cached images of a repository after upstream has
-// refused a manifest of that repository. During this time, even a pull by digest is checked with
-// upstream.
+// guardedTTL is how long pulls by digest from a repository are checked with upstream, after
+// upstream has refused any manifest of that repository. Normally, a cached image that is requested
+// by digest is served without such a check.
 const guardedTTL = 7 * 24 * time.Hour
 
-// noteRefusal remembers that upstream refuses some images of a repository. The refusal of a tag
-// reveals no digest, so any cached image of the repository may be the refused one.
+// noteRefusal marks a repository if err shows that upstream has refused one of its manifests. Pulls
+// of the repository's cached images are then checked with upstream. The mark covers the whole
+// repository, because the refusal of a tag does not reveal which digest was refused.
 func (m *Mirror) noteRefusal(repository string, err error) {
 	var failed *remote.Error
 	if errors.As(err, &failed) && failed.Refusal != "" {
@@ -94,7 +95,9 @@ func (m *Mirror) checkDigest(ctx context.Context, repository string, cached *ima
 		return err
 	}
 	var failed *remote.Error
-	errors.As(err, &failed) // failed stays nil if upstream serves or has deleted the image.
+	// If upstream serves the image or has deleted it, failed stays nil, and the check counts as
+	// successful.
+	errors.As(err, &failed)
 	m.up.backOff(key, m.opt.CheckInterval, failed)
 	return nil
 }

@@ -121,9 +121,10 @@ func (r *Registries) find(ctx context.Context, repository string) (*mirrored, st
 	return nil, repository
 }
 
-// source returns the mirror that serves a repository, and the repository's name upstream. For a
-// repository that is not mirrored, it returns nil and the name in the storage. If the client named
-// a registry that is not mirrored, the error wraps the "not found" error that the caller passes.
+// source decides where a repository is read from. For a mirrored repository, it returns the mirror
+// and the repository's name upstream. For any other repository, it returns a nil mirror and the
+// name in the storage. If the client's ns query parameter named a registry that is not mirrored,
+// source returns an error that wraps unknown, the caller's "not found" error.
 func (r *Registries) source(ctx context.Context, repository string, unknown error) (m *mirrored, name string, err error) {
 	if ns, ok := ctx.Value(otherRegistry{}).(string); ok {
 		return nil, "", fmt.Errorf("%s: %w here: %s is not among mirror.registries", repository, unknown, ns)
@@ -205,9 +206,10 @@ func (r *Registries) Tags(ctx context.Context, repository, after string, n int) 
 	return m.Tags(ctx, name, after, n)
 }
 
-// Referrers lists the referrers of a manifest. See Mirror.Referrers. A private repository appears
-// to have no referrers. However, if the client named the upstream registry, Referrers returns an
-// error instead, which makes the client fall back to upstream.
+// Referrers lists the referrers of a manifest, using Mirror.Referrers if the repository is
+// mirrored. For a private upstream repository that the mirror must not serve, it returns an empty
+// list. However, if the client named the upstream registry in the ns query parameter, Referrers
+// returns an error instead, which makes the client fall back to upstream.
 func (r *Registries) Referrers(ctx context.Context, repository string, d digest.Digest, artifactType string, after digest.Digest, n int) ([]v1.Descriptor, bool, error) {
 	m, name, err := r.source(ctx, repository, images.ErrNameUnknown)
 	if err != nil {

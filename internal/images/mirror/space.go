@@ -31,9 +31,9 @@ func (s cache) putManifest(ctx context.Context, repository string, put images.Pu
 	return m, err
 }
 
-// withReservation reserves space for a blob and then calls the given function, which fetches and
-// stores the blob. A blob of unknown size is fetched even without space, because it cannot be
-// proxied.
+// withReservation reserves cache space for a blob, and then calls fetch, which must download and
+// store the blob. If there is no space, it returns an error, so that the blob is proxied instead. A
+// blob of unknown size cannot be proxied, and is therefore fetched even without space.
 func (s cache) withReservation(ctx context.Context, repository string, d digest.Digest, size int64, fetch func() (*images.Blob, error)) (*images.Blob, error) {
 	part := s.part(repository, d, size)
 	if err := s.space.Reserve(ctx, part); err != nil && size > 0 {

@@ -65,8 +65,8 @@ func (m *Mirror) tagged(ctx context.Context, repository, tag string) (*images.Ma
 	case err == nil:
 		return m.choose(ctx, have, now.(resolved)), nil
 	case have != nil && errors.As(err, &failed):
-		// If this was a timeout, the method compare keeps running in the background and may still
-		// succeed.
+		// The comparison with upstream has failed or timed out, so serve the cached manifest. After
+		// a timeout, m.compare keeps running in the background and may still succeed.
 		m.up.backOff(key, m.opt.CheckInterval, failed)
 		return m.countCached(have, true), nil
 	case errors.Is(err, remote.ErrNotFound):
@@ -148,8 +148,9 @@ func (m *Mirror) compare(ctx context.Context, repository, tag string) (resolved,
 	return resolved{manifest: m.countCached(have, true)}, nil
 }
 
-// latest resolves a tag upstream, updates the stored tag to match, and schedules the next
-// comparison. If the tag is not stored, cached is nil.
+// latest looks up which manifest a tag points to upstream, makes the stored tag follow, and
+// schedules the tag's next comparison with upstream. The argument cached is the manifest of the
+// stored tag, or nil if the tag is not stored.
 func (m *Mirror) latest(ctx context.Context, repository, tag string, cached *images.Manifest) (resolved, error) {
 	key := repository + ":" + tag
 	if cached == nil {
@@ -203,8 +204,9 @@ func (m *Mirror) fetchTag(ctx context.Context, repository, tag string) (*images.
 	return now, err
 }
 
-// revalidate returns the manifest that a cached tag should point to. If that manifest is new,
-// revalidate stores it, but does not move the stored tag.
+// revalidate asks upstream which manifest a cached tag should now point to, and returns that
+// manifest. The argument have is the manifest that the tag points to in the cache. If upstream's
+// manifest is new, revalidate stores it, but leaves it to the caller to move the stored tag.
 func (m *Mirror) revalidate(ctx context.Context, repository, tag string, have *images.Manifest) (*images.Manifest, error) {
 	if m.isDelayed(tag) {
 		return m.delayedManifest(ctx, repository, tag, have)
@@ -233,5 +235,5 @@ func (m *Mirror) revalidate(ctx context.Context, repository, tag string, have *i
 	return now, err
 }
 
-// errDeleted is the 404 for a cached tag that upstream has deleted.
+// errDeleted means that upstream has responded with 404 for a tag that is still cached.
 var errDeleted = errors.New("the upstream registry no longer has the tag")

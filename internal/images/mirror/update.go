@@ -19,17 +19,19 @@ const (
 	// attempt started continue after the timeout, and the next attempt waits for the same
 	// downloads.
 	updateTimeout = time.Hour
-	// progressWindow is the length of the periods in which isServable checks whether upstream is
-	// still sending data.
+	// progressWindow is the sampling period with which isServable checks whether upstream is still
+	// sending the data of a tag's new image.
 	progressWindow = time.Second
 )
 
-// update is a background job for a tag that has moved upstream. It downloads the tag's new image
-// for those platforms whose previous image is cached, and only then moves the stored tag.
+// update is a background job for a tag that has moved upstream. It first downloads the tag's new
+// image, for each platform for which the previous image is cached. Only then does it move the
+// stored tag.
 //
-// The stored tag therefore always points to an image that can be pulled without upstream. Since
-// that image stays tagged, restarts, garbage collection and other registries on the same storage
-// need to know nothing about updates.
+// The stored tag therefore always points to an image that can be pulled without upstream. The
+// previous image stays tagged during the download, so it survives restarts and garbage collection
+// like any tagged image. Other registries on the same storage need not know about the update
+// either.
 type update struct {
 	from   digest.Digest // the digest that the stored tag pointed to when the update began
 	to     *images.Manifest
@@ -44,9 +46,9 @@ type resolved struct {
 	update   *update // nil unless the manifest's image was still being downloaded
 }
 
-// moveTag moves a stored tag from its current manifest to a new manifest, and schedules the next
-// comparison. If no platform of the current image is cached, it moves the tag at once. Otherwise it
-// starts an update in the background.
+// moveTag moves a stored tag from the manifest have to the manifest next, and schedules the tag's
+// next comparison with upstream. If the old image is fully cached for some platform, the tag moves
+// only after a background update has downloaded the new image. Otherwise, the tag moves at once.
 func (m *Mirror) moveTag(ctx context.Context, repository, tag string, have, next *images.Manifest) resolved {
 	key := repository + ":" + tag
 	if platforms, err := m.cachedPlatforms(ctx, repository, have); err == nil && len(platforms) == 0 {
@@ -76,7 +78,8 @@ func (m *Mirror) moveTag(ctx context.Context, repository, tag string, have, next
 	return resolved{next, u}
 }
 
-// confirm records that a tag needs no update, and schedules the next comparison.
+// confirm records that a stored tag matches upstream. It cancels any running update of the tag, and
+// schedules the tag's next comparison with upstream.
 func (m *Mirror) confirm(key string, current *images.Manifest) resolved {
 	m.cancelUpdate(key)
 	m.up.backOff(key, m.opt.CheckInterval, nil)
@@ -96,8 +99,9 @@ func (m *Mirror) cancelUpdate(key string) {
 // runUpdate downloads the new image and moves the tag. If upstream is at fault, the error is an
 // *remote.Error.
 func (m *Mirror) runUpdate(ctx context.Context, repository, tag string, have, next *images.Manifest) error {
-	// Repeat until no platform is missing, because clients may pull further platforms of the
-	// previous image during the download.
+	// Download the new image for each platform for which the previous image is cached. Clients may
+	// pull further platforms of the previous image in the meantime, so repeat until no new platform
+	// appears.
 	for fetched := make(map[platformKey]bool); ; {
 		platforms, err := m.cachedPlatforms(ctx, repository, have)
 		if err != nil {
@@ -122,7 +126,8 @@ func (m *Mirror) runUpdate(ctx context.Context, repository, tag string, have, ne
 	stored, err := m.cache.tagged(ctx, repository, tag)
 	switch {
 	case errors.Is(err, images.ErrManifestUnknown):
-		// The tag's previous image was evicted, perhaps to make room for the new image.
+		// The stored tag no longer exists, because its previous image was evicted, perhaps to make
+		// room for the new image. Store the tag as a new tag.
 		stored = nil
 	case err != nil:
 		return err

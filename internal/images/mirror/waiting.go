@@ -45,9 +45,9 @@ func (r *Registries) Waiting(ctx context.Context, repository string) ([]delay.Im
 // ErrNotWaiting means that there is no image to release.
 var ErrNotWaiting = errors.New("no such image waits; \"mirror waiting\" lists the waiting images")
 
-// Release ends the delay of a tag's waiting image, and moves the cached tag. If image.Digest is "",
-// it releases the image that the tag points to upstream. It returns the released digest, even if
-// the image then cannot be downloaded.
+// Release lets a tag serve a new image at once, instead of after Options.Delay, and moves the
+// cached tag to that image. If image.Digest is "", it releases the image that the tag points to
+// upstream. It returns the released digest, even if the download of the image then fails.
 func (r *Registries) Release(ctx context.Context, image Image) (digest.Digest, error) {
 	if _, err := r.Mirrored(image.Repository); err != nil {
 		return "", err
@@ -81,8 +81,9 @@ func (m *Mirror) release(ctx context.Context, repository, tag string, d digest.D
 		if !old.Damaged || d != "" {
 			return "", ErrNotWaiting
 		}
-		// Storage damage may have destroyed the tag's delay state, so the tag is not automatically
-		// treated as new. This release is the operator's decision to serve upstream's image.
+		// The tag has no digest to serve, because its delay state may have been lost through
+		// storage damage. A pull does not treat such a tag as new, because that would skip the
+		// delay. An operator is now releasing the tag, so serve upstream's current image.
 		if d, err = m.resolve(ctx, repository, tag); err != nil {
 			return "", err
 		}

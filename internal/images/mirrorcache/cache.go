@@ -59,8 +59,8 @@ type Cache struct {
 	pulls  map[string]format.Timestamp // pull times that are not stored yet, by list entry
 	pulled chan struct{}               // wakes the goroutine that stores the pulls
 
-	used, removed atomic.Int64 // counters that Stats reports
-	lacking       atomic.Int64 // the last result of Options.Lacks, in bytes
+	used, removed atomic.Int64 // the values of Stats.Bytes and Stats.Removed
+	lacking       atomic.Int64 // bytes to free on the disk, as Options.Lacks last reported
 }
 
 // New returns a Cache. It does no I/O.
@@ -88,19 +88,20 @@ func (p *Part) item() db.QuotaItem {
 	return db.QuotaItem{Kind: kind, Repository: p.Repository, Digest: p.Digest, Size: max(p.Size, 0)}
 }
 
-// ErrNoSpace means that an item does not fit into the cache and that nothing can be evicted for it.
-// Clients can still get the item from the upstream registry.
+// ErrNoSpace means that a manifest or blob does not fit into the cache, and that nothing can be
+// evicted to make room. Clients can still get the content from the upstream registry.
 var ErrNoSpace = errors.New("the mirror has no space for the image")
 
 // errSpaceUsed wraps ErrNoSpace. It is returned when the cache is full of recently pulled images.
 var errSpaceUsed = fmt.Errorf("%w: running images and images pulled in the last few minutes use up mirror.space", ErrNoSpace)
 
-// reserveTime limits how long a client waits for an eviction. After a timeout, the next client
-// benefits from the space that was freed.
+// reserveTime limits how long Reserve makes a client wait for an eviction to free space. If the
+// time runs out, the reservation fails, but the space freed so far is available to the next client.
 const reserveTime = 5 * time.Second
 
-// Reserve makes room for a part that is about to be fetched, or fails with ErrNoSpace. After a
-// successful call, the caller must call Keep or Release.
+// Reserve makes room for a manifest or blob that is about to be fetched, or fails with ErrNoSpace.
+// After a successful call, the caller must call Keep if it has stored the content, and Release
+// otherwise.
 func (c *Cache) Reserve(ctx context.Context, p Part) error {
 	if c == nil {
 		return nil
@@ -144,15 +145,16 @@ func (c *Cache) add(ctx context.Context, p Part) error {
 	return c.records.Append(ctx, db.MirroredList, e)
 }
 
-// Keep records that a part was stored. The part counts towards the cache's limit until it is
-// removed.
+// Keep records that a manifest or blob was stored. Its size counts towards the cache's limit until
+// it is removed.
 func (c *Cache) Keep(ctx context.Context, p Part) {
 	if c != nil {
 		c.account(p, c.add(ctx, p))
 	}
 }
 
-// Release cancels the reservation of a part that was not stored.
+// Release gives back the space that Reserve set aside for a manifest or blob that was not stored
+// after all.
 func (c *Cache) Release(ctx context.Context, p Part) {
 	if c == nil {
 		return
@@ -162,15 +164,17 @@ func (c *Cache) Release(ctx context.Context, p Part) {
 	item, ts := p.item(), c.records.Now()
 	_, is, err := c.isMirrored(ctx, &item)
 	if err == nil && !is {
-		// Drop the entry only if the part takes no space. Another registry may have fetched the
-		// part, or a deleted copy may still be stored.
+		// Remove the entry from the list of cached content only if the manifest or blob is not
+		// stored. It can be stored although this fetch has failed: another registry may have
+		// fetched it, or a deleted copy may still take up space.
 		err = c.records.Append(ctx, db.MirroredList, format.Drop(item.Entry(), ts))
 	}
 	c.account(p, err)
 }
 
-// account logs a failed update of the mirror list. The next reconciliation (see compare) corrects
-// the list.
+// account logs err, if it is not nil, as a failure to update the list of cached content
+// (db.MirroredList). The failure needs no other handling, because Cache.compare corrects that list
+// daily.
 func (c *Cache) account(p Part, err error) {
 	if err != nil {
 		c.opt.Logger.Debug("cannot update the list of mirrored content; its size may be wrong for up to a day", "repository", p.Repository, "digest", p.Digest, "error", err)
@@ -188,8 +192,9 @@ func (c *Cache) mirrored(ctx context.Context, selected func(repository string) b
 	if err != nil {
 		return 0, err
 	}
-	// To count each digest only once, compare it with the previous entry. This works because the
-	// entries of one digest in different repositories are adjacent.
+	// A digest has one entry for each repository that contains it, but must be counted only once.
+	// These entries are adjacent in the list, so it is enough to compare each entry with the
+	// previous one.
 	last := ""
 	size := uint64(0)
 	sum := uint64(0)

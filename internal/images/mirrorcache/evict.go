@@ -64,15 +64,18 @@ func (c *Cache) withLock(ctx context.Context, f func() error) error {
 type eviction struct {
 	bytes   int64                                              // the pass ends when this many bytes are freed
 	expired func(repository string, unused time.Duration) bool // selects images by the time since their last pull; nil selects all
-	cut     bool                                               // if true, content bypasses the trash, so reads in progress fail
-	by      string                                             // the user name that tag histories record for the eviction
+	// cut makes the eviction erase content at once instead of moving it to the trash. That frees
+	// disk space immediately, but makes running downloads of the content fail.
+	cut bool
+	by  string // the user name that tag histories record for the eviction
 
 	*Cache
 	list *store.List
 	now  time.Time
 	gone map[string]bool // entries that were dropped from the list
-	// later collects the list entries that will get a newer timestamp, because their image has been
-	// pulled more recently or cannot be evicted.
+	// later collects the list entries of images that this pass has skipped, because they were
+	// pulled recently or cannot be evicted. At the end of the pass, these entries get a newer time
+	// of last use.
 	later  []format.ListEntry
 	images int
 	freed  int64
@@ -117,13 +120,16 @@ func (c *Cache) evict(ctx context.Context, e eviction) (freed int64, err error) 
 	if e.images > 0 {
 		c.opt.Logger.Info("removed mirrored images that were pulled least recently", "images", e.images, "bytes", e.freed, "why", e.by)
 	}
-	if err == nil { // give the skipped entries newer timestamps, so that the next pass does not start with them
+	if err == nil {
+		// Advance the time of last use of the images that were skipped. Evictions begin with the
+		// oldest entries, so the next eviction would otherwise examine the same images first.
 		err = c.change(ctx, slices.DeleteFunc(e.later, func(moved format.ListEntry) bool { return e.gone[moved.Name] }))
 	}
 	return e.freed, err
 }
 
-// readList stores the pulls that this process has seen, and then reads the mirror list.
+// readList loads the list of cached content into e.list. It first writes this process's buffered
+// pull times to that list, so that recently pulled images are not evicted.
 func (e *eviction) readList(ctx context.Context) (err error) {
 	if err = e.storePulls(ctx); err == nil {
 		e.list, err = e.records.List(ctx, db.MirroredList)
@@ -131,9 +137,10 @@ func (e *eviction) readList(ctx context.Context) (err error) {
 	return err
 }
 
-// consider evicts the image that a manifest belongs to. It keeps the image if any of the image's
-// manifests was pulled more recently than the given entry says, is reported as running, or was
-// pushed rather than mirrored.
+// consider decides whether to evict the image that contains the manifest t, and evicts it if so.
+// The argument entry is the manifest's entry in the list of cached content, and holds the time of
+// its last pull. The image stays if any of its manifests was pulled after that time, is reported as
+// running, or was pushed rather than mirrored.
 func (e *eviction) consider(ctx context.Context, entry *format.ListEntry, t *db.QuotaItem) error {
 	if err := e.readList(ctx); err != nil { // read the list again, because clients keep pulling during a long pass
 		return err
@@ -162,7 +169,9 @@ func (e *eviction) consider(ctx context.Context, entry *format.ListEntry, t *db.
 		switch {
 		case err != nil:
 			return err
-		case p.pushed && p.digest == t.Digest: // the manifest was pushed after it was mirrored
+		case p.pushed && p.digest == t.Digest:
+			// A client has pushed this manifest since it was mirrored, so it is no longer part of
+			// the cache.
 			return e.unlist(ctx, t.Repository, p)
 		case p.pushed, runs:
 			last = e.records.Now()
@@ -231,15 +240,16 @@ func (e *eviction) top(ctx context.Context, repository string, d digest.Digest) 
 	return d, nil
 }
 
-// part is a manifest of an image.
+// part describes one of the manifests that are evicted together as an image, and lists that
+// manifest's blobs.
 type part struct {
 	digest digest.Digest
 	blobs  []digest.Digest
 	pushed bool
 }
 
-// parts returns the manifests of an image: the root, its children, and their attachments,
-// recursively.
+// parts returns all manifests of the image whose root manifest is top: the root itself and,
+// recursively, child manifests and attachments such as signatures.
 func (e *eviction) parts(ctx context.Context, repository string, top digest.Digest) (parts []part, err error) {
 	queue, known := []digest.Digest{top}, map[digest.Digest]bool{top: true}
 	add := func(d digest.Digest) {
@@ -312,7 +322,9 @@ func (e *eviction) remove(ctx context.Context, repository string, parts []part) 
 			if i == 0 {
 				return false, nil
 			}
-		case errors.Is(err, gc.ErrPushInProgress), errors.Is(err, db.ErrConflict), errors.Is(err, kv.ErrStale): // garbage collection will finish the removal later
+		case errors.Is(err, gc.ErrPushInProgress), errors.Is(err, db.ErrConflict), errors.Is(err, kv.ErrStale):
+			// A concurrent operation has interfered with the removal of this manifest. Garbage
+			// collection will finish the removal later.
 		case err != nil:
 			return false, fmt.Errorf("remove the mirrored image %s@%s: %w", repository, p.digest, err)
 		}
@@ -321,8 +333,9 @@ func (e *eviction) remove(ctx context.Context, repository string, parts []part) 
 	return true, e.unlist(ctx, repository, parts...)
 }
 
-// unlist removes the given manifests and their blobs from the mirror list. It keeps the entries of
-// items that were used recently, or that are still stored as mirrored content.
+// unlist removes the given manifests and their blobs from the list of cached content
+// (db.MirroredList). It leaves a manifest or blob in the list if it was used recently, or if it is
+// still stored as mirrored content.
 func (e *eviction) unlist(ctx context.Context, repository string, parts ...part) error {
 	var drops []format.ListEntry
 	look := func(t db.QuotaItem) error {
@@ -331,8 +344,8 @@ func (e *eviction) unlist(ctx context.Context, repository string, parts ...part)
 			return nil
 		}
 		if e.now.Sub(entry.Timestamp.Time()) < beingPulled {
-			// Keep the entry, because it is recent: either another image uses the item, or the item
-			// is being fetched.
+			// The entry was used recently, so keep it. Either another image uses this manifest or
+			// blob, or it is being fetched right now.
 			return nil
 		}
 		ts, stays, err := e.isMirrored(ctx, &t)

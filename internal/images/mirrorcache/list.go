@@ -14,7 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// change appends entries to the mirror list.
+// change appends entries to db.MirroredList, the list that holds the size and last use of each
+// cached manifest and blob.
 func (c *Cache) change(ctx context.Context, entries []format.ListEntry) error {
 	slices.SortFunc(entries, func(a, b format.ListEntry) int { return cmp.Compare(b.Timestamp, a.Timestamp) })
 	for some := range slices.Chunk(entries, db.MaxAppendEntries) {
@@ -25,8 +26,8 @@ func (c *Cache) change(ctx context.Context, entries []format.ListEntry) error {
 	return nil
 }
 
-// pullPrecision is the resolution of the pull times in the mirror list. The last pull may be up to
-// this much later than its entry.
+// pullPrecision is the resolution of the pull times in the list of cached content. An image may
+// have been pulled up to this much later than the list says.
 const pullPrecision = timescale.Hour / 60
 
 // Pulled notes that a manifest was pulled. It does no I/O.
@@ -53,7 +54,8 @@ func (c *Cache) Pulled(repository string, d digest.Digest) {
 // maxCachePulls limits the number of manifests whose pulls wait to be stored.
 const maxCachePulls = 50_000
 
-// storePulls writes the buffered pull times to the mirror list.
+// storePulls writes the pull times that Pulled has buffered to the list of cached content
+// (db.MirroredList).
 func (c *Cache) storePulls(ctx context.Context) error {
 	c.mu.Lock()
 	pulls := c.pulls
@@ -65,8 +67,8 @@ func (c *Cache) storePulls(ctx context.Context) error {
 	list, err := c.records.List(ctx, db.MirroredList)
 	entries := make([]format.ListEntry, 0, len(pulls))
 	for name, ts := range pulls {
-		// Skip manifests that are not in the mirror list. Such manifests were pushed, or have just
-		// been evicted.
+		// Update only the manifests that are in the list of cached content. Any other manifest was
+		// pushed rather than mirrored, or has just been evicted.
 		if e, ok := list.Get(name); ok && !e.Dropped() && e.Timestamp < ts {
 			e.Timestamp = ts
 			entries = append(entries, e)
@@ -85,9 +87,10 @@ func (c *Cache) storePulls(ctx context.Context) error {
 	return err
 }
 
-// isMirrored reports whether an item counts as mirrored, and returns the timestamp of its record. A
-// blob counts as mirrored unless all images that refer to it were pushed. A blob that no image
-// refers to therefore stays in the mirror list.
+// isMirrored reports whether a manifest or blob is stored as mirrored content, and so belongs in
+// db.MirroredList. It also returns the timestamp of the manifest's or blob's record. A blob counts
+// as mirrored if a mirrored image refers to it, or if no image does. It does not count if only
+// pushed images refer to it.
 func (c *Cache) isMirrored(ctx context.Context, t *db.QuotaItem) (ts format.Timestamp, is bool, err error) {
 	rec, err := c.records.Read(ctx, t.Key())
 	if err != nil || rec == nil {
@@ -123,7 +126,8 @@ func (c *Cache) isMirrored(ctx context.Context, t *db.QuotaItem) (ts format.Time
 	return rec.Timestamp, !pushed, nil
 }
 
-// isMirrored reports whether a manifest was mirrored and either exists or can be restored.
+// isMirrored reports whether rec is the record of a manifest that was fetched from an upstream
+// registry. A deleted manifest counts too, as long as it can be undeleted.
 func isMirrored(d digest.Digest, rec *format.Record) (bool, error) {
 	if !db.Visible(rec) && !db.Restorable(rec) {
 		return false, nil
@@ -133,15 +137,17 @@ func isMirrored(d digest.Digest, rec *format.Record) (bool, error) {
 }
 
 const (
-	// listInterval is how often the mirror list is reconciled with the records.
+	// listInterval is how often the list of cached content (db.MirroredList) is reconciled with the
+	// manifests and blobs that are actually stored.
 	listInterval = 24 * timescale.Hour
 	// listReads is the number of concurrent reads during a reconciliation.
 	listReads = 8
 )
 
-// compare reconciles the mirror list with the records. It adds items that were mirrored before the
-// list existed or were imported, and removes items that were deleted or whose download never
-// finished.
+// compare reconciles the list of cached content (db.MirroredList) with the manifests and blobs that
+// are actually stored. It adds content that is missing from the list, because it was imported, or
+// was mirrored before the list existed. It removes the entries of content that was deleted, or
+// whose download never finished.
 func (c *Cache) compare(ctx context.Context) error {
 	list, err := c.records.List(ctx, db.MirroredList)
 	if err != nil || list.Fence().Time().Add(listInterval).After(c.opt.Now()) {
@@ -183,7 +189,8 @@ func (c *Cache) compare(ctx context.Context) error {
 	return c.change(ctx, []format.ListEntry{{Type: format.ListFence, Timestamp: c.records.Now()}})
 }
 
-// enter adds a repository's mirrored items to the mirror list, if they are missing from it.
+// enter adds a repository's mirrored manifests and blobs to the list of cached content
+// (db.MirroredList), if they are missing from it.
 func (c *Cache) enter(ctx context.Context, list *store.List, repository string) error {
 	pulled, err := c.records.List(ctx, db.PulledList(repository))
 	if err != nil {

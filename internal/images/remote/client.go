@@ -63,9 +63,9 @@ var (
 type ClientOptions struct {
 	URL         string
 	Credentials Credentials // nil for anonymous requests
-	// LoginHint tells the user how to give a password, if the registry requires one. If it is set,
-	// it is also added to the error for any other request that the registry refuses with status 401
-	// for lack of a login.
+	// LoginHint is a text that tells the user how to supply a password. It appears in the error if
+	// the registry requires a password and none is configured. If it is set, it is also appended to
+	// any other error with status 401 for an anonymous request.
 	LoginHint string
 	RootCAs   *x509.CertPool // nil selects the system's root CAs
 	Header    http.Header    // added to every request
@@ -202,8 +202,9 @@ func (c *Client) Manifest(ctx context.Context, repository string, d digest.Diges
 	return m.Content, m.MediaType, nil
 }
 
-// manifest reads a manifest. Harbor has one error code for missing manifests and missing
-// repositories, so that code counts as errManifestUnknown only if the repository can be listed.
+// manifest reads a manifest. Harbor sends the same error code whether the manifest or its whole
+// repository is missing. After that code, manifest therefore tries to list the repository's tags,
+// and returns errManifestUnknown only if that succeeds.
 func (c *Client) manifest(ctx context.Context, repository, reference string) (*images.Manifest, error) {
 	m, err := c.up.Manifest(ctx, repository, reference, maxManifest)
 	if errors.Is(err, errHarborNotFound) {
@@ -222,8 +223,9 @@ func (c *Client) Referrers(ctx context.Context, repository string, d digest.Dige
 	return all, c.unexplained(err)
 }
 
-// CurrentReferrers is like Referrers, but returns nothing if the registry lacks the referrers API.
-// Clients maintain the index under the fallback tag, so it may list referrers that were deleted.
+// CurrentReferrers lists the referrers of a manifest using only the referrers API, and returns
+// nothing if the registry lacks that API. Unlike Referrers, it does not read the fallback tag. The
+// index under that tag is maintained by clients, and so may still list deleted referrers.
 func (c *Client) CurrentReferrers(ctx context.Context, repository string, d digest.Digest) (all []v1.Descriptor, err error) {
 	err = c.call(ctx, requestTimeout, func(ctx context.Context) (err error) {
 		if all, err = c.up.referrersFromAPI(ctx, repository, d); len(all) == 0 && lacksReferrersAPI(err) {
@@ -261,7 +263,9 @@ func (c *Client) Blob(ctx context.Context, repository string, blob images.Refere
 		return nil, c.blobError(err)
 	}
 	size := blob.Size
-	if size <= 0 { // Some old clients omitted the size of the configuration.
+	if size <= 0 {
+		// Some old clients omitted the size of the configuration blob from the manifest. Limit such
+		// a blob to the maximum size of a manifest.
 		size = maxManifest
 	}
 	return &boundedBlob{content, size - offset}, nil
@@ -302,9 +306,10 @@ func (c *Client) unexplained(err error) error {
 	return err
 }
 
-// Get reads a path below the registry's URL, up to the given limit in bytes. The request is
-// authorized to pull from the given repository. If the repository is "", it is authorized to list
-// the catalog instead. For any status but 200, Get returns an *Error.
+// Get sends a GET request for a path below the registry's URL, and returns the response. It fails
+// with ErrTooLong if the body exceeds limit bytes. The request is authorized to pull from the given
+// repository. If the repository is "", it is authorized to list the catalog instead. For any status
+// but 200, Get returns an *Error.
 func (c *Client) Get(ctx context.Context, repository, path string, query url.Values, header http.Header, limit int64) (content []byte, responseHeader http.Header, err error) {
 	target := c.up.URL.JoinPath(path)
 	target.RawQuery = query.Encode()
@@ -388,8 +393,8 @@ func (c *Client) call(ctx context.Context, timeout time.Duration, request func(c
 	}
 }
 
-// withLoginHint adds ClientOptions.LoginHint to an error if the registry has refused a request
-// without credentials.
+// withLoginHint appends ClientOptions.LoginHint to err if the request was anonymous and the
+// registry has refused it with status 401.
 func (c *Client) withLoginHint(err error) error {
 	var refused *Error
 	if !errors.As(err, &refused) || refused.Status != http.StatusUnauthorized || errors.Is(err, errRedirectTarget) ||

@@ -161,7 +161,8 @@ func (u *Endpoint) Failed(err error) *Error {
 	return e
 }
 
-// redactedError replaces the text of an error that may quote a response.
+// redactedError wraps an error whose message may quote a response, and so may contain credentials.
+// It has the same message with the credentials removed.
 type redactedError struct {
 	error
 	text string

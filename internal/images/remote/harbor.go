@@ -17,9 +17,10 @@ import (
 // harborPageSize is the largest page size that Harbor's API allows.
 const harborPageSize = 100
 
-// isHarbor reports whether the registry responds to Harbor's ping. It remembers the result. It
-// fails only if the registry is unavailable, because some registries respond to every unknown path
-// with a server error.
+// isHarbor reports whether the registry is Harbor, by requesting Harbor's ping endpoint, and caches
+// the result. It returns an error only if the whole registry is unavailable. Any other failure
+// counts as "not Harbor", because some registries respond to every unknown path with a server
+// error.
 func (c *Client) isHarbor(ctx context.Context) (bool, error) {
 	if known := c.harbor.Load(); known != nil {
 		return *known, nil

@@ -11,8 +11,8 @@ import (
 
 const (
 	// exhaustedPause is the backoff after upstream reports that its rate limit allows no more
-	// pulls. Upstream does not say when the window of the rate limit started, so the mirror tries
-	// again before the whole window has passed.
+	// pulls. Upstream reports the length of the limit's window, but not its start, so pulls may be
+	// allowed again at any time. The backoff is therefore much shorter than a whole window.
 	exhaustedPause = 5 * time.Minute
 	// maxRetryAfter caps the Retry-After header.
 	maxRetryAfter = time.Hour
@@ -35,7 +35,8 @@ const (
 	// digestRequest is a request for a manifest by digest. Docker Hub counts it as part of the
 	// request for the index, so it is sent even if the rate limit allows no more pulls.
 	digestRequest
-	// blobRequest is a request for a blob. The pull that it belongs to has already been counted.
+	// blobRequest is a request for a blob. It is sent even if the rate limit allows no more pulls,
+	// because the registry has already counted the pull when it served the manifest.
 	blobRequest
 	requestKinds
 )
@@ -52,9 +53,9 @@ func kindOf(path string) requestKind {
 
 // limits tracks the rate limits of a registry. The zero value is ready to use.
 type limits struct {
-	// ignoreQuota, if true, allows requests for tags and lists even if the registry reports that no
-	// pulls remain. A Client sets it, because a Client resolves tags with HEAD requests, which
-	// Docker Hub does not count as pulls.
+	// ignoreQuota, if true, allows requests for tags and lists even if the registry reports that
+	// its quota of pulls is used up. The type Client sets this field, because it resolves tags with
+	// HEAD requests, which Docker Hub does not count as pulls.
 	ignoreQuota bool
 
 	mu             sync.Mutex
@@ -86,7 +87,8 @@ func (l *limits) refused(kind requestKind, retryAfter string) {
 	}
 }
 
-// observe reads Docker Hub's rate limit headers.
+// observe records the rate limit that Docker Hub reports in the headers of a response. If no pulls
+// remain, it pauses requests for tags and lists, unless ignoreQuota is set.
 func (l *limits) observe(h http.Header) {
 	remaining, window, ok := parseLimit(h.Get("Ratelimit-Remaining"))
 	if !ok {

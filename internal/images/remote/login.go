@@ -64,7 +64,9 @@ func (u *Endpoint) isAnonymous() bool {
 func (u *Endpoint) refusedNetworks(ctx context.Context) ([]netip.Prefix, error) {
 	refused := auth.DefaultBlockedRealmPrefixes()
 	if proxy, err := http.ProxyFromEnvironment(&http.Request{URL: u.URL}); err != nil || proxy != nil {
-		return refused, nil // Perhaps only the HTTP proxy can resolve the name.
+		// Do not look up upstream's address to see whether it is on loopback, because the HTTP
+		// proxy may be the only host that can resolve the name.
+		return refused, nil
 	}
 	sent := time.Now().UnixNano()
 	addresses, err := u.Lookup(ctx, "ip", u.URL.Hostname())

@@ -59,7 +59,9 @@ func (u *Endpoint) resumePages(ctx context.Context, repository, path string, at 
 	for page := at.pages + 1; page <= maxPages; page++ {
 		target.RawQuery = at.query
 		resp, err := u.send(ctx, http.MethodGet, name, target, http.Header{"Accept": append([]string{"application/json"}, ManifestTypes...)})
-		if page > 1 && errors.Is(err, ErrNotFound) { // The caller must not conclude that the list does not exist.
+		if page > 1 && errors.Is(err, ErrNotFound) {
+			// Do not return ErrNotFound for a missing later page, because the caller would conclude
+			// that the whole list does not exist.
 			return u.Failed(fmt.Errorf("page %d of %s is missing", page, list))
 		}
 		if err != nil {
@@ -94,7 +96,9 @@ func (u *Endpoint) resumePages(ctx context.Context, repository, path string, at 
 		if err != nil {
 			return u.Failed(err)
 		}
-		// Use only the link's query. Behind a proxy, upstream may not know its public address.
+		// The next request uses only the link's query, and ignores its host and path, because a
+		// registry behind a proxy may not know its public address. An unchanged query would
+		// therefore request the same page again.
 		if link.RawQuery == at.query {
 			return &Error{Upstream: u.URL.Host, Sent: "an incomplete list", Err: fmt.Errorf(
 				"the Link header on page %d of %s does not lead to another page; check that no proxy removes the query from URLs", page, list)}
@@ -129,7 +133,8 @@ func withoutManifests(r io.Reader, limit int64) ([]byte, error) {
 	return json.Marshal(kept)
 }
 
-// eachMember reads a JSON object, and calls a function that must read the value of each member.
+// eachMember reads a JSON object from d, and calls read with the name of each member. The function
+// read must consume that member's value from d.
 func eachMember(d *json.Decoder, read func(name string) error) error {
 	if start, err := d.Token(); err != nil || start != json.Delim('{') {
 		return cmp.Or(err, errors.New("not a JSON object"))
@@ -180,7 +185,8 @@ func parseTagList(content []byte) (tags []string, err error) {
 	return nil, nil
 }
 
-// Readable returns an error unless the repository can be read. A login page is treated like a 404.
+// Readable checks that a repository can be read, by requesting one of its tags. If the response is
+// not JSON, such as a proxy's login page, Readable returns ErrProxyNotFound.
 func (u *Endpoint) Readable(ctx context.Context, repository string) error {
 	resp, err := u.do(ctx, "GET", repository, "tags/list", map[string][]string{"n": {"1"}}, nil)
 	if err != nil {

@@ -19,13 +19,15 @@ import (
 // Referrers reads all referrers of a digest, ordered by digest, from the API or the referrers tag.
 func (u *Endpoint) Referrers(ctx context.Context, repository string, d digest.Digest) ([]v1.Descriptor, error) {
 	all, err := u.referrersFromAPI(ctx, repository, d)
-	// A 404 that is not in a registry's error format can mean that the registry lacks the referrers
-	// API, or that it is down behind a proxy. Assume that it is down only if the request for the
-	// fallback tag gets such a 404 too.
+	// A 404 that is not in a registry's error format has two possible causes: the registry lacks
+	// the referrers API, or the registry is down and a proxy has responded. Assume an outage only
+	// if the request for the fallback tag, below, gets such a 404 too.
 	down := errors.Is(err, ErrProxyNotFound)
 	if len(all) == 0 && lacksReferrersAPI(err) {
 		err = u.pages(ctx, repository, "manifests/"+referrersTag(d), func(_ http.Header, content []byte) error {
-			if d.Algorithm().FromBytes(content) == d { // GitLab treats the tag as a digest, and sends the image itself.
+			if d.Algorithm().FromBytes(content) == d {
+				// GitLab interprets the fallback tag as a digest, and sends the image's own
+				// manifest instead of a list of referrers.
 				return nil
 			}
 			return addReferrers(&all, content)

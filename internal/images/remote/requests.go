@@ -80,7 +80,9 @@ func (u *Endpoint) Manifest(ctx context.Context, repository, reference string, l
 		d = digest.FromBytes(content)
 	case d.Validate() != nil:
 		return wrong(fmt.Sprintf("a manifest with the invalid digest %q", u.redact(string(d), resp.Request.Header)))
-	case d.Algorithm().FromBytes(content) != d && schemaVersion(content) == 1: // The digest excludes the signature.
+	case d.Algorithm().FromBytes(content) != d && schemaVersion(content) == 1:
+		// The digest of a schema 1 manifest excludes the manifest's embedded signature, so this
+		// mismatch does not indicate damage.
 		return wrong("a schema 1 manifest, which is not supported; push the image again with a current client")
 	case d.Algorithm().FromBytes(content) != d:
 		return wrong("a manifest that does not match its digest")
@@ -88,7 +90,8 @@ func (u *Endpoint) Manifest(ctx context.Context, repository, reference string, l
 	return &images.Manifest{Digest: d, MediaType: resp.Header.Get("Content-Type"), Size: int64(len(content)), Content: content}, nil
 }
 
-// schemaVersion returns the only field that all kinds of manifests share, or 0 for other content.
+// schemaVersion returns the schemaVersion field of a manifest, which all manifest formats have. It
+// returns 0 if the content is not a manifest.
 func schemaVersion(content []byte) int {
 	var m struct {
 		SchemaVersion int `json:"schemaVersion"`
@@ -141,8 +144,8 @@ func (u *Endpoint) Blob(ctx context.Context, repository string, d digest.Digest,
 		header.Set("Range", fmt.Sprintf("bytes=%d-", offset))
 	}
 	ctx, stop := context.WithCancelCause(ctx)
-	// Add a timeout, because the transport does not limit the time to read an error body or a token
-	// server's response.
+	// Limit the time until the blob starts to arrive. The transport's own timeouts do not cover
+	// reading the body of an error response or of a token server's response.
 	opening := time.AfterFunc(requestTimeout, func() { stop(context.DeadlineExceeded) })
 	resp, err := u.do(ctx, http.MethodGet, repository, "blobs/"+d.String(), nil, header)
 	if inTime := opening.Stop(); err != nil {

@@ -129,8 +129,9 @@ func (f *Fake) challenge(w http.ResponseWriter, r *http.Request, scope string) {
 	refuse(w, http.StatusUnauthorized, "UNAUTHORIZED")
 }
 
-// lacks reports whether a manifest is missing and the imitated product would respond with the error
-// code in f.MissingTag. Only Harbor uses that code for missing digests as well as tags.
+// lacks reports whether the fake must respond to a request for a manifest with the error code in
+// f.MissingTag. All products send that code for a missing tag. Only Harbor also sends it for a
+// missing digest.
 func (f *Fake) lacks(ctx context.Context, repository, reference string) bool {
 	if images.CheckTag(reference) == nil {
 		_, err := f.Store.Tag(ctx, repository, reference)

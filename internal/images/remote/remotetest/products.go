@@ -14,8 +14,8 @@ import (
 type Product struct {
 	Name    string
 	Sources []string
-	// Unverified names the settings of this entry that Sources do not confirm. Fields with their
-	// zero value are assumptions too.
+	// Unverified names the settings of this Product that the documents in Sources do not confirm.
+	// Settings that are left at their zero value are unconfirmed too, even if they are not named.
 	Unverified string
 
 	BasicAuth bool // the password is sent with each request
