@@ -6,7 +6,8 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// Image describes an image that a delayed tag does not serve yet, for commands and web pages.
+// Image describes an image to which an upstream tag has moved, but that the mirror does not serve
+// under that tag until the delay has passed. Commands and web pages display it.
 type Image struct {
 	Repository string        `json:"repository"`
 	Tag        string        `json:"tag"`

@@ -18,8 +18,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// ErrDamaged means that a tag has no state, and that the list is corrupted. The tag may be new, or
-// its state may be lost.
+// ErrDamaged means that the list of delayed tags is corrupted and has no entry for the requested
+// tag. The tag may be new, or the corruption may have destroyed its entries.
 var ErrDamaged = errors.New(`the list of delayed tags is damaged, and may have lost this tag; "status" shows the remedy`)
 
 // Store keeps the states of tags in db.DelayedList, and is safe for concurrent use.
@@ -64,7 +64,8 @@ func (s *Store) Read(ctx context.Context, repository, tag string) (Stored, error
 	return found, err
 }
 
-// Waiting returns the tags that have candidates, and whose REPOSITORY:TAG begins with prefix.
+// Waiting returns the tags for which a new digest is waiting for the delay to pass. It considers
+// only the tags whose full name, REPOSITORY:TAG, begins with prefix.
 func (s *Store) Waiting(ctx context.Context, prefix string) ([]Stored, error) {
 	list, err := s.list(ctx)
 	if err != nil {
@@ -88,8 +89,9 @@ func (s *Store) list(ctx context.Context) (*store.List, error) {
 	return list, nil
 }
 
-// Write changes the state of a tag from old, which Read has returned, to next. The only digest that
-// next may add to Served is its current digest.
+// Write stores next as the new state of a tag. The argument old is the previous state, as returned
+// by Read. Of the digests in next.Served, only next.Current() may be new, because Write stores no
+// other addition to that list.
 func (s *Store) Write(ctx context.Context, old Stored, next Tag) error {
 	name := func(d digest.Digest) string { return images.Name(old.Repository, old.Name, d) }
 	var entries []format.ListEntry
@@ -113,11 +115,13 @@ func (s *Store) Write(ctx context.Context, old Stored, next Tag) error {
 		return nil
 	}
 	// Use the reserved disk space. A mirror keeps serving on a full disk, so it must still record
-	// which digest a new tag serves, and which candidates upstream has withdrawn.
+	// which digest a new tag serves, and which of the waiting digests upstream has withdrawn.
 	if err := s.records.Append(kv.UseReserve(ctx), db.DelayedList, entries...); err != nil {
 		return err
 	}
-	_, _ = s.list(ctx) // This only refreshes the state that Read returns during a failure.
+	// Read falls back to the last list that was read if the storage fails. Reread the list now, so
+	// that the fallback includes this write. An error does not affect the write.
+	_, _ = s.list(ctx)
 	return nil
 }
 

@@ -15,8 +15,9 @@ import (
 const (
 	// maxServed limits how many served digests a tag remembers.
 	maxServed = 10
-	// maxWaiting limits the candidates of a tag. Beyond the limit, a new candidate replaces the
-	// newest candidate, so that the older candidates still reach the end of their delay.
+	// maxWaiting limits how many digests of one tag can wait for the delay to pass. At the limit, a
+	// new digest replaces the newest waiting digest, so that the older digests still reach the end
+	// of their delay.
 	maxWaiting = 100
 )
 
@@ -42,12 +43,15 @@ type Candidate struct {
 type Availability int
 
 const (
-	Unknown Availability = iota // upstream has failed, or refuses the image
+	// Unknown means that the request to upstream has failed, or that upstream refuses to serve the
+	// image.
+	Unknown Availability = iota
 	Present
 	Deleted
 )
 
-// Observation is the result of a comparison of a tag with upstream.
+// Observation describes what the mirror found when it asked upstream for the current digest of a
+// tag.
 type Observation struct {
 	Time time.Time
 	// Digest is the tag's value upstream. It is empty if the tag is deleted or upstream has failed.
@@ -55,8 +59,8 @@ type Observation struct {
 	TagDeleted bool
 	// IsBlocked reports whether an operator has blocked a digest.
 	IsBlocked func(digest.Digest) bool
-	// Check asks upstream whether it still has a digest. It is called only for a candidate that is
-	// about to be served.
+	// Check asks upstream whether it still has a digest. It is called only for a waiting digest
+	// that is about to be served.
 	Check func(digest.Digest) Availability
 }
 
@@ -73,7 +77,9 @@ func (t Tag) Next(o Observation, delay time.Duration) Tag {
 	t = t.observe(o)
 	t.Waiting = slices.DeleteFunc(slices.Clone(t.Waiting), func(c Candidate) bool { return o.IsBlocked(c.Digest) })
 	if o.Digest == "" {
-		return t // Without the tag's value, a withdrawal of a candidate would go unnoticed.
+		// The tag's digest upstream is unknown, so upstream may have withdrawn any of the waiting
+		// digests. Do not begin to serve one of them.
+		return t
 	}
 	hasUsableImage := t.Current() != "" && !o.IsBlocked(t.Current())
 	for i := len(t.Waiting) - 1; i >= 0; i-- {
@@ -95,8 +101,9 @@ func (t Tag) Next(o Observation, delay time.Duration) Tag {
 	return t
 }
 
-// observe records the tag's value upstream. If the tag has returned to a digest that was served or
-// is waiting, the digests that appeared after that digest count as withdrawn, and are removed.
+// observe updates the state with the digest that the tag now has upstream. A new digest begins to
+// wait. If the tag has returned to a digest that was served or is waiting, the digests that
+// appeared after that digest count as withdrawn, and are removed.
 func (t Tag) observe(o Observation) Tag {
 	position := t.Position(o.Digest)
 	switch {
@@ -117,8 +124,8 @@ func (t Tag) observe(o Observation) Tag {
 	return t
 }
 
-// Serve returns the state in which a digest is served. Only the candidates that appeared after that
-// digest keep waiting.
+// Serve returns a new state in which d is the digest that the tag serves. Of the waiting digests,
+// only those that appeared upstream after d keep waiting.
 func (t Tag) Serve(d digest.Digest) Tag {
 	var next Tag
 	if i := t.Position(d); i >= 0 {

@@ -60,8 +60,8 @@ func (c *Collector) InitCursors(ctx context.Context) {
 func (c *Collector) initCursors(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, lastRunTimeout)
 	defer cancel()
-	// The storage is new if it has no cursor, no shared secret (created by the first server), and
-	// no repository (created by the first manifest).
+	// The storage is new if it has no cursor (the collector's record of its progress), no shared
+	// secret (created by the first server), and no repository (created by the first manifest).
 	found, err := c.records.ReadAll(ctx, db.CollectorCursorKey, db.SharedSecretKey)
 	if err != nil || slices.ContainsFunc(found, func(rec *format.Record) bool { return rec != nil }) {
 		return err
@@ -75,7 +75,8 @@ func (c *Collector) initCursors(ctx context.Context) error {
 	if now.Before(images.ClockFloor) {
 		return nil
 	}
-	// Write the collector's cursor last, because it marks the storage as initialized.
+	// The collector's cursor marks the storage as initialized, so write it only after the trash has
+	// been initialized.
 	if err := c.records.InitTrash(ctx); err != nil {
 		return err
 	}
@@ -317,7 +318,7 @@ func (c *Collector) newLease(holder string) *lease.Lease {
 
 // takeLease tries to take the garbage collection lease, and reports whether this registry may
 // collect garbage now. The lease is not renewed during a run, because concurrent runs are safe and
-// only waste work. The record's timestamp is the time of the renewal.
+// only waste work. The timestamp of the lease's record tells when the lease was last taken.
 func (c *Collector) takeLease(ctx context.Context, l *lease.Lease) (bool, error) {
 	ctx = kv.Reclaim(ctx)
 	rec, err := c.records.Read(ctx, db.CollectorLeaseKey)

@@ -11,7 +11,7 @@ import (
 // Options configure background garbage collection. The zero value of each field selects its
 // default.
 type Options struct {
-	// Rate is the maximum number of reviews per second. Default: unlimited.
+	// Rate is the maximum number of reviews (checks of one object) per second. Default: unlimited.
 	Rate int
 	// Window returns how much longer garbage may be collected, or 0 outside of a collection window.
 	// An unfinished run continues in the next window. Default: always.

@@ -45,8 +45,10 @@ func (c *Collector) WeightedGarbage(ctx context.Context, weight Weight) (Garbage
 	return c.garbage(ctx, weight, db.MaxShortHashes, true)
 }
 
-// garbage measures unreferenced data in partitions of about partitionReviews reviews. Unless the
-// result must be exact, it measures only the first partition and extrapolates.
+// garbage measures unreferenced data by examining the objects that have a pending review (a
+// scheduled check for garbage). To limit memory, it splits the objects by hash into partitions of
+// about partitionReviews reviews each. If exact is false, it measures only the first partition and
+// extrapolates.
 func (c *Collector) garbage(ctx context.Context, weight Weight, partitionReviews int, exact bool) (Garbage, error) {
 	pending := 0
 	if err := c.EachPendingReview(ctx, nil, func(db.Review) error { pending++; return nil }); err != nil {
@@ -95,8 +97,8 @@ type garbageSum struct {
 	orphans map[string]map[digest.Digest]bool
 }
 
-// firstInPart returns a function that reports whether a name belongs to the given partition and is
-// seen for the first time.
+// firstInPart returns a filter for names. The filter accepts a name only if the name's hash falls
+// into the partition with the number part, and only the first time that it sees the name.
 func (w *garbageSum) firstInPart(part int) func(name string) bool {
 	known := make(map[db.ShortHash]bool)
 	return func(name string) bool {
@@ -109,7 +111,9 @@ func (w *garbageSum) firstInPart(part int) func(name string) bool {
 	}
 }
 
-// addDeletedManifests adds the manifests that are deleted and still have their content.
+// addDeletedManifests adds the sizes of the deleted manifests that can still be restored to the
+// garbage total. It considers only the manifests whose hash falls into the partition with the
+// number part.
 func (w *garbageSum) addDeletedManifests(ctx context.Context, part int) error {
 	first := w.firstInPart(part)
 	manifests := w.manifestReader(ctx, func(review db.Review, rec *format.Record) {
@@ -174,7 +178,8 @@ type suspect struct {
 	needed bool
 }
 
-// addBlobs adds the reviewed blobs that no image needs to the garbage total.
+// addBlobs examines the blobs that the given reviews (scheduled checks for garbage) name, and adds
+// the blobs that no image needs to the garbage total.
 func (w *garbageSum) addBlobs(ctx context.Context, reviews []db.Review) error {
 	keys := make([]string, len(reviews))
 	for i, review := range reviews {
@@ -212,9 +217,10 @@ func (w *garbageSum) addBlobs(ctx context.Context, reviews []db.Review) error {
 	return err
 }
 
-// examineNextLinks examines the next repository of each suspect (a blob that may be garbage), and
-// removes that repository from suspect.links. It marks the suspect as needed if a manifest of the
-// repository refers to the blob, or may be about to.
+// examineNextLinks checks one repository for each suspect (a blob that may be garbage). It takes
+// that repository from the front of suspect.links, the repositories that contain the blob and have
+// not been checked yet. It marks the suspect as needed if a manifest of the repository refers to
+// the blob, or may be about to.
 func (w *garbageSum) examineNextLinks(ctx context.Context, suspects []*suspect) error {
 	keys := make([]string, len(suspects))
 	for i, c := range suspects {
@@ -229,7 +235,8 @@ func (w *garbageSum) examineNextLinks(ctx context.Context, suspects []*suspect) 
 	for i, c := range suspects {
 		link := c.links[0]
 		c.links = c.links[1:]
-		// The manifest of a recently pushed blob may still arrive.
+		// A blob counts as in use if it was pushed within the last hour and nothing has referred to
+		// it since, because the client may still push its manifest.
 		inUse := link.Timestamp.Time().Add(timescale.Hour).After(w.now) && !referencedSince(backrefs[i], link.Timestamp)
 		if !inUse && backrefs[i].Len() > 0 {
 			u, err := w.db.ManifestUsesExcept(ctx, link.Name, c.digest, w.orphans[link.Name])
@@ -260,8 +267,9 @@ func referencedSince(backrefs *store.List, ts format.Timestamp) bool {
 const (
 	// measureInterval is how often a registry measures garbage for its metrics.
 	measureInterval = 6 * timescale.Hour
-	// maxMeasured is the approximate number of reviews that are read to measure garbage for the
-	// metrics.
+	// maxMeasured limits the cost of measuring garbage for the metrics. The measurement examines
+	// about this many of the objects that await a check by garbage collection, and extrapolates to
+	// the rest.
 	maxMeasured = 20_000
 )
 

@@ -23,8 +23,10 @@ import (
 // even if clients keep deleting manifests.
 func (r *collection) collectNow(ctx context.Context) error {
 	r.immediate = true
-	// Read the reviews only to advance the logical clock. The start time is then later than all
-	// earlier deletions, even if the registry that wrote them has a clock that is ahead.
+	// Every deletion schedules a review (a check for garbage), and reading a review advances the
+	// logical clock past its timestamp. Read the reviews only for that effect. The start time is
+	// then later than all earlier deletions, even if the registry that wrote them has a clock that
+	// is ahead.
 	if err := r.eachPendingReview(ctx, nil, func(db.Review) error { return nil }); err != nil {
 		return err
 	}
@@ -58,7 +60,9 @@ func (r *collection) collectNow(ctx context.Context) error {
 		_, err = p.removeBlob(ctx, review.Digest)
 		return r.countPurged(p, review, err)
 	})
-	if err != nil || r.only != nil { // quotas count neither unlinked blobs nor uploads
+	// Only FreeQuota limits a run to certain repositories. It can stop here, because neither
+	// uploads nor blobs that belong to no repository count towards a quota.
+	if err != nil || r.only != nil {
 		return err
 	}
 	err = r.eachReview(ctx, db.ReviewBlob, func(review db.Review) error {
@@ -77,7 +81,8 @@ func (r *collection) collectNow(ctx context.Context) error {
 	})
 }
 
-// eachReview calls f once for each pending review of a kind, unless its object is certainly in use.
+// eachReview calls f once for each pending review (a scheduled check for garbage) of the given
+// kind. It skips the reviews whose blob or manifest is certainly still in use.
 func (r *collection) eachReview(ctx context.Context, kind db.ReviewKind, f func(db.Review) error) error {
 	clear(r.seen)
 	batch := &batcher{process: func(reviews []db.Review) error {
@@ -107,7 +112,8 @@ func (r *collection) eachReview(ctx context.Context, kind db.ReviewKind, f func(
 }
 
 // awaitsManifest reports whether a blob was pushed recently and no manifest of the repository has
-// referred to it since. It adds such a blob to Result.Awaited.
+// referred to it since. The client may still push that manifest, so the blob must be kept, and is
+// added to Result.Awaited.
 func (r *collection) awaitsManifest(ctx context.Context, review db.Review) (bool, error) {
 	until, err := r.db.AwaitedUntil(ctx, review.Repository, review.Digest, r.records.ListEverywhere)
 	if err != nil || until.IsZero() {
@@ -120,7 +126,9 @@ func (r *collection) awaitsManifest(ctx context.Context, review db.Review) (bool
 	return true, err
 }
 
-// countPurged adds the result of a purge to the result of the garbage collection run.
+// countPurged adds what p has removed to the counters of the garbage collection run, and resets
+// p.result. It returns err, the error of the removal, unless err is ErrPushInProgress. In that case
+// it counts the object as postponed and returns nil.
 func (r *collection) countPurged(p *purge, review db.Review, err error) error {
 	if errors.Is(err, ErrPushInProgress) {
 		r.Postponed++
@@ -150,10 +158,12 @@ func (r *collection) staysRestorable(ctx context.Context, repository string, d d
 	return r.spared(ctx, repository, d, rec)
 }
 
-// spared reports whether a manifest keeps its grace period although the run ignores grace periods.
-// This applies to manifests that a retention rule deleted: no user chose to delete them, so their
-// owner needs time to notice. It also applies to images that an environment reports as running, and
-// to manifests that were deleted during the run.
+// spared reports whether a deleted manifest must stay restorable even in a run that ignores grace
+// periods. There are three such cases:
+//   - A retention rule deleted the manifest, and r.sparesExpired is set. No user chose this
+//     deletion, so the owner needs time to notice it.
+//   - An environment, such as a Kubernetes cluster, reports the image as running.
+//   - The manifest was deleted during the run.
 func (r *collection) spared(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (bool, error) {
 	if r.deletedMeanwhile(rec) {
 		return true, nil
@@ -161,8 +171,8 @@ func (r *collection) spared(ctx context.Context, repository string, d digest.Dig
 	if !db.Restorable(rec) || !r.db.RestorableUntil(rec).After(r.now) {
 		return false, nil
 	}
-	// Only immediate garbage collection keeps running images. A purge, which also calls this
-	// method, removes them.
+	// Both immediate garbage collection and purges call this method. Garbage collection keeps an
+	// image that is reported as running, whereas a purge removes it.
 	if r.immediate {
 		if runs, err := r.running.Protects(ctx, r.images, repository, d); err != nil || runs {
 			return runs, err
@@ -174,12 +184,14 @@ func (r *collection) spared(ctx context.Context, repository string, d digest.Dig
 	if db.Expired(rec) {
 		return true, nil
 	}
-	by, _, err := r.images.DeletedBy(ctx, repository, d, rec) // earlier releases named the rule only in the tags
+	// Earlier releases did not mark the manifest's record when a retention rule deleted it. They
+	// named the rule only in the manifest's tags, so look there too.
+	by, _, err := r.images.DeletedBy(ctx, repository, d, rec)
 	return db.IsRuleActor(by), err
 }
 
-// deletedMeanwhile reports whether another request has deleted a manifest, or has begun to, since
-// collectNow started.
+// deletedMeanwhile reports whether another request has deleted the manifest rec, or has begun to
+// delete it, after this run started its immediate collection (collectNow).
 func (r *collection) deletedMeanwhile(rec *format.Record) bool {
 	if r.start == 0 || rec == nil || rec.Mtime <= r.start || r.removedManifests[rec.Name] {
 		return false
@@ -187,9 +199,10 @@ func (r *collection) deletedMeanwhile(rec *format.Record) bool {
 	return rec.State == format.StateDeleted || rec.State == format.StateDeleting
 }
 
-// sparedTag reports whether the manifest d must be kept so that the tag t, which a retention rule
-// deleted, can be restored. This case arises because a rule deletes only the tag, not the manifest,
-// as long as an index needs the manifest.
+// sparedTag reports whether the manifest d must be kept so that the tag t can be restored. That is
+// the case if t pointed to d until a retention rule deleted t, less than a grace period ago. A
+// manifest can outlive its expired tag because a rule deletes only the tag while an index still
+// lists the manifest.
 func (r *collection) sparedTag(t *db.Tag, d digest.Digest) bool {
 	expired := t.Digest == "" && db.IsRuleActor(t.By) && len(t.History) > 0 && t.History[0].Digest == d
 	return r.sparesExpired && expired && t.Set.Add(r.opt.Grace).After(r.now)

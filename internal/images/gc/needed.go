@@ -11,30 +11,34 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// This file is the fast path for reviews. Every pushed object is reviewed once, and nearly all of
-// them are still referenced. Confirming that takes a few small reads, so the reads of many reviews
-// are batched.
+// This file is the fast path for reviews, the scheduled checks of whether an object is garbage.
+// Every pushed object is reviewed once, and nearly all of them are still referenced. Confirming
+// that takes a few small reads, so the reads of many reviews are batched.
 
 const (
-	// reviewBatch is the number of reviews whose reads are batched.
+	// reviewBatch is the number of reviews (checks for garbage) whose records are read together.
 	reviewBatch = 128
 	// maxBackrefsRead limits how many back-references of one object the fast path follows. It
 	// follows the newest back-references first.
 	maxBackrefsRead = 4
 )
 
-// subject is the blob or manifest that a review examines, together with its back-references.
+// subject is the blob or manifest that garbage collection is checking, together with its
+// back-references. It is unrelated to the subject of an OCI referrer.
 type subject struct {
 	record, list string
 	kind         db.ReviewKind
 	repository   string
 	digest       digest.Digest
-	backrefs     []string // keys of the records that may refer to the subject
-	tags         []string // for each back-reference, the tag's name, or "" for a manifest
+	// backrefs holds the keys of the manifests and tags that may refer to this object.
+	backrefs []string
+	// tags is parallel to backrefs. It holds the tag's name if the back-reference comes from a tag,
+	// and "" if it comes from a manifest.
+	tags []string
 }
 
-// countReviews adds the number of reviews in an hour to the total that the progress report shows.
-// It ignores errors, because runHour will report them.
+// countReviews adds the number of reviews (scheduled checks for garbage) of the given hour to the
+// total that the progress report shows. It ignores errors, because runHour will report them.
 func (r *collection) countReviews(ctx context.Context, hour int64) {
 	for shard := range db.ReviewShards {
 		if list, err := r.records.ListEverywhere(ctx, db.ReviewList(hour, shard)); err == nil {
@@ -43,7 +47,7 @@ func (r *collection) countReviews(ctx context.Context, hour int64) {
 	}
 }
 
-// reviewAll executes reviews that are due.
+// reviewAll executes the given reviews (scheduled checks for garbage), which must be due.
 func (r *collection) reviewAll(ctx context.Context, due []db.Review) error {
 	needed := r.areNeeded(ctx, due)
 	for i, review := range due {
@@ -64,9 +68,9 @@ func (r *collection) reviewAll(ctx context.Context, due []db.Review) error {
 	return nil
 }
 
-// areNeeded reports which reviews can be skipped because their subject is still referenced. It is
-// conservative: it skips a review only if all groups have the same records and none of these
-// records is marked for deletion.
+// areNeeded reports, for each review (a scheduled check for garbage), whether its blob or manifest
+// is certainly still referenced, so that the review can be skipped. It is conservative: it reports
+// true only if all groups have the same records and none of these records is marked for deletion.
 func (r *collection) areNeeded(ctx context.Context, reviews []db.Review) []bool {
 	needed := make([]bool, len(reviews))
 	subjects := make([]*subject, len(reviews))
@@ -86,7 +90,9 @@ func (r *collection) areNeeded(ctx context.Context, reviews []db.Review) []bool 
 	}
 	found, err := r.records.ReadSame(ctx, records, lists)
 	if err != nil {
-		return needed // the full review will report the error
+		// Skip no review. The caller then executes each review individually, which reports the
+		// error.
+		return needed
 	}
 	records = records[:0]
 	for _, s := range subjects {
@@ -117,15 +123,17 @@ func (r *collection) areNeeded(ctx context.Context, reviews []db.Review) []bool 
 	return needed
 }
 
-// findBackrefs collects the newest back-references of the subject. It ignores tags if the subject
-// is a link, because a tag cannot refer to a blob.
+// findBackrefs fills s.backrefs and s.tags with the newest back-references in list. If the object
+// is a blob, it ignores back-references from tags, because a tag cannot refer to a blob.
 func (s *subject) findBackrefs(list *store.List) {
 	for e := range list.ByAge() {
 		d, tag, err := db.ParseBackref(e.Name)
 		if err != nil || e.Dropped() || tag != "" && s.kind != db.ReviewManifest {
 			continue
 		}
-		if tag == images.DigestTag(s.digest) { // a manifest's own digest tag may not keep it alive
+		if tag == images.DigestTag(s.digest) {
+			// A tag that is named after the manifest's digest (sha256-DIGEST) is usually deleted
+			// with the manifest, so it does not prove that the manifest is needed.
 			continue
 		}
 		if len(s.backrefs) == maxBackrefsRead {

@@ -46,9 +46,9 @@ func (r *collection) removeOrphanedNames(ctx context.Context, from, to time.Time
 	return nil
 }
 
-// removeOrphanedNamesOf examines each tag in the back-references of the reviewed manifest. If the
-// tag does not exist, but has an entry in the tag list that was added before until, the entry is
-// removed.
+// removeOrphanedNamesOf removes stale entries from the tag list of a repository. It examines the
+// tags in the back-references of the manifest that review names. It removes a tag's entry if the
+// tag does not exist and the entry was added before the time until.
 func (r *collection) removeOrphanedNamesOf(ctx context.Context, review db.Review, until format.Timestamp) error {
 	backrefs, err := r.records.List(ctx, db.BackrefList(review.Repository, review.Digest))
 	if err != nil {

@@ -10,9 +10,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// EachPendingReview calls f for each review of the given kinds (nil for all) that no run has
-// executed yet. Duplicates are possible. It holds at most one list of reviews in memory, because a
-// list can have a hundred thousand entries while a large registry is imported.
+// EachPendingReview calls f for each review (scheduled check for garbage) of the given kinds (nil
+// for all) that no run has executed yet. Duplicates are possible. It holds at most one list of
+// reviews in memory, because a list can have a hundred thousand entries while a large registry is
+// imported.
 func (c *Collector) EachPendingReview(ctx context.Context, kinds []db.ReviewKind, f func(db.Review) error) error {
 	return (&collection{Collector: c, now: c.opt.Now()}).eachPendingReview(ctx, kinds, f)
 }
@@ -49,10 +50,13 @@ func (r *collection) eachPendingReview(ctx context.Context, kinds []db.ReviewKin
 	return nil
 }
 
-// eachReviewDueIn calls f for the reviews of the given kinds that are due in an hour.
+// eachReviewDueIn calls f for the reviews (scheduled checks for garbage) of the given kinds that
+// are due in the given hour.
 func (r *collection) eachReviewDueIn(ctx context.Context, hour int64, kinds []db.ReviewKind, f func(db.Review) error) error {
 	scan := r.records.ScanList
-	if r.immediate { // the run appends to these lists while it reads them
+	// An immediate run schedules new reviews while it reads these lists. Use a scan that ignores
+	// the entries that are added in the meantime.
+	if r.immediate {
 		scan = r.records.ScanSnapshot
 	}
 	for _, list := range db.ReviewLists(hour) {
@@ -75,7 +79,8 @@ func (r *collection) eachReviewDueIn(ctx context.Context, hour int64, kinds []db
 	return nil
 }
 
-// batcher collects reviews, so that the records of many reviews are read with one request.
+// batcher collects reviews (scheduled checks for garbage), so that the records of many reviews are
+// read with one request.
 type batcher struct {
 	process func([]db.Review) error
 	reviews []db.Review
@@ -89,7 +94,7 @@ func (b *batcher) add(review db.Review) error {
 	return b.flush()
 }
 
-// flush processes the remaining reviews.
+// flush passes the reviews that have been collected so far to b.process, and starts a new batch.
 func (b *batcher) flush() error {
 	reviews := b.reviews
 	b.reviews = b.reviews[:0]
@@ -99,7 +104,9 @@ func (b *batcher) flush() error {
 	return b.process(reviews)
 }
 
-// manifestReader returns a batcher that calls f with the record of each reviewed manifest.
+// manifestReader returns a batcher for reviews (scheduled checks for garbage) of manifests. The
+// batcher reads the manifests' records in batches, and calls f with each review and its manifest's
+// record.
 func (c *Collector) manifestReader(ctx context.Context, f func(db.Review, *format.Record)) *batcher {
 	return &batcher{process: func(reviews []db.Review) error {
 		keys := make([]string, len(reviews))
@@ -114,8 +121,9 @@ func (c *Collector) manifestReader(ctx context.Context, f func(db.Review, *forma
 	}}
 }
 
-// Pending counts the reviews that are not due yet. If found is not nil, Pending also reads their
-// objects, and calls found for each restorable manifest and unfinished upload.
+// Pending counts the reviews (scheduled checks for garbage) that are not due yet. If found is not
+// nil, Pending also reads their objects, and calls found for each restorable manifest and
+// unfinished upload.
 func (c *Collector) Pending(ctx context.Context, found func(Decision)) (reviews int, first, last time.Time, err error) {
 	r := &collection{Collector: c, report: found, seen: make(map[string]bool), now: c.opt.Now()}
 	manifests := c.manifestReader(ctx, func(review db.Review, rec *format.Record) {
@@ -150,8 +158,8 @@ func (c *Collector) Pending(ctx context.Context, found func(Decision)) (reviews 
 	return reviews, first, last, manifests.flush()
 }
 
-// LastReviewDue returns when the last pending review becomes due, or the zero time if all reviews
-// are due. Unlike Pending, it stops at the first review that it finds.
+// LastReviewDue returns when the last pending review (scheduled check for garbage) becomes due, or
+// the zero time if all reviews are due. Unlike Pending, it stops at the first review that it finds.
 func (c *Collector) LastReviewDue(ctx context.Context) (time.Time, error) {
 	r, found := &collection{Collector: c, now: c.opt.Now()}, errors.New("found a review")
 	for hour := c.db.NextReviewHour(); hour > db.HourOf(r.now); hour-- {
@@ -165,7 +173,8 @@ func (c *Collector) LastReviewDue(ctx context.Context) (time.Time, error) {
 	return time.Time{}, nil
 }
 
-// reportUnfinished reports an upload as kept if a client can still continue it.
+// reportUnfinished reports the upload that review names to the caller, with the decision Kept, if a
+// client can still resume that upload.
 func (r *collection) reportUnfinished(ctx context.Context, review db.Review) error {
 	rec, err := r.records.Read(ctx, db.UploadKey(review.Name))
 	if err == nil && rec != nil && rec.State == format.StateOpen {

@@ -91,8 +91,8 @@ func (c *Collector) Purge(ctx context.Context, request Purge) (done Purged, err 
 	if link == nil {
 		return done, p.absentManifest(ctx)
 	}
-	// Continue even if the link is a tombstone, because an earlier purge may have been interrupted
-	// after removing the link.
+	// Continue even if the blob's link to the repository is already a tombstone. An earlier purge
+	// may have been interrupted after it removed the link, but before it removed the content.
 	user, err := p.blob(ctx, request.Digest)
 	if err == nil && user != "" {
 		err = &images.InUseError{Digest: request.Digest, User: user}
@@ -100,9 +100,10 @@ func (c *Collector) Purge(ctx context.Context, request Purge) (done Purged, err 
 	return p.result, err
 }
 
-// absentManifest returns the error for a digest that the repository does not have. If garbage
-// collection has erased such a manifest, it marks the manifest as purged, because backups still
-// contain it.
+// absentManifest returns the error for a purge of a digest that the repository does not have. If
+// the digest belongs to a manifest that garbage collection has already erased, absentManifest also
+// marks the manifest's tombstone as purged. Backups still contain the manifest, and the mark keeps
+// an import from restoring it.
 func (p *purge) absentManifest(ctx context.Context) error {
 	name, key := images.Name(p.request.Repository, "", p.request.Digest), db.ManifestKey(p.request.Repository, p.request.Digest)
 	rec, err := p.records.ReadEverywhere(ctx, key)
@@ -230,7 +231,9 @@ func (p *purge) eraseManifest(ctx context.Context, rec *format.Record) ([]db.Ref
 		return nil, err
 	}
 	doc, err := p.db.ParseManifest(content, m.MediaType)
-	if errors.Is(err, db.ErrManifestInvalid) { // the validation rules have changed since the push
+	if errors.Is(err, db.ErrManifestInvalid) {
+		// The manifest was accepted when it was pushed, but the validation rules have changed
+		// since. Purge it anyway, as if it referred to nothing.
 		doc = &db.Document{}
 	} else if err != nil {
 		return nil, err
@@ -276,8 +279,8 @@ func (p *purge) eraseManifest(ctx context.Context, rec *format.Record) ([]db.Ref
 	})
 }
 
-// scheduleReferrers schedules reviews of the manifest's referrers, so that garbage collection
-// removes them.
+// scheduleReferrers asks garbage collection to check the referrers of the purged manifest, so that
+// they are removed too.
 func (p *purge) scheduleReferrers(ctx context.Context) error {
 	referrers, err := p.records.List(ctx, db.ReferrersList(p.request.Repository, p.request.Digest))
 	if err != nil {
@@ -337,7 +340,8 @@ func (p *purge) delete(ctx context.Context) error {
 // repository has the blob. If a manifest still needs the blob, the result user names that manifest.
 func (p *purge) blob(ctx context.Context, d digest.Digest) (user string, err error) {
 	repository := p.request.Repository
-	// Schedule a review, so that garbage collection completes the purge if it is interrupted.
+	// Schedule a review (a later check by garbage collection) of the blob in this repository, so
+	// that garbage collection completes the purge if it is interrupted.
 	if err := p.db.ScheduleReviews(ctx, p.records.Now(), db.Review{Kind: db.ReviewLink, Repository: repository, Digest: d}); err != nil {
 		return "", err
 	}
@@ -348,8 +352,10 @@ func (p *purge) blob(ctx context.Context, d digest.Digest) (user string, err err
 	return user, err
 }
 
-// markPurged marks an existing tombstone as purged. Otherwise, an undelete could restore a link
-// that was removed before the purge, if another repository still has the blob.
+// markPurged marks the record with the given key as purged, if that record is already a tombstone.
+// This matters for a blob that was removed from the repository before the purge: without the mark,
+// an undelete could add the blob to the repository again as long as another repository still has
+// its content.
 func (p *purge) markPurged(ctx context.Context, key string) error {
 	rec, err := p.records.ReadEverywhere(ctx, key)
 	if err != nil || rec == nil || rec.State != format.StateTombstone {
@@ -368,7 +374,10 @@ func (p *purge) markPurged(ctx context.Context, key string) error {
 	return p.records.Write(ctx, marked)
 }
 
-// removeBlob is like purge.blob, but does not schedule a review.
+// removeBlob removes a blob from the repository, and removes the blob's content if no other
+// repository has it. If the blob is still needed, it stays, and the result user names what needs
+// it. Unlike purge.blob, removeBlob does not ask garbage collection to finish an interrupted
+// removal.
 func (p *purge) removeBlob(ctx context.Context, d digest.Digest) (user string, err error) {
 	repository := p.request.Repository
 	user, err = p.condemnAndErase(ctx, db.LinkKey(repository, d), func() (db.Uses, error) {
@@ -444,8 +453,8 @@ func (p *purge) removeContent(ctx context.Context, d digest.Digest) error {
 	return nil
 }
 
-// mayReturn reports whether an undelete may still restore a removed link. If so, the link's blob
-// must be kept.
+// mayReturn reports whether an undelete may still restore a removed link, the record that makes a
+// blob part of a repository. If so, the blob must be kept.
 func (p *purge) mayReturn(link *format.Record) bool {
 	return (p.evicts || p.only != nil) && link.Attrs[db.AttrPurged] == nil && p.db.RestorableUntil(link).After(p.now)
 }
@@ -458,8 +467,10 @@ func userName(user string) string {
 	return user
 }
 
-// currentUses reads a back-reference list from all groups and searches it for a live reference. It
-// ignores old back-references whose reference was never written.
+// currentUses reads a back-reference list from all groups, and returns the first entry that still
+// needs the object in u.Current. The callback needs looks up the record that an entry names, and
+// reports whether that record needs the object. A recent entry whose record may not have been
+// written yet is returned in u.Pending. An old entry without a record is ignored.
 func (p *purge) currentUses(ctx context.Context, list string, needs func(user string) (*format.Record, bool, error)) (u db.Uses, err error) {
 	l, err := p.records.ListEverywhere(ctx, list)
 	if err != nil {
@@ -490,7 +501,9 @@ func (p *purge) currentUses(ctx context.Context, list string, needs func(user st
 var ErrPushInProgress = errors.New("a push or undelete that needs a blob may be in progress")
 
 // condemnAndErase permanently removes an unreferenced record from all groups. It condemns the
-// record, checks the back-references again, and then erases the record.
+// record (marks it for deletion), calls find to check the back-references again, and then erases
+// the record. If the record is still referenced, it stays, and the result user names what refers to
+// it.
 func (p *purge) condemnAndErase(ctx context.Context, key string, find func() (db.Uses, error)) (user string, err error) {
 	unused := func() (bool, error) {
 		u, err := find()
@@ -521,8 +534,9 @@ func (p *purge) condemnAndErase(ctx context.Context, key string, find func() (db
 	return user, err
 }
 
-// erase replaces a record with a tombstone in all groups and removes its content. It fails with
-// db.ErrConflict unless the given predicate accepts the current record.
+// erase replaces a record with a tombstone in all groups and removes its content. It first rereads
+// the record, and fails with db.ErrConflict if the record is missing or the callback "is" returns
+// false for it.
 func (p *purge) erase(ctx context.Context, key string, is func(rec *format.Record) bool) error {
 	rec, err := p.records.ReadEverywhere(ctx, key)
 	if err != nil {
@@ -539,7 +553,9 @@ func (p *purge) erase(ctx context.Context, key string, is func(rec *format.Recor
 	if err := p.images.ListPurge(ctx, gone); err != nil {
 		return err
 	}
-	if p.gentle && !rec.Content.Empty() { // discard first, or a crash would leak the content
+	// Add the content to the trash before removing the record. In the opposite order, a crash
+	// between the two steps would leak the content.
+	if p.gentle && !rec.Content.Empty() {
 		if err := p.records.Discard(ctx, rec.Content, rec.Name); err != nil {
 			return err
 		}

@@ -52,7 +52,9 @@ func (c *Collector) ApplyRetention(ctx context.Context, dry bool, report func(Ex
 		}
 		return c.retainUnlessPaused(ctx, report)
 	}
-	_ = c.images.StorePulls(ctx) // a preview is still useful without the pulls of the last second
+	// Store the pull times that this process still holds in memory. Ignore an error, because a dry
+	// run is still useful without the pulls of the last second.
+	_ = c.images.StorePulls(ctx)
 	return c.dryRun(func(scratch *Collector) error { return scratch.retain(ctx, scratch.records.List, report) })
 }
 
@@ -78,8 +80,8 @@ func (c *Collector) retainEverywhere(ctx context.Context, report func(Expired)) 
 			return nil, err
 		}
 		list, err := c.records.ListEverywhere(ctx, name)
-		// Every group has answered, although a replica of the list is unreadable, so fall back to a
-		// majority read.
+		// This error means that every group has answered, but that one replica of the list is
+		// unreadable. Use the list as a majority of the groups has it.
 		if kv.IsUnreadable(err) {
 			return c.records.List(ctx, name)
 		}
@@ -168,8 +170,9 @@ func (r *retainer) run(ctx context.Context) (err error) {
 // maxConcurrentTags limits how many tags are read at the same time.
 const maxConcurrentTags = 16
 
-// readCandidates fills r.tags. Attached and immutable tags are not candidates, so a rule that keeps
-// the newest tags does not count them either.
+// readCandidates fills r.tags with the tags that the retention rules may delete. It omits immutable
+// tags and attached tags (such as cosign signatures), so these tags do not count towards the number
+// of newest tags that a rule keeps.
 func (r *retainer) readCandidates(ctx context.Context) error {
 	list, err := r.records.List(ctx, db.TagsList(r.repository))
 	if err != nil {
@@ -215,7 +218,8 @@ func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err erro
 	}
 	for _, e := range policy.Expire(r.rules, tags, r.now) {
 		c := r.tags[e.Name]
-		if c.Set.After(c.pushed) && r.now.Sub(c.Set) < r.opt.Grace { // undeleted, or changed since it was listed
+		// Keep a tag that was recently undeleted, or that has changed since the tag list was read.
+		if c.Set.After(c.pushed) && r.now.Sub(c.Set) < r.opt.Grace {
 			continue
 		}
 		if e.Pulled > 0 {
@@ -249,7 +253,9 @@ func (r *retainer) lastUse(ctx context.Context, d digest.Digest) (time.Time, err
 // lastPull returns the latest time at which a manifest may have been pulled, or zero if it never
 // was.
 func (r *retainer) lastPull(ctx context.Context, d digest.Digest) (time.Time, error) {
-	if r.pulled.Damaged() { // the list may lack any pull
+	if r.pulled.Damaged() {
+		// The damaged list of pull times may have lost a pull of this manifest, so assume that the
+		// manifest was pulled just now.
 		return r.now, nil
 	}
 	last, err := r.images.LastPullIn(ctx, r.pulled, r.repository, d)
@@ -290,12 +296,13 @@ func (r *retainer) expire(ctx context.Context, d digest.Digest, tags []Expired) 
 		if err != nil {
 			return err
 		}
-		// A push by digest is a use of the image. It may also be the first step of the push of an
-		// index.
+		// Do not delete a manifest that was recently pushed by digest. Such a push counts as a use
+		// of the image, and the client may be about to push an index that lists the manifest.
 		repushed, untagged := r.now.Sub(h.Repushed.Time()), policy.Untagged(r.rules)
 		switch {
 		case h.Holder != "":
-		case untagged != nil && repushed < untagged.Untagged: // the rule for untagged manifests deletes the manifest later
+		case untagged != nil && repushed < untagged.Untagged:
+			// Delete only the tags. The rule for untagged manifests deletes the manifest later.
 		case repushed < db.PendingUseTimeout:
 			return nil
 		default:
@@ -361,8 +368,8 @@ func (r *retainer) deleteUnlessUsed(
 		}
 		if expiring[tag] {
 			// Check whether the tag was pushed again. If this read misses a concurrent push,
-			// nothing is lost: the manifest is already marked for deletion, so that push writes the
-			// manifest again.
+			// nothing is lost, because the push finds the manifest marked for deletion and writes
+			// the manifest again.
 			if renewed, err := r.renewed(ctx, tag); err != nil || !renewed {
 				return cmp.Or(err, r.db.CheckDeletable(r.repository, tag))
 			}
@@ -423,8 +430,9 @@ func (r *retainer) deleteUntagged(ctx context.Context) error {
 	return nil
 }
 
-// untaggedSince returns the latest time at which a manifest may have been pushed, pulled, or
-// tagged. It is zero if anything keeps the manifest.
+// untaggedSince returns the time from which the age of an untagged manifest is measured: the latest
+// time at which it may have been pushed, pulled, or tagged. It returns the zero time if the
+// manifest must not be deleted, for example because a tag or an index still refers to it.
 func (r *retainer) untaggedSince(ctx context.Context, d digest.Digest, rec *format.Record) (since time.Time, err error) {
 	if !db.Visible(rec) {
 		return since, nil
@@ -440,7 +448,8 @@ func (r *retainer) untaggedSince(ctx context.Context, d digest.Digest, rec *form
 		return since, nil
 	}
 	m, err := db.DescribeManifest(d, rec)
-	if err != nil || m.Subject != "" { // the subject may still be pushed
+	// Keep a referrer, because a client may still push the image that it is attached to.
+	if err != nil || m.Subject != "" {
 		return since, err
 	}
 	// Add Options.Renewal to the record's Mtime, because a repeated push within that interval may

@@ -13,8 +13,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// reviewRemoval deletes the record that describes the removal of a repository, once nothing of the
-// repository can be restored any more.
+// reviewRemoval cleans up after a deleted repository. Once nothing of the repository can be
+// restored any more, it deletes the record that describes the repository's removal, and the list of
+// what was removed.
 func (r *collection) reviewRemoval(ctx context.Context, review db.Review) error {
 	rec, err := r.records.ReadEverywhere(ctx, db.RemovalKey(review.Repository))
 	if err != nil {
@@ -37,9 +38,10 @@ func (r *collection) reviewRemoval(ctx context.Context, review db.Review) error 
 	return r.records.RemoveList(ctx, db.RemovedList(review.Repository, review.Name))
 }
 
-// usesEverywhere reads a back-reference list from all groups and searches it, newest first, for a
-// live reference. lookUp returns the record that a back-reference names, and reports whether that
-// record still needs the object.
+// usesEverywhere reads a back-reference list from all groups, and searches it, newest first, for an
+// entry that still needs the object. The callback lookUp returns the record that an entry names,
+// and reports whether that record needs the object. Such an entry is returned in u.Current. An
+// entry that may soon need the object, after a push or an undelete, is returned in u.Pending.
 func (r *collection) usesEverywhere(ctx context.Context, list string, lookUp func(user string) (*format.Record, bool, error)) (u db.Uses, err error) {
 	l, err := r.records.ListEverywhere(ctx, list)
 	if err != nil {
@@ -103,7 +105,9 @@ func (r *collection) reviewLink(ctx context.Context, review db.Review) error {
 		return err
 	}
 	if u.Current != "" {
-		return nil // a condemned link is still served, and the next push revives it
+		// A manifest needs the blob, so keep the link. If the link is already marked for deletion,
+		// the mark can stay: the blob is still served, and the next push removes the mark.
+		return nil
 	}
 	pushed, err := r.pushedLately(ctx, review)
 	switch {
@@ -119,7 +123,8 @@ func (r *collection) reviewLink(ctx context.Context, review db.Review) error {
 	}
 	r.Links++
 	r.reportDecision(Removed, review, 0, time.Time{})
-	// Schedule a review of the blob itself, because this may have been its last link.
+	// This repository may have been the last one that contained the blob, so schedule a review (a
+	// check for garbage) of the blob itself.
 	if err := r.db.ScheduleReviews(ctx, r.records.Now(), db.Review{Kind: db.ReviewBlob, Digest: review.Digest}); err != nil {
 		return err
 	}
@@ -130,7 +135,8 @@ func (r *collection) reviewLink(ctx context.Context, review db.Review) error {
 }
 
 // pushedLately reports whether a blob was recently pushed to a repository that already had it. Such
-// a push renews the blob's back-reference, but not the link.
+// a push does not rewrite the record that links the blob to the repository. It only renews the
+// blob's back-reference to the repository, so pushedLately checks the time of that back-reference.
 func (r *collection) pushedLately(ctx context.Context, review db.Review) (bool, error) {
 	links, err := r.records.ListEverywhere(ctx, db.BlobBackrefList(review.Digest))
 	e, ok := links.Get(review.Repository)
@@ -145,7 +151,8 @@ func (r *collection) reviewBlob(ctx context.Context, review db.Review) error {
 	}
 	u, err := r.usesEverywhere(ctx, db.BlobBackrefList(review.Digest), func(repository string) (*format.Record, bool, error) {
 		m, err := r.records.ReadEverywhere(ctx, db.LinkKey(repository, review.Digest))
-		return m, m != nil && m.State != format.StateTombstone, err // a condemned link can be revived
+		// A link that is only marked for deletion still counts, because a push can remove the mark.
+		return m, m != nil && m.State != format.StateTombstone, err
 	})
 	if err != nil {
 		return err
@@ -284,10 +291,13 @@ func (r *collection) eraseDeleted(ctx context.Context, review db.Review, rec *fo
 	}
 	if stays || !same {
 		r.Postponed++
-		if r.immediate { // a review is scheduled already
+		// An immediate run handles reviews before they are due, so the manifest's review is still
+		// scheduled.
+		if r.immediate {
 			return nil
 		}
-		return r.reschedule(ctx, review) // Pending reports the manifest as kept
+		// Do not report the manifest as kept here, because Collector.Pending does that.
+		return r.reschedule(ctx, review)
 	}
 	if err := r.images.FinishDeletion(ctx, review.Repository, review.Digest, rec, collectorActor); err != nil {
 		return err

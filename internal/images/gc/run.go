@@ -37,7 +37,8 @@ type Result struct {
 	Awaited db.AwaitedBlobs
 }
 
-// RunOptions configure a run. The zero value executes all due reviews.
+// RunOptions configure a run. The zero value executes all reviews (scheduled checks for garbage)
+// that are due.
 type RunOptions struct {
 	// DryRun discards the changes of the run. The run reports the same results as a real run would.
 	DryRun bool
@@ -47,7 +48,7 @@ type RunOptions struct {
 	// IncludeExpired makes the option Now also apply to images that retention rules deleted.
 	// Otherwise they remain restorable for their grace period.
 	IncludeExpired bool
-	// Rate is the maximum number of reviews per second; 0: unlimited.
+	// Rate is the maximum number of reviews (checks of one object) per second; 0 means no limit.
 	Rate int
 	// Found, if not nil, is called for each object that is removed, condemned, or kept for now.
 	Found func(Decision)
@@ -56,7 +57,7 @@ type RunOptions struct {
 	Progress func(done, all int)
 }
 
-// Decision is the result of a review.
+// Decision describes what garbage collection has decided to do with one manifest, blob, or upload.
 type Decision struct {
 	Done  string // Removed, Condemned, or Kept
 	Kind  string // "manifest", "blob" or "upload"
@@ -79,7 +80,8 @@ type collection struct {
 	// ignoresGrace is true if the run ends with an immediate collection (collectNow), which ignores
 	// grace periods. It is set from the start of such a run.
 	ignoresGrace bool
-	// immediate is true once the run has begun its immediate collection, and ignores grace periods.
+	// immediate is true once the run has entered its final phase, collectNow, which removes garbage
+	// without waiting for grace periods.
 	immediate bool
 	// sparesExpired keeps the grace period of images that retention rules deleted, even if
 	// immediate is set.
@@ -105,10 +107,11 @@ type collection struct {
 	done, all int                 // processed and total entries of the review lists
 }
 
-// Run executes the reviews that are due, and removes unreferenced data. It is safe while clients
-// push and pull, and on several registries concurrently. It removes nothing unless every group
-// answers and is balanced, with each record on the node that owns it. The cost depends on the
-// number of pushes and deletions, not on the size of the registry.
+// Run executes the reviews (scheduled checks of objects that may be garbage) that are due, and
+// removes unreferenced data. It is safe while clients push and pull, and on several registries
+// concurrently. It removes nothing unless every group answers and is balanced, with each record on
+// the node that owns it. The cost depends on the number of pushes and deletions, not on the size of
+// the registry.
 //
 // The reviews of an hour are executed when the hour is due, and again a grace period later to
 // include reviews that arrived late. Their lists are then removed. If a run is interrupted, the
@@ -175,26 +178,31 @@ func (c *Collector) run(ctx context.Context, opt RunOptions) (Result, error) {
 		return r.Result, err
 	}
 	if opt.Now {
-		r.Condemned, r.Postponed = 0, 0 // collectNow examines these objects again
+		// Reset these counters, because collectNow examines the same objects and counts them again.
+		r.Condemned, r.Postponed = 0, 0
 		r.sparesExpired = !opt.IncludeExpired
 		err = r.collectNow(ctx)
 	}
 	return r.Result, cmp.Or(err, r.skips.Err())
 }
 
-// reviewCursor records the progress of the collector, which processes each hour twice. The field
-// due is the last hour that the first pass has covered. The second pass has covered all hours
-// before the hour in the field final.
+// reviewCursor records the progress of the collector. Reviews (scheduled checks for garbage) are
+// stored by the hour in which they are due, and each hour is processed twice: when it is due, and
+// again later to catch reviews that were added late. The field due is the last hour that has been
+// processed once. The field final is the first hour that has not been processed twice.
 type reviewCursor struct {
 	due, final int64
-	reset      bool // the stored record must be replaced whatever its timestamp is
+	// reset is true if the stored cursor has a timestamp in the future, so that an ordinary write
+	// could not replace it.
+	reset bool
 	// orphansUntil is the time up to which the tag lists have been cleaned of entries whose tags do
 	// not exist.
 	orphansUntil time.Time
 }
 
-// readCursor returns the stored cursor. If the cursor is unreadable or ahead of the clock, it
-// returns a cursor that precedes all reviews.
+// readCursor returns the stored cursor, which records up to which hour the collector has done its
+// scheduled work. If the cursor is unreadable or ahead of the clock, it returns a cursor that makes
+// the collector start from the earliest possible hour.
 func (r *collection) readCursor(ctx context.Context) (c reviewCursor, err error) {
 	rec, err := r.records.Read(ctx, db.CollectorCursorKey)
 	if err != nil && !kv.IsRejected(err) {
@@ -202,7 +210,9 @@ func (r *collection) readCursor(ctx context.Context) (c reviewCursor, err error)
 	}
 	hour := db.HourOf(r.now)
 	if db.Visible(rec) {
-		var strays int64 // the stored orphansUntil, which earlier releases did not write
+		// strays receives the third stored number, which is orphansUntil in Unix seconds. It stays
+		// 0 if the cursor comes from an earlier release, which stored only two numbers.
+		var strays int64
 		if n, _ := fmt.Sscanf(string(rec.Inline), "%d %d %d", &c.due, &c.final, &strays); n >= 2 && c.due <= hour && c.final <= hour {
 			c.orphansUntil = r.notBeforePending(time.Unix(strays, 0))
 			return c, nil
@@ -212,8 +222,9 @@ func (r *collection) readCursor(ctx context.Context) (c reviewCursor, err error)
 	return reviewCursor{back, back, rec != nil && r.records.FromTheFuture(rec.Timestamp), r.notBeforePending(time.Time{})}, nil
 }
 
-// notBeforePending returns the later of t and the time of the oldest review that may still be
-// pending.
+// notBeforePending returns t, but no time earlier than one grace period and one hour ago. That is
+// the earliest time at which a review (a check for garbage) that is still pending can have been
+// scheduled.
 func (r *collection) notBeforePending(t time.Time) time.Time {
 	if oldest := r.now.Add(-r.opt.Grace - timescale.Hour); t.Before(oldest) {
 		return oldest
@@ -237,19 +248,22 @@ func (r *collection) writeCursor(ctx context.Context, c reviewCursor) error {
 	return err
 }
 
-// reviewHours yields the hours in a range that have reviews.
+// reviewHours yields the hours in the given range for which reviews (checks for garbage) are
+// scheduled.
 func (c *Collector) reviewHours(ctx context.Context, requiredGroups int, from, to int64) iter.Seq2[int64, error] {
 	return c.records.Hours(ctx, requiredGroups, max(from, format.FirstHour(db.HourOf(c.opt.Now()))), to, db.ReviewLists)
 }
 
-// runHour executes the reviews of an hour.
+// runHour executes the reviews (scheduled checks for garbage) that are due in the given hour. If
+// removeLists is true, it then removes the lists that store these reviews.
 func (r *collection) runHour(ctx context.Context, hour int64, removeLists bool) error {
 	for shard := range db.ReviewShards {
 		name := db.ReviewList(hour, shard)
 		list, err := r.records.ListEverywhere(ctx, name)
 		if err != nil && r.skips.Tolerate(err) == nil {
-			// Fall back to a majority read. It can miss only an entry that too few groups have, and
-			// such an entry belongs to a failed request.
+			// Fall back to a majority read. Such a read can miss only an entry that a minority of
+			// the groups has. The write of that entry was never acknowledged, so the request that
+			// wrote it has failed.
 			list, err = r.records.List(ctx, name)
 		}
 		if kv.IsUnreadable(err) {
@@ -282,7 +296,7 @@ func (r *collection) runHour(ctx context.Context, hour int64, removeLists bool) 
 	return nil
 }
 
-// wait waits until the rate allows another review.
+// wait blocks until the run's rate limit allows garbage collection to check another object.
 func (r *collection) wait(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -293,8 +307,8 @@ func (r *collection) wait(ctx context.Context) error {
 	return r.rate.Wait(ctx)
 }
 
-// maxSeen limits how many executed reviews a run remembers in order to skip duplicates. Repeating a
-// review does no harm.
+// maxSeen limits how many executed reviews (checks for garbage) a run remembers in order to skip
+// duplicates. Repeating a review does no harm.
 const maxSeen = 100_000
 
 func (r *collection) markSeen(key string) {
@@ -304,7 +318,8 @@ func (r *collection) markSeen(key string) {
 	r.seen[key] = true
 }
 
-// review executes a review. A failed compare-and-swap is not an error: it means that a concurrent
+// review executes a review: it checks whether an object is garbage, and if so, marks it for
+// deletion or removes it. A failed compare-and-swap is not an error: it means that a concurrent
 // request is using the object and has scheduled another review.
 func (r *collection) review(ctx context.Context, review db.Review) error {
 	err := r.wait(ctx)
@@ -336,26 +351,32 @@ func (r *collection) review(ctx context.Context, review db.Review) error {
 // next review.
 func (r *collection) postpone(ctx context.Context, review db.Review) error {
 	r.Postponed++
-	if r.immediate { // a review is already scheduled
+	// An immediate run handles reviews before they are due, so this review is still scheduled.
+	if r.immediate {
 		return nil
 	}
-	if review.Kind != db.ReviewUpload { // Pending reports uploads
+	// Do not report a kept upload here, because Collector.Pending does that.
+	if review.Kind != db.ReviewUpload {
 		r.reportDecision(Kept, review, 0, r.nextReview())
 	}
 	return r.reschedule(ctx, review)
 }
 
-// reschedule repeats a review after the grace period.
+// reschedule schedules the same review (a check for garbage) again, one grace period later.
 func (r *collection) reschedule(ctx context.Context, review db.Review) error {
 	return r.db.ScheduleReviews(ctx, r.records.Now(), review)
 }
 
-// nextReview returns the time at which a review will be due if it is scheduled now.
+// nextReview returns the time at which a review (a check for garbage) will be due if it is
+// scheduled now.
 func (r *collection) nextReview() time.Time { return format.StartOfHour(r.db.NextReviewHour()) }
 
-// reportDecision passes a decision to the caller.
+// reportDecision tells the run's caller, through RunOptions.Found, whether an object was removed,
+// marked for deletion, or kept.
 func (r *collection) reportDecision(done string, review db.Review, bytes int64, until time.Time) {
-	if r.report == nil || r.ignoresGrace && done != Removed { // collectNow may still remove the object
+	// A run that ends with an immediate collection reports only removals, because that collection
+	// may still remove an object that is kept or condemned now.
+	if r.report == nil || r.ignoresGrace && done != Removed {
 		return
 	}
 	found := Decision{Done: done, Bytes: bytes, Until: until}
@@ -374,9 +395,10 @@ func (r *collection) reportDecision(done string, review db.Review, bytes int64, 
 	r.report(found)
 }
 
-// FreeBy returns the time by which the space of deleted images will have been reclaimed. Links and
-// blobs each wait for two grace periods, the first of which has already begun, and the trash then
-// adds its own delay.
+// FreeBy returns the time by which the space of deleted images will have been reclaimed, given the
+// time at which the last scheduled check for garbage is due. Removal takes four grace periods: two
+// to unlink a blob from its repository, and two more to remove the blob. The first period ends at
+// lastReviewDue, so FreeBy adds the other three, and the time that content spends in the trash.
 func (c *Collector) FreeBy(lastReviewDue time.Time) time.Time {
 	return lastReviewDue.Add(3*(c.opt.Grace+timescale.Hour) + 2*timescale.Hour)
 }
@@ -387,7 +409,7 @@ func (r *collection) unanimous(ctx context.Context, rec *format.Record) (bool, e
 	return r.records.Unanimous(ctx, rec)
 }
 
-// remove replaces a condemned record by an empty tombstone.
+// remove replaces a condemned record (one that is marked for deletion) with an empty tombstone.
 func (r *collection) remove(ctx context.Context, rec *format.Record) error {
 	if err := r.records.CheckHealthy(ctx); err != nil {
 		return err
@@ -395,7 +417,8 @@ func (r *collection) remove(ctx context.Context, rec *format.Record) error {
 	return r.records.Remove(ctx, db.Tombstone(rec, r.records.Now()), rec)
 }
 
-// condemn marks an unused record for deletion. The record is removed at its next review.
+// condemn marks an unused record for deletion. The record is removed at its next review (scheduled
+// check) if it is still unused.
 func (r *collection) condemn(ctx context.Context, review db.Review, rec *format.Record) error {
 	r.Condemned++
 	r.reportDecision(Condemned, review, 0, r.nextReview())
@@ -422,7 +445,8 @@ func firstPause(sinceLastRun time.Duration) time.Duration {
 	return max(runInterval/20, nextPause()-max(sinceLastRun, 0))
 }
 
-// PendingHours yields the hours with reviews that will still be executed.
+// PendingHours yields the hours for which reviews (scheduled checks for garbage) may still have to
+// be executed.
 func (c *Collector) PendingHours(ctx context.Context) iter.Seq2[int64, error] {
 	return func(yield func(int64, error) bool) {
 		r := &collection{Collector: c, now: c.opt.Now()}
@@ -438,15 +462,17 @@ func (c *Collector) PendingHours(ctx context.Context) iter.Seq2[int64, error] {
 			}
 		}
 		for hour := due + 1; hour <= c.db.NextReviewHour()+int64(db.MaxReviewDelay/timescale.Hour); hour++ {
-			if !yield(hour, nil) { // this hour may receive reviews at any moment
+			// Yield each future hour even if it has no reviews yet, because a review may be added
+			// to it at any moment.
+			if !yield(hour, nil) {
 				return
 			}
 		}
 	}
 }
 
-// WouldCollect returns what a review would do now. Decision.Done is "" if the review would do
-// nothing.
+// WouldCollect returns what garbage collection would do now with the object that review names.
+// Decision.Done is "" if it would do nothing.
 func (c *Collector) WouldCollect(ctx context.Context, review db.Review) (would Decision, err error) {
 	report := func(d Decision) {
 		if d.Done != Kept {

@@ -15,9 +15,11 @@ type Stats struct {
 	// unknown.
 	Completed time.Time
 	Total     Result
-	Waiting   int    // items that the last run postponed or condemned
-	Chunks    uint64 // the number of chunks removed from the trash
-	InTrash   int    // discarded objects that the last run left in the trash
+	// Waiting is the number of objects that the last run kept for a later check, or marked for
+	// deletion.
+	Waiting int
+	Chunks  uint64 // the number of chunks removed from the trash
+	InTrash int    // discarded objects that the last run left in the trash
 	// Garbage is the last measurement, and Measured is its time. Both are zero before the first
 	// measurement.
 	Garbage  Garbage

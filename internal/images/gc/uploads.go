@@ -61,8 +61,8 @@ func (c *Collector) isIdle(rec *format.Record) bool {
 	return rec.Mtime.Time().Add(minUploadIdle).Before(c.opt.Now())
 }
 
-// freeSpace removes idle uploads from a full disk, longest idle first, until it reaches the target
-// described at minFreedBytes.
+// freeSpace removes idle uploads from a full disk, longest idle first. It stops when it has freed
+// minFreedBytes or a tenth of the data of all unfinished uploads, whichever is more.
 func (c *Collector) freeSpace(ctx context.Context) (uploads int, bytes int64, err error) {
 	ctx = kv.Reclaim(ctx)
 	var idle []*format.Record
@@ -100,10 +100,10 @@ func (c *Collector) freeSpace(ctx context.Context) (uploads int, bytes int64, er
 	return uploads, bytes, nil
 }
 
-// abandonUploadNow is like abandonUpload, but removes the content immediately instead of moving it
-// to the trash. This is safe against a concurrent Finish: either Finish has already claimed the
-// content, which is then kept, or Finish finds that the upload has ended (see
-// images.Store.checkNotEnded).
+// abandonUploadNow ends an upload, and removes its content immediately instead of leaving it in the
+// trash. A client may be finishing the upload concurrently. In that case, either the client's
+// request has already claimed the content, which is then kept, or the request finds that the upload
+// has ended and fails (see images.Store.checkNotEnded).
 func (r *collection) abandonUploadNow(ctx context.Context, rec *format.Record) error {
 	if err := r.abandonUpload(ctx, rec); err != nil {
 		return err

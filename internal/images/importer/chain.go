@@ -22,11 +22,13 @@ type chain struct {
 	// imported holds, for each repository, the time of the newest export that was imported without
 	// a problem.
 	imported map[string]time.Time
-	moment   time.Time       // the time of this export; zero if the source is not an export
-	newTags  map[string]bool // tags that were set after the imported export, as REPOSITORY:TAG
+	moment   time.Time // the time of this export; zero if the source is not an export
+	// newTags holds the tags, as REPOSITORY:TAG, that were set later than the newest export that
+	// the target has already imported into their repository.
+	newTags map[string]bool
 }
 
-// read loads the times of the imported exports.
+// read loads from the target, for each repository, the time of the newest export that was imported.
 func (c *chain) read(ctx context.Context, target *images.Store) error {
 	c.imported, c.newTags = make(map[string]time.Time), make(map[string]bool)
 	return transfer.RetryStorage(ctx, func() error {
@@ -41,7 +43,8 @@ func (c *chain) read(ctx context.Context, target *images.Store) error {
 	})
 }
 
-// add processes a line of the export's state file.
+// add processes one line of the export's state file. It records the time of the export, and the
+// tags that were set later than the newest export that the target has already imported.
 func (c *chain) add(l statefile.Line) {
 	if l.Moment != nil {
 		c.moment = *l.Moment

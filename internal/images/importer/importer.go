@@ -54,9 +54,10 @@ type Options struct {
 // Actor is the pseudo user name that an import records in the history of a tag.
 const Actor = "(import)"
 
-// manifestsAtOnce limits how many tags of a running registry are resolved concurrently, and is the
-// minimum of Importer.atOnce. The product of manifestsAtOnce and repositoriesAtOnce is the minimum
-// limit for concurrent manifests across all repositories.
+// By default, an import works on up to manifestsAtOnce manifests of one repository at a time, and
+// on up to manifestsAtOnce * repositoriesAtOnce manifests across all repositories. A larger
+// Options.Jobs raises both limits. The constant manifestsAtOnce is also the number of tags
+// that are looked up concurrently in a running registry.
 const (
 	manifestsAtOnce    = 8
 	repositoriesAtOnce = 4
@@ -74,7 +75,8 @@ type Importer struct {
 	// Concurrent writes are also cheaper, because they share an fsync.
 	atOnce    int
 	manifests *semaphore.Weighted // limits the manifests of all repositories together
-	// selection contains opt.Repositories, and the Filter of an import from a running registry.
+	// selection determines which repositories and tags are imported. It combines opt.Repositories
+	// with the Filter that was passed to NewForRegistry, if any.
 	selection transfer.Selection
 	// salvage makes the import store an index even if some of its children are damaged. It is set
 	// for imports from files, because the files may be the last copy of an image. It is not set for
@@ -108,9 +110,10 @@ func New(source Source, target *images.Store, opt Options) *Importer {
 	return im
 }
 
-// NewForBucket returns an Importer that reads from files in a bucket. Unlike with New, an index is
-// not stored without its unreadable children, and an outage of the bucket ends the import. The
-// argument known lists problems that the caller has already found, which are added to the report.
+// NewForBucket returns an Importer that reads from files in a bucket. It differs from the Importer
+// that New returns in two ways: it refuses an index if one of the index's children is unreadable,
+// and it ends the import if the bucket has an outage. The problems in known, which the caller has
+// already found, are added to the report.
 func NewForBucket(source Source, known []Problem, target *images.Store, opt Options) *Importer {
 	im := New(source, target, opt)
 	im.salvage = false
@@ -151,8 +154,8 @@ func (im *Importer) Progress() transfer.Progress {
 var ErrNoRepository = errors.New("the source has no repository")
 
 // Run performs the import. It returns an error if the storage fails or the source is entirely
-// unreadable; another run then resumes the import. The report lists individual items that could not
-// be imported.
+// unreadable; another run then resumes the import. The report lists the individual repositories,
+// manifests, and tags that could not be imported.
 func (im *Importer) Run(ctx context.Context) (*Report, error) {
 	names, err := im.source.Repositories(ctx)
 	if err != nil {
@@ -209,7 +212,8 @@ const tagsInOrder = 1000
 // tagAttempts limits the attempts to set a tag that clients are changing concurrently.
 const tagAttempts = 10
 
-// IsProblem reports whether an error affects only one item, so that the import can continue.
+// IsProblem reports whether an error affects only one repository, manifest, or tag, so that the
+// import can continue.
 func IsProblem(ctx context.Context, err error) bool {
 	return transfer.IsRefusal(err) && !isFatal(ctx, err)
 }

@@ -70,7 +70,8 @@ func (c *registryCatalog) Repositories(ctx context.Context) (names []string, err
 func (c *registryCatalog) Entries(ctx context.Context, repository string, f func(d digest.Digest, mediaType, tag string) error) error {
 	names, err := c.client.Tags(ctx, repository)
 	if _, listed := slices.BinarySearch(c.listed, repository); listed && errors.Is(err, images.ErrNameUnknown) {
-		// Distribution keeps emptied repositories in its catalog.
+		// This is not an error, because a Distribution registry keeps a repository in its catalog
+		// after all of its images were deleted.
 		c.importer.note(repository + " is in the catalog of the source, but has no list of tags")
 		return nil
 	}
@@ -148,7 +149,8 @@ func (im *Importer) cover(repository string, tags []string) {
 // not set t, so that an image is never tagged without its signature.
 func (r *repositoryImport) missingAttachment(t tag) string {
 	if r.fromFiles || images.AttachedTo(t.name) != "" {
-		// Do not hold back an image that is imported from files, because they may be its last copy.
+		// An image from files is tagged even if an attachment is missing, because the files may be
+		// the last copy of the image.
 		return ""
 	}
 	for _, name := range images.AttachedTags(t.digest) {

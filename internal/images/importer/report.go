@@ -20,7 +20,8 @@ type Report struct {
 	Notes []string `json:"notes,omitempty"`
 	// Kept lists the tags that were left unchanged because a client had pushed them to the target.
 	Kept []Problem `json:"kept,omitempty"`
-	// Problems lists the items that could not be imported, with the reasons.
+	// Problems lists the repositories, manifests, and tags that could not be imported, with the
+	// reasons.
 	Problems []Problem `json:"problems"`
 	// ProblemCount is the total number of problems. It exceeds the length of Problems if there are
 	// too many to list.
@@ -35,11 +36,11 @@ type RepositoryReport struct {
 	Unchanged  int    `json:"unchanged"` // tags that already had the right digest
 	Blobs      int    `json:"blobs"`     // blobs that were transferred
 	Bytes      int64  `json:"bytes"`     // total size of the transferred blobs
-	// Sparse counts the manifests that are referenced by an index but missing from the source.
+	// Sparse counts the manifests that an imported index lists, but that the source does not have.
 	Sparse int `json:"sparse,omitempty"`
 }
 
-// Problem describes an item that was skipped, and the reason.
+// Problem describes a repository, manifest, or tag that was skipped, and the reason.
 type Problem = images.Problem
 
 // maxListed is the maximum number of entries in each list of a report.
@@ -101,7 +102,7 @@ func (im *Importer) problem(p Problem) {
 	}
 }
 
-// hasFailed reports whether a problem was reported for an attached tag, such as a cosign signature.
+// hasFailed reports whether the import of an attached tag, such as a cosign signature, has failed.
 func (im *Importer) hasFailed(repository, tag string) bool {
 	im.mu.Lock()
 	defer im.mu.Unlock()

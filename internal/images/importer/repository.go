@@ -30,7 +30,9 @@ type repositoryImport struct {
 
 	mu      sync.Mutex
 	refused map[digest.Digest]string // reasons why manifests could not be imported
-	deleted map[digest.Digest]bool   // refused manifests that were deleted here after an earlier import
+	// deleted holds the manifests that could not be imported because they were deleted from the
+	// target after an earlier import, and this incremental export omits their blobs.
+	deleted map[digest.Digest]bool
 	done    RepositoryReport
 	pulled  []digest.Digest // manifests that this import has tagged
 }
@@ -255,8 +257,8 @@ func (r *repositoryImport) reportRefused() {
 	}
 }
 
-// setTag sets a tag in the target. It does nothing if a client has pushed that tag, or if the tag's
-// manifest could not be imported.
+// setTag sets a tag in the target. It keeps an existing tag that a client has pushed, unless
+// Options.Overwrite is set. It does nothing if the tag's manifest could not be imported.
 func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 	r.mu.Lock()
 	_, refused := r.refused[t.digest]
@@ -311,9 +313,10 @@ func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 	return nil
 }
 
-// checkTag returns an error if a tag must not be set. The argument current is the tag's digest in
-// the target, or "" if the tag is new. An import from files may be restoring the last copy of a
-// registry, so it refuses an unusable image only if the tag already points to another image.
+// checkTag returns an error if the tag t must not be set, because an attachment of its image is
+// missing, or because it names an index whose images are all missing. The argument current is the
+// tag's digest in the target, or "" if the tag is new. Files may be the last copy of a registry, so
+// an import from files applies these checks only if t would replace a different image.
 func (r *repositoryImport) checkTag(t tag, current digest.Digest) error {
 	if r.fromFiles && (current == "" || current == t.digest) {
 		return nil

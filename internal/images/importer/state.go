@@ -16,8 +16,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 )
 
-// readState reads the state file of a backup to learn which manifests are mirrored.
-// It also reports repositories that the backup should have but lacks.
+// readState reads the state file of a backup. From it, readState learns which manifests came from
+// the pull-through cache, and which blobs an incremental export omits. It also reports the
+// repositories that the state file names, but that are not among presentRepositories.
 func (im *Importer) readState(ctx context.Context, presentRepositories []string) error {
 	im.origins = make(map[string]string)
 	there := make(map[string]bool)
@@ -39,7 +40,9 @@ func (im *Importer) readState(ctx context.Context, presentRepositories []string)
 		}
 		if o := l.Omitted; o != nil {
 			im.omitted[o.Digest] = o.Export
-			im.salvage = false // Do not drop children whose blobs are missing: the earlier export still has them.
+			// In an incremental export, a missing blob may still be in an earlier export. So refuse
+			// an index with an incomplete child, instead of storing the index without that child.
+			im.salvage = false
 		}
 		if l.End != nil {
 			total = l.End.Repositories
@@ -74,9 +77,11 @@ func (im *Importer) recordMove(repository string, old images.Tag) {
 }
 
 // noteRollbacks warns about tags that were moved back to an earlier image because an older export
-// was imported. This is not an error, because a restore does it on purpose. The target knows only
-// when it imported an image, not when the image was first pushed. A rollback is therefore detected
-// by the fact that the replaced image is absent from the tag's history in the export.
+// was imported. This is not an error, because a restore does it on purpose.
+//
+// Comparing push times would not detect such a rollback, because the target knows only when it
+// imported an image, not when the image was first pushed. Instead, noteRollbacks checks whether the
+// image that the tag has lost is absent from the tag's history in the export.
 func (im *Importer) noteRollbacks(ctx context.Context) {
 	if len(im.moved) == 0 {
 		return

@@ -13,8 +13,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// checkBackrefs checks the back-references of the digest d in a repository. existsAs contains 'b'
-// if d exists as a linked blob, and 'm' if it exists as a manifest.
+// checkBackrefs checks that the back-reference list of the digest d in a repository contains the
+// names in wantBackrefs, and that d exists if anything refers to it. The string existsAs contains
+// 'b' if the repository has d as a blob, and 'm' if it has d as a manifest. The argument referrers
+// lists the manifests whose subject is d.
 func (a *analysis) checkBackrefs(ctx context.Context, repository string, d digest.Digest, existsAs string, wantBackrefs, referrers [][]byte) error {
 	blob, manifest := slices.Contains([]byte(existsAs), 'b'), slices.Contains([]byte(existsAs), 'm')
 	if len(wantBackrefs) > 0 || manifest {
@@ -62,7 +64,9 @@ func (a *analysis) checkBackrefs(ctx context.Context, repository string, d diges
 	if manifest {
 		return nil
 	}
-	for _, r := range referrers { // referrers should have been deleted with their subject
+	// The manifest d no longer exists, so its referrers may be garbage. Check that garbage
+	// collection is going to examine them.
+	for _, r := range referrers {
 		referrer, err := db.UnpackDigest(string(r))
 		if err == nil {
 			err = a.suspect(ctx, db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: referrer})
@@ -74,9 +78,9 @@ func (a *analysis) checkBackrefs(ctx context.Context, repository string, d diges
 	return nil
 }
 
-// reportUnrecordedUse reports a missing back-reference, without which the target would be collected
-// as garbage. The repair adds an entry with the timestamp of the referring record, so that the
-// removal of that record supersedes the entry.
+// reportUnrecordedUse reports a missing back-reference, without which garbage collection could
+// remove the blob or manifest d although it is in use. The repair adds an entry with the timestamp
+// of the referring record, so that the removal of that record supersedes the entry.
 func (a *analysis) reportUnrecordedUse(ctx context.Context, repository string, d digest.Digest, name string, m listEntry) error {
 	user, tag, err := db.ParseBackref(name)
 	if err != nil {
@@ -136,17 +140,19 @@ func (a *analysis) reportDanglingTag(ctx context.Context, repository, tag string
 	return nil
 }
 
-// isManifest reports whether a manifest exists, can be revived, or is unreadable. It returns false
-// for a deleted manifest, because a deletion removes the manifest's tags first. It returns true for
-// an unreadable manifest, because that manifest is reported in a finding of its own, and the
-// references to it need not be reported too.
+// isManifest reports whether references to the manifest d count as intact. That is the case if the
+// manifest exists, or is only marked for deletion and can be revived. It is also the case if the
+// manifest is unreadable, because the check reports such a manifest separately. A deleted manifest
+// does not count, because a deletion removes the manifest's tags first, so no tag should point to
+// it.
 func (a *analysis) isManifest(ctx context.Context, repository string, d digest.Digest) (bool, error) {
 	rec, err := a.records.Read(ctx, db.ManifestKey(repository, d))
 	return db.Visible(rec) || db.Revivable(rec) || db.Unreadable(rec), err
 }
 
-// reportMissingReference reports a manifest whose required reference is missing. If the referenced
-// blob exists but is not linked to this repository, the repair restores the link.
+// reportMissingReference reports that the manifest named by the parameter user requires the blob or
+// child manifest d, which the repository lacks. If d is a blob that is stored but not linked to
+// this repository, the repair restores the link.
 func (a *analysis) reportMissingReference(ctx context.Context, repository string, user, d digest.Digest) error {
 	var r *db.Reference
 	var link, blob *format.Record
@@ -186,9 +192,9 @@ func (a *analysis) reportMissingReference(ctx context.Context, repository string
 
 const remedyPushAgain = "push or import the image again, or delete this manifest"
 
-// remedy returns the advice for lost content in a repository. That is the given ordinary advice,
-// unless the repository follows another registry, and therefore refuses pushes, imports, and
-// deletions.
+// remedy returns the advice for lost content in a repository. It normally returns the argument
+// ordinary. A repository that follows another registry refuses pushes, imports, and deletions, so
+// for such a repository it returns the advice to fetch the content from that registry again.
 func (a *analysis) remedy(ctx context.Context, repository, ordinary string) string {
 	if owner, err := a.images.Owner(ctx, repository); err == nil && owner.Followed() {
 		return fmt.Sprintf(`run "follow resume %s %s" to fetch it again; if the source no longer has it, run "follow promote", "rm", and "follow failback"`, owner.Source, repository)
@@ -275,9 +281,10 @@ func (a *analysis) checkLinks(ctx context.Context, d digest.Digest, blobExists b
 	return nil
 }
 
-// reportLostBlob reports the manifests of a repository that need a lost blob. If no manifest needs
-// the blob, garbage collection removes the link. Unless includeRecent is set, it ignores a recent
-// link, because the write of the blob may still be in progress.
+// reportLostBlob reports each manifest of a repository that needs the blob d, whose content is
+// lost. If no manifest needs the blob, there is nothing to report, because garbage collection will
+// unlink the blob from the repository. Unless includeRecent is set, it ignores a blob that was
+// linked to the repository only recently, because the blob may still be being written.
 func (a *analysis) reportLostBlob(ctx context.Context, repository string, d digest.Digest, includeRecent bool) error {
 	link, err := a.records.Read(ctx, db.LinkKey(repository, d))
 	if err != nil || !db.Visible(link) || !includeRecent && !a.stable(link.Timestamp) {

@@ -11,14 +11,16 @@ import (
 // listsTogether is the number of lists that are read with one request.
 const listsTogether = 32
 
-// listFacts holds the facts about one list.
+// listFacts holds the facts about one list: the statements about its expected contents that were
+// derived from the records.
 type listFacts struct {
 	key   []byte
 	facts [][]byte
 }
 
-// checkAllLists checks all lists for which the current pass has facts. It finishes all lists of one
-// kind before it starts the next kind.
+// checkAllLists checks each list against the facts (the expected contents) that the current pass
+// over the records has gathered for it. It finishes all lists of one kind before it starts the next
+// kind.
 func (a *analysis) checkAllLists(ctx context.Context) error {
 	g, gctx := errgroup.WithContext(ctx)
 	g.SetLimit(a.Parallel)
@@ -71,7 +73,8 @@ func (a *analysis) checkTogether(ctx context.Context, batch []listFacts) error {
 	}
 	for i, start := range a.records.ReadStarts(ctx, lists...) {
 		a.starts.Store(lists[i], start)
-		defer a.starts.Delete(lists[i]) // the check may not have used the prefetched data
+		// The check of a list may not consume its prefetched data, so free that data afterwards.
+		defer a.starts.Delete(lists[i])
 	}
 	for _, p := range batch {
 		if err := a.checkFacts(ctx, p.key, p.facts); err != nil {

@@ -37,14 +37,15 @@ type Options struct {
 	// Throttle, if not nil, is called after n bytes were read, and may block to limit the rate. It
 	// must be safe for concurrent use.
 	Throttle func(ctx context.Context, n int) error
-	// Progress, if not nil, is called after the scan with the number of checked facts and the
-	// total.
+	// Progress, if not nil, is called after the scan with the number of facts (expectations about
+	// lists) that have been checked, and their total number.
 	Progress func(done, all int)
 	// Parallel is the number of concurrent checks; default 4.
 	Parallel int
-	// Memory limits the bytes of facts in memory; the default is 24 MiB. Further facts spill to a
-	// temporary file. If InPasses is set or the file cannot be written, they are gathered in
-	// additional passes over the records.
+	// Memory limits the bytes of memory for facts, the expectations about lists that the check
+	// derives from the records; the default is 24 MiB. Further facts spill to a temporary file. If
+	// InPasses is set or the file cannot be written, they are gathered in additional passes over
+	// the records.
 	Memory   int
 	InPasses bool
 	// ResumeFrom is the last value passed to Checkpoint by an interrupted run, or "". Checkpoint,
@@ -58,21 +59,27 @@ type Options struct {
 type analysis struct {
 	*Checker
 	Options
-	facts  facts
-	starts sync.Map // prefetched store.ListStart values by list key; each is used once
+	facts facts
+	// starts maps the name of a list to its prefetched beginning, a store.ListStart. Each value is
+	// used once.
+	starts sync.Map
 
-	mu         sync.Mutex
-	suspects   map[string]bool        // encoded reviews that should already be scheduled
-	unowned    map[digest.Digest]bool // blobs whose links are missing
-	laterPass  bool                   // true after the first pass, which has already run the checks that need no facts
-	damaged    map[string]bool        // damaged lists, which are rewritten after the check
-	incomplete bool                   // a record could not be read, or a repair failed
-	checked    int                    // the number of facts checked
+	mu sync.Mutex
+	// suspects holds the objects that may be garbage, each encoded as the db.Review that garbage
+	// collection should have scheduled for it.
+	suspects map[string]bool
+	// unowned holds the stored blobs that a manifest needs, but that are not linked to the
+	// manifest's repository.
+	unowned    map[digest.Digest]bool
+	laterPass  bool            // true after the first pass, which has already run the checks that need no facts
+	damaged    map[string]bool // damaged lists, which are rewritten after the check
+	incomplete bool            // a record could not be read, or a repair failed
+	checked    int             // the number of facts checked
 }
 
-// A list key identifies the list that a fact concerns. These are the kinds of lists, in the order
-// in which they are checked. Back-references come first, because they must be complete before
-// anything else is repaired.
+// These are the kinds of lists, in the order in which they are checked. The kind is the first byte
+// of a list key, the string that identifies the list that a fact is about. Back-references come
+// first, because they must be complete before anything else is repaired.
 const (
 	keyBackrefs  = 'a' // the back-references of a blob or manifest in a repository
 	keyLinks     = 'b' // the repositories that link to a blob
@@ -83,9 +90,12 @@ const (
 	keyLedger    = 'g' // the ledger of a quota
 )
 
-// These are the kinds of facts. A fact is encoded as its kind followed by a name.
+// These are the kinds of facts. A fact is a statement about a list that the scan of all records has
+// derived. It is encoded as its kind followed by a name.
 const (
-	factExists   = '0' // the object of the list exists; the name is the object's kind
+	// factExists states that the blob or manifest that a list belongs to exists, or that the list
+	// itself exists. The fact's name says which: 'b', 'm', or 'l'.
+	factExists   = '0'
 	factListed   = '1' // the list must contain the fact's name
 	factReferrer = '2' // the named manifest is a referrer of the list's manifest
 )
@@ -108,8 +118,8 @@ func parseListKey(listKey []byte) (kind byte, repository string, d digest.Digest
 
 // Run finds inconsistencies, and repairs them if opt.Repair is set. It looks for missing
 // back-references first, and then for references to missing content, list entries without records,
-// records without list entries, and garbage that no scheduled review would find. It may run while
-// registries serve. Every group must answer.
+// records without list entries, and garbage that garbage collection is not scheduled to examine. It
+// may run while registries serve. Every group must answer.
 func (checker *Checker) Run(ctx context.Context, opt Options) error {
 	if opt.Parallel == 0 {
 		opt.Parallel = 4
@@ -181,9 +191,10 @@ func (a *analysis) isDamaged(list string) bool {
 	return a.damaged[list]
 }
 
-// rewriteDamaged rewrites the damaged lists after their entries were restored. It does nothing if
-// the check is incomplete. In that case a damaged list may have named a manifest that is unreadable
-// now, but becomes readable again when a disk returns.
+// rewriteDamaged rewrites the damaged lists after the check has restored their entries, so that
+// they no longer count as damaged. If a record was unreadable or a repair failed, it only reports
+// the lists. Such a list may have lost the entry of a manifest that is unreadable now, but that
+// becomes readable again when a disk returns, and a rewrite would hide that loss.
 func (a *analysis) rewriteDamaged(ctx context.Context) {
 	gaps := a.incomplete
 	for _, list := range slices.Sorted(maps.Keys(a.damaged)) {
@@ -201,7 +212,8 @@ func (a *analysis) rewriteDamaged(ctx context.Context) {
 // gathered again without the file.
 var errTemporaryFile = errors.New("no space for a temporary file")
 
-// gatherAll gathers the facts from all records.
+// gatherAll scans all records, and collects the facts that they imply, such as "the tag list must
+// contain this name".
 func (a *analysis) gatherAll(ctx context.Context) error {
 	err := a.Each(ctx, func(name string, rec *format.Record) error {
 		if a.facts.writeFailed() {
@@ -218,7 +230,8 @@ func (a *analysis) gatherAll(ctx context.Context) error {
 	return err
 }
 
-// gather adds the facts that a record implies.
+// gather adds the facts that one record implies. A fact is a statement about a list, such as "the
+// tag list must contain this name".
 func (a *analysis) gather(ctx context.Context, name string, rec *format.Record) error {
 	kind, rest, _ := strings.Cut(name, ":")
 	repository, last, _ := strings.Cut(rest, "@")
@@ -362,7 +375,8 @@ func (a *analysis) report(f check.Finding, repair func() error) {
 	a.Found(f)
 }
 
-// stable reports whether ts is older than the grace period of the check.
+// stable reports whether ts is at least Options.Grace in the past. A request that wrote at such a
+// time is assumed to have finished.
 func (a *analysis) stable(ts format.Timestamp) bool {
 	return !ts.Time().Add(a.Grace).After(a.opt.Now())
 }

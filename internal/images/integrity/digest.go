@@ -18,8 +18,8 @@ import (
 // WrongDigest is the Finding.Problem for content that does not match its digest.
 const WrongDigest = "wrong digest"
 
-// remedyRestore covers both kinds of repositories, because a blob can belong to several
-// repositories.
+// remedyRestore is the advice for content that does not match its digest. It covers both ordinary
+// repositories and repositories that follow another registry, because one blob can belong to both.
 const remedyRestore = `push or import the image again, or run "follow resume" if its repository follows another registry`
 
 // CheckDigest reads a blob or manifest and compares it with its digest. It returns nil if they

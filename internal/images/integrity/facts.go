@@ -44,7 +44,8 @@ const (
 	minFactSize = 40
 )
 
-// add adds a fact, unless it belongs to another pass.
+// add adds a fact (a statement about the list listKey) to the set. It ignores a fact outside the
+// range that the current pass over the records gathers, because another pass gathers that fact.
 func (f *facts) add(listKey, entry string) {
 	x := fact{[]byte(listKey), []byte(entry)}
 	f.mu.Lock()
@@ -121,8 +122,9 @@ func (f *facts) addOnce(listKey, entry string) {
 
 const maxSeenFacts = 20_000
 
-// belongs reports whether a fact is in the range of this pass. If a list spans several passes, the
-// facts of kind factExists for that list belong to each of these passes.
+// belongs reports whether the fact x is in the sorted range that the current pass over the records
+// gathers. The facts about one list can be split across several passes. Each of these passes also
+// accepts the list's facts of kind factExists.
 func (f *facts) belongs(x fact) bool {
 	again := len(x.entry) > 0 && x.entry[0] == factExists && bytes.Equal(x.listKey, f.from.listKey)
 	return (again || x.compare(f.from) >= 0) && (len(f.to.listKey) == 0 || x.compare(f.to) < 0)
@@ -140,9 +142,9 @@ func (f *facts) sort() {
 	f.offsets = slices.CompactFunc(f.offsets, func(a, b uint32) bool { return f.get(a).compare(f.get(b)) == 0 })
 }
 
-// cut frees memory by removing duplicates. If that frees too little, it also drops the upper half
-// of the sorted facts and leaves them to the next pass. It returns false if there is too little to
-// remove.
+// cut makes room in the set of facts by removing duplicates. If that frees too little memory, it
+// also drops the upper half of the sorted facts, which the next pass over the records gathers
+// again. It returns false if it cannot drop any fact.
 func (f *facts) cut() bool {
 	before := len(f.offsets)
 	f.sort()
@@ -154,7 +156,9 @@ func (f *facts) cut() bool {
 		if half == len(f.offsets) {
 			return false
 		}
-		begin := half // a list that fits into a pass is not split
+		// Move the cut back to the first fact about the same list, so that a list whose facts fit
+		// into one pass is not split.
+		begin := half
 		for begin > 0 && bytes.Equal(f.get(f.offsets[begin]).listKey, f.get(f.offsets[begin-1]).listKey) {
 			begin--
 		}

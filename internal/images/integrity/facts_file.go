@@ -14,12 +14,16 @@ import (
 // factFile is the temporary file of an external merge sort. It holds sorted runs of facts, which
 // are merged when they are read.
 type factFile struct {
-	file     *os.File
-	runs     []int64  // the end offset of each run
-	open     runs     // the runs that are being merged
-	last     fact     // the last fact read
-	existing [][]byte // the factExists facts for the list of the last fact read
-	tail     int      // the offset in facts.data of the facts that carry over to the next part
+	file *os.File
+	runs []int64 // the end offset of each run
+	open runs    // the runs that are being merged
+	last fact    // the last fact read
+	// existing holds the facts of kind factExists about the list that is being read. If the facts
+	// about that list are loaded in several batches, each batch repeats them.
+	existing [][]byte
+	// tail is the offset in facts.data of the facts that were already read from the file, but
+	// belong to the next batch.
+	tail int
 }
 
 func (f *factFile) remove() {
@@ -128,8 +132,9 @@ func (f *facts) write() error {
 	return w.Flush()
 }
 
-// gathered must be called after all facts were added. It reads the first part back from the file,
-// if there is one.
+// gathered must be called after all facts were added. If facts have spilled to the temporary file,
+// it writes the remaining facts to the file too, and loads the first batch of merged facts into
+// memory.
 func (f *facts) gathered() error {
 	if f.file == nil || f.failed != nil {
 		return nil
@@ -146,7 +151,7 @@ func (f *facts) gathered() error {
 
 // load reads the facts of as many lists as fit into memory. It splits the facts of one list only if
 // they do not fit even on their own. In that case, it repeats the list's facts of kind factExists
-// in each part.
+// in each of the batches.
 func (f *facts) load() error {
 	file := f.file
 	f.data = append(f.data[:0], f.data[file.tail:]...)

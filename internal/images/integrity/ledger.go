@@ -8,14 +8,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// addToLedgers adds a fact for each quota ledger that must contain the item.
+// addToLedgers records the expectation that the blob, manifest, or tag t is in the ledger of each
+// quota that covers the repository. A ledger is the list of everything that counts towards a quota.
 func (a *analysis) addToLedgers(repository string, t db.QuotaItem) {
 	for _, scope := range a.Rules().Scopes(repository) {
 		a.facts.add(listKeyOf(keyLedger, db.LedgerList(&scope), ""), string(factListed)+t.Entry())
 	}
 }
 
-// appendToLedgers adds an item to the ledgers. ts is the timestamp of its record.
+// appendToLedgers adds the blob, manifest, or tag t to the ledger of each quota that covers its
+// repository. A ledger is the list of everything that counts towards a quota. The argument ts is
+// the timestamp of t's record.
 func (checker *Checker) appendToLedgers(ctx context.Context, t db.QuotaItem, ts format.Timestamp) error {
 	for _, scope := range checker.Rules().Scopes(t.Repository) {
 		e := format.Add(t.Entry(), ts)
@@ -27,7 +30,8 @@ func (checker *Checker) appendToLedgers(ctx context.Context, t db.QuotaItem, ts 
 	return nil
 }
 
-// checkLedger compares the ledger of a quota with the entries of the existing items.
+// checkLedger compares a quota's ledger (the list of everything that counts towards the quota) with
+// wantEntries, which names the blobs, manifests, and tags that really exist.
 func (a *analysis) checkLedger(ctx context.Context, listKey []byte, wantEntries [][]byte) error {
 	_, list, _ := parseListKey(listKey)
 	others, open := a.unmatched(listKey), false
@@ -35,7 +39,9 @@ func (a *analysis) checkLedger(ctx context.Context, listKey []byte, wantEntries 
 		open = open || e.Type == format.ListFence
 		others.add(e)
 	})
-	if err != nil || !open { // a ledger without a fence is backfilled by the next push
+	// A fence entry marks a ledger as completely filled. A ledger without a fence needs no check,
+	// because the next push fills it from the records.
+	if err != nil || !open {
 		return err
 	}
 	for i := range entries {

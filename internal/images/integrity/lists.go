@@ -13,10 +13,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// maxUnmatched limits how many unmatched names of one list are kept in memory.
+// maxUnmatched limits how many entries of one list are kept in memory if the scan has found no
+// record for them.
 const maxUnmatched = 50_000
 
-// unmatched collects the list entries that have no matching fact in this pass.
+// unmatched collects the entries of a list for which the current pass over the records has found no
+// matching record. Such entries may be stale.
 type unmatched struct {
 	*analysis
 	listKey []byte
@@ -30,14 +32,18 @@ func (a *analysis) unmatched(listKey []byte) *unmatched {
 
 func (u *unmatched) add(e *format.ListEntry) {
 	if e.Type == format.ListFence || !u.facts.belongs(fact{u.listKey, []byte(string(factListed) + e.Name)}) {
-		return // the entry's record is checked in another pass
+		// A fence is only a marker and has no record. An entry outside the range of this pass is
+		// checked in another pass.
+		return
 	}
 	m, known := u.names[e.Name]
 	if !known && len(u.names) >= maxUnmatched {
 		for name, m := range u.names {
 			if m.dropped {
-				// Forget the removed names to save memory. If an older addition of such a name
-				// follows, it is rechecked before anything is reported.
+				// Forget the names that were removed from the list, to save memory. If the scan
+				// later meets an older entry that added such a name, the name wrongly looks
+				// present. That is harmless, because the name is checked again before it is
+				// reported.
 				delete(u.names, name)
 			}
 		}
@@ -50,15 +56,16 @@ func (u *unmatched) add(e *format.ListEntry) {
 	u.names[e.Name] = m
 }
 
-// eachStable calls f for each unmatched name that has been in the list for longer than the grace
-// period.
+// eachStable calls f for each collected name (a list entry without a matching record) that has been
+// in the list for longer than the grace period.
 func (u *unmatched) eachStable(f func(name string, m listEntry) error) error {
 	for _, name := range slices.Sorted(maps.Keys(u.names)) {
 		m := u.names[name]
 		if m.present() && u.stable(db.Announced(&format.ListEntry{Timestamp: m.ts, Size: m.size})) {
-			// In the condition above, db.Announced may read the field Size as a timestamp. That is
-			// safe for an entry that stores a real size, because a real size is too small to be
-			// mistaken for a timestamp.
+			// In the condition above, db.Announced returns the time at which the entry was added.
+			// Some entries store that time in their field Size, whereas others store a size in
+			// bytes there. The two cannot be confused, because a size is far smaller than a
+			// timestamp.
 			if err := f(name, m); err != nil {
 				return err
 			}
@@ -67,7 +74,8 @@ func (u *unmatched) eachStable(f func(name string, m listEntry) error) error {
 	return nil
 }
 
-// listKind describes a list of a repository.
+// listKind describes a repository's list of tags, manifests, or referrers, and maps the names in
+// that list to their records.
 type listKind struct {
 	list      string
 	item      string
@@ -154,9 +162,10 @@ func (a *analysis) reportUnlisted(ctx context.Context, k *listKind, name string,
 	return nil
 }
 
-// removed reports whether the record of a list entry is missing, or was deleted long enough ago for
-// the deletion to have finished. An entry whose timestamp directly follows the deletion belongs to
-// an undelete that may still be running, so its record does not count as removed.
+// removed reports whether the record with the given key is missing, or was deleted long enough ago
+// for the deletion to have finished. The argument listedAt is the timestamp of the record's list
+// entry. If listedAt is the timestamp immediately after the deletion, an undelete has added the
+// entry and may still be restoring the record, so removed returns false.
 func (a *analysis) removed(ctx context.Context, key string, listedAt format.Timestamp) (bool, error) {
 	rec, err := a.records.Read(ctx, key)
 	if err != nil || rec == nil {
@@ -225,9 +234,9 @@ func (a *analysis) checkCatalog(ctx context.Context, listKey []byte, wantReposit
 	})
 }
 
-// isAbandoned reports whether a repository is empty and the request that emptied it must have
-// finished. The result named left contains the list changes that remove the repository's remaining
-// stale entries.
+// isAbandoned reports whether a repository is empty, and has been empty for so long that the
+// request that emptied it must have finished. If so, it also returns the list changes that remove
+// the stale entries from the repository's manifest and tag lists.
 func (a *analysis) isAbandoned(ctx context.Context, repository string) (empty bool, left []store.Entries, err error) {
 	manifests, tags, err := a.Lists(ctx, repository)
 	if err != nil || !a.stable(manifests.Fence()) {

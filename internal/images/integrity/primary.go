@@ -9,20 +9,23 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// primaryLists are lists whose lost entries cannot be rebuilt from records. While such a list is
-// damaged, its readers assume the worst and stop a part of their work. Rewriting the list accepts
-// the loss, and lets them continue.
+// primaryLists are the lists that hold the only copy of their data, so that lost entries cannot be
+// rebuilt from records. While such a list is damaged, the features that read it take the safe
+// choice: for example, retention treats every image as running. Rewriting the list accepts the
+// loss, and ends that state. The field loss describes the consequence.
 var primaryLists = []struct{ key, loss string }{
 	{db.RunningList, "once it is rewritten, a running image whose entry is lost is unprotected until it is reported again"},
 	{db.DelayedList, "once it is rewritten, a delayed tag whose entries are lost counts as new, unless it is cached"},
 }
 
-// checkPrimaryLists reports the damaged lists among primaryLists. The repair keeps their readable
-// entries.
+// checkPrimaryLists reports which of the lists that cannot be rebuilt from records (primaryLists)
+// are damaged. The repair rewrites such a list with the entries that are still readable.
 func (a *analysis) checkPrimaryLists(ctx context.Context) error {
 	for _, list := range primaryLists {
 		damaged, err := a.records.HasDamagedReplica(ctx, list.key)
-		if err != nil && !kv.IsRejected(err) { // The scan of all records reports a rejected list.
+		// Ignore the error of a server that has answered but cannot access the list, because the
+		// scan of all records reports that error.
+		if err != nil && !kv.IsRejected(err) {
 			return fmt.Errorf("every group must answer: %w", err)
 		}
 		if damaged {

@@ -20,7 +20,8 @@ func (a *analysis) checkScan(ctx context.Context, repository string, d digest.Di
 	if err != nil || manifest.Exists() {
 		return err
 	}
-	// A purge may have removed the result together with the manifest since the result was read.
+	// Reread the scan result before reporting it, because a concurrent purge may have removed it
+	// together with the manifest.
 	if now, err := a.records.Read(ctx, rec.Name); err != nil || !now.Exists() {
 		return err
 	}

@@ -18,8 +18,8 @@ import (
 // maxSuspects limits the number of suspects (objects that may be garbage) that are kept in memory.
 const maxSuspects = 50_000
 
-// suspect notes that an object may be garbage, so that checkSuspects verifies that its review is
-// scheduled.
+// suspect notes that the object that c names may be garbage. checkSuspects later verifies that
+// garbage collection has scheduled a review (a check) of that object.
 func (a *analysis) suspect(ctx context.Context, c db.Review) error {
 	a.mu.Lock()
 	a.suspects[c.Encode()] = true
@@ -31,17 +31,18 @@ func (a *analysis) suspect(ctx context.Context, c db.Review) error {
 	return nil
 }
 
-// checkSuspects reports the suspects that are garbage now but have no scheduled review, so that
-// nothing would ever remove them. The repair schedules the review.
+// checkSuspects examines the objects that were noted as possible garbage. It reports those that are
+// garbage now but have no scheduled review (a check by garbage collection), because nothing would
+// ever remove them. The repair schedules the review.
 func (a *analysis) checkSuspects(ctx context.Context) error {
 	a.mu.Lock()
 	suspects := a.suspects
 	a.suspects = make(map[string]bool)
 	a.mu.Unlock()
 	garbage := make(map[string]gc.Decision)
-	// A review is scheduled before its object becomes garbage, but the review may have been added
-	// just after its list was read. So read the lists a second time before reporting a review as
-	// missing.
+	// A review (a check by garbage collection) is scheduled before its object becomes garbage, but
+	// the review may have been added just after its list was read. So read the lists a second time
+	// before reporting a review as missing.
 	for range 2 {
 		if len(suspects) == 0 {
 			return nil
@@ -49,7 +50,9 @@ func (a *analysis) checkSuspects(ctx context.Context) error {
 		if err := a.eachScheduledReview(ctx, func(c db.Review) {
 			c.Content = format.ContentID{}
 			delete(suspects, c.Encode())
-			if c.Kind == db.ReviewLink { // the review of a link also covers its blob
+			// When garbage collection removes a blob from a repository, it also schedules a review
+			// of the blob itself. So the blob needs no review of its own yet.
+			if c.Kind == db.ReviewLink {
 				blob := db.Review{Kind: db.ReviewBlob, Digest: c.Digest}
 				delete(suspects, blob.Encode())
 			}
@@ -78,8 +81,9 @@ func (a *analysis) checkSuspects(ctx context.Context) error {
 	return nil
 }
 
-// eachScheduledReview calls f for every scheduled review. It misses no review that is rescheduled
-// concurrently, because a review only ever moves to a later hour.
+// eachScheduledReview calls f for every review (a check of one object) that garbage collection has
+// scheduled. It misses no review that is rescheduled concurrently, because a review only ever moves
+// to a later hour.
 func (a *analysis) eachScheduledReview(ctx context.Context, f func(c db.Review)) error {
 	for hour, err := range a.collector.PendingHours(ctx) {
 		if err != nil {

@@ -37,7 +37,8 @@ const (
 // repository first.
 const separator = " "
 
-// entry is a tag or digest in one environment.
+// entry records that a tag or digest runs, or recently ran, in one environment, such as a
+// Kubernetes cluster.
 type entry struct {
 	repository, reference, environment string
 	state                              state
@@ -48,7 +49,7 @@ func (e entry) name() string {
 	return e.repository + separator + e.reference + separator + e.environment
 }
 
-// in returns the list entry to append in order to give e the state s at the time ts.
+// in encodes e, with its state changed to s, as an entry of the stored list with the timestamp ts.
 func (e entry) in(s state, ts format.Timestamp) format.ListEntry {
 	added := format.Add(e.name(), ts)
 	added.Size = uint64(s)
@@ -61,7 +62,8 @@ func (e entry) runs() bool { return e.state != departed }
 // isDigest distinguishes a digest from a tag, which cannot contain a colon.
 func isDigest(reference string) bool { return strings.Contains(reference, ":") }
 
-// List is a snapshot of all environments. A nil List is empty.
+// List holds the images that run in each environment (such as a Kubernetes cluster), as of the time
+// at which it was read. A nil List is empty.
 type List struct {
 	images *images.Store
 	list   *store.List
@@ -76,7 +78,7 @@ func Read(ctx context.Context, s *images.Store) (*List, error) {
 	return &List{s, list}, nil
 }
 
-// Empty reports whether there is no environment.
+// Empty reports whether the list has no entries, so that no image is known to run anywhere.
 func (l *List) Empty() bool { return l == nil || l.list.Len() == 0 }
 
 // Damaged reports whether the stored list is corrupted. A Guard then protects every image.
@@ -99,7 +101,8 @@ func (l *List) withPrefix(prefix string) iter.Seq[format.ListEntry] {
 	}
 }
 
-// entries is like withPrefix, but skips the headers of environments, and decodes the other entries.
+// entries yields the decoded entries for tags and digests whose names begin with prefix. It skips
+// the headers, which describe the last report of each environment.
 func (l *List) entries(prefix string) iter.Seq[entry] {
 	return func(yield func(entry) bool) {
 		for e := range l.withPrefix(prefix) {
@@ -167,8 +170,10 @@ type Environment struct {
 	Stale    bool      `json:"stale"`    // the last report is older than StaleAfter
 	// Images is the number of references in the last report.
 	Images int `json:"images"`
-	// Unconfirmed is the number of references that were omitted by a much shorter report, or after
-	// the reporter lost a permission. They count as running until Confirm is called.
+	// Unconfirmed is the number of tags and digests that a report has omitted, but that may still
+	// run. An omission is distrusted if the report was much shorter than the previous report, or if
+	// the reporter had lost the permission for the repository. These images count as running until
+	// Confirm is called.
 	Unconfirmed int `json:"unconfirmed"`
 	// Departed is the number of references that no longer run, but are kept for a rollback.
 	Departed int `json:"departed"`
@@ -189,8 +194,10 @@ func (l *List) Environments() []Environment {
 	for e := range l.entries("") {
 		i, ok := positions[e.environment]
 		if !ok {
-			// Damage has destroyed the environment's header. Its entries still protect images, so
-			// show it as stale, which prompts an operator to report or remove it.
+			// The list is damaged, and has lost the environment's header, the entry that records
+			// the time and the user of the last report. The other entries still protect images.
+			// Show the environment as stale, which prompts an operator to report it again or remove
+			// it.
 			i = len(all)
 			positions[e.environment] = i
 			all = append(all, Environment{Name: e.environment, Reported: e.since.Time().UTC().Truncate(time.Second), Stale: true})

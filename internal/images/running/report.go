@@ -214,8 +214,8 @@ func Remove(ctx context.Context, s *images.Store, environment string) (int, erro
 		changes = append(changes, format.Drop(e.name(), e.since))
 	}
 	removed := len(changes)
-	// Drop the header last, so that the environment keeps its reporter if the removal is
-	// interrupted.
+	// Drop the header, the entry that names the environment's reporter, last. If the removal is
+	// interrupted, the remaining entries then still belong to that reporter.
 	if header, ok := l.list.Get(separator + environment); ok {
 		changes = append(changes, format.Drop(header.Name, header.Timestamp))
 	}
@@ -241,8 +241,8 @@ func (l *List) entriesOf(environment string) (entries []entry) {
 
 // write appends changes to the stored list, one batch after the other.
 func (l *List) write(ctx context.Context, changes []format.ListEntry) error {
-	// Retention also runs on a full disk, and would delete images that could not be reported. So
-	// let these writes use the reserved disk space.
+	// Let these writes use the reserved disk space. Otherwise reports would fail on a full disk,
+	// while retention, which keeps working, would delete the running images that they name.
 	ctx, cancel := l.images.DB().Detach(kv.UseReserve(ctx))
 	defer cancel()
 	for batch := range slices.Chunk(changes, db.MaxAppendEntries) {

@@ -22,7 +22,9 @@ func (l *List) Images(ctx context.Context, repository string) (map[digest.Digest
 	return l.resolve(ctx, repository, entry.runs)
 }
 
-// resolve is like Images, but considers the entries for which the function "selected" returns true.
+// resolve maps manifests of a repository to the sorted environments that use them, as Images does.
+// It starts from the tags and digests whose entries the callback selected accepts, instead of those
+// that are running.
 func (l *List) resolve(ctx context.Context, repository string, selected func(entry) bool) (map[digest.Digest][]string, error) {
 	byReference := make(map[string][]string)
 	for e := range l.entries(repository + separator) {
@@ -98,7 +100,8 @@ func lastDigest(t *db.Tag) digest.Digest {
 	return ""
 }
 
-// relation returns the manifests that are directly related to a manifest.
+// relation returns the neighbors of a manifest in one direction: either the indexes that list the
+// manifest, or the manifests that it lists.
 type relation func(ctx context.Context, repository string, d digest.Digest) ([]digest.Digest, error)
 
 // closure returns a manifest and all manifests that a relation reaches from it.

@@ -71,7 +71,8 @@ func badBlob(d digest.Digest) error {
 	return fmt.Errorf("the referenced blob %s is %w", d, errBadBlob)
 }
 
-// sourceError converts an error that the source returned for a blob.
+// sourceError converts an error that the source returned for the blob d into an error that names
+// the blob, and says whether the blob is missing or unreadable.
 func sourceError(d digest.Digest, err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return badBlob(d)

@@ -109,7 +109,8 @@ type Counts struct {
 	Manifests int
 	Blobs     int   // blobs that were transferred, as opposed to mounted
 	Bytes     int64 // total size of these blobs
-	Sparse    int   // children of the added indexes that the source lacks
+	// Sparse counts the manifests that an added index lists, but that the source does not have.
+	Sparse int
 }
 
 // Repository copies images from one repository to another. It remembers which blobs it has copied
@@ -125,8 +126,10 @@ type Repository struct {
 	storing  ctxlock.Keyed[digest.Digest] // locks the manifests that are being stored
 	blobs    results                      // blobs that need no further attempt
 	planned  results                      // manifests that a dry run has counted
-	hollow   results                      // indexes whose images are all missing; see CheckTag
-	sparse   results                      // indexes of which the source lacks some images
+	// hollow holds the indexes whose images are all missing. CheckTag refuses to tag them.
+	hollow results
+	// sparse holds the indexes that list at least one image that the source lacks.
+	sparse results
 
 	mu     sync.Mutex
 	counts Counts
@@ -150,7 +153,8 @@ func (r *Repository) count(f func(*Counts)) {
 	f(&r.counts)
 }
 
-// Has reports whether the target has a manifest, or would have it after a real run.
+// Has reports whether the target has a manifest. In a dry run, it also returns true for a manifest
+// that the run has only pretended to copy.
 func (r *Repository) Has(ctx context.Context, d digest.Digest) (bool, error) {
 	if planned, _ := r.planned.get(d); planned {
 		return true, nil
@@ -272,7 +276,8 @@ func (r *results) get(d digest.Digest) (known bool, err error) {
 	return known, err
 }
 
-// add records an outcome, and reports whether it is the first outcome for that digest.
+// add stores err as the outcome of the operation on the digest d. It returns true if no outcome was
+// stored for d before.
 func (r *results) add(d digest.Digest, err error) (first bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -21,10 +21,10 @@ const (
 )
 
 // Copy stores a manifest with its blobs and its children, and the referrers of all these manifests.
-// It sets no tag. The media type is a hint, and may be "". An index is stored without the children
-// that the source lacks, so call CheckTag before tagging it. If the target already has the
-// manifest, Copy only adds missing blobs, missing children, and new referrers. Use IsRefusal to
-// classify the errors that it returns.
+// It sets no tag. The media type is a hint, and may be "". If the source lacks some children of an
+// index, the index is stored without them. It may then have no image at all, so call CheckTag
+// before tagging it. If the target already has the manifest, Copy only adds missing blobs, missing
+// children, and new referrers. Use IsRefusal to classify the errors that it returns.
 func (r *Repository) Copy(ctx context.Context, d digest.Digest, mediaType string) error {
 	im := &image{Repository: r, visited: make(map[digest.Digest]error)}
 	if err := im.manifest(ctx, d, mediaType, 0); err != nil {
@@ -54,10 +54,10 @@ func (r *Repository) Copy(ctx context.Context, d digest.Digest, mediaType string
 	return nil
 }
 
-// checkDeleted checks that the missing referrers of a subject were really deleted from the source.
-// It fails if the source's referrers API still lists one of them. Referrers that only the index
-// under a referrers fallback tag lists count as deleted, because that index is not updated on
-// deletion.
+// checkDeleted verifies that the referrers in missing, which the source did not serve, were really
+// deleted from the source. It fails if the source's referrers API still lists one of them. It
+// ignores the index under the referrers fallback tag (sha256-DIGEST), because that index is not
+// updated when a referrer is deleted.
 func (r *Repository) checkDeleted(ctx context.Context, subject digest.Digest, missing map[digest.Digest]bool) error {
 	if len(missing) == 0 {
 		return nil
@@ -82,8 +82,10 @@ func isMissing(err error) bool {
 // image is the state of one call of Copy.
 type image struct {
 	*Repository
-	visited  map[digest.Digest]error
-	subjects []digest.Digest // manifests that the target now has, whose referrers are copied
+	visited map[digest.Digest]error
+	// subjects lists the manifests that the target now has. Copy later copies the referrers of each
+	// of them.
+	subjects []digest.Digest
 }
 
 // manifest copies a manifest and its references, unless it was visited before.
@@ -193,7 +195,9 @@ func (im *image) copyChildren(ctx context.Context, d digest.Digest, references [
 			return 0, fmt.Errorf("child %s: %w", ref.Digest, err)
 		}
 	}
-	if im.origin(d) != "" { // A mirror fetches the children when they are pulled.
+	// A mirrored index may lack children, because the mirror fetches them when they are pulled. So
+	// do not mark the index as incomplete.
+	if im.origin(d) != "" {
 		return absent, nil
 	}
 	if hollow {

@@ -22,8 +22,8 @@ type Room struct {
 
 	mu       sync.Mutex
 	admitted int64 // the bytes that running copies may still write
-	// idle is when waiting copies first saw that the backup had nothing to upload. It is zero if
-	// the disk had room or the backup was uploading at the last check.
+	// idle is the time at which a waiting copy first saw that the backup had nothing to upload to
+	// the bucket. It is zero if, at the last check, the disk had room or the backup was uploading.
 	idle time.Time
 }
 

@@ -21,7 +21,7 @@ func (s Selection) HasRepository(name string) bool {
 	return (len(s.Repositories) == 0 || s.Repositories.Match(name)) && !s.Exclude.Match(name)
 }
 
-// HasTag reports whether a tag is selected by its own name.
+// HasTag reports whether a tag's name matches s.Tags. If s.Tags is empty, every name matches.
 func (s Selection) HasTag(name string) bool { return len(s.Tags) == 0 || s.Tags.Match(name) }
 
 // MayNeed reports whether a tag is selected, or may be attached to a selected image, as a cosign
@@ -76,9 +76,9 @@ func (c *Coverage) AddTag(name string) bool {
 	return matched
 }
 
-// Unmatched returns the patterns that indicate an incomplete copy. These are the patterns for
-// repositories that have matched nothing, since the login may lack a permission, and the patterns
-// for tags if none of them has matched.
+// Unmatched returns the patterns whose failure to match suggests that the copy is incomplete. It
+// returns every repository pattern that has matched nothing, because the source may be hiding that
+// repository from this login. It returns the tag patterns only if none of them has matched.
 func (c *Coverage) Unmatched() (repositories, tags []string) {
 	if c.hasTag {
 		return c.repositories, nil
@@ -86,8 +86,9 @@ func (c *Coverage) Unmatched() (repositories, tags []string) {
 	return c.repositories, c.tags
 }
 
-// UnusedTags returns the tag patterns that have matched no tag, provided that another pattern has
-// matched. Callers should only warn, because the tags may be pushed later.
+// UnusedTags returns the tag patterns that have matched no tag. It returns nil if no tag pattern
+// has matched at all, because Unmatched reports that case. Callers should only warn about the
+// returned patterns, because matching tags may be pushed later.
 func (c *Coverage) UnusedTags() []string {
 	if c.hasTag && len(c.tags) > 0 {
 		return c.tags

@@ -16,8 +16,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// DeletedImage is an item that Undelete can restore: a manifest with its tags, a single tag, or an
-// entire repository.
+// DeletedImage describes one deletion that Undelete can reverse: a manifest with its tags, a single
+// tag, or an entire repository.
 type DeletedImage struct {
 	Repository string
 	Digest     digest.Digest // "" for a whole repository
@@ -29,7 +29,7 @@ type DeletedImage struct {
 }
 
 // maxTagLead is the longest time by which the deletion of a tag may precede the deletion of its
-// image. Within this time, Deleted reports both deletions as one item.
+// image. Within this time, Deleted reports both deletions as one DeletedImage.
 const maxTagLead = time.Minute
 
 // maxConcurrentManifests limits how many manifests Deleted examines at the same time.
@@ -89,7 +89,8 @@ func (f *deletedFinder) result() []DeletedImage {
 	})
 }
 
-// checkManifest finds out whether the manifest itself was deleted, or only one of its tags.
+// checkManifest adds the restorable deletions that concern the manifest d to the result. These are
+// the deletion of the manifest itself, and the deletions of its tags.
 func (f *deletedFinder) checkManifest(ctx context.Context, repository string, d digest.Digest) error {
 	rec, err := f.records.Read(ctx, db.ManifestKey(repository, d))
 	if err != nil {
@@ -140,9 +141,9 @@ func (f *deletedFinder) checkManifest(ctx context.Context, repository string, d 
 	return nil
 }
 
-// findDeletedTags finds the deleted tags of a manifest. deletedImage is nil unless the manifest is
-// also deleted. Tags that the same user deleted shortly before the manifest are then added to its
-// Tags.
+// findDeletedTags adds the deleted tags of the manifest d to the result. If the manifest is deleted
+// too, deletedImage describes that deletion; otherwise it is nil. A tag that the same user deleted
+// shortly before the manifest is added to deletedImage.Tags instead of being listed separately.
 func (f *deletedFinder) findDeletedTags(ctx context.Context, repository string, d digest.Digest, deletedImage *DeletedImage) error {
 	names, err := f.db.TagsEverSet(ctx, repository, d)
 	if err != nil {

@@ -58,7 +58,8 @@ func (c *Reporter) Quotas(ctx context.Context, within string) ([]QuotaUsage, err
 			}
 		}
 	}
-	for _, q := range rules.Quotas { // a prefix has a quota even if it is empty
+	// Also report the quotas of prefixes that have no repositories yet.
+	for _, q := range rules.Quotas {
 		if q.Prefix == "" || !isWithin(q.Prefix, within) {
 			continue
 		}

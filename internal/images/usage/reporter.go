@@ -9,11 +9,13 @@ import (
 
 // Reporter reports how a registry's space is used. It never writes to the storage.
 type Reporter struct {
-	db        *db.DB
-	images    *images.Store
-	records   *store.Records
-	opt       *db.Options
-	collector *gc.Collector // lists the pending reviews, which lead to unreferenced data
+	db      *db.DB
+	images  *images.Store
+	records *store.Records
+	opt     *db.Options
+	// collector lists the objects that await a check for garbage. This is the only way to find
+	// unreferenced data.
+	collector *gc.Collector
 	// sampleSize is the approximate number of unreferenced blobs that an estimate reads; 0 means
 	// all.
 	sampleSize int

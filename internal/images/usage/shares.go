@@ -18,8 +18,10 @@ type Shares struct {
 // node represents the parent's set plus one more repository, which comes later in the list than all
 // of the parent's repositories.
 type set struct {
-	before     int32
-	repository int32 // index in the list; -1 for a repository that was not requested
+	before int32
+	// repository is the index in Shares.List of the repository that this node adds. It is -1 for a
+	// repository that the caller did not ask for.
+	repository int32
 	// bytes is initially the total size of the blobs that belong to exactly this set of
 	// repositories and to no other repository. newShares then adds the bytes of the set's
 	// descendants in the trie. The field then also includes the blobs that this set shares with
@@ -40,8 +42,10 @@ const maxSets = 2_000_000
 // setTree is a trie that tracks which set of repositories has each blob, while the repositories are
 // read in order.
 type setTree struct {
-	sets  []set
-	limit int             // the limit on sets; sets of a single repository are always added
+	sets []set
+	// limit is the maximum number of sets. A set of a single repository is added even beyond the
+	// limit.
+	limit int
 	next  map[int32]int32 // maps a set to its union with the current repository
 }
 

@@ -27,7 +27,8 @@ type Space struct {
 	// Unused is the part of Bytes that belongs only to deleted images and unfinished pushes. It is
 	// set only in a total.
 	Unused int64 `json:"unused,omitempty"`
-	// Estimated is set in a total if Unused, and therefore Bytes, was extrapolated from a sample.
+	// Estimated is true if Unused, and therefore Bytes, was extrapolated from a sample. It is set
+	// only in a total of several repositories.
 	Estimated bool `json:"-"`
 }
 
@@ -44,9 +45,10 @@ func (c *Reporter) Space(ctx context.Context, within string, unique bool) (list 
 	return list, total, err
 }
 
-// SpaceAndGarbage returns the results of Space for all repositories, and of gc.Collector.Garbage.
-// It is much faster than the two calls, because the measurement of garbage skips the blobs that the
-// measurement of space has already found in manifests.
+// SpaceAndGarbage returns both the sizes of all repositories, as Space does, and the amount of
+// garbage, as gc.Collector.Garbage does. It is much faster than the two calls, because the
+// measurement of garbage skips the blobs that the measurement of space has already found in
+// manifests.
 func (c *Reporter) SpaceAndGarbage(ctx context.Context, unique bool) (list []Space, total Space, garbage gc.Garbage, err error) {
 	err = c.throttled(func(c *Reporter) error {
 		m, err := c.measure(ctx, "", unique, 0)
@@ -66,7 +68,8 @@ func (c *Reporter) SpaceAndGarbage(ctx context.Context, unique bool) (list []Spa
 	return list, total, garbage, err
 }
 
-// measure implements Space, and also finds up to setLimit sets of repositories that share blobs.
+// measure computes the sizes that Space returns. It also records which repositories share each
+// blob, for at most setLimit distinct sets of repositories.
 func (c *Reporter) measure(ctx context.Context, within string, unique bool, setLimit int) (*spaceMeter, error) {
 	for parts := 1; ; parts *= 2 {
 		m := &spaceMeter{Reporter: c, within: within, unique: unique, parts: parts, maxBlobs: db.MaxShortHashes, tree: newSetTree(setLimit)}
@@ -154,10 +157,13 @@ func (m *spaceMeter) run(ctx context.Context) error {
 	return nil
 }
 
-// addRepositories measures repositories, and appends the requested ones to m.list in the first
-// partition.
+// addRepositories measures the blobs of the given repositories whose hash falls into the partition
+// with the number part. The same repositories are read once for each partition, so only the call
+// for partition 0 appends the requested repositories to m.list.
 func (m *spaceMeter) addRepositories(ctx context.Context, repositories []string, part int) error {
-	indexes := make([]int32, len(repositories)) // in m.list, or -1
+	// indexes[i] is the position of repositories[i] in m.list, or -1 if the caller did not ask for
+	// that repository.
+	indexes := make([]int32, len(repositories))
 	for i, name := range repositories {
 		indexes[i] = -1
 		if m.requested(name) {
@@ -200,8 +206,9 @@ func (m *spaceMeter) addRepositories(ctx context.Context, repositories []string,
 // exists reports whether the record of a link or blob is visible or can be revived.
 func exists(rec *format.Record) bool { return db.Visible(rec) || db.Revivable(rec) }
 
-// addUnused adds blobs that no manifest refers to. Such blobs can be found only through their
-// pending reviews.
+// addUnused adds the blobs that no manifest refers to, within one partition, to the total. The only
+// way to find such blobs is through their pending reviews, the checks that garbage collection has
+// scheduled for them.
 func (m *spaceMeter) addUnused(ctx context.Context, part int) error {
 	if part == 0 {
 		if err := m.chooseSample(ctx); err != nil {
@@ -234,14 +241,17 @@ func (m *spaceMeter) addUnused(ctx context.Context, part int) error {
 	})
 }
 
-// uncounted reports whether the blob of a review may be missing from the total of a partition.
+// uncounted returns the hash of the blob that review names, and reports whether that blob may still
+// have to be added to the total. That is the case if the blob is in the given partition, belongs to
+// a requested repository, and has not been counted yet.
 func (m *spaceMeter) uncounted(review db.Review, part int) (db.ShortHash, bool) {
 	id, in := db.ShortHashOf(string(review.Digest), m.parts)
 	return id, in == part && m.requested(review.Repository) && !m.blobs[id].counted
 }
 
-// chooseSample decides how many of the unreferenced blobs are read: one in m.weight. It estimates
-// the number of these blobs from the uncounted blobs of the first partition.
+// chooseSample sets m.weight, so that one in m.weight unreferenced blobs is read and the sample has
+// about m.sampleSize blobs. To estimate the number of unreferenced blobs, it counts the blobs of
+// the first partition that await garbage collection and were not found in any manifest.
 func (m *spaceMeter) chooseSample(ctx context.Context) error {
 	m.weight = 1
 	if m.sampleSize == 0 {
@@ -261,7 +271,8 @@ func (m *spaceMeter) chooseSample(ctx context.Context) error {
 
 func (m *spaceMeter) inSample(id db.ShortHash) bool { return id%db.ShortHash(m.weight) == 0 }
 
-// checkFits returns errTooManyBlobs if the measurement must restart with more partitions.
+// checkFits returns errTooManyBlobs if the blobs of the current partition no longer fit into
+// memory. The measurement then restarts, and splits the blobs into more partitions.
 func (m *spaceMeter) checkFits() error {
 	if len(m.blobs) > m.maxBlobs {
 		return errTooManyBlobs
