@@ -18,8 +18,9 @@ type Bucket struct {
 	URL      string // s3://BUCKET/PREFIX
 	Endpoint string `is:"url"`
 	Region   string
-	// Credentials is the path of an AWS credentials file or of a directory with a file for each
-	// AWS_* variable, or "aws" for a cloud role.
+	// Credentials selects the AWS credentials. It is the path of an AWS credentials file, the path
+	// of a directory that has one file for each AWS_* variable, or the word "aws", which selects
+	// the machine's cloud role.
 	Credentials string `is:"path"`
 	Addressing  string `is:"path|virtual"`
 	// Encryption is AES256, aws:kms, or the ARN of a KMS key.

@@ -46,7 +46,7 @@ func (d *decoder) check(c *Config, root *yaml.Node) {
 	}
 }
 
-// enabledEntries reports whether a list has an entry that is not disabled.
+// enabledEntries reports whether a YAML list has at least one entry without "disabled: true".
 func enabledEntries(list *yaml.Node) bool {
 	return !yamldoc.IsNull(list) && slices.ContainsFunc(list.Content, func(entry *yaml.Node) bool {
 		s, _ := yamldoc.Text(yamldoc.Get(entry, "disabled"))
@@ -115,7 +115,8 @@ func (d *decoder) checkHTTP(h *HTTP) {
 	if h.Host != "" && !isURL(h.Host) {
 		d.bad("http.host", h.Host, "the registry's address as its users see it, such as https://registry.example.org")
 	}
-	// Users often give the URL of the API, including /v2, as the host.
+	// Remove a trailing /v2, because users often set http.host to the URL of the API rather than to
+	// the URL of the registry.
 	if base, isAPI := strings.CutSuffix(strings.TrimSuffix(h.Host, "/"), "/v2"); isAPI {
 		h.Host = base
 	}
@@ -127,8 +128,8 @@ func (d *decoder) checkHTTP(h *HTTP) {
 // TrustUnix is the entry of http.trustedproxies that trusts all connections to a Unix socket.
 const TrustUnix = "unix"
 
-// Trusted parses TrustedProxies into networks, skipping TrustUnix. It fails if an entry is neither
-// an IP address nor a CIDR prefix.
+// Trusted returns the entries of TrustedProxies as networks, except for the entry "unix". It fails
+// if any other entry is neither an IP address nor a CIDR prefix.
 func (h *HTTP) Trusted() (networks []netip.Prefix, err error) {
 	for _, s := range h.TrustedProxies {
 		if s == TrustUnix {
@@ -161,9 +162,10 @@ var ClientAuth = map[string]tls.ClientAuthType{
 	"require-and-verify-client-cert": tls.RequireAndVerifyClientCert,
 }
 
-// CipherSuite returns the ID of a cipher suite in http.tls.ciphersuites, and whether it is allowed.
-// As in Distribution, the suites that Go considers insecure are allowed for the sake of old
-// clients, except for those that use RC4, or CBC with SHA-256.
+// CipherSuite returns the ID of the named TLS cipher suite, and whether http.tls.ciphersuites may
+// list that suite. Like Distribution, it allows the suites that Go considers insecure, because old
+// clients need them. However, it never allows suites with RC4, or suites that combine CBC with
+// SHA-256.
 func CipherSuite(name string) (id uint16, ok bool) {
 	for _, s := range slices.Concat(tls.CipherSuites(), tls.InsecureCipherSuites()) {
 		if s.Name == name {
@@ -220,7 +222,8 @@ func (d *decoder) checkAuth(a *Auth) {
 			}
 		}
 	}
-	// Require the file to exist. Otherwise Distribution would generate a password and log it.
+	// Require the file to exist. If an htpasswd file is missing, Distribution's code creates it
+	// with a generated password, and writes that password to the log.
 	exists := func(key, path string) {
 		if _, err := os.Stat(path); path != "" && err != nil {
 			d.refuse(key, err.Error())
@@ -358,7 +361,8 @@ func (d *decoder) checkLogin(section string, l *Login) {
 	}
 }
 
-// isOwnAddress reports whether an address is the registry's own.
+// isOwnAddress reports whether a URL points to this registry itself, either through http.host or
+// through the port on which it listens on loopback.
 func isOwnAddress(address string, h *HTTP) bool {
 	u, err := url.Parse(address)
 	if err != nil {
@@ -373,8 +377,8 @@ func isOwnAddress(address string, h *HTTP) bool {
 	return err == nil && port == u.Port() && (loopback || to.IsLoopback()) && (host == "" || host == "localhost" || at.IsUnspecified() || at.IsLoopback())
 }
 
-// checkHealthNames refuses two health checks of the same target, because the target is also the
-// name of the check.
+// checkHealthNames refuses two health checks of the same file, URI, or address. That value serves
+// as the name of the check, and the names must be unique.
 func (d *decoder) checkHealthNames(h *Health) {
 	var names []string
 	add := func(format string, i int, name string) {

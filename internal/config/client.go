@@ -17,25 +17,28 @@ import (
 // These are the node flags of the Elliptics C++ library that apply to a client. They keep their
 // original names.
 const (
-	// FlagMixStates prefers faster groups for reading content.
+	// FlagMixStates makes the client prefer the faster groups when it reads content.
 	FlagMixStates = "mix_states"
 	// FlagRandomizeStates reads content from a random group.
 	FlagRandomizeStates = "randomize_states"
-	// FlagNoChecksum disables the servers' checksums. Files have their own checksums, which are
-	// still verified.
+	// FlagNoChecksum tells the Elliptics servers not to use their own checksums. The registry still
+	// verifies the checksums that it stores with the data.
 	FlagNoChecksum = "no_csum"
-	// FlagNoRouteList makes the client use the configured nodes only.
+	// FlagNoRouteList makes the client connect only to the configured nodes, instead of discovering
+	// further nodes from their routing tables.
 	FlagNoRouteList = "no_route_list"
 )
 
-// serverFlags are the flags that only a server can have.
+// serverFlags lists the flags of the Elliptics library that apply only to storage nodes, and that a
+// client must therefore not set.
 var serverFlags = []string{"join", "join_network", "keeps_ids_in_cluster"}
 
 func flagNames() []string {
 	return []string{FlagMixStates, FlagNoChecksum, FlagNoRouteList, FlagRandomizeStates}
 }
 
-// CheckFlag returns an error unless the given name is a node flag that a client can use.
+// CheckFlag returns an error unless the name is one of the Elliptics flags that apply to a client,
+// such as "mix_states".
 func CheckFlag(name string) error {
 	switch {
 	case slices.Contains(flagNames(), name):

@@ -40,9 +40,9 @@ var everybody = regexp.MustCompile(`(?i)^(anonymous|users|everyone|everybody|any
 
 var robotName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._/-]{0,99}$`)
 
-// whyUnmatched explains why an entry of an access rule matches no client. It returns "" if the
-// entry is fine. The result mayChange reports whether the entry could match later without a
-// configuration change, for example when a user is added.
+// whyUnmatched explains why an entry of an access rule matches no user or group that can log in. It
+// returns "" if it finds no mistake. Its second result is true if the entry could match later
+// without a change to the configuration, for example after a user is added to the htpasswd file.
 func (k *clients) whyUnmatched(entry string) (why string, mayChange bool) {
 	name, isGroup := strings.CutPrefix(entry, "group:")
 	prefix, rest, hasPrefix := strings.Cut(name, ":")
@@ -91,8 +91,8 @@ func (k *rulesChecker) checkClients(key string, list []string) {
 	if slices.ContainsFunc(list, policy.Excludes) && !slices.ContainsFunc(list, func(entry string) bool { return !policy.Excludes(entry) }) {
 		return
 	}
-	// Report all users who may be added later in a single warning, because there can be thousands
-	// of them.
+	// A list can name thousands of users who are not in the htpasswd file yet. Count them, and
+	// report them all in a single warning.
 	first, missing := "", 0
 	for i, entry := range list {
 		k.item = k.lineOf(key, i, len(list))
@@ -122,7 +122,8 @@ func (k *rulesChecker) checkClients(key string, list []string) {
 }
 
 // mayBeLocal reports whether an entry of an access rule can match a local user, which is a user of
-// auth.htpasswd or auth.token. Only the names of local users have no colon.
+// auth.htpasswd or auth.token. It recognizes such entries by the lack of a colon, because the names
+// of robots and OIDC users always contain one.
 func (k *rulesChecker) mayBeLocal(entry string) bool {
 	if group, ok := policy.LocalGroup(entry); ok {
 		return slices.ContainsFunc(k.config.Policy.Groups[group], func(member string) bool { return !strings.Contains(member, ":") && k.mayBeLocal(member) })

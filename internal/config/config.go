@@ -88,7 +88,8 @@ func (s *Settings) NeedRestart(newer *Settings) []string {
 	})
 }
 
-// changedKeys returns the keys in a section whose values differ between two YAML documents.
+// changedKeys compares the old and the new value of a configuration section. It returns the full
+// paths, such as http.addr, of the keys whose values differ.
 func changedKeys(old, newer *yaml.Node, section string) (keys []string) {
 	if yamldoc.IsNull(old) || yamldoc.IsNull(newer) || old.Kind != yaml.MappingNode || newer.Kind != yaml.MappingNode {
 		if !reflect.DeepEqual(yamldoc.Native(old), yamldoc.Native(newer)) {

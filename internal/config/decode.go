@@ -86,8 +86,9 @@ type decoder struct {
 	storage     Parameters
 	item        int // line of the list entry being checked; 0 to use the key's line
 
-	// decoded is the number of entries that the field "wrong" had when decoding ended and the
-	// consistency checks began. These checks report nothing for a key that could not be decoded.
+	// decoded is the number of mistakes in the field "wrong" that were found while decoding, before
+	// the consistency checks began. It lets these checks skip the keys that already have such a
+	// mistake.
 	decoded int
 }
 
@@ -101,8 +102,9 @@ func (d *decoder) add(to *mistakes, key, text string) {
 	*to = append(*to, mistake{line: p.line, variable: p.variable, key: key, text: text})
 }
 
-// warn reports a questionable setting without preventing the registry from starting. A new check
-// must use warn if it applies to files that earlier versions accepted.
+// warn reports a questionable setting, but lets the registry start. A newly added check must use
+// warn if it objects to files that earlier versions accepted, so that the registry still starts
+// after an upgrade.
 func (d *decoder) warn(key, text string) { d.add(&d.warnings, key, text) }
 
 // tolerate reports a mistake that fails check-config, but does not prevent a start, because earlier
@@ -131,7 +133,8 @@ func (d *decoder) bad(key string, value any, want string) {
 	d.refuse(key, "bad value"+shown(key, value)+"; expected "+want)
 }
 
-// missing reports that a required key is missing.
+// missing reports that a required key is absent. The text in why is appended directly to the word
+// "missing" in the message.
 func (d *decoder) missing(key, why string) { d.refuse(key, "missing"+why) }
 
 // has reports whether a key exists, with or without a value.
@@ -143,8 +146,8 @@ func (d *decoder) given(key string) bool { return d.has(key) && !yamldoc.IsNull(
 // loginPrefix matches an address without a scheme that begins with USER:PASSWORD@.
 var loginPrefix = regexp.MustCompile(`^[^:/@]+:[^@]+@[^:]+(:[0-9]+)?(/|$)`)
 
-// shown formats a value for a message. It returns "" if the value is not a scalar or may contain a
-// secret.
+// shown returns the value of a key as an error message shows it: quoted, after a space. It returns
+// "" if the value is not a scalar or may contain a secret.
 func shown(key string, value any) string {
 	if n, ok := value.(*yaml.Node); ok {
 		s, isText := yamldoc.Text(n)
@@ -251,8 +254,9 @@ func (d *decoder) scalar(n *yaml.Node, to reflect.Value, f field, key string) {
 	case reflect.Int:
 		if thousandWithDot.MatchString(s) {
 			report := d.tolerate
-			// A policy limit that is a thousand times too low would make the registry refuse or
-			// delete images.
+			// If 1.000 was meant as a thousand, reading it as 1 would make a quota refuse images,
+			// or a retention rule delete them. In a policy, the mistake therefore prevents the
+			// start.
 			if isBelow(key, "policy") {
 				report = d.refuse
 			}
@@ -339,7 +343,8 @@ func (d *decoder) list(n *yaml.Node, f field, key string) []string {
 	return list
 }
 
-// lineOf returns the line of list entry i, or 0 if the entry has no line of its own.
+// lineOf returns the line number of entry i in the list at the given key, which has the given
+// number of entries. It returns 0 unless the list is written as a YAML sequence of that length.
 func (d *decoder) lineOf(key string, i, entries int) int {
 	if n := d.places[key].value; n != nil && n.Kind == yaml.SequenceNode && len(n.Content) == entries {
 		return n.Content[i].Line
@@ -347,7 +352,8 @@ func (d *decoder) lineOf(key string, i, entries int) int {
 	return 0
 }
 
-// checkSplit warns about a scalar that could be either one name with a space or two names.
+// checkSplit examines the names into which a single string was split. It reports places where a
+// separator is ambiguous, as in "group:company:Domain Admins", which could be one name or two.
 func (d *decoder) checkSplit(names []string, f field, key string) {
 	for i, name := range names {
 		if f.is == "claims" && strings.ContainsAny(name, yamldoc.Separators) {
@@ -359,8 +365,8 @@ func (d *decoder) checkSplit(names []string, f field, key string) {
 	}
 }
 
-// headerName matches a token of RFC 9110. controls matches the characters that a header value must
-// not contain.
+// headerName matches a valid name of an HTTP header (a "token" in RFC 9110). controls matches the
+// control characters that a header value must not contain.
 var (
 	headerName = regexp.MustCompile("^[-!#$%&'*+.^_`|~0-9A-Za-z]+$")
 	controls   = regexp.MustCompile(`[\x00-\x08\x0a-\x1f\x7f]`)

@@ -28,8 +28,9 @@ func (d *decoder) isSet(key string) bool {
 	return n.Value != "" && (on || !isBool)
 }
 
-// noEffect warns that the given keys of a section have no effect, if condition is true. It skips
-// the keys that are empty or false. The text in why completes the message "no effect ...".
+// noEffect, if condition is true, warns that the given keys of a section have no effect. It does
+// not warn about keys that are empty or false. Each warning consists of the words "no effect",
+// followed by the text in why.
 func (d *decoder) noEffect(condition bool, why, section string, keys ...string) {
 	for _, key := range keys {
 		if condition && d.isSet(section+key) {
@@ -134,8 +135,9 @@ func (d *decoder) checkUpstreamEffects(c *Config) {
 // tags under which cosign stores signatures, attestations, and SBOMs.
 var attachedPattern = regexp.MustCompile(`^sha256-|\*\.(sig|att|sbom)$`)
 
-// checkRetentionEffects warns about two mistakes in a retention rule: a limit that has no value,
-// and a pattern for cosign's tags, which retention rules do not select.
+// checkRetentionEffects warns about two mistakes in a retention rule. The first is a limit, such as
+// "newest", whose key is present without a value. The second is a tag pattern that aims at cosign's
+// signature tags, to which retention rules never apply.
 func (k *rulesChecker) checkRetentionEffects(tags []string) {
 	for _, key := range []string{"newest", "newestimages", "pushed", "pulled"} {
 		if k.has(k.at+key) && !k.given(k.at+key) { // A template may have lost the value.
@@ -144,7 +146,8 @@ func (k *rulesChecker) checkRetentionEffects(tags []string) {
 	}
 	for _, pattern := range tags {
 		if attachedPattern.MatchString(pattern) {
-			// Only warn, because an ordinary tag can also have a name like those of cosign.
+			// This is only a warning, because the pattern may be meant for ordinary tags whose
+			// names resemble cosign's tags.
 			k.warn(k.at+"tags", pattern+" does not select signatures or other attached tags, which are deleted with their image")
 		}
 	}

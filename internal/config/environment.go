@@ -25,9 +25,10 @@ const variablePrefix = "REGISTRY_"
 // "registry".
 var foreignVariable = regexp.MustCompile(`^REGISTRY_(AUTH_FILE=|(.*_)?(SERVICE_HOST=|SERVICE_PORT(_[A-Z0-9_]+)?=|PORT=[a-z]+://|PORT_[0-9]+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?=))`)
 
-// override applies the environment to a document. An unknown variable that resembles a key is an
-// error. If the variable was meant to enable authentication, ignoring it would leave the registry
-// open. Other unknown REGISTRY_ variables cause a warning.
+// override applies the REGISTRY_ environment variables to a YAML document. An unknown variable
+// whose name resembles a key is an error, because it may be a misspelled attempt to enable
+// authentication, and ignoring it would leave the registry open. Any other unknown REGISTRY_
+// variable causes only a warning.
 func (d *decoder) override(root *yaml.Node, environ []string) {
 	s3 := s3Variables(environ)
 	// Sort the variables, so that the variable for a section is applied before the variables for
@@ -89,7 +90,8 @@ func misspelledPrefix(name string) string {
 	return variablePrefix + strings.ToUpper(rest)
 }
 
-// errUnrelated is the error for a variable that resembles no key.
+// errUnrelated is the error for a REGISTRY_ environment variable whose name resembles no
+// configuration key, and which is therefore probably meant for another program.
 var errUnrelated = errors.New("the variable belongs to another program")
 
 type overrider struct {
@@ -143,7 +145,8 @@ func (o *overrider) set(f field, current *yaml.Node, rest []string, currentKey s
 	return current, fmt.Errorf("unknown variable; %s has no keys below it", currentKey)
 }
 
-// item applies the variable to an entry of a list, or appends a new entry.
+// item applies the environment variable to one entry of a YAML list. The first element of rest is
+// the entry's index. If that index equals the length of the list, item appends a new entry.
 func (o *overrider) item(f field, current *yaml.Node, rest []string, currentKey string) (*yaml.Node, error) {
 	list := current
 	if yamldoc.IsNull(current) || current.Kind != yaml.SequenceNode {
@@ -167,7 +170,8 @@ func (o *overrider) item(f field, current *yaml.Node, rest []string, currentKey 
 // unknown returns the error for an environment variable whose name matches no configuration key.
 // The error suggests a similar name if there is one.
 func (o *overrider) unknown(section reflect.Type, path []string, where string) error {
-	// Scripts use names such as REGISTRY_TAG and REGISTRY_PATH for their own purposes.
+	// Scripts use short names such as REGISTRY_TAG and REGISTRY_PATH for their own purposes. Such a
+	// name is therefore an error only if it is one typo away from a top-level key.
 	if where == "" && len(path) == 1 {
 		if key, slip := suggest.Slip(path[0], sortedKeys(fieldsOf(section))); slip {
 			return fmt.Errorf("unknown variable; did you mean %s%s?", variablePrefix, strings.ToUpper(key))
@@ -228,8 +232,9 @@ func variablesOf(t reflect.Type, index string) (list []string) {
 	return list
 }
 
-// section converts a node to a mapping. A mapping is returned unchanged, a scalar becomes the only
-// key of a new mapping, and anything else yields an empty mapping.
+// section returns a YAML node as a mapping, so that a key can be set in it. A mapping is returned
+// unchanged, a scalar becomes the only key of a new mapping, and anything else yields an empty
+// mapping.
 func (o *overrider) section(now *yaml.Node) *yaml.Node {
 	if now != nil && now.Kind == yaml.MappingNode {
 		return now

@@ -35,7 +35,8 @@ func (d *decoder) checkMediaTypes(key string, types []string) {
 	}
 }
 
-// begins matches the literal text at the beginning of a regular expression.
+// begins is applied to the source text of a regular expression that starts with ^. It captures the
+// literal characters after the ^, and the quantifier that follows them, if any.
 var begins = regexp.MustCompile(`^\^([A-Za-z0-9:/]+)([?*{+]?)`)
 
 // checkValidation reports filters in the validation section that cannot match any layer URL or

@@ -26,12 +26,15 @@ type FollowedRegistry struct {
 	Rate         Size          // bytes per second; 0 means no limit
 	// FollowDeletions deletes tags that the source has deleted.
 	FollowDeletions bool
-	// MaxChanged is the percentage of tags that this registry may move or delete within a day, in
-	// order to follow the source, before an operator must confirm the changes. The default is 25.
+	// MaxChanged is a percentage of the followed tags. If following the source would move or delete
+	// more tags than that within a day, an operator must confirm the changes. The default is 25.
 	MaxChanged int
-	// Tokens makes this registry copy the tokens of the source's robot accounts, and their
-	// revocations. The omitzero option keeps the field out of the JSON while it is unset. Cluster
-	// members compare a hash of that JSON, which must stay the same as in earlier versions.
+	// Tokens makes this registry copy the tokens of the source's robot accounts, as well as the
+	// revocations of these tokens.
+	//
+	// The field is omitted from JSON while it is false, because cluster members compare hashes of
+	// their settings' JSON. An extra field would make the hash differ from that of a member that
+	// runs an earlier version.
 	Tokens bool `json:",omitzero"`
 }
 
@@ -42,8 +45,8 @@ func (f *FollowedRegistry) Selects(repository string) bool {
 	return (below || f.Into == "") && (len(f.Repositories) == 0 || policy.Patterns(f.Repositories).Match(name))
 }
 
-// minFollowCheck is the shortest allowed polling interval. It keeps a duration with a mistyped unit
-// from flooding the source registry with requests.
+// minFollowCheck is the shortest interval at which a follower may poll its source registry. Without
+// this minimum, a mistyped unit, such as ms for m, could flood the source with requests.
 const minFollowCheck = 100 * time.Millisecond
 
 var (

@@ -38,7 +38,8 @@ func (m mistakes) lines(file string) (lines []string) {
 	return lines
 }
 
-// withoutLines returns the mistakes without line numbers, for text that is not in a file.
+// withoutLines returns a copy of the mistakes without line numbers. It is used if the checked YAML
+// was generated or converted, because the numbers would not match any file of the user.
 func (m mistakes) withoutLines() mistakes {
 	m = slices.Clone(m)
 	for i := range m {

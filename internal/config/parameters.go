@@ -41,7 +41,8 @@ const (
 // Parameters are the values of storage.elliptics. docs/configuration.md and docs/elliptics.md
 // document the keys.
 type Parameters struct {
-	// Nodes are some of the cluster's nodes, as host:port:family. Either Nodes or Embedded is set.
+	// Nodes lists the Elliptics nodes to connect to, as host:port:family. The list need not name
+	// every node. Either Nodes or Embedded is set.
 	Nodes []string
 	// Embedded is the data directory of the embedded node.
 	Embedded string
@@ -56,13 +57,14 @@ type Parameters struct {
 	Cluster []string
 	// Secret is the file with the secret of the cluster.
 	Secret string
-	// ClusterListen is the address on which this member accepts connections from its peers. The
-	// default, "", means all addresses, at the port that Cluster gives for this member.
+	// ClusterListen is the address on which this cluster member accepts connections from the other
+	// members. If it is "", the member listens on all interfaces, and uses the port of its own
+	// entry in Cluster.
 	ClusterListen string
 	// StaleReads selects what a cluster member serves without a quorum. "" means StaleDigests.
 	StaleReads StaleReads
-	// AcceptLoss lets the embedded node start although files are missing. It comes from a
-	// command-line flag and applies to one start; it is not a configuration key.
+	// AcceptLoss lets the embedded node start even if some of its data files are missing. It comes
+	// from a command-line flag and applies to one start; it is not a configuration key.
 	AcceptLoss bool
 	// Progress, if not nil, is called about once a second while the embedded node reads its data at
 	// startup. Its parameters done and total are in bytes.
@@ -132,7 +134,7 @@ func (d Driver) WithDefaults() Driver {
 	return d
 }
 
-// Flag reports whether a flag is among the NodeFlags.
+// Flag reports whether d.NodeFlags contains the Elliptics flag with the given name.
 func (d Driver) Flag(name string) bool { return slices.Contains(d.NodeFlags, name) }
 
 const (
@@ -149,8 +151,8 @@ const (
 type parameter struct {
 	form reflect.Type // textForm or listForm
 	want string
-	// set parses the value. If it returns errUnexpected, the error message shows the text in the
-	// field want.
+	// set parses the key's value, and stores it in p. If set returns errUnexpected, the error
+	// message describes the valid values with the text in the field "want".
 	set func(p *Parameters, n *yaml.Node) error
 }
 
@@ -239,8 +241,8 @@ var parameters = map[string]parameter{
 	}},
 }
 
-// badHost reports whether an entry of storage.elliptics.hosts is invalid. The wildcard * is allowed
-// only as the entire entry, or before a domain.
+// badHost reports whether an entry of storage.elliptics.hosts is not a valid host name pattern. The
+// wildcard * may only be the entire entry, or the first label, as in *.example.org.
 func badHost(name string) bool {
 	return strings.ContainsAny(name, "/@") || name != "*" && strings.Contains(strings.TrimPrefix(name, "*."), "*")
 }
@@ -313,8 +315,8 @@ func setSize[T int | int64](to *T, n *yaml.Node, minimum, maximum int64) error {
 	return unexpectedIf(!ok || size < minimum || size > maximum)
 }
 
-// clientLogLevels maps each log level of the Python driver, by name and by number, to the minimum
-// level of the client's messages.
+// clientLogLevels maps the log levels of docker-registry's Python driver, given by name or by
+// number, to the lowest level that the Elliptics client then logs.
 var clientLogLevels = map[string]slog.Level{
 	"0": slog.LevelError, "data": slog.LevelError, // the client logs nothing at this level
 	"1": slog.LevelWarn, "error": slog.LevelWarn, "warning": slog.LevelWarn, "warn": slog.LevelWarn,
@@ -348,8 +350,9 @@ func ParseParameters(m map[string]any) (Parameters, error) {
 			name = key
 		}
 		if _, isText := m[key].(string); m[key] != nil && !isText && (!old || !oldconfig.IsUnset(name, yamldoc.ToNode(m[key]))) && slices.Contains(textParameters, name) {
-			// Require quotes, because the original text is lost: the other parser turns 0123 into
-			// 83, and 1.10 into 1.1.
+			// The key needs a string, but the caller's YAML parser has produced another type, and
+			// the original text cannot be recovered: 0123 has become 83, and 1.10 has become 1.1.
+			// Tell the user to quote the value.
 			d.bad(prefix+key, yamldoc.ToNode(m[key]), parameters[name].want+", in quotes")
 			continue
 		}

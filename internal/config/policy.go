@@ -33,8 +33,9 @@ func cacheRules(ttl time.Duration) *policy.Rules {
 	return &policy.Rules{Retention: []policy.Retention{{Name: "proxy.ttl", Repositories: all, Tags: all, Pushed: ttl, Pulled: ttl, Untagged: ttl}}}
 }
 
-// minPulled is the smallest allowed value of Retention.Pulled. Shorter periods cannot be enforced,
-// because only the day of the last pull is recorded.
+// minPulled is the shortest period that the "pulled" key of a retention rule may give. A shorter
+// period could not be enforced, because the registry records only the day of an image's last pull,
+// not the time.
 const minPulled = 48 * time.Hour
 
 // rules validates the policy section and converts it to policy.Rules.
@@ -104,8 +105,10 @@ func (d *decoder) rules(c *Config) *policy.Rules {
 	return rules
 }
 
-// NeedsHost reports whether access rules would require http.host. The login challenge must contain
-// an absolute URL, and guessing its scheme could make clients send a password unencrypted.
+// NeedsHost reports whether this configuration must set http.host before it can use access rules.
+// With access rules, the registry sends clients an authentication challenge that contains its own
+// absolute URL. If it had to guess between http and https for that URL, a wrong guess could make
+// clients send their passwords unencrypted.
 func NeedsHost(c *Config) bool {
 	if c.HTTP.Host != "" || c.Auth.Token != nil || c.HTTP.TLS.Certificate != "" || c.HTTP.TLS.LetsEncrypt.CacheFile != "" {
 		return false
@@ -114,8 +117,8 @@ func NeedsHost(c *Config) bool {
 	return c.HTTP.Net == "unix" || err == nil && host != "localhost" && !net.ParseIP(host).IsLoopback()
 }
 
-// checkLocalUsers reports the first rule that names a local user who cannot log in because there is
-// no auth section.
+// checkLocalUsers warns if the access rules name a local user, although there is no auth section
+// through which such a user could log in. It warns only about the first such rule.
 func (k *rulesChecker) checkLocalUsers(c *Config) {
 	if c.Auth.Type() != "" {
 		return
@@ -204,7 +207,8 @@ func (k *rulesChecker) checkGroups(key string, clients []string) {
 	}
 }
 
-// rulesChecker checks rules, and names the rule in errors.
+// rulesChecker validates the rules of the policy section. Its error messages name the rule that is
+// being checked.
 type rulesChecker struct {
 	*decoder
 	config  *Config
@@ -231,9 +235,10 @@ func (k *rulesChecker) rule(section string, i int, name string, repositories []s
 	k.item = 0
 }
 
-// fullPattern corrects two common mistakes in a repository pattern. It removes the registry's own
-// host name, which is not part of repository names, and adds the library/ prefix of Docker's
-// official images.
+// fullPattern returns a repository pattern with two common mistakes corrected, for use as a
+// suggestion. It removes this registry's own host name, which is not part of repository names. If
+// the registry mirrors Docker Hub, it adds the library/ prefix that the names of official images
+// need.
 func (k *rulesChecker) fullPattern(pattern string) string {
 	host, rest, _ := strings.Cut(pattern, "/")
 	if right := k.withoutHost(pattern); right != pattern {

@@ -109,9 +109,10 @@ func (k *rulesChecker) checkSeverity(access *policy.Access, t *PullRule) {
 	}
 }
 
-// namesMirror reports whether any of the repository patterns clearly covers mirrored repositories.
-// That is the case if the whole registry is a pull-through cache, or if a registry is mirrored and
-// a pattern is ** or begins with that registry's name.
+// namesMirror reports whether any of the repository patterns clearly selects repositories of a
+// pull-through cache. If the proxy section makes the whole registry a cache, every pattern does. If
+// the mirror section lists upstream registries, a pattern does if it is ** or begins with the name
+// of one of them.
 func namesMirror(c *Config, patterns []string) bool {
 	return c.Proxy.RemoteURL != "" || slices.ContainsFunc(c.Mirror.Registries, func(r MirroredRegistry) bool {
 		return slices.ContainsFunc(patterns, func(p string) bool { return p == "**" || strings.HasPrefix(p, r.Name+"/") })

@@ -9,8 +9,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
-// robots validates and converts policy.robots. Every mistake in this section prevents the registry
-// from starting, because no earlier version accepted such mistakes.
+// robots validates and converts policy.robots. Mistakes in this section prevent the registry from
+// starting. Unlike older sections, it need not tolerate mistakes for compatibility, because no
+// earlier version accepted them.
 func (k *rulesChecker) robots(p *Policy) (rules []policy.RobotRule) {
 	for i, t := range p.Robots {
 		k.rule("robots", i, t.Name, nil)

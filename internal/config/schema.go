@@ -35,7 +35,8 @@ func Schema() []byte {
 	return append(out, '\n')
 }
 
-// schemaOf returns the schema of a key. An empty value counts as missing.
+// schemaOf returns the JSON Schema for the value of one configuration key. The schema allows null,
+// because a key without a value counts as missing.
 func schemaOf(f field) map[string]any {
 	t := f.typ
 	for t.Kind() == reflect.Pointer {

@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// Config is a configuration file. The key of each field is its name in lower case. The struct tag
-// "is" names the kind of value where the Go type is not specific enough; see the variable kinds.
+// Config is the content of a configuration file. The YAML key of each field is the field's name in
+// lower case. Where the Go type is not specific enough, the struct tag "is" names the kind of
+// value, such as "path". The package-level map named kinds defines these kinds.
 type Config struct {
 	Version       string
 	Log           Log
@@ -263,8 +264,8 @@ type Proxy struct {
 	FollowDeletions bool
 }
 
-// CheckEvery returns CheckInterval, or its default of one minute. Zero means that tags are
-// revalidated on every request.
+// CheckEvery returns how long a cached tag is served before it is compared with the upstream
+// registry again. That is CheckInterval, or one minute by default. Zero means on every request.
 func (p *Proxy) CheckEvery() time.Duration {
 	if p.CheckInterval == nil {
 		return time.Minute
@@ -309,8 +310,8 @@ func (m *Mirror) HasDelay() bool {
 // Address returns URL or its default.
 func (r *MirroredRegistry) Address() string { return cmp.Or(r.URL, "https://"+r.Name) }
 
-// CheckEvery returns Check, or its default of one minute. Zero means that tags are revalidated on
-// every request.
+// CheckEvery returns how long a cached tag is served before it is compared with the upstream
+// registry again. That is the field Check, or one minute by default. Zero means on every request.
 func (r *MirroredRegistry) CheckEvery() time.Duration {
 	if r.Check == nil {
 		return time.Minute
@@ -351,8 +352,9 @@ type Authority struct {
 	Identities []string `is:"words"`
 }
 
-// Policy is the policy section. The members of a cluster compare hashes of its JSON, so a new field
-// needs omitempty. Otherwise, members of different versions would report different settings.
+// Policy is the policy section. A field that is added to it needs the JSON option omitempty,
+// because the members of a cluster compare hashes of this struct's JSON. Without the option, old
+// and new versions would compute different hashes for the same settings.
 type Policy struct {
 	Repository Ignored
 	// Access contains the access rules. An empty list denies everything, whereas a missing list

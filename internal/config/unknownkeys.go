@@ -50,8 +50,9 @@ func (d *decoder) placeOf(name string) (found string) {
 	return found
 }
 
-// belongsBelow reports whether a key is not indented enough. That is the case if the line before it
-// opens an empty section, and the key is valid in that section.
+// belongsBelow reports whether the unknown key "name" was meant to be inside the section that
+// precedes it, but is not indented enough. That is the case if the section's value is empty, and
+// the section has a key of that name.
 func belongsBelow(section field, value *yaml.Node, name string) bool {
 	if section.typ == nil || section.typ.Kind() != reflect.Struct || !yamldoc.IsNull(value) {
 		return false

@@ -107,7 +107,9 @@ var kinds = map[string]kind{
 	"clients":          {"a user or a group", policy.ParseClient},
 }
 
-// readPattern returns a function that normalizes and checks a pattern for repositories.
+// readPattern returns a parser for repository patterns. The parser removes the spaces around
+// alternatives in braces, and validates the pattern with the given function. It also returns a
+// warning (policy.Caveat) for a misplaced ** or a misplaced separator.
 func readPattern(check func(string) error) func(string) (string, error) {
 	return func(s string) (string, error) {
 		s = policy.Unspaced(s)
@@ -161,9 +163,10 @@ func WithoutLogin(address string) string {
 	return u.String()
 }
 
-// ExpandHome replaces ~ at the beginning of a path with the home directory, like a shell. If the
-// literal path exists, it is used unchanged, because earlier versions created such directories.
-// ExpandHome fails for ~user, and if the home directory is unknown.
+// ExpandHome replaces ~ at the beginning of a path with the home directory, like a shell. Earlier
+// versions did not expand ~, and created a directory with that literal name, so a path that exists
+// as written is returned unchanged. ExpandHome fails for the form ~user, and if the home directory
+// is unknown.
 func ExpandHome(path string) (string, error) {
 	if path != "~" && !strings.HasPrefix(path, "~/") {
 		if strings.HasPrefix(path, "~") {

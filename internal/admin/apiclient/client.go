@@ -34,8 +34,9 @@ type Client struct {
 	http        *http.Client
 }
 
-// New returns a Client for the registry at base. If rootCAs is nil, it trusts the system's CAs. An
-// empty password selects anonymous access. New does no I/O.
+// New returns a Client for the registry whose URL is base. If rootCAs is nil, the Client trusts the
+// system's CAs. If the credentials have no password, the Client sends anonymous requests. New does
+// no I/O.
 func New(base *url.URL, credentials remote.Credentials, rootCAs *x509.CertPool) *Client {
 	return &Client{base: base, credentials: credentials, http: &http.Client{
 		Timeout:   requestTimeout,

@@ -25,8 +25,9 @@ func (c *Client) Environments(ctx context.Context) (*running.EnvironmentList, er
 	return result, c.callRunning(ctx, "running", nil, result)
 }
 
-// ConfirmEnvironment confirms that an environment's unconfirmed images are no longer running. An
-// image is unconfirmed if a report has omitted it, but the registry found that report suspicious.
+// ConfirmEnvironment confirms that images which are missing from an environment's reports really
+// have stopped running. The registry needs this confirmation if a report is much shorter than the
+// previous report. Until then, it keeps the omitted images on the environment's list.
 func (c *Client) ConfirmEnvironment(ctx context.Context, environment string) (*running.Release, error) {
 	result := new(running.Release)
 	return result, c.callRunning(ctx, "running/confirm", map[string]any{"environment": environment}, result)

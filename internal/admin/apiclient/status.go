@@ -56,8 +56,8 @@ func (c *Client) GetRoot(ctx context.Context, path string, result any) error {
 	return c.send(ctx, c.base.ResolveReference(&url.URL{Path: path}), nil, false, result)
 }
 
-// Readiness returns whether the registry is ready, and the reasons that /readyz lists. It needs
-// no valid login.
+// Readiness requests /readyz, and returns whether the registry is ready, together with the reasons
+// that the response lists. The request succeeds even without valid credentials.
 func (c *Client) Readiness(ctx context.Context) (ready bool, reasons []string, err error) {
 	var condition struct {
 		Status  string

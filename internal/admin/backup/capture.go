@@ -23,9 +23,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/transfer"
 )
 
-// capture is the first phase of an export: it writes all manifests and tags of a point-in-time
-// snapshot. This phase takes only seconds or minutes, so any data that clients delete in the
-// meantime is still readable. The second phase copies the blobs, and may take hours.
+// capture holds the state of one export. In its first phase, an export writes all manifests and
+// tags as they were at one point in time. This phase takes only seconds or minutes, and the
+// registry keeps deleted data for longer than that, so concurrent deletions do not affect it. The
+// second phase copies the blobs, and may take hours.
 type capture struct {
 	*Exporter
 	moment  *images.Snapshot
@@ -40,15 +41,16 @@ type capture struct {
 	omitted map[digest.Digest]bool
 }
 
-// manifestsAtOnce limits how many manifests of one repository are read concurrently, and
-// repositoriesAtOnce limits the repositories.
+// manifestsAtOnce limits how many manifests of one repository are read concurrently.
+// repositoriesAtOnce limits how many repositories are exported concurrently.
 const (
 	manifestsAtOnce    = 8
 	repositoriesAtOnce = 4
 )
 
-// maxCaptures limits how often the first phase of an export (see capture) restarts because a tag
-// changes too quickly.
+// maxCaptures limits how many times an export tries to write the manifests and tags as they were at
+// one point in time. An attempt fails if a tag changes so often that its history no longer reaches
+// back to that time.
 const maxCaptures = 20
 
 func (ex *Exporter) capture(ctx context.Context, dir string, earlier []string) (c *capture, err error) {
@@ -139,13 +141,15 @@ type repositoryCapture struct {
 	*capture
 	at   *images.RepositorySnapshot
 	name string
-	// listed is the set of manifests that the snapshot lists in the repository, with or without a
-	// tag. It excludes manifests that are known only because an index refers to them.
+	// listed is the set of manifests, tagged or not, that the repository contained at the time that
+	// the export represents. It excludes manifests that are known only because an index refers to
+	// them.
 	listed map[digest.Digest]bool
 
 	mu sync.Mutex
-	// found maps the digest of each manifest to its entry, without a tag, in the layout's
-	// index.json. The entry is nil while the manifest is being read, or if the manifest is missing.
+	// found maps the digest of each manifest to the entry that describes the manifest in the
+	// layout's index.json. These entries do not carry tags. An entry is nil while its manifest is
+	// being read, or if the manifest is missing.
 	found map[digest.Digest]*ocilayout.Entry
 }
 
@@ -247,7 +251,8 @@ func (r *repositoryCapture) manifest(ctx context.Context, d digest.Digest) error
 	m, err := r.at.Content(ctx, d)
 	switch {
 	case errors.Is(err, images.ErrManifestUnknown) && !r.listed[d]:
-		// An index may list children that the registry does not have.
+		// The manifest is only the child of an index. Its absence is not a problem, because an
+		// index may list children that the registry does not have.
 		return nil
 	case errors.Is(err, images.ErrManifestUnknown), images.IsLost(err):
 		r.problem(Problem{Repository: r.name, Digest: d, Reason: err.Error()})
@@ -313,7 +318,8 @@ func (c *capture) eachRepository(ctx context.Context, f func(ctx context.Context
 	return g.Wait()
 }
 
-// blobs calls f concurrently for each blob that the manifests of a repository reference.
+// blobs calls f once for each blob that the exported manifests of the named repository refer to,
+// except for the blobs that an incremental export leaves out. The calls run concurrently.
 func (c *capture) blobs(ctx context.Context, name string, f func(ctx context.Context, name string, b *images.Blob) error) error {
 	var manifests []digest.Digest
 	if err := c.layouts.Blobs(name, func(d digest.Digest) error { manifests = append(manifests, d); return nil }); err != nil {
@@ -381,7 +387,8 @@ func (c *capture) blobs(ctx context.Context, name string, f func(ctx context.Con
 	return g.Wait()
 }
 
-// copyBlob writes a blob to the layout of a repository, or creates a link to an existing copy.
+// copyBlob writes a blob to the OCI layout of the named repository. If a file with that blob has
+// already been exported, copyBlob creates a hard link to the file instead.
 func (c *capture) copyBlob(ctx context.Context, name string, b *images.Blob) error {
 	free, err := c.transfers.Lock(ctx, b.Digest)
 	if err != nil {

@@ -15,9 +15,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 )
 
-// destination is a directory that holds either one export or a series of snapshots:
+// destination is a directory that holds either one export or a series of dated exports:
 //
-//	2026-12-20T03-00-00.000Z/  a snapshot, named after its time, with OCI layouts and a state file
+//	2026-12-20T03-00-00.000Z/  a dated export, with its OCI layouts and its state file
 //	.unfinished/               the running export, and the remains of interrupted ones
 //
 // An export becomes visible only when it is complete. It reuses the blobs that interrupted exports
@@ -26,7 +26,7 @@ type destination struct {
 	dir         string
 	snapshots   bool
 	lock        *os.File
-	base        string   // path of the newest snapshot, or ""
+	base        string   // path of the newest dated export, or ""
 	interrupted []string // directories that interrupted exports left behind
 	noSync      bool
 	removeAll   func(string) error // os.RemoveAll, unless a test replaces it
@@ -38,8 +38,8 @@ const (
 	leftPrefix    = "left-"
 	lockName      = "lock"
 
-	// snapshotName is the time format of snapshot names. It has no colons, because some file
-	// systems forbid them.
+	// snapshotName is the time format for the directory names of dated exports. It has no colons,
+	// because some file systems forbid them.
 	snapshotName = "2006-01-02T15-04-05.000Z"
 )
 
@@ -156,7 +156,7 @@ func (d *destination) earlier() []string {
 	return append([]string{d.base}, d.interrupted...)
 }
 
-// list returns the names of the snapshots, from oldest to newest.
+// list returns the directory names of the dated exports in the destination, from oldest to newest.
 func (d *destination) list() (names []string, err error) {
 	files, err := os.ReadDir(d.dir)
 	for _, f := range files {
@@ -168,9 +168,9 @@ func (d *destination) list() (names []string, err error) {
 	return names, err // ReadDir has already sorted the names
 }
 
-// finish makes the export durable and visible. If maxSnapshots is not 0, only that many of the
-// newest snapshots are kept, and the older snapshots are removed. It returns the path of the export
-// and the names of the removed snapshots.
+// finish syncs the export to disk, and moves it to its final place. If maxSnapshots is not 0,
+// finish keeps only that many of the newest dated exports, and removes the older ones. It returns
+// the path of the new export and the names of the removed exports.
 func (d *destination) finish(moment time.Time, maxSnapshots int) (at string, removed []string, err error) {
 	if err := d.sync(); err != nil {
 		return "", nil, err
@@ -197,7 +197,7 @@ func (d *destination) finish(moment time.Time, maxSnapshots int) (at string, rem
 			return at, removed, err
 		}
 	}
-	if err := d.sync(); err != nil { // the new snapshot must be durable before old snapshots are deleted
+	if err := d.sync(); err != nil { // the new export must be durable before old exports are deleted
 		return at, removed, err
 	}
 	return at, removed, errors.Join(d.clear(), d.close())
@@ -231,9 +231,9 @@ func (d *destination) sync() error {
 // close releases the lock. The unfinished export stays for the next run to reuse.
 func (d *destination) close() error { return d.lock.Close() }
 
-// prune keeps the given number of the newest snapshots, and moves the older snapshots into
-// unfinishedDir. They are then deleted from there. If this process is killed first, a later export
-// deletes them.
+// prune keeps the given number of the newest dated exports, and moves the older ones into
+// unfinishedDir. It returns the names of the moved exports. The caller then deletes that
+// directory's contents. If the process is killed before that, a later export deletes them.
 func (d *destination) prune(keep int) (removed []string, err error) {
 	all, err := d.list()
 	if err != nil {

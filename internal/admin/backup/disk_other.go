@@ -6,5 +6,6 @@ import "os"
 
 func lock(*os.File) (bool, error) { return true, nil }
 
-// syncAll does nothing, because only Linux has syncfs.
+// syncAll does nothing on this system, because the syncfs system call, which syncs a whole file
+// system, exists only on Linux.
 func syncAll(string) error { return nil }

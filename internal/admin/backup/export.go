@@ -26,14 +26,15 @@ type ExportOptions struct {
 	// Repositories selects the repositories to export, including those nested below them. If it is
 	// empty, all repositories are exported.
 	Repositories []string
-	// Snapshots makes each export create a new subdirectory of the destination. In that
-	// subdirectory, unchanged blobs are hard links to the files of the previous snapshot.
+	// Snapshots selects dated exports: each export creates a new subdirectory of the destination,
+	// named after its time. Blobs that the previous dated export already has are hard-linked
+	// instead of copied.
 	Snapshots bool
-	// Keep is the number of snapshots to keep, including the new one; 0 keeps all snapshots. No
-	// snapshot is removed if the export is empty, has problems, or is Outdated.
+	// Keep is the number of dated exports to keep, including the new one; 0 keeps all of them. No
+	// older export is removed if the new export is empty or has problems, or if Outdated is set.
 	Keep int
-	// Outdated tells the exporter that the store that it reads may lack the registry's latest
-	// changes.
+	// Outdated tells the exporter that it reads a copy of the data that may lack the registry's
+	// latest changes. The export's report then says so, and no older exports are removed.
 	Outdated bool
 	// Since, if not nil, makes the export incremental: the export leaves out the blobs that are in
 	// this map.
@@ -127,7 +128,9 @@ func (ex *Exporter) toDirectory(ctx context.Context, name string) (err error) {
 		}
 	}
 	keep := ex.opt.Keep
-	if ex.opt.Outdated || ex.report.ProblemCount > 0 || ex.report.Manifests == 0 { // the registry may be unreachable, not empty
+	if ex.opt.Outdated || ex.report.ProblemCount > 0 || ex.report.Manifests == 0 {
+		// Keep all older exports, because this export may lack data. Even an empty export may only
+		// mean that the registry's data was unreachable.
 		keep = 0
 	}
 	done = true
@@ -210,7 +213,8 @@ func (ex *Exporter) toTar(ctx context.Context, name string) (err error) {
 	return os.Rename(file.Name(), name)
 }
 
-// verify reads the finished export back, to check it.
+// verify reads the finished export at the given path, and checks its content against the digests.
+// It adds each failed check to the report as a problem.
 func (ex *Exporter) verify(ctx context.Context, name string) error {
 	r, err := ocilayout.Open(ctx, name)
 	if err != nil {

@@ -22,8 +22,8 @@ import (
 // ErrNoSource means that a file or a directory holds nothing that can be imported.
 var ErrNoSource = errors.New("neither an OCI layout nor the storage of a registry")
 
-// Newest returns the path of the newest snapshot in the given directory. If there are no snapshots,
-// it returns the directory itself.
+// Newest returns the path of the newest dated export in the given directory. If the directory has
+// no dated exports, Newest returns the directory itself.
 func Newest(name string) string {
 	if all, err := (&destination{dir: name}).list(); err == nil && len(all) > 0 {
 		return filepath.Join(name, all[len(all)-1])
@@ -73,10 +73,10 @@ func Open(ctx context.Context, name string) (importer.Source, error) {
 	return r, state.Close() // the source is the export of an empty registry
 }
 
-// nestedExport detects a source that contains an export in a subdirectory, and returns that
-// subdirectory. It returns "" if the source is an export itself or contains none. Such a source
-// must be refused, because an import would prefix every repository name with the subdirectory, and
-// would not find the export's state file.
+// nestedExport detects that a user wants to import a parent directory of an export instead of the
+// export itself. It returns the subdirectory that holds the export, or "" if r is an export itself
+// or contains none. Importing the parent must be refused, because the import would prefix every
+// repository name with the subdirectory, and would not find the export's state file.
 func nestedExport(r *ocilayout.Reader, repositories []string) string {
 	hasState := func(dir string) bool {
 		state, _, err := r.File(path.Join(dir, statefile.Name))

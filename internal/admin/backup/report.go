@@ -35,7 +35,7 @@ type ExportReport struct {
 	EvictedBytes int64 `json:"evicted_bytes,omitempty"`
 	// Partial is the number of mirrored manifests with layers that were never pulled.
 	Partial int      `json:"partial,omitempty"`
-	Removed []string `json:"removed,omitempty"` // old snapshots that were removed; see ExportOptions.Keep
+	Removed []string `json:"removed,omitempty"` // older dated exports that were removed because of ExportOptions.Keep
 	// Problems lists the items that are missing from the export, with the reasons.
 	Problems []Problem `json:"problems"`
 	// ProblemCount is the total number of problems. It exceeds the length of Problems if there are

@@ -29,9 +29,10 @@ type baseBlob struct {
 // file for the blob because a still older export contains it.
 const unknownSize = -1
 
-// isWhole reports whether the blob's file in the earlier export is complete, by comparing its size
-// with the size in a manifest's reference. For an empty file, it compares the digest instead. A
-// manifest from an old client may omit the size, so a size of 0 in the reference proves nothing.
+// isWhole reports whether the blob's file in the earlier export is complete. It compares the file's
+// size with the size that a manifest gives for the blob in ref. Old clients may omit that size, so
+// a truncated, empty file could match a size of 0. An empty file therefore counts as complete only
+// if the blob's digest is the digest of empty content.
 func (b baseBlob) isWhole(ref images.Reference) bool {
 	if b.size == 0 {
 		return ref.Digest == ref.Digest.Algorithm().FromBytes(nil)
@@ -39,10 +40,10 @@ func (b baseBlob) isWhole(ref images.Reference) bool {
 	return b.size == unknownSize || b.size == ref.Size
 }
 
-// ReadBase lists the blobs of an earlier export, on which an incremental export is to be based. If
-// the earlier export is incremental too, the result includes the blobs that it left out. ReadBase
-// fails if the new export, at the given destination, would replace the earlier export, or an export
-// that the earlier export needs.
+// ReadBase lists the blobs of the earlier export at the path "name", so that a new, incremental
+// export can leave them out. If the earlier export is incremental too, the result includes the
+// blobs that it left out. ReadBase fails if writing the new export to destination would replace the
+// earlier export, or an export on which the earlier export depends.
 func ReadBase(ctx context.Context, name, destination string) (_ Base, err error) {
 	if name, err = filepath.Abs(Newest(name)); err != nil {
 		return nil, err
@@ -90,9 +91,9 @@ func ReadBase(ctx context.Context, name, destination string) (_ Base, err error)
 	})
 }
 
-// momentOf returns the snapshot time of the export at a path, or the zero time if there is no
-// readable export. Unlike the file name, that time identifies an export even after the export was
-// renamed.
+// momentOf returns the point in time that the export at a path represents, or the zero time if
+// there is no readable export. Unlike the file name, that time identifies an export even after the
+// export was renamed.
 func momentOf(ctx context.Context, name string) (moment time.Time) {
 	name, err := filepath.EvalSymlinks(filepath.Clean(name))
 	if err != nil {
@@ -122,8 +123,8 @@ func isSameFile(a, b string) bool {
 	return errFirst == nil && errSecond == nil && os.SameFile(first, second)
 }
 
-// omit reports whether a blob is left out of the export, and records the omission in the state
-// file.
+// omit reports whether an incremental export can leave out a blob because an earlier export has a
+// complete copy. If so, omit records in the state file which export has the blob.
 func (c *capture) omit(ref images.Reference) (bool, error) {
 	d := ref.Digest
 	earlier, ok := c.opt.Since[d]

@@ -9,7 +9,9 @@ import (
 
 const (
 	workPrefix = ".export-"
-	// unlockedPrefix is the prefix of a work directory that is not locked yet.
+	// unlockedPrefix starts the name of a new work directory until the directory is locked. Only
+	// then is it renamed to start with workPrefix, so that no other export can mistake it for an
+	// abandoned directory.
 	unlockedPrefix = ".new-export-"
 	workLock       = ".lock" // the lock file; its name cannot collide with a repository name
 )
@@ -48,9 +50,9 @@ func removeAbandoned(parent string) {
 	}
 }
 
-// isAbandoned reports whether no process holds the lock on a lock file. On systems without locks,
-// locking always succeeds. To rule that out, isAbandoned also checks that a second attempt to lock
-// the file fails.
+// isAbandoned reports whether no process holds the lock on a lock file. On a system without file
+// locks, locking always appears to succeed, so every file would look abandoned. To detect such a
+// system, isAbandoned locks the file twice, and requires the second attempt to fail.
 func isAbandoned(name string) bool {
 	first, err := os.OpenFile(name, os.O_RDWR, 0)
 	if err != nil {

@@ -198,8 +198,9 @@ func (s *hostSettings) host(address string, version2 bool) (h host, err error) {
 	return h, nil
 }
 
-// tlsConfig loads the certificates. Relative names are resolved against dir. Unlike the registry's
-// own certificate files, these files must be plain PEM, because containerd converts nothing.
+// tlsConfig loads the CA and client certificates that an entry of hosts.toml names. Relative paths
+// are resolved against dir. The files must be plain PEM, because containerd accepts nothing else.
+// This registry is more tolerant with its own certificate files.
 func (s *hostSettings) tlsConfig(dir string) (config *tls.Config, err error) {
 	resolve := func(name string) string {
 		if filepath.IsAbs(name) {

@@ -47,7 +47,8 @@ type Attempt struct {
 // Resolution describes how containerd looks for an image.
 type Resolution struct {
 	HostsFile string
-	// Attempts has at least one entry. Only the last one can be a success.
+	// Attempts lists the queried mirrors in order, and has at least one entry. Every attempt before
+	// the last one has failed.
 	Attempts []Attempt
 	// FallsBack is true if containerd goes on to query the image's own registry.
 	FallsBack bool

@@ -12,7 +12,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// checkImages checks that the images are consistent.
+// checkImages is the step of Fsck that checks the records of tags, manifests, and blobs against
+// each other. Package integrity does the checks, and checkImages supplies it with the records,
+// reports its progress, and saves its checkpoints.
 func (r *run) checkImages(ctx context.Context) error {
 	from, err := hex.DecodeString(r.state.Path) // the checkpoint is binary, so the state stores it in hex
 	if err != nil {
@@ -45,9 +47,9 @@ func (r *run) checkImages(ctx context.Context) error {
 	})
 }
 
-// eachRecord calls f for every list and every unlisted record (a record outside the storage
-// driver's directory tree). On its first pass, it also looks for records with future timestamps,
-// because that check needs the same reads.
+// eachRecord calls f for every list, and for every record outside the directory tree of the storage
+// driver. A run may call eachRecord several times. The first call also reports records whose
+// timestamps are in the future, because that check needs the same reads.
 func (r *run) eachRecord(ctx context.Context, f func(name string, rec *format.Record) error) error {
 	for slice := range r.state.Slices {
 		list, err := r.checker.Slice(ctx, slice, r.state.Slices)
@@ -76,8 +78,8 @@ func (r *run) eachRecord(ctx context.Context, f func(name string, rec *format.Re
 				}
 				err = f("", nil)
 			} else if kv.IsRejected(err) {
-				// The server cannot access the record. The check for future timestamps above has
-				// already reported that.
+				// The storage node refuses to read this record. The call of ExplainRejection above
+				// has already reported that as a finding.
 				err = f("", nil)
 			} else if err == nil && name != "" {
 				err = f(name, rec)

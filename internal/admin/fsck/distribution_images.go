@@ -101,8 +101,8 @@ func (r *run) checkDistributionTag(ctx context.Context, repository, tag, dir str
 	return nil
 }
 
-// isRecentTag reports whether a tag's directory belongs to a push in progress, or has just been
-// deleted.
+// isRecentTag reports whether the directory of a tag in Distribution's file layout is changing: a
+// push may still be writing to it, or it has just been deleted.
 func (r *run) isRecentTag(ctx context.Context, dir string) (bool, error) {
 	empty, young := true, false
 	err := r.files.Walk(ctx, dir, "", func(_ string, e driverfs.Entry) error {
@@ -130,7 +130,8 @@ func (r *run) isRecentTag(ctx context.Context, dir string) (bool, error) {
 	return len(list) > 0, err
 }
 
-// emptyDirTimeout is how long a push may leave a directory empty.
+// emptyDirTimeout is how long the check waits for a file to appear in the empty directory of a tag.
+// If the directory is still empty then, no push is writing to it.
 const emptyDirTimeout = time.Second
 
 func (r *run) checkDistributionManifest(ctx context.Context, repository string, dgst distpath.Digest, link string) error {
@@ -193,8 +194,9 @@ func (r *run) checkDistributionManifest(ctx context.Context, repository string, 
 	return nil
 }
 
-// checkDistributionLayer checks a layer of a manifest, and restores a missing link unless this is a
-// dry run.
+// checkDistributionLayer checks that a layer of a manifest in Distribution's file layout exists and
+// has the right size. If the link file that adds the layer to the repository is missing, it
+// recreates that file, unless this is a dry run.
 func (r *run) checkDistributionLayer(ctx context.Context, repository, name string, d v1.Descriptor) (*check.Finding, error) {
 	dgst, ok := distpath.ParseDigest(string(d.Digest))
 	if !ok || len(d.URLs) > 0 { // a foreign layer is stored elsewhere

@@ -22,7 +22,8 @@ type Bucket interface {
 	Quarantine(ctx context.Context, d digest.Digest, rec *format.Record, loss error) (bool, error)
 }
 
-// Evicted describes the blobs that are only in the bucket.
+// Evicted counts the evicted blobs, which are stored only in the S3 bucket, and the outcomes of
+// their checks.
 type Evicted struct {
 	Blobs int   `json:"blobs"`
 	Bytes int64 `json:"bytes"`
@@ -36,8 +37,8 @@ type Evicted struct {
 	Error string `json:"error,omitempty"`
 }
 
-// evictedCheck is the step that checks the evicted blobs. When Scrub runs the step, it only counts
-// these blobs.
+// evictedCheck is the step that checks the evicted blobs, which are stored only in the S3 bucket.
+// In a run of Scrub, the step counts these blobs without checking them.
 type evictedCheck struct {
 	*run
 	bucket Bucket
@@ -103,9 +104,9 @@ func (c *evictedCheck) checkRecord(ctx context.Context, s *check.Copies) (findin
 	case has(d, rec.Size()) && !c.opt.Download:
 		outcome = &counts.Listed
 	default:
-		// Download the blob, either on request or because the listing lacks it. The listing alone
-		// does not prove a loss, because the object may have been uploaded after the bucket was
-		// listed.
+		// Download the blob, because Options.Download is set or because the bucket's listing lacks
+		// the blob. Its absence from the listing does not prove a loss, since the blob may have
+		// been uploaded after the bucket was listed.
 		switch err := c.download(ctx, d, rec); {
 		case ctx.Err() != nil:
 			return nil, ctx.Err()

@@ -19,9 +19,9 @@ import (
 // Fsck finds leftovers of crashes and references to missing content, and makes the repairs that
 // lose no data. After an error, the report contains the findings so far.
 //
-// The order of the steps matters. Back-references are completed before anything is removed,
-// directory listings are completed before records are compared with them, and all records are read
-// before any content counts as garbage.
+// The order of the steps matters. Missing back-references, which mark objects as in use, are added
+// before anything is removed. Missing directory entries are added before records are compared with
+// their directories. All records are read before any content is declared unreferenced.
 func Fsck(ctx context.Context, s *backend.Storage, opt Options) (*Report, error) {
 	r, err := newRun(ctx, s, "fsck", opt)
 	if err != nil {
@@ -59,8 +59,8 @@ func Fsck(ctx context.Context, s *backend.Storage, opt Options) (*Report, error)
 	return r.runSteps(ctx, append(steps, r.evictedStep()))
 }
 
-// smallKinds lists all kinds of records except content chunks. The order matters: the step that
-// checks named records uses only the first three kinds.
+// smallKinds lists all kinds of records except content chunks. The order matters, because the step
+// "records" of Fsck uses only the first three kinds.
 var smallKinds = []format.RecordKind{
 	format.RecordFile, format.RecordUnlisted, format.RecordOwner,
 	format.RecordDir, format.RecordList, format.RecordTrash, format.RecordCursor, format.RecordBallot,

@@ -112,8 +112,9 @@ func (m *merger) mergeAll(ctx context.Context) error {
 	return nil
 }
 
-// releaseNode runs after a leaving node's records were moved. It reports that the node can be
-// stopped, or reports which records the node still stores.
+// releaseNode runs after the records of a leaving node have been moved away. If the node is now
+// empty, releaseNode notes in the report that the node can be stopped. Otherwise it adds a finding
+// for each group in which the node is still needed.
 func (m *merger) releaseNode(ctx context.Context, p kv.Placer, remote string) error {
 	var holdings []kv.Holding
 	for pass := 1; ; pass++ {
@@ -159,7 +160,8 @@ func (m *merger) releaseNode(ctx context.Context, p kv.Placer, remote string) er
 	return nil
 }
 
-// updateNodes records which nodes are leaving or were permanently removed.
+// updateNodes marks the nodes in Options.Leaving as leaving group g. If Options.Gone is set, it
+// also marks the group's unreachable nodes as permanently removed.
 func (m *merger) updateNodes(ctx context.Context, p kv.Placer, g uint32) error {
 	if m.opt.DryRun {
 		return nil
@@ -178,8 +180,9 @@ func (m *merger) updateNodes(ctx context.Context, p kv.Placer, g uint32) error {
 	return p.Leave(ctx, g, m.opt.Leaving...)
 }
 
-// maxPasses limits how often a group is scanned. Another pass is needed if registries with outdated
-// routes wrote misplaced records during the scan, or if records could not be moved because clients
+// maxPasses limits how many times a group is scanned for misplaced records, which are records on a
+// node that does not own their key. Another pass is needed if registries with an outdated routing
+// table wrote to the wrong nodes during the scan, or if records could not be moved because clients
 // kept writing them.
 const maxPasses = 3
 
@@ -230,8 +233,8 @@ const (
 	pollInterval  = 100 * time.Millisecond
 )
 
-// waitForRoutes waits until the routes have been stable for long enough that every registry knows
-// them.
+// waitForRoutes waits until the routing table of group g, which assigns keys to nodes, has been
+// unchanged for long enough that every registry has learned it. It then begins a scan of the group.
 func (m *merger) waitForRoutes(ctx context.Context, p kv.Placer, g uint32) (kv.Scan, error) {
 	ctx, cancel := context.WithTimeout(ctx, routesTimeout)
 	defer cancel()
@@ -247,14 +250,15 @@ func (m *merger) waitForRoutes(ctx context.Context, p kv.Placer, g uint32) (kv.S
 	}
 }
 
-// maxMisplaced limits the number of misplaced records that are kept in memory. The next search
-// finds the remaining records.
+// maxMisplaced limits how many misplaced records are collected in memory at once. When a search
+// reaches the limit, the collected records are moved, and another search finds the rest.
 const maxMisplaced = 20_000
 
 var errBatchFull = errors.New("batch is full")
 
-// moveMisplaced moves the misplaced records of a group. The result named left describes the records
-// that could not be moved. In the final pass, each of these records is also reported as a finding.
+// moveMisplaced moves each record of group g that is on the wrong node to the node that owns its
+// key. Its first result describes the records that could not be moved. If last is true, no further
+// pass follows, so each of these records is also reported as a finding.
 func (m *merger) moveMisplaced(ctx context.Context, p kv.Placer, g uint32, last bool) (left, err error) {
 	failed := make(map[string]bool)
 	for {
@@ -323,7 +327,8 @@ func (m *merger) moveMisplaced(ctx context.Context, p kv.Placer, g uint32, last 
 
 func misplacedKey(s kv.Stray) string { return s.Remote + string(s.ID[:]) }
 
-// shouldMove reports whether a misplaced record belongs to this registry.
+// shouldMove reports whether a misplaced record is to be moved. Only the records of this registry
+// are moved, unless Options.AllNamespaces is set.
 func (m *merger) shouldMove(ctx context.Context, s kv.Stray) (bool, error) {
 	if m.opt.AllNamespaces {
 		return true, nil

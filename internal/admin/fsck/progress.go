@@ -38,7 +38,8 @@ func (r *run) reach(done, total int64) {
 	r.showProgress(false)
 }
 
-// showProgress reports the progress to the caller. r.mu must be held.
+// showProgress passes the current progress to Options.Progress. Unless now is true, it does so at
+// most once per progressInterval. r.mu must be held.
 func (r *run) showProgress(now bool) {
 	if r.opt.Progress == nil || !now && !r.opt.showAll && time.Since(r.shownAt) < progressInterval {
 		return
@@ -57,8 +58,8 @@ type work struct {
 	first float64   // the work that was already done when this process began
 }
 
-// begin starts a phase. The first parameter is the amount of work that precedes the phase, and the
-// second is the amount of work in the phase itself.
+// begin notes that a new phase of the run starts. The parameter "from" is the estimated work of all
+// earlier phases, and the parameter "now" is the estimated work of the new phase.
 func (w *work) begin(from, now float64) {
 	w.from, w.now = from, now
 	if w.begun.IsZero() {

@@ -2,9 +2,9 @@
 // check that finds leftovers of crashes and references to missing content. Scrub is an anti-entropy
 // repair that compares the replicas. Merge rebalances records after nodes have joined or left.
 //
-// Packages check, driverfs, and integrity check and repair the individual records. This package
-// controls the order, the rate, the progress, and the report. It leaves every decision to remove
-// data to those packages.
+// This package controls the order of the checks, their rate, the progress, and the report. The
+// individual records are examined and repaired by three other packages: check, driverfs, and
+// integrity. Only those packages decide to remove data.
 package fsck
 
 import (
@@ -27,9 +27,10 @@ import (
 type Options struct {
 	// DryRun reports findings without repairing them.
 	DryRun bool
-	// Grace is how long data must have been unchanged to count as a leftover. The default and
-	// minimum is store.MinContentGrace. Offline declares that there are no writers, and sets Grace
-	// to 0.
+	// Grace is how long data must have been unchanged before it can count as the leftover of a
+	// crash, rather than as part of a write in progress. The default and minimum is
+	// store.MinContentGrace. Offline declares that nothing is writing to the storage, and sets
+	// Grace to 0.
 	Grace   time.Duration
 	Offline bool
 	// Digests makes Fsck read every blob and compare it with its digest.
@@ -41,21 +42,24 @@ type Options struct {
 	Download bool
 	// Images holds the options of the serving registries. Only Fsck uses it.
 	Images images.Options
-	// AllNamespaces makes Merge also move the records of other namespaces and programs. Gone
-	// declares that unreachable nodes have left permanently. Leaving lists the addresses of nodes
-	// that are about to leave.
+	// AllNamespaces makes Merge move all records in the Elliptics groups, including those of other
+	// namespaces and other programs. Gone tells Merge that the nodes that are unreachable now will
+	// never return. Leaving lists the addresses of nodes that Merge must empty, so that they can be
+	// removed.
 	AllNamespaces bool
 	Gone          bool
 	Leaving       []string
-	// AcceptLoss makes Scrub discard data that no group can read. Every node must answer.
+	// AcceptLoss makes Scrub discard data of which no group has a readable copy. Scrub does so only
+	// if every node is reachable.
 	AcceptLoss bool
 	// Parallel is the number of concurrent checks; default 4. Each uses the memory of up to two
 	// chunks.
 	Parallel int
 	// Rate is the maximum read rate in bytes per second; 0: unlimited.
 	Rate int64
-	// Rename is used by RewriteFuture. It returns the new name for a list whose name contains a
-	// future time. By default, names are kept.
+	// Rename gives RewriteFuture the new name for a list whose name contains a time in the future,
+	// such as a list of the garbage collection checks that are due at that time. If Rename is nil,
+	// lists keep their names.
 	Rename func(list string) string
 	// State is the path of a checkpoint file for resuming an interrupted run, or "" for none.
 	State string
@@ -66,8 +70,8 @@ type Options struct {
 	// Now returns the time. Default: time.Now.
 	Now func() time.Time
 
-	// Tests use these fields to set the number of key space slices (0 means automatic), and to
-	// receive every progress update.
+	// These fields are for tests. slices is the number of equal parts into which a run divides the
+	// key space; 0 selects the number automatically. showAll reports every progress update.
 	slices  int
 	showAll bool
 }
@@ -134,8 +138,9 @@ func newRun(ctx context.Context, s *backend.Storage, command string, opt Options
 	return r, nil
 }
 
-// abandoned reports whether an upload is one that CNCF Distribution will never remove. Distribution
-// removes old uploads, but not uploads that lack a start time.
+// abandoned reports whether p is an upload of CNCF Distribution that has no start time.
+// Distribution uses the start time to find and remove old uploads, so it would never remove such an
+// upload.
 func abandoned(p string, attrs map[string][]byte) bool {
 	_, begun := attrs[distpath.StartedAt]
 	return distpath.IsUpload(p) && !begun

@@ -60,8 +60,8 @@ func (r *run) count(f check.Finding) {
 	}
 }
 
-// countProblem adds to the count of a problem whose occurrences are not reported as individual
-// findings.
+// countProblem adds n occurrences of a problem to the report's totals. It is for problems that are
+// only counted, and not listed as individual findings.
 func (r *run) countProblem(problem string, n int) {
 	if n == 0 {
 		return

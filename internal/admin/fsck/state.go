@@ -12,7 +12,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 )
 
-// state is the saved position of a run.
+// state is the checkpoint from which an interrupted run resumes. It is saved in the file that
+// Options.State names.
 type state struct {
 	Version  int             `json:"version"`
 	Command  string          `json:"command"`
@@ -32,7 +33,8 @@ const (
 	saveInterval = 5 * time.Second
 )
 
-// loadState reads the state of an interrupted run of the same command.
+// loadState reads the checkpoint that an interrupted run left in the given file. It returns a new
+// state if there is no such file, and fails if the checkpoint belongs to another command.
 func loadState(file, command string) (*state, error) {
 	s := &state{Version: stateVersion, Command: command, file: file}
 	if file == "" {

@@ -17,7 +17,8 @@ import (
 // run resumes in the middle of the step that it had reached.
 type step struct {
 	name string
-	// checkRecord is called for each record, one slice of the key space at a time.
+	// checkRecord is called with the replicas of each record. The run divides the key space into
+	// equal slices, and finishes one slice before it begins the next.
 	checkRecord func(ctx context.Context, s *check.Copies) ([]check.Finding, error)
 	weight      func(s *check.Copies) int64 // returns how much a record adds to the progress
 	total       func(r *run) int64
@@ -25,15 +26,20 @@ type step struct {
 	// cost estimates how long the step takes, in units of the time to read one record. It is nil if
 	// that time is negligible.
 	cost func(c check.Census) float64
-	// reads contains the kinds of records that checkRecord reads entirely.
+	// reads lists the kinds of records that checkRecord reads completely. The run prefetches small
+	// records of these kinds in batches.
 	reads []format.RecordKind
-	// readsContent means that checkRecord also reads the content.
+	// readsContent is true if checkRecord reads not only each record, but also the content, such as
+	// a blob, that the record stands for.
 	readsContent bool
-	// walk runs a step that does its own traversal, resuming from state.Path.
+	// walk performs the whole step, for steps that find their own items to check. After an
+	// interruption, it must resume from the position that is saved in state.Path.
 	walk func(ctx context.Context) error
-	// before is a function that prepares the step. It also runs when the step is resumed.
+	// before, if not nil, is called before the step starts, and again when an interrupted step
+	// resumes.
 	before func(ctx context.Context) error
-	// skip, if not nil, reports whether the earlier steps have shown that the step has no work.
+	// skip, if not nil, reports whether this step can be left out, because the earlier steps found
+	// nothing for it to check.
 	skip func() bool
 }
 
@@ -149,10 +155,10 @@ func (r *run) runSlices(ctx context.Context, s step) error {
 	return nil
 }
 
-// eachConcurrently calls f for each record, with Options.Parallel concurrent checks. Small records
-// of the prefetchKinds are prefetched in batches. Other small records take only an eighth of a
-// concurrency slot, because their checks mostly wait for the network. If f reads the content of the
-// records, every record takes a full slot.
+// eachConcurrently calls f for each record in the list. Options.Parallel is the number of slots for
+// concurrent calls. Small records whose kind is in prefetchKinds are read in batches, and each
+// batch takes one slot. Any other small record takes an eighth of a slot, because its check mostly
+// waits for the network, unless readsContent is true. All remaining records take a full slot.
 func (r *run) eachConcurrently(ctx context.Context, list []*check.Copies, prefetchKinds []format.RecordKind, readsContent bool, f func(ctx context.Context, s *check.Copies) error) error {
 	const large = 8
 	slots := semaphore.NewWeighted(int64(r.opt.Parallel) * large)

@@ -46,8 +46,9 @@ func verifyChecksum(stored []string, h hash.Hash) (verified bool, warnings []str
 	return verified, warnings, nil
 }
 
-// emptyByChecksum reports whether a stored checksum is the checksum of an empty layer. The old
-// driver stored no record for such layers.
+// emptyByChecksum reports whether one of an image's stored checksums shows that its layer has zero
+// bytes. The Elliptics driver of docker-registry stored nothing for such a layer, so a missing
+// layer is not always a lost one.
 func emptyByChecksum(img *v1.Image, stored []string) bool {
 	return slices.Contains(stored, payloadPrefix+hex.EncodeToString(newChecksum(img).Sum(nil)))
 }

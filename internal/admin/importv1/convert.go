@@ -55,7 +55,8 @@ func (im *Importer) convertLayer(ctx context.Context, l *layer, repo string) (*b
 	return state, nil
 }
 
-// convertCopies converts the newest complete copy of a layer.
+// convertCopies converts a layer of which the Elliptics groups may hold different copies. It tries
+// the copies from newest to oldest, until it finds one that is not damaged.
 func (im *Importer) convertCopies(ctx context.Context, l *layer, img *v1.Image, repo string) (*blobState, error) {
 	path := v1.LayerPath(l.id)
 	copies, err := im.source.Copies(ctx, path)
@@ -117,7 +118,8 @@ func (l *layer) damage(format string, args ...any) error {
 	return v1.Damage("layer of image "+l.id, format, args...)
 }
 
-// check compares the contents of a layer with its stored description and checksums.
+// check verifies a layer that has been read against the checksums in the old registry, and against
+// the size in the image's json file.
 func (l *layer) check(c contents, sum hash.Hash) (*blobState, error) {
 	state := &blobState{Source: l.source, Empty: c.entries == 0}
 	if l.source.Size < 0 && l.empty {

@@ -80,8 +80,8 @@ func isTime(s string) bool {
 	return err == nil
 }
 
-// configuration returns the configuration of the new image, which consists of the old image's JSON
-// keys and the list of layers. The output is deterministic.
+// configuration builds the configuration of the imported image from the old image's json file, the
+// list of layers, and the history. The same input always yields the same bytes.
 func configuration(img *v1.Image, layers []digest.Digest, steps []history) (config []byte, warnings []string, err error) {
 	var m map[string]json.RawMessage
 	if err := json.Unmarshal(img.JSON, &m); err != nil {

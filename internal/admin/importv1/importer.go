@@ -35,7 +35,8 @@ type Options struct {
 	Rate int64
 }
 
-// Importer imports images from an old registry into a target.
+// Importer imports images from the storage of docker-registry 0.9 into the storage of this
+// registry.
 type Importer struct {
 	source   *v1.Store
 	target   *Target
@@ -121,7 +122,8 @@ func (im *Importer) Run(ctx context.Context, p *Plan) (*Report, error) {
 		default:
 			r.Layers.Remaining += max(l.source.Size, 0)
 			if l.fail == nil && ctx.Err() == nil {
-				// The layer was not converted, because its image had already failed.
+				// No conversion of this layer was attempted, because another part of its image had
+				// already failed. Count its bytes as skipped in the progress.
 				im.progress.skipped.Add(max(l.source.Size, 0))
 			}
 		}
@@ -215,8 +217,9 @@ func (im *Importer) publish(ctx context.Context, t *Tag, repo, tag string, chain
 		return err
 	}
 	d := digest.FromBytes(content)
-	// Store the import's state before setting the tag. In the opposite order, a crash between the
-	// two steps would make the tag look as if a client had pushed it.
+	// Record that the import assigns this manifest to the tag before setting the tag. In the
+	// opposite order, a crash between the two steps would leave a tag that the next import takes
+	// for a client's push, and does not update.
 	if err := im.saveTagState(ctx, repo, tag, t.Image, d); err != nil {
 		return err
 	}
@@ -251,7 +254,8 @@ func permanent(err error) bool {
 	return errors.As(err, &damage) || errors.Is(err, v1.ErrNoIndexes) || errors.Is(err, images.ErrPurged)
 }
 
-// tooManyFailures counts consecutive storage failures, and reports whether to stop.
+// tooManyFailures counts err as a storage failure if a retry might succeed. It reports whether so
+// many tags have failed in a row that the import must stop.
 func (im *Importer) tooManyFailures(err error) bool {
 	return !permanent(err) && im.failures.Add(1) >= maxStorageFailures
 }

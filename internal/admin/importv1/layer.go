@@ -23,14 +23,14 @@ const gzipLevel = gzip.BestSpeed
 // copyBuffer is the buffer size between the steps of a conversion, in bytes.
 const copyBuffer = 128 << 10
 
-// contents describes a layer after reading it.
+// contents holds the sizes and the digest that were measured while a layer was read.
 type contents struct {
 	stored  int64         // size in the old registry, in bytes
 	diffID  digest.Digest // digest of the uncompressed tar
 	tarSize int64
 	entries int // number of entries in the tar
-	// files is the total size of the files in bytes. The field named most is the largest total that
-	// any image builder would report; that total includes the targets of links.
+	// files is the total size of the layer's files in bytes. most is the largest size that any
+	// image builder could have recorded for these files, which also counts the targets of links.
 	files, most int64
 }
 
@@ -69,7 +69,8 @@ func convertChecked(in *counter, out io.Writer) (contents, error) {
 	var plain io.Reader
 	switch compressionOf(magic) {
 	case "gzip":
-		// The blob is a copy of the stored bytes.
+		// The layer is already compressed with gzip, so copy its bytes to the blob unchanged.
+		// Decompress them only to examine the tar archive.
 		kept := bufio.NewReaderSize(io.TeeReader(buffered, out), copyBuffer)
 		unzip, err := gzip.NewReader(kept)
 		if err != nil {
@@ -230,7 +231,8 @@ func (c *counter) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// guarded is a writer that remembers the most recent error.
+// guarded is a writer that remembers its most recent error, so that a failure to write the blob can
+// be told apart from invalid layer contents.
 type guarded struct {
 	w   io.Writer
 	err error

@@ -22,7 +22,8 @@ const (
 	LibraryFull  LibraryNames = "full"  // library/ubuntu
 )
 
-// names returns the target repositories for the images of r.
+// names returns the repositories of this registry into which the old repository r is imported. A
+// repository of the namespace "library" can get two names, as in ubuntu and library/ubuntu.
 func (o *Options) names(r v1.Repository) []string {
 	if name, ok := o.Rename[r.String()]; ok {
 		return []string{name}

@@ -24,14 +24,14 @@ type Plan struct {
 	layers []*layer
 }
 
-// work is a tag to import.
+// work is one task of a plan: a tag to import, with the layers of its image.
 type work struct {
 	tag   *Tag
 	chain []*layer // the image and its ancestors, ending with the root
 }
 
-// layer is one image in the ancestry chain of an image in the old registry. All tags that need the
-// layer share this value.
+// layer represents an image of the old registry, where each image adds exactly one layer to its
+// parent. All tags that need the layer share one value of this type.
 type layer struct {
 	id string
 
@@ -139,8 +139,9 @@ func (im *Importer) addTags(ctx context.Context, p *Plan, s Selection) error {
 	return nil
 }
 
-// cannotList wraps the error from a failed listing. If the servers have no indexes, it also
-// explains the workaround.
+// cannotList wraps the error from a failed attempt to list repositories or tags. If the Elliptics
+// servers lack the secondary indexes that a listing needs, the error tells the user to name each
+// tag instead.
 func cannotList(what string, err error) error {
 	if errors.Is(err, v1.ErrNoIndexes) {
 		return fmt.Errorf("%s cannot be listed; name each tag to import as REPOSITORY:TAG: %w", what, err)
@@ -200,7 +201,8 @@ func (im *Importer) planTag(ctx context.Context, t *Tag) (*work, error) {
 	return &work{t, chain}, nil
 }
 
-// chain returns an image followed by its ancestors, and verifies each of them.
+// chain returns the image with the given ID, followed by its parent and all further ancestors. It
+// checks the metadata of each image, and compares the sequence with the image's ancestry file.
 func (im *Importer) chain(ctx context.Context, id string) (chain []*layer, warnings []string, err error) {
 	seen := make(map[string]bool)
 	for next := id; next != ""; {
@@ -241,8 +243,8 @@ func (im *Importer) layer(id string) *layer {
 	return l.(*layer)
 }
 
-// inspect examines a layer without reading its contents. It caches the result, including permanent
-// errors.
+// inspect reads a layer's metadata into l, without reading the layer's contents. It remembers a
+// success or a permanent error. After a temporary error, the next call tries again.
 func (im *Importer) inspect(ctx context.Context, l *layer) error {
 	l.inspectMu.Lock()
 	defer l.inspectMu.Unlock()
@@ -296,7 +298,8 @@ func (im *Importer) describe(ctx context.Context, l *layer) error {
 	return nil
 }
 
-// count adds the number of layers in the plan to the report.
+// count collects the distinct layers that the plan has to convert. It records their number and size
+// in the plan's report, along with the number of layers that earlier runs have converted.
 func (im *Importer) count(p *Plan) {
 	seen := make(map[*layer]bool)
 	for _, w := range p.work {

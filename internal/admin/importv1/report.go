@@ -19,7 +19,7 @@ const (
 	NotDone   Status = "not done"  // the run stopped before it reached this tag
 )
 
-// Tag is one tag of the target in a report.
+// Tag is the entry of a Report that describes the import of one tag.
 type Tag struct {
 	// From is the tag of the old registry, as namespace/name:tag.
 	From string `json:"from"`
@@ -32,8 +32,9 @@ type Tag struct {
 	Image    string        `json:"image,omitempty"` // id in the old registry
 	Manifest digest.Digest `json:"manifest,omitempty"`
 	Layers   int           `json:"layers,omitempty"` // the number of layers, including empty ones
-	// Private reports whether the old registry restricted access to the repository. In this
-	// registry the configuration determines access.
+	// Private is true if the old registry restricted access to the repository. The import does not
+	// carry that restriction over, because this registry takes its access rules from its
+	// configuration.
 	Private bool `json:"private,omitempty"`
 }
 
@@ -58,7 +59,7 @@ type LayerCount struct {
 	Remaining int64 `json:"bytes_remaining"`
 }
 
-// Count returns the number of tags with a status.
+// Count returns the number of tags in the report that have the status s.
 func (r *Report) Count(s Status) (n int) {
 	for _, t := range r.Tags {
 		if t.Status == s {
@@ -68,8 +69,8 @@ func (r *Report) Count(s Status) (n int) {
 	return n
 }
 
-// PrivateRepositories lists the repositories of this registry whose images were private, in the
-// order of the tags.
+// PrivateRepositories returns the new names of the repositories that were private in the old
+// registry, in the order in which they appear in r.Tags.
 func (r *Report) PrivateRepositories() (list []string) {
 	for _, t := range r.Tags {
 		repo, _ := splitTag(t.To)

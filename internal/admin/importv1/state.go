@@ -6,13 +6,15 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// The results of imports are cached in the target storage. Losing these results does little harm:
-// layers are converted again, and imported tags look as if clients had pushed them.
+// An import records its results in the storage of this registry, so that a later import can reuse
+// them. Losing these records does little harm: the later import converts the layers again, and
+// treats the tags that were imported before as if clients had pushed them.
 
-// blobState is the blob of a converted layer.
+// blobState records the blob to which a layer was converted, so that a later import need not
+// convert the layer again.
 type blobState struct {
-	// Source is the state of the old layer when it was converted. The blob stays valid as long as
-	// the old layer is unchanged.
+	// Source holds the size and the checksums that the layer had in the old registry when it was
+	// converted. The blob can be reused as long as they have not changed.
 	Source sourceState `json:"source"`
 	// Empty layers have no blob.
 	Empty    bool          `json:"empty,omitempty"`
@@ -25,7 +27,7 @@ type blobState struct {
 // sourceState describes a layer in the old registry, using only metadata that is available without
 // reading the layer.
 type sourceState struct {
-	Size      int64    `json:"size"` // bytes; -1 if there is no record
+	Size      int64    `json:"size"` // in bytes; -1 if the old registry has not stored the layer
 	Checksums []string `json:"checksums,omitempty"`
 }
 
@@ -33,16 +35,16 @@ func (s sourceState) equal(o sourceState) bool {
 	return s.Size == o.Size && slices.Equal(s.Checksums, o.Checksums)
 }
 
-// tagState is the result of an import for a tag.
+// tagState records what earlier imports have assigned to a tag.
 type tagState struct {
 	Image  string `json:"image"` // image ID in the old registry
 	Format Format `json:"format"`
-	// Manifests are the manifests that imports have assigned to this tag, newest last. If the tag
-	// points to any other manifest, a client has pushed the tag.
+	// Manifests lists the manifests that imports have assigned to this tag, newest last. If the tag
+	// points to a manifest that is not in this list, the tag was pushed by a client.
 	Manifests []digest.Digest `json:"manifests"`
 }
 
-// maxManifests bounds tagState.Manifests.
+// maxManifests limits how many of the manifests that imports have assigned to a tag are remembered.
 const maxManifests = 16
 
 func layerStateName(id string) string { return "import-v1/layer/" + id }

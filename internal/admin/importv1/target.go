@@ -89,8 +89,9 @@ func (t *Target) put(ctx context.Context, repo, mediaType string, content []byte
 	return desc, nil
 }
 
-// load decodes a stored state into v and reports whether it exists. It ignores an invalid state,
-// which is then recreated.
+// load decodes the record that an earlier import saved under the given name into v, and reports
+// whether there is such a record. A record that is not valid JSON counts as missing, so the import
+// creates it again.
 func (t *Target) load(ctx context.Context, name string, v any) (bool, error) {
 	b, err := t.store.LoadToolState(ctx, name)
 	if err != nil {

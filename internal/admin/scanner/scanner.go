@@ -57,7 +57,8 @@ type Outcome struct {
 	Failure    string        `json:"failure,omitempty"` // why the scan failed; "" if it succeeded
 }
 
-// ErrNoRepositories means that the registry is empty, or that the login may scan nothing.
+// ErrNoRepositories means that the registry is empty, or that the user has no permission to scan
+// any of its repositories.
 var ErrNoRepositories = errors.New("this login may scan no repository; give it the scan permission in policy.access, or push an image first")
 
 const (
@@ -107,7 +108,8 @@ func (s *Scanner) Run(ctx context.Context, all bool) error {
 	}
 }
 
-// scanSome scans images from the start of a list until the list is older than listAge.
+// scanSome scans the listed images in order, and adds each of them to attempted. It stops early
+// once listAge has passed, so that the caller can request a current list.
 func (s *Scanner) scanSome(ctx context.Context, list []search.DueImage, attempted map[search.DueImage]bool) error {
 	listed := time.Now()
 	for _, image := range list {
@@ -139,8 +141,9 @@ func (s *Scanner) scanAndStore(ctx context.Context, image search.DueImage) error
 		}
 	}
 	if failure != nil {
-		// Scan an empty image to find out whether the tool works at all. Otherwise a broken tool,
-		// such as one without a vulnerability database, would mark every image as failed.
+		// The failure may be the fault of the tool rather than of the image, so scan an empty image
+		// as a test. Without this test, a broken tool, such as one without a vulnerability
+		// database, would mark every image as failed.
 		if _, err := s.scan(ctx, writeEmptyImage); err != nil {
 			return cmp.Or(context.Cause(ctx), fmt.Errorf("the scanner does not work: %w", err))
 		}

@@ -37,12 +37,14 @@ type Converted struct {
 	Text    []byte   // a configuration file of this registry
 	Flavor  string   // the selected flavor; "" for a file without flavors
 	Ignored []string // keys without an effect here, with the reason
-	// Options is a mapping with the options of the Elliptics driver, under their old names.
+	// Options is a YAML mapping with the options of docker-registry's Elliptics driver, under the
+	// names that the old file uses.
 	Options *yaml.Node
 }
 
-// Detect reports whether a document is a configuration of docker-registry. Such a file has no
-// "version" key, and the "storage" key of the file or of one of its flavors is a plain name.
+// Detect reports whether a YAML document is a configuration of docker-registry. Such a file has no
+// "version" key. It also has a "storage" key whose value is a string rather than a section, either
+// at the top level or in one of its flavors (named variants of the configuration).
 func Detect(root *yaml.Node) bool {
 	namesStorage := func(n *yaml.Node) bool {
 		storage, ok := yamldoc.Native(yamldoc.Get(n, "storage")).(string)
@@ -98,8 +100,9 @@ type oldFile struct {
 	includes  int               // number of flavors included so far
 }
 
-// checkSections fails if an old file has a section of the current format, either in the chosen
-// flavor or at the top level. Ignoring a section such as auth would leave the registry open.
+// checkSections fails if a file of docker-registry contains a section that only the current format
+// has, either at the top level or in the selected flavor (named variant). The conversion would
+// ignore that section, and ignoring a section such as auth would leave the registry open.
 func (o *oldFile) checkSections(sections []string) error {
 	found := maps.Clone(o.settings)
 	for key, value := range o.file {
@@ -247,7 +250,8 @@ func (o *oldFile) rank(flavor string) int {
 	return 1
 }
 
-// evaluate replaces values of the form _env:VARIABLE:default.
+// evaluate returns a copy of m in which each value of the form _env:VARIABLE:default is replaced by
+// the value of that environment variable, or by the default if the variable is not set.
 func (o *oldFile) evaluate(path string, m map[string]any) (map[string]any, error) {
 	result := make(map[string]any, len(m))
 	for _, key := range sortedKeys(m) {
@@ -277,8 +281,9 @@ func (o *oldFile) evaluate(path string, m map[string]any) (map[string]any, error
 	return result, nil
 }
 
-// fromVariable parses lists, sections, numbers and booleans as YAML, and returns other text
-// unchanged.
+// fromVariable converts the text of an environment variable to a configuration value. It parses
+// lists, mappings, numbers, and booleans as YAML. It returns any other text as a string, without
+// surrounding quotes.
 func fromVariable(value string) (any, error) {
 	value = strings.TrimSpace(value)
 	n, err := yamldoc.Parse([]byte(value))
@@ -459,7 +464,8 @@ func empty(v any) bool {
 	return false
 }
 
-// oldAddress returns the address of the old registry.
+// oldAddress returns the host and port on which docker-registry would listen, according to the
+// environment variables REGISTRY_HOST and REGISTRY_PORT.
 func (o *oldFile) oldAddress() string {
 	host, port := "0.0.0.0", "5000"
 	if v, _ := o.env("REGISTRY_HOST"); v != "" {

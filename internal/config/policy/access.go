@@ -31,7 +31,8 @@ func (a Action) Includes(b Action) bool {
 	return a == b || (a == Push || a == Scan || a == Report) && b == Pull
 }
 
-// User is a client to which rules apply. The zero value is an anonymous client.
+// User identifies a client, such as a person or a robot, whose permissions are checked. The zero
+// value is an anonymous client.
 type User struct {
 	// Name is "alice" for a local user, "robot:shop-ci" for a robot, and "keycloak:ann" for a user
 	// of the issuer "keycloak". A local name has no colon.
@@ -97,7 +98,8 @@ func (a *Access) Permits(u User, repository string, action Action) (rules []stri
 	return rules
 }
 
-// Allows returns the first rule that permits an action.
+// Allows reports whether the user may perform an action in a repository. If so, it also returns the
+// name of the first rule that permits the action.
 func (a *Access) Allows(u User, repository string, action Action) (rule string, ok bool) {
 	if a == nil {
 		return "", false
@@ -179,7 +181,9 @@ func LocalGroup(entry string) (name string, ok bool) {
 	return name, ok && !strings.Contains(name, ":")
 }
 
-// Named reports whether an entry matches the user. It does not resolve local groups.
+// Named reports whether an entry of an access rule, such as "alice" or "robot:shop-*", matches the
+// user. An entry that names a local group never matches, because Named does not look up the members
+// of such groups.
 func Named(entry string, u User) bool {
 	switch {
 	case entry == anonymous:
@@ -282,8 +286,9 @@ func CheckGroup(name string) error {
 // issuer matches the name of an issuer.
 var issuer = regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,31}$`)
 
-// CheckIssuer checks the name of an OIDC issuer. The name must not be ambiguous, because it is the
-// prefix of the issuer's users and groups.
+// CheckIssuer returns an error if a name is not valid for an OIDC issuer. Access rules use the name
+// as a prefix, as in "keycloak:ann", so it must not be a word that already has a meaning in these
+// rules, such as "robot" or "group".
 func CheckIssuer(name string) error {
 	switch {
 	case !issuer.MatchString(name):

@@ -15,8 +15,9 @@ import (
 // this.
 const maxPattern = 512
 
-// Doubt is the error for an entry that is syntactically valid but almost certainly a mistake. It
-// has its own type because earlier versions accepted such entries.
+// Doubt is the error for a pattern or name that is syntactically valid but almost certainly a
+// mistake. Earlier versions accepted such values, so a Doubt makes the check-config command fail,
+// but does not prevent the registry from starting.
 type Doubt string
 
 func (d Doubt) Error() string { return string(d) }
@@ -87,8 +88,9 @@ func CheckRepositories(pattern string) error {
 // does match names.
 func CheckDoubleStar(pattern string) error { return checkDoubleStar("", pattern) }
 
-// checkDoubleStar is like CheckDoubleStar, but puts a literal prefix, such as "robot:", before the
-// patterns that its message suggests.
+// checkDoubleStar returns a Caveat if ** is only a part of a path component, as in prod**. The
+// message suggests corrected patterns, each of which begins with the given prefix, such as
+// "robot:".
 func checkDoubleStar(prefix, pattern string) error {
 	if !strings.Contains(pattern, "**") {
 		return nil
@@ -177,9 +179,9 @@ func CheckTags(pattern string) error {
 // notRegular is the message for a pattern that looks like a regular expression.
 const notRegular = "this is a glob pattern, not a regular expression: * matches any characters"
 
-// checkCharacters returns an error if a pattern cannot match any name made of the given characters.
-// It returns a Doubt if only one alternative cannot match, or if the pattern looks like a regular
-// expression.
+// checkCharacters returns an error if a pattern cannot match any name that consists of the given
+// characters. It returns the milder error Doubt if the pattern can match, but one of its
+// alternatives in braces cannot, or if the pattern looks like a regular expression.
 func checkCharacters(pattern, noun, characters string) error {
 	if c, found := unmatched(pattern, characters, false); found {
 		return errors.New(whyUnmatched(pattern, c, noun))
@@ -226,9 +228,9 @@ func whyUnmatched(pattern, part, noun string) string {
 	return fmt.Sprintf("no %s name contains %q", noun, part)
 }
 
-// unmatched finds a part of a valid pattern that cannot match any of the given characters. By
-// default, a list of alternatives in braces is reported only if none of the alternatives can match.
-// If anyAlternative is true, one alternative that cannot match is enough.
+// unmatched finds a character or character class in a valid pattern that matches none of the given
+// characters. Alternatives in braces, as in {a,b}, are reported only if all of them are unable to
+// match. If anyAlternative is true, a single such alternative is reported too.
 func unmatched(pattern, characters string, anyAlternative bool) (part string, found bool) {
 	for pattern != "" {
 		size := 1

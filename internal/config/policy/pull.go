@@ -24,9 +24,9 @@ type PullRule struct {
 	// MaxScanAge is the age after which a scan result no longer satisfies the rule. Zero means no
 	// limit.
 	MaxScanAge time.Duration
-	// RequireScan removes the exemption for old images. By default, the rule accepts an unscanned
-	// image that was pushed before the registry's first scan. With RequireScan, such an image is
-	// treated like a newly pushed image.
+	// RequireScan makes the rule apply to images that were pushed before the registry stored its
+	// first scan result. By default, the rule accepts these old images without a scan. With
+	// RequireScan, they are treated like newly pushed images.
 	RequireScan bool
 	// Enforce is false if violations are only reported.
 	Enforce bool
@@ -42,8 +42,8 @@ func (r *PullRule) LimitsSeverity() bool { return r.Severity != scan.Unknown }
 type Exception struct {
 	// ID is the digest of a manifest, or the ID of a vulnerability.
 	ID string
-	// Repositories limits the exception. If it is empty, the exception applies wherever the rule
-	// does.
+	// Repositories limits the exception to the matching repositories. If it is empty, the exception
+	// applies in every repository that its pull rule covers.
 	Repositories Patterns
 	// Until is the moment at which the exception ends.
 	Until time.Time

@@ -8,20 +8,21 @@ import (
 	"time"
 )
 
-// Tag is a tag to which retention rules apply.
+// Tag describes a tag of a repository, as the input for evaluating retention rules.
 type Tag struct {
 	Name   string
 	Image  string    // identifies the manifest that the tag points to
 	Pushed time.Time // the last push, even if it did not change the tag
 }
 
-// Expired is a tag that retention rules delete unless it was pulled recently.
+// Expired is a tag that the retention rules have selected for deletion. A recent pull may still
+// save the tag, so the caller must check the field Pulled before deleting it.
 type Expired struct {
 	Tag
-	// Pulled is how recently the tag's manifest must have been pulled for the tag to be kept. Zero
-	// means that the tag expires regardless of pulls.
+	// Pulled is the period within which a pull saves the tag: the tag must be kept if its manifest
+	// was last pulled less than this long ago. Zero means that the tag expires regardless of pulls.
 	Pulled time.Duration
-	Rule   string // names of the rules
+	Rule   string // the names of the retention rules that apply to the tag
 	Why    string
 }
 
@@ -33,8 +34,8 @@ func Expire(rules []*Retention, tags []Tag, now time.Time) (expired []Expired) {
 		return cmp.Or(b.Pushed.Compare(a.Pushed), strings.Compare(b.Name, a.Name))
 	})
 	seen := make([]int, len(rules)) // tags that matched each rule so far
-	// imageRanks[i] maps each image whose tag has matched rule i to the image's rank by age. The
-	// newest image has rank 1.
+	// imageRanks[i] ranks the images that have a tag to which rule i applies. The newest image has
+	// rank 1, the second newest has rank 2, and so on.
 	imageRanks := make([]map[string]int, len(rules))
 	for i := range imageRanks {
 		imageRanks[i] = make(map[string]int)

@@ -38,7 +38,8 @@ func (a *Access) ManagedBy(u User) (rules []RobotRule) {
 	return rules
 }
 
-// IsManaged reports whether a robot rule gives a robot any managers.
+// IsManaged reports whether any robot rule names managers for the given robot. Managers are users
+// who may create and revoke the robot's tokens.
 func (a *Access) IsManaged(name string) bool {
 	return slices.ContainsFunc(a.Robots, func(r RobotRule) bool { return len(r.Managers) > 0 && r.Covers(name) })
 }
@@ -81,7 +82,8 @@ func (r *Rules) Privilege(u User) string {
 	return ""
 }
 
-// Names reports whether any access rule gives a user more than an anonymous client gets.
+// Names reports whether any access rule has an entry that matches the user, directly or through a
+// group. Entries that also match anonymous clients do not count.
 func (a *Access) Names(u User) bool {
 	return slices.ContainsFunc(a.Rules, func(r AccessRule) bool {
 		return slices.ContainsFunc(r.Clients(), func(entry string) bool {
@@ -103,9 +105,9 @@ func (a *Access) MayPermit(u User, pattern string, action Action) bool {
 
 // mayOverlap reports whether one name might match both patterns.
 func mayOverlap(a, b string) bool {
-	// literal returns the text before a pattern's first wildcard. If there is no wildcard, it
-	// appends a slash, so that the name "a" is found to overlap with the pattern a/**, which
-	// matches it.
+	// literal returns the text before a pattern's first wildcard. A pattern without wildcards is
+	// returned with a slash appended. The name "a" then becomes "a/", which is also the result for
+	// a/**, a pattern that matches this name.
 	literal := func(pattern string) string {
 		if i := strings.IndexAny(pattern, `*?[{\`); i >= 0 {
 			return pattern[:i]

@@ -44,15 +44,18 @@ type Retention struct {
 	Repositories Patterns
 	Tags         Patterns
 	Except       Patterns
-	// Newest is the number of newest matching tags to keep in each repository. Pushed keeps the
-	// tags that were pushed within that period. Pulled keeps the tags that were pushed or pulled
-	// within that period. A zero field keeps no tags.
+	// Newest is the number of newest matching tags to keep in each repository. Pushed and Pulled
+	// are periods that end at the present. Pushed keeps the tags that were pushed in its period,
+	// and Pulled keeps the tags that were pushed or pulled in its period. A field that is zero
+	// keeps no tags.
 	Newest         int
 	Pushed, Pulled time.Duration
-	// NewestImages is like Newest, but counts images, and keeps all matching tags of these images.
+	// NewestImages is the number of newest images to keep in each repository, counting only images
+	// with a matching tag. All matching tags of these images are kept.
 	NewestImages int
-	// Untagged is how long to keep manifests that have no tag, have no subject, and are not in an
-	// index. Zero means that the rule does not apply to such manifests.
+	// Untagged is how long to keep a manifest that has no tag, is not a referrer (such as a
+	// signature), and is not listed in an index. Zero means that the rule does not apply to such
+	// manifests.
 	Untagged time.Duration
 }
 
@@ -112,7 +115,9 @@ func (s *Scope) Has(repository string) bool {
 	return repository == s.Name || s.Prefix && strings.HasPrefix(repository, s.Name+"/")
 }
 
-// Scopes returns the scopes that contain a repository and have quotas.
+// Scopes returns the quotas that apply to a repository, grouped by scope. A scope is the set of
+// repositories whose usage a quota limits: either this repository alone, or everything below one of
+// its prefixes.
 func (r *Rules) Scopes(repository string) (scopes []Scope) {
 	if r == nil {
 		return nil

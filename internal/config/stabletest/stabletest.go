@@ -121,8 +121,8 @@ func fields(list []string, t reflect.Type, path string) []string {
 	return append(list, path+" number")
 }
 
-// hidden reports whether f is a field of an embedded struct that has a JSON tag. encoding/json does
-// not promote such fields.
+// hidden reports whether f belongs to a struct that is embedded in t with a JSON tag. encoding/json
+// writes such a struct as a nested object, so f is not a JSON field of t itself.
 func hidden(t reflect.Type, f reflect.StructField) bool {
 	for _, i := range f.Index[:len(f.Index)-1] {
 		for t.Kind() == reflect.Pointer {

@@ -17,8 +17,9 @@ var (
 	blockText  = regexp.MustCompile(`(?:^|[:\s-])[|>][-+0-9]*\s*(?:#.*)?$`)
 )
 
-// explain returns the likely cause and line of a YAML syntax error. The parser itself reports only
-// the beginning of the section, or no line at all.
+// explain replaces a syntax error of the YAML parser with an error that names the likely cause and
+// its line. The parser's own errors give only the line on which the enclosing section begins, or no
+// line at all.
 func explain(text []byte, err error) error {
 	lines := strings.Split(string(text), "\n")
 	for i, line := range lines {
@@ -144,8 +145,9 @@ func indented(column int, other level) string {
 	return fmt.Sprintf("wrong indentation: it begins in column %d, and line %d in column %d; the keys of a section begin in the same column", column+1, other.line, other.column+1)
 }
 
-// closed returns the line on which a value ends. If a bracket or quote is never closed, it returns
-// the opening character as its second result.
+// closed returns the index of the line on which a value ends, given that the value begins on
+// lines[i]. A value in brackets or quotes can span several lines. If a bracket or quote is never
+// closed, the second result is the character that opened it.
 func closed(lines []string, i int, value string) (end int, open byte) {
 	var stack []byte
 	var quote, before byte

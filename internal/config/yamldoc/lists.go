@@ -81,7 +81,7 @@ func splitList(s string, item ItemSyntax) []string {
 // Separators are the characters between the items of a list.
 const Separators = ",; \t\r\n"
 
-// splitItems splits text between its items.
+// splitItems splits the text of a list into its items, according to the given syntax of an item.
 func splitItems(s string, item ItemSyntax) (items []string) {
 	if item == Word {
 		for _, word := range strings.FieldsFunc(s, func(r rune) bool { return strings.ContainsRune(Separators, r) }) {
@@ -132,11 +132,13 @@ func separates(s string, i int) bool {
 	return i+1 == len(s) || strings.IndexByte(Separators+"/~^", s[i+1]) >= 0
 }
 
-// ofIssuer matches the prefix in a client name such as robot:ci or company:ann.
+// ofIssuer matches the prefix of a robot's or an OIDC user's name, such as "robot:" in robot:ci or
+// "company:" in company:ann.
 var ofIssuer = regexp.MustCompile(`^[a-z0-9-]+:`)
 
-// separatesClients reports whether a comma without a following space ends a client entry. A comma
-// inside a name from an OIDC issuer, such as cn=admins,dc=example, does not end the entry.
+// separatesClients reports whether a comma that is not followed by a space separates two entries in
+// a list of users and groups. It is given the text on each side of the comma. A comma can also be
+// part of a name from an OIDC issuer, such as cn=admins,dc=example.
 func separatesClients(before, after string) bool {
 	return !strings.Contains(before, ":") || strings.HasPrefix(strings.Trim(before, Separators), "robot:") || ofIssuer.MatchString(after)
 }
