@@ -36,8 +36,9 @@ type Options struct {
 	Shortage func(context.Context) int64
 	// Free returns how many more bytes the disk can hold. Default: any number.
 	Free func() int64
-	// MayEvict returns an error if eviction must be postponed. The argument begun reports whether
-	// the registry's stored state already says that it evicts blobs. Default: always nil.
+	// MayEvict returns an error if eviction must be postponed. Its argument begun is true if the
+	// registry has already recorded that it evicts blobs, and false if eviction is about to be
+	// enabled. Default: eviction is never postponed.
 	MayEvict func(begun bool) error
 	// Tokens calls f with the stored form of each token. If it is nil, tokens are left out.
 	Tokens func(ctx context.Context, f func(stored []byte) error) error

@@ -53,7 +53,7 @@ func newBlobWriter(store *images.Store, bucket *layout.Bucket, partSize int64) *
 	}
 }
 
-// Upload stores the content of a blob's record under a new key.
+// Upload reads a blob through its record rec, and stores the content in the bucket under a new key.
 func (w *blobWriter) Upload(ctx context.Context, d digest.Digest, rec *format.Record) error {
 	r := w.store.ReadRecord(ctx, d, rec, 0, -1)
 	defer r.Close()
@@ -112,9 +112,10 @@ func (w *blobWriter) resume(ctx context.Context, d digest.Digest) (s3.Upload, ma
 		if stored, err := w.bucket.Parts(ctx, known.Value[i]); err == nil || ctx.Err() != nil {
 			return known.Value[i], stored, err
 		}
-		// Treat any error as an unknown upload ID, because servers report that case in different
-		// ways. If the bucket is in fact unreachable, StartUpload fails too, so the entry of the
-		// old upload is kept for the next attempt.
+		// The old upload cannot be resumed, so start a new one. Servers report an unknown upload ID
+		// in different ways, so every error is treated as that case. If the bucket is merely
+		// unreachable, StartUpload fails too, and the old upload stays on record for the next
+		// attempt.
 	}
 	u, err := w.bucket.StartUpload(ctx, w.bucket.NewBlobKey(d))
 	if err == nil {

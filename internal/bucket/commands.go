@@ -33,7 +33,8 @@ func Sync(ctx context.Context, store *images.Store, progress func(Status)) (Stat
 		if s.State != StateStopped {
 			running = time.Now()
 		} else if time.Since(running) > 2*renewInterval {
-			// If another process were running, it would have taken over the backup by now.
+			// No process has run the backup for two lease renewal intervals. Any running process
+			// would have acquired the lease by now.
 			return s, ErrStopped
 		}
 		progress(s)

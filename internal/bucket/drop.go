@@ -18,8 +18,9 @@ import (
 // Drop selects snapshots of a superseded branch for deletion.
 type Drop struct {
 	Branch string
-	// AfterFork selects only the snapshots that were written after this registry's history forked
-	// from Branch. The earlier snapshots, which are part of this registry's history, are kept.
+	// AfterFork limits the deletion to the snapshots that were written to Branch after this
+	// registry had split off from it. The earlier snapshots, which are also part of this registry's
+	// history, are kept.
 	AfterFork bool
 	DryRun    bool
 }
@@ -30,8 +31,8 @@ type Dropped struct {
 	// Inherited counts the dropped snapshots that were also part of this registry's own history.
 	Inherited int `json:"inherited"`
 	// Blobs counts the blobs that the dropped snapshots refer to, but that this registry does not
-	// have. If the registry that wrote the branch keeps these blobs only in the bucket, it loses
-	// them.
+	// have. Dropping the snapshots allows these blobs to be deleted from the bucket. The registry
+	// that wrote the branch then loses any of them that it has evicted from its disk.
 	Blobs int `json:"blobs"`
 }
 
@@ -74,8 +75,9 @@ func (b *Backup) Drop(ctx context.Context, request Drop) (done Dropped, err erro
 	return done, nil
 }
 
-// countUnknownBlobs counts the blobs that the given snapshots name, but that the registry does not
-// have. It skips damaged snapshots, because they may be the reason for a drop.
+// countUnknownBlobs counts the blobs that the given snapshots refer to, but that the registry does
+// not have. A damaged snapshot is skipped instead of causing an error, because the damage may be
+// the very reason why an operator wants to delete the snapshot.
 func (b *Backup) countUnknownBlobs(ctx context.Context, snapshots []layout.Entry) (count int, err error) {
 	var mu sync.Mutex
 	named := make(map[digest.Digest]bool)
@@ -118,7 +120,8 @@ func (b *Backup) CheckDeletion(ctx context.Context) error {
 	return err
 }
 
-// ownHistory lists the snapshots, after checking that this registry may delete from the bucket.
+// ownHistory returns the backup's stored state and a listing of all snapshots. It fails if this
+// registry may not delete from the bucket, for example because another registry also uses it.
 func (b *Backup) ownHistory(ctx context.Context) (*state.State, *layout.History, error) {
 	saved, err := state.Load(ctx, b.store)
 	if err == nil {

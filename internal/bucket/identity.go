@@ -33,7 +33,8 @@ func identify(ctx context.Context, b *layout.Bucket, s *state.State) (id string,
 	case id == "" && len(h.Of(s.Branch)) > 0:
 		return s.ID, false, nil // Only registry.json was deleted.
 	case s.Evicts && len(h.Entries) == 0:
-		// The evicted blobs are not in this bucket, so using it would mark all of them as lost.
+		// The registry has evicted blobs, but this bucket is empty. Refuse the bucket, because the
+		// registry would not find the blobs there, and would quarantine them all.
 		return cmp.Or(id, s.ID), id != "", fmt.Errorf(`%s %w, which are in %s; correct bucket.url, or copy all objects to the new location. `+
 			`To give up those layers, run "bucket claim --take-over"`, b, ErrEvictedMissing, s.URL)
 	case id != "":

@@ -27,7 +27,7 @@ type inventory struct {
 
 type blobObject struct {
 	size     int64
-	uploaded int64 // in Unix milliseconds
+	uploaded int64 // the upload time, in Unix milliseconds
 }
 
 // listInventory builds an inventory from the bucket. It reads the sweeps, which list the keys that

@@ -105,7 +105,8 @@ func (b *Backup) roundTask() *task.Task { return b.opt.Tasks.Task("backup") }
 
 func (b *Backup) cleanupTask() *task.Task { return b.opt.Tasks.Task("bucket cleanup") }
 
-// run returns when ctx has ended or the lease is lost.
+// run starts the goroutines for rounds, uploads, sweeps, and eviction, and keeps renewing the
+// lease. When ctx ends or the lease is lost, it stops the goroutines, and releases the lease.
 func (l *leader) run(ctx context.Context) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -200,8 +201,9 @@ func (l *leader) sweepLoop(ctx context.Context) {
 		l.mu.Lock()
 		l.sweepErr = err
 		l.mu.Unlock()
-		// Pause for a little more than an hour. By then, the publisher has written its hourly
-		// snapshot and listed the sweeps again, so it knows that this sweep has run.
+		// Pause for a little more than an hour. The publisher requests sweeps, and learns that this
+		// sweep has run only when it writes its next snapshot, which it does at least once an hour.
+		// A shorter pause could therefore start a needless second sweep.
 		_ = sleep.For(ctx, sweepRetry+5*interval)
 	}
 }

@@ -25,8 +25,9 @@ type publisher struct {
 	// state is the backup's stored state, as loaded at the start of the round and changed by the
 	// round.
 	state *state.Record[state.State]
-	// serving holds the numbers of the sync and stop requests that the next checkpoint will
-	// fulfill.
+	// serving holds the latest request for a sync and the latest request for a final backup that
+	// the publisher is working on. They count as fulfilled once the next snapshot and its blobs are
+	// in the bucket.
 	serving requests
 
 	inventory *inventory // nil if the bucket must be listed again
@@ -41,7 +42,7 @@ type publisher struct {
 	// sweep appeared while the snapshot was written, and is zero otherwise.
 	head      layout.Name
 	headParts []layout.Part
-	problems  int       // the number of problems in head
+	problems  int       // the number of problems that the snapshot head records
 	waiting   []pending // the snapshots whose uploads have not finished, oldest first
 
 	history    *layout.History // the last listing
@@ -49,7 +50,9 @@ type publisher struct {
 	cleanupErr error // the failure of the last expiry
 }
 
-// pending is a checkpoint that can be recorded once all blobs of the given scan have been uploaded.
+// pending is a snapshot that has been written, but cannot be reported as backed up yet. Its
+// Checkpoint is stored once all blobs that were queued by the scan with the number scan have been
+// uploaded.
 type pending struct {
 	state.Checkpoint
 	scan uint64
@@ -108,8 +111,9 @@ func (p *publisher) rescan() {
 }
 
 // run performs a backup round, and reports whether it has contacted the bucket. It repeats the
-// round if its cached data turns out to be stale. A confirmingRound normally skips the scan of the
-// registry, but does scan if the publisher has no current snapshot.
+// round if its cached data turns out to be stale. A round of the kind confirmingRound normally only
+// checks which uploads have finished, but it also scans the registry if the publisher has no
+// current snapshot.
 func (p *publisher) run(ctx context.Context, requested requests, kind roundKind) (contacted bool, err error) {
 	for range 4 {
 		contacted, err = p.round(ctx, requested, kind)
@@ -141,7 +145,9 @@ func (p *publisher) round(ctx context.Context, requested requests, kind roundKin
 	return true, p.confirm(ctx)
 }
 
-// confirm checks the snapshots in the bucket, records the checkpoints, and expires old snapshots.
+// confirm finishes a round. It lists the snapshots to check that this registry still owns the
+// bucket and that its last snapshot exists. It then records the newest snapshot whose blobs have
+// all been uploaded, and deletes the expired snapshots.
 func (p *publisher) confirm(ctx context.Context) error {
 	if err := p.observe(ctx); err != nil {
 		return err
@@ -189,7 +195,8 @@ func (p *publisher) begin(ctx context.Context, requested requests) error {
 	return checkWriter(&current.Value)
 }
 
-// isServing reports whether a sync is waiting for its uploads.
+// isServing reports whether a request from Sync is still in progress: its snapshot has been
+// written, but some blobs have not been uploaded yet.
 func (p *publisher) isServing() bool {
 	return len(p.waiting) > 0 && p.serving.sync > p.state.Value.Synced.Request
 }
@@ -236,8 +243,9 @@ func (p *publisher) connect(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// Make quarantined blobs readable again if their objects have reappeared. Otherwise, a sync
-	// could report blobs as backed up although clients cannot pull them.
+	// Make quarantined blobs readable again if their objects have reappeared in the bucket.
+	// Otherwise, the backup would find these objects and report the blobs as backed up, while
+	// clients still could not pull the blobs.
 	if err := p.newEvictor().LiftQuarantines(ctx, inv.has); err != nil {
 		return err
 	}
@@ -284,9 +292,9 @@ func (p *publisher) lastParts(ctx context.Context) ([]layout.Part, error) {
 
 func newBranch(b *layout.Bucket) string { return b.NewID()[:12] }
 
-// observe lists the snapshots, and updates the stored state if another registry has claimed the
-// bucket or written to this registry's branch, or if snapshots have disappeared. In these cases, it
-// returns an error that ends the round.
+// observe lists the snapshots, and checks for three events: another registry has taken over the
+// bucket, another registry has written to this registry's branch, or snapshots have disappeared.
+// After any of these events, it updates the stored state, and returns an error that ends the round.
 func (p *publisher) observe(ctx context.Context) error {
 	h, err := p.bucket.History(ctx)
 	if err != nil {
@@ -331,9 +339,10 @@ func (p *publisher) capture(ctx context.Context) error {
 		p.catalog = catalog.New(p.store, catalog.Options{Salt: p.state.Value.ID, Need: p.uploads.need, Tokens: p.opt.Tokens, PartSize: p.catalogPart})
 	}
 	began, scan := p.opt.Now(), p.uploads.beginScan()
-	// Read the hourly data if a new hour has begun. If the hour ended between the previous scan and
-	// its snapshot, that snapshot has already started the new hour, and IsHourOver is false. The
-	// age of the last hourly read covers that case.
+	// Some data, such as pull times, is backed up only once an hour. Read that data if this scan's
+	// snapshot will begin a new hour of sequence numbers. Also read it if the last read is more
+	// than an hour old. This happens if an hour ended between the previous scan and its snapshot,
+	// so that this snapshot began the new hour without the hourly data.
 	if p.hourlyDue || p.state.Value.IsHourOver(began) || began.Sub(p.hourlyRead) > time.Hour {
 		p.catalog.RefreshHourly()
 		p.hourlyRead = began
@@ -361,9 +370,10 @@ func (p *publisher) capture(ctx context.Context) error {
 	return nil
 }
 
-// publish writes a snapshot of the last scan, and then lists the sweeps. If a new sweep has
-// appeared, publish fails, because that sweep may have missed the snapshot and may delete objects
-// that it needs.
+// publish writes a snapshot with the result of the last scan of the registry. It then lists the
+// sweeps (cleanups of the bucket), and fails if a new sweep has appeared. Such a sweep may have
+// read the snapshots before this snapshot was written, and may therefore delete objects that the
+// snapshot needs.
 func (p *publisher) publish(ctx context.Context, parts []catalog.Part) (err error) {
 	s := &p.state.Value
 	snapshot := &layout.Snapshot{Time: p.opt.Now().UTC(), Complete: s.Complete, Kinds: p.catalog.Kinds(), Problems: len(p.catalog.Problems())}
@@ -401,8 +411,8 @@ func (p *publisher) publish(ctx context.Context, parts []catalog.Part) (err erro
 	return nil
 }
 
-// writeParts uploads the parts that the bucket lacks. After a failure, the next call reuses the
-// parts that were written.
+// writeParts uploads the parts of the catalog that the bucket lacks, and returns the locations of
+// all parts. If it fails, the next call reuses the parts that were already uploaded.
 func (p *publisher) writeParts(ctx context.Context, parts []catalog.Part) ([]layout.Part, error) {
 	written := make([]layout.Part, len(parts))
 	for i, part := range parts {
@@ -429,7 +439,8 @@ func (p *publisher) writeParts(ctx context.Context, parts []catalog.Part) ([]lay
 	return written, err
 }
 
-// advance records the newest checkpoint whose uploads have finished.
+// advance finds the newest snapshot whose blobs have all been uploaded, and stores it as the point
+// up to which the registry is backed up.
 func (p *publisher) advance(ctx context.Context) error {
 	done, lost := p.uploads.progress()
 	if lost {
@@ -460,14 +471,16 @@ func (p *publisher) expire(ctx context.Context) error {
 		return nil
 	}
 	for _, name := range p.history.Expired(s.Branch, p.opt.History, s.Synced.Snapshot, s.Complete) {
-		// Stop relying on the snapshot first, because a DELETE that fails may still be executed.
+		// Stop waiting for this snapshot's uploads before deleting it, so that it is never reported
+		// as backed up. A DELETE that reports a failure may still be executed later.
 		p.waiting = slices.DeleteFunc(p.waiting, func(w pending) bool { return w.Snapshot == name })
 		if err := p.bucket.Delete(ctx, name.Key()); err != nil {
 			return err
 		}
 	}
-	// Request a sweep only if the deletions above have succeeded. If the bucket refuses deletions,
-	// each sweep would only add another list of keys to delete.
+	// Request a sweep (a cleanup of unused objects) only if the deletions above have succeeded. A
+	// sweep first writes a list of the keys that it will delete, so in a bucket that refuses
+	// deletions, these lists would pile up.
 	p.sweepDue = isSweepDue(p.inventory.sweeps, p.history)
 	return nil
 }

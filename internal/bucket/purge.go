@@ -15,12 +15,13 @@ import (
 
 // Purge selects the blobs to delete from the bucket, regardless of the snapshots that need them.
 type Purge struct {
-	// Digest identifies a blob, or a manifest in Repository. For a manifest, its blobs are
-	// selected. They are looked up in the snapshots, so the registry need not have the manifest any
+	// Digest identifies either a single blob, or a manifest in Repository whose blobs are all to be
+	// deleted. The manifest is looked up in the snapshots, so the registry need not have it any
 	// more.
 	Repository string
 	Digest     digest.Digest
-	// Gone lists the blobs that the registry has just purged or, in a dry run, would purge.
+	// Gone lists more blobs to delete: those that the registry has just purged from its own storage
+	// or, in a dry run, would purge.
 	Gone   []digest.Digest
 	DryRun bool
 }
@@ -101,13 +102,15 @@ func (b *Backup) destroy(ctx context.Context, keys []string) error {
 	if err := b.bucket.Condemn(ctx, sweeps, keys); err != nil {
 		return err
 	}
-	// Request a sync. If the same content was pushed again a moment ago, the backup relies on an
-	// object that is now condemned, and must upload the content again soon.
+	// Request a sync, which compares the registry with a new listing of the bucket. If the same
+	// content was pushed again a moment ago, the backup relies on an object that is now marked for
+	// deletion. The sync detects this, and uploads the content again.
 	if _, err := state.RequestSync(ctx, b.store); err != nil {
 		return err
 	}
-	// Keep the objects of blobs that the registry has again. Such a blob may have been pushed and
-	// evicted before its object was condemned, so the object may be the only copy.
+	// Check once more that the registry does not have the blob. The same content may have been
+	// pushed again, and evicted from the disk, just before the object was marked for deletion. The
+	// object would then be the only copy.
 	for _, key := range keys {
 		kept, err := b.store.KnowsBlob(ctx, layout.BlobDigest(key))
 		if err == nil && !kept {

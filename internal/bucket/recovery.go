@@ -27,10 +27,11 @@ type Loaded struct {
 	Problems []images.Problem
 }
 
-// FinishRecovery claims the bucket, and then marks the store as ready to be served. The store must
-// hold the snapshot that was passed to BeginRestore. FinishRecovery returns the branches that the
-// claim has superseded. It fails with ErrOvertaken if the bucket has a snapshot that is not in
-// Loaded.History.
+// FinishRecovery ends an automatic recovery: it makes this registry the owner of the bucket, and
+// then marks the store as ready to be served. The store must hold the snapshot that was passed to
+// BeginRestore. FinishRecovery returns the branches that this registry's new branch supersedes. It
+// fails with ErrOvertaken if another registry has written a snapshot since Loaded.History was
+// listed.
 //
 // The first snapshot of the new branch is a copy of the loaded snapshot. Building it from a scan of
 // the store would take time, during which the previous registry could write another snapshot
@@ -60,9 +61,10 @@ func (b *Backup) FinishRecovery(ctx context.Context, loaded Loaded) (superseded 
 	if slices.ContainsFunc(h.Entries, func(e layout.Entry) bool { return !loaded.History.Has(e.Name) }) {
 		return nil, ErrOvertaken
 	}
-	// Keep the store marked as unfinished until the snapshot that makes the claim has been written.
-	// Otherwise, a crash could delay the claim until after a restart, when it could supersede a
-	// registry that has written more snapshots in the meantime.
+	// Write the new branch's first snapshot, which makes the claim take effect, before marking the
+	// restore as finished. In the opposite order, a crash between the two steps would postpone the
+	// claim until after a restart. By then, the previous registry may have written more snapshots,
+	// and the claim would supersede them although they were never loaded.
 	name := s.Reserve(b.bucket.NewID(), b.opt.Now(), h)
 	if err := saved.Save(ctx); err != nil {
 		return nil, err
@@ -85,10 +87,11 @@ func (b *Backup) FinishRecovery(ctx context.Context, loaded Loaded) (superseded 
 	return superseded, saved.Save(ctx)
 }
 
-// saveFirstSurvey records that every evicted blob has an object in the bucket, which the load has
-// just established. Pushes can then reuse these blobs without waiting for the evictor's own check,
-// the survey. If a sweep has appeared since the load began, it may be deleting some of the objects,
-// so only the counts are recorded.
+// saveFirstSurvey records that every evicted blob has an object in the bucket, which the recovery
+// has just verified. Pushes can then reuse these blobs without waiting for the survey, which is the
+// evictor's own check. If a cleanup of the bucket (a sweep) has begun during the recovery, it may
+// be deleting some of the objects. In that case, only the number and size of the evicted blobs are
+// recorded.
 func (b *Backup) saveFirstSurvey(ctx context.Context, branch string, loaded Loaded) error {
 	sweeps, err := b.bucket.Sweeps(ctx)
 	if err != nil {

@@ -19,7 +19,7 @@ func unfinishedRestore(s *state.State) error {
 	return fmt.Errorf(`%w; run "restore %s" again to continue it, or add --restore (bucket.restore) to load the newest snapshot`, ErrUnfinished, s.URL)
 }
 
-// ErrNotEmpty means that a restore was asked to fill a store that is in use.
+// ErrNotEmpty means that a restore was refused because its target already holds a registry.
 var ErrNotEmpty = errors.New(`the data directory already holds a registry; restore into an empty directory, or add images to this registry with "import"`)
 
 // IsNew reports whether a store has neither repositories nor a backup.
@@ -55,18 +55,18 @@ func CheckUnused(ctx context.Context, store *images.Store, b *layout.Bucket) err
 	if entries, err := b.Entries(ctx); err != nil || len(entries) == 0 {
 		return err
 	}
-	// Check the store again, because another member of this cluster may just have written the first
-	// snapshot.
+	// Check the store again, because the snapshots may be this registry's own: another member of
+	// its cluster may have written the first snapshot since the check above.
 	if isNew, err := IsNew(ctx, store); err != nil || !isNew {
 		return err
 	}
 	return ErrUsed
 }
 
-// checkChangedURL fails if a store has no repositories and its new bucket URL points to another
-// registry's backup. This happens when an operator corrects a mistyped prefix. The backup cannot be
-// loaded into such a store, because the store's records would take precedence over the older
-// records in the backup.
+// checkChangedURL fails if a registry without repositories has been switched to a bucket URL that
+// holds another registry's backup. This happens when an operator starts a recovery with a mistyped
+// prefix, and then corrects it. The backup cannot simply be loaded now: the store has already
+// written records of its own, and their newer timestamps would override the records in the backup.
 func checkChangedURL(ctx context.Context, store *images.Store, b *layout.Bucket, s *state.State) error {
 	if names, _, err := store.Repositories(ctx, "", 1); err != nil || len(names) > 0 {
 		return err
@@ -78,7 +78,8 @@ func checkChangedURL(ctx context.Context, store *images.Store, b *layout.Bucket,
 	case errors.Is(err, s3.ErrUnavailable):
 		return err
 	}
-	return nil // The status shows any other obstacle.
+	// Any other error need not prevent the start, because the backup's status shows it.
+	return nil
 }
 
 // Restoring returns the marker that an unfinished restore has left in the store, or nil if the
@@ -98,8 +99,8 @@ func (b *Backup) Restoring(ctx context.Context) (*state.Restore, error) {
 // BeginRestore marks the store as incomplete, until FinishRestore or FinishRecovery succeeds. The
 // caller must set evicts if the restore may leave blobs in the bucket instead of copying them.
 func (b *Backup) BeginRestore(ctx context.Context, mark state.Restore, evicts bool) error {
-	// Keep the branch that an earlier attempt may have started, because the next claim must
-	// supersede that branch.
+	// Update the state instead of replacing it. An earlier attempt to restore may have started a
+	// branch, and the state must keep its name, so that this restore can supersede it.
 	_, err := state.Update(ctx, b.store, func(s *state.State) error {
 		s.URL = b.bucket.String()
 		s.Restore = &mark
@@ -137,7 +138,9 @@ func (b *Backup) FinishRestore(ctx context.Context, claim bool) (superseded []st
 		if claim {
 			superseded, err = b.claim(ctx, s, true)
 		} else if s.ID, err = b.bucket.ID(ctx); errors.Is(err, layout.ErrDamaged) {
-			s.ID, err = "", nil // A drill may lack the permission to delete the damaged object.
+			// Continue without the ID. A trial restore should not fail because registry.json is
+			// damaged, as it may lack the permission to delete that object.
+			s.ID, err = "", nil
 		}
 		return err
 	})

@@ -43,11 +43,11 @@ type situation struct {
 
 	failed    bool // the last round has failed
 	evicts    bool // eviction is enabled (Options.Local)
-	requested bool // a sync or a stop has asked for a round since the last one began
-	// syncWaits means that a sync request was postponed because another sync was running, and that
-	// it can start now.
+	requested bool // Sync or Finish has asked for a round since the last round began
+	// syncWaits means that a request for a sync is ready to start, after it had to wait for an
+	// earlier sync to finish.
 	syncWaits    bool
-	evictorWaits bool // blobs cannot leave the disk until a snapshot names them
+	evictorWaits bool // some blobs cannot be evicted until a snapshot refers to them
 	changed      bool // the registry may have changed since the last scan
 	uploaded     bool // uploads that a checkpoint waits for have finished or failed
 }

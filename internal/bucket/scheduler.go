@@ -25,8 +25,8 @@ const (
 // latest request for a final backup by a stopping process.
 type requests struct{ sync, stop uint64 }
 
-// scheduler collects the inputs that decide whether a backup round is due, and runs the publisher's
-// rounds.
+// scheduler decides when the next backup round is due, and then makes the publisher run it. A round
+// scans the registry, and writes a snapshot if anything has changed.
 type scheduler struct {
 	publisher *publisher
 	evictor   *evict.Evictor
@@ -36,8 +36,8 @@ type scheduler struct {
 	// checked is the start of the last round that both scanned the registry and contacted the
 	// bucket. scanned is the start of the last round that scanned the registry.
 	checked, scanned time.Time
-	// earlyDebt is how long after the time in the field checked the token bucket that limits early
-	// rounds is full again.
+	// earlyDebt is the state of the token bucket that limits the rounds that changes trigger ahead
+	// of schedule. The token bucket is full again at the time checked plus earlyDebt.
 	earlyDebt    time.Duration
 	evictorWaits bool
 
@@ -110,7 +110,8 @@ func (s *scheduler) look(ctx context.Context) {
 	}
 	s.looked = p.opt.Now()
 	took := s.looked.Sub(began).Abs()
-	s.lookPause = max(lookInterval, lookShare*min(took, s.lookTook)) // A single slow poll does not lengthen the pause.
+	// Use the faster of the last two polls, so that a single slow poll does not lengthen the pause.
+	s.lookPause = max(lookInterval, lookShare*min(took, s.lookTook))
 	s.lookTook = took
 }
 

@@ -76,7 +76,8 @@ type Status struct {
 	Error string `json:"error,omitempty"`
 	// CleanupError is the reason why old snapshots and objects are not deleted.
 	CleanupError string `json:"cleanup_error,omitempty"`
-	// Problems lists the first items that cannot be backed up, and ProblemCount counts all of them.
+	// Problems lists the first few manifests, tags, or other data that cannot be backed up.
+	// ProblemCount is the total number of such problems.
 	Problems     []images.Problem `json:"problems,omitempty"`
 	ProblemCount int              `json:"problem_count"`
 	// OpenBranches lists the open branches of other copies of the registry.
@@ -183,7 +184,8 @@ func readStatus(ctx context.Context, store *images.Store, now time.Time) (Status
 		s.EvictedBlobs, s.EvictedBytes = n.Blobs, n.Bytes
 		s.ReturningBlobs = n.Returning
 	}
-	if s.URL != st.URL { // The state describes the previous bucket.
+	if s.URL != st.URL {
+		// The bucket's URL has changed, so the stored progress describes the previous bucket.
 		s.Synced, s.Snapshot = time.Time{}, ""
 	}
 	switch {

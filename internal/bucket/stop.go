@@ -58,9 +58,10 @@ func (b *Backup) otherStoppers(s *stops) []stopper {
 	return slices.DeleteFunc(s.Members, func(m stopper) bool { return m.Holder == b.lease.Holder() || now.Sub(m.Since).Abs() > stopMemory })
 }
 
-// forgetStopped removes the members that have finished stopping from the shared record. A member
-// calls it at startup, because such an entry is probably its own. Otherwise, the next member to
-// stop in a rolling restart would assume that the whole cluster is stopping.
+// forgetStopped removes the members that have finished stopping from the shared list of stopping
+// members. A member calls it at startup, because the list probably still has the entry from the
+// member's own shutdown. If that entry stayed, the next member to stop in a rolling restart would
+// assume that the whole cluster is stopping.
 func (b *Backup) forgetStopped(ctx context.Context) error {
 	last, err := stopsRecord.Load(ctx, b.store)
 	if err != nil || !slices.ContainsFunc(last.Value.Members, isDone) {
@@ -81,8 +82,9 @@ func isDone(m stopper) bool { return m.Done }
 // this member for their quorum.
 func (b *Backup) Finish(ctx context.Context) (Status, error) {
 	close(b.stopping)
-	// Ignore both errors. The garbage collector stores the pulls again when it stops, and logs a
-	// failure. A missing fingerprint only makes linger assume that the registry has changed.
+	// Ignore the errors of both calls. If the pull times cannot be stored, the garbage collector
+	// tries again when it stops, and logs a failure. The fingerprint serves only to detect later
+	// changes, so a missing fingerprint at worst causes one more backup round.
 	_ = b.store.StorePulls(ctx)
 	fingerprint, _ := b.fingerprint(ctx)
 	s, err := b.lastRound(ctx)
@@ -111,14 +113,16 @@ func (b *Backup) linger(ctx context.Context, fingerprint string) {
 			err = sleep.For(ctx, pollInterval)
 		}
 		if err != nil {
-			return // The other members log what they have lost.
+			// The error is not logged here, because each of the other members logs the changes that
+			// it could not back up.
+			return
 		}
 	}
 }
 
-// lookAtOthers returns the other members that are stopping and, if there are any, the registry's
-// fingerprint. It has a short timeout, so that it fails quickly once the cluster has lost its
-// quorum.
+// lookAtOthers returns the other members that are stopping. If there are any, it also returns a
+// hash of the registry's content, by which the caller detects changes. It has a short timeout, so
+// that it fails quickly once the cluster has lost its quorum.
 func (b *Backup) lookAtOthers(ctx context.Context) (others []stopper, fingerprint string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
@@ -140,7 +144,8 @@ func (b *Backup) lastRound(ctx context.Context) (s Status, err error) {
 	}
 }
 
-// awaitLastRound requests a round, and returns the last status that it could read.
+// awaitLastRound requests a final backup round, and waits until it has finished or failed. It
+// returns the last status that it could read, or the argument known if it could read none.
 func (b *Backup) awaitLastRound(ctx context.Context, known Status) (Status, error) {
 	request, err := requestLastRound(ctx, b.store)
 	for err == nil {
@@ -157,8 +162,9 @@ func (b *Backup) awaitLastRound(ctx context.Context, known Status) (Status, erro
 	return known, err
 }
 
-// requestLastRound requests a final backup round, and returns the request's number. The number is
-// higher than that of every fulfilled request, even if the record with the counter was lost.
+// requestLastRound requests a final backup by incrementing a stored counter, and returns the
+// counter's new value. The value is higher than that of every fulfilled request, even if the
+// counter's record was lost, so that the new request is never mistaken for a fulfilled one.
 func requestLastRound(ctx context.Context, store *images.Store) (uint64, error) {
 	saved, err := state.Load(ctx, store)
 	if err != nil {

@@ -15,13 +15,15 @@ import (
 
 const (
 	sweepInterval = 24 * time.Hour
-	// minAge is the minimum age of an object that a sweep may delete. With a younger object, a
-	// delayed duplicate of its PUT could recreate the object after the deletion, when no sweep
-	// lists its key as condemned any more.
+	// minAge is the minimum age of an object that a sweep may delete. A duplicate of a younger
+	// object's PUT could still be in flight, and could recreate the object after its deletion. No
+	// sweep would list the key by then, which would break the rule that a key that was marked for
+	// deletion stays marked for as long as its object exists.
 	minAge = 24 * time.Hour
 )
 
-// bucketTime returns a recent reading of the bucket's clock.
+// bucketTime returns the upload time of the newest snapshot, which serves as a recent reading of
+// the S3 server's clock.
 func bucketTime(h *layout.History) time.Time { return h.Entries[len(h.Entries)-1].Uploaded }
 
 // isSweepDue reports whether a day has passed since the last sweep or, if there was no sweep, since
@@ -78,8 +80,9 @@ func (b *Backup) sweep(ctx context.Context) error {
 	if err := s.keepNeeded(ctx, slices.DeleteFunc(now.Entries, func(e layout.Entry) bool { return h.Has(e.Name) })); err != nil {
 		return err
 	}
-	// Check the registry again. A candidate blob may have been pushed again and evicted before it
-	// was condemned, in which case its object is the only copy.
+	// Check once more that the registry does not have the blobs. A blob may have been pushed again,
+	// and evicted from the disk, just before its object was marked for deletion. The object would
+	// then be the only copy.
 	for _, d := range slices.Sorted(maps.Keys(s.blobs)) {
 		if kept, err := s.store.KnowsBlob(ctx, d); err != nil {
 			return err
@@ -97,8 +100,9 @@ func (b *Backup) sweep(ctx context.Context) error {
 }
 
 // selectObjects collects the candidates for deletion in s.garbage: the objects older than cutoff,
-// except for blobs that the registry still knows. It returns the keys that earlier sweeps have
-// condemned, but whose objects still exist.
+// except for those of blobs that still have a record in the registry. The argument condemned holds
+// the keys that earlier sweeps have marked for deletion. The result is the subset of these keys
+// whose objects still exist.
 func (s *sweep) selectObjects(ctx context.Context, cutoff time.Time, condemned map[string]bool) (map[string]bool, error) {
 	remaining := make(map[string]bool)
 	isOld := func(o s3.Object) bool {
@@ -129,7 +133,7 @@ func (s *sweep) selectObjects(ctx context.Context, cutoff time.Time, condemned m
 	})
 }
 
-// keep removes the objects of a blob from the candidates.
+// keep removes all objects of the blob d from the set of objects to delete.
 func (s *sweep) keep(d digest.Digest) {
 	for _, key := range s.blobs[d] {
 		delete(s.garbage, key)
@@ -137,7 +141,8 @@ func (s *sweep) keep(d digest.Digest) {
 	delete(s.blobs, d)
 }
 
-// keepNeeded removes the objects that the given snapshots need from the candidates.
+// keepNeeded reads the given snapshots, and removes the objects that they refer to from the set of
+// objects to delete.
 func (s *sweep) keepNeeded(ctx context.Context, snapshots []layout.Entry) error {
 	var mu sync.Mutex
 	keepBlobs := func(_ string, l *layout.Line) {
@@ -162,8 +167,8 @@ func (s *sweep) keepNeeded(ctx context.Context, snapshots []layout.Entry) error 
 	return nil
 }
 
-// abortUploads aborts the registry's multipart uploads that started before cutoff, except for
-// uploads of blobs that the bucket still needs.
+// abortUploads aborts the registry's multipart uploads that started before cutoff. It keeps the
+// upload of a blob that the registry has and the bucket lacks, because that upload can be resumed.
 func (s *sweep) abortUploads(ctx context.Context, cutoff time.Time) error {
 	uploads, err := s.bucket.Uploads(ctx)
 	if err != nil {

@@ -34,9 +34,11 @@ type uploader struct {
 
 	mu        sync.Mutex
 	inventory *inventory // nil while uploads are suspended
-	// named maps each blob that is large enough for eviction to the first scan that found it since
-	// the bucket was last listed. published is the last scan whose snapshot has been written, and
-	// branch is the branch of that snapshot.
+	// These fields tell whether a snapshot refers to a blob, which is required for its eviction.
+	// The scans of the registry are numbered. For each blob that is large enough for eviction,
+	// named holds the number of the first scan that found the blob since the bucket was last
+	// listed. The field published is the number of the last scan whose snapshot has been written,
+	// and branch is the branch of that snapshot.
 	named     map[string]uint64
 	published uint64
 	branch    string
@@ -45,8 +47,8 @@ type uploader struct {
 	queues    [2][]*upload
 	scan      uint64         // the number of the current scan
 	byScan    map[uint64]int // counts the pending blobs by the scan that first needed them
-	// lost is set when a pending blob could not be read. The snapshots of the scans so far can then
-	// never become complete.
+	// lost is set when a blob that was waiting for its upload could not be read. The snapshots that
+	// refer to this blob can then never become complete.
 	lost bool
 	// corrupt maps each blob whose content was unreadable to the version of its record at that
 	// time.
@@ -115,8 +117,9 @@ func (u *uploader) use(inv *inventory) {
 	broadcast(&u.retry)
 }
 
-// forgetCorrupt makes the next scan try the unreadable blobs again. A repair can restore the
-// content of a blob without changing the version of its record.
+// forgetCorrupt makes the next scan try again to upload the blobs that were unreadable. Normally,
+// such a blob is retried only after its record has changed, but a repair can restore the content
+// without changing the record.
 func (u *uploader) forgetCorrupt() {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -184,8 +187,9 @@ func (u *uploader) enqueue(up *upload) {
 	}
 }
 
-// progress returns the highest scan number up to which the blobs of all scans have been uploaded.
-// If lost is true, a pending blob has turned out to be unreadable since the last call, and done is
+// progress reports how far the uploads have come. The scans of the registry are numbered, and the
+// blobs that were queued by the scans up to and including number done have all been uploaded. If
+// lost is true, a queued blob has turned out to be unreadable since the last call, and done is
 // meaningless.
 func (u *uploader) progress() (done uint64, lost bool) {
 	u.mu.Lock()

@@ -133,8 +133,9 @@ func chooseAWSHost(c *minio.Client, endpoint *url.URL, bucket, region string) {
 	c.SetS3TransferAccelerate(service + "." + region + "." + domain)
 }
 
-// newTransport returns a transport that trusts the system's CAs. If AWS_CA_BUNDLE is set, it trusts
-// that file and the given roots instead.
+// newTransport returns an HTTP transport that trusts the system's CAs. If AWS_CA_BUNDLE names a
+// file, newTransport adds the file's certificates to the pool roots, and the transport trusts only
+// that pool.
 func newTransport(roots *x509.CertPool) (*http.Transport, error) {
 	t, err := minio.DefaultTransport(true)
 	if err != nil {

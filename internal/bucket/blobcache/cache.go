@@ -169,9 +169,9 @@ func (c *Cache) release(e *entry) {
 	defer c.unlock()
 	e.users--
 	done, err := e.result()
-	// Drop an entry whose download has failed. Also cancel an unfinished download when its last
-	// reader leaves, so that abandoned pulls cannot fill the cache. The download itself counts as
-	// one user.
+	// Remove the entry if its download has failed. Also remove it, and cancel the download, when
+	// the last reader leaves before the download has finished, so that abandoned pulls cannot fill
+	// the cache. In that case, e.users is 1, because the download itself counts as a user.
 	if (err != nil || !done && e.users == 1) && c.entries[e.digest] == e {
 		delete(c.entries, e.digest)
 		e.cancel()

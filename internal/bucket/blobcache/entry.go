@@ -23,7 +23,7 @@ var blocks = sync.Pool{New: func() any { return new([blockSize]byte) }}
 // from the source.
 var errFile = errors.New("the cached file is unusable")
 
-// entry is the file of one blob.
+// entry is one blob in the cache: its file, and the progress of its download.
 type entry struct {
 	digest digest.Digest
 	size   int64

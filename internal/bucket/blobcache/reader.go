@@ -97,9 +97,10 @@ func (r *Reader) readEntry() ([]byte, error) {
 	return block[:min(int64(len(block)), r.end-r.offset)], nil
 }
 
-// readBody reads the next block from the source. The argument served holds the CRCs of the blocks
-// that the reader had already returned from the cache before the cache file failed. In a read of
-// the whole blob, readBody downloads those blocks again, so that it can verify the digest.
+// readBody reads the next block directly from the bucket. If the reader has switched to the bucket
+// after its cache file failed, served holds the CRCs of the blocks that it had already returned. In
+// a read of the whole blob, readBody downloads those blocks again, because verifying the digest
+// needs all bytes, and checks that they match the CRCs.
 func (r *Reader) readBody(served []uint32) (_ []byte, err error) {
 	if r.body == nil {
 		if r.whole {

@@ -21,8 +21,8 @@ const (
 	// evictBatch is how many blobs are evicted after one check for objects that are marked for
 	// deletion.
 	evictBatch = 64
-	// recentlyUsed is how long after a blob's last push or pull the evictor still expects the next
-	// backup round to upload the blob.
+	// recentlyUsed is the period after a push or pull during which the evictor waits for a blob
+	// that is not backed up yet, because the next backup round will probably upload it.
 	recentlyUsed = time.Minute
 	// The pause between the evictor's requests for a backup round doubles from minRoundPause to
 	// maxRoundPause.
@@ -42,8 +42,9 @@ type Options struct {
 	Shortage func(context.Context) int64
 	// Free returns how many more bytes the disk can hold.
 	Free func() int64
-	// MayEvict returns an error if eviction must be postponed. The argument begun reports whether
-	// the registry's stored state already says that it evicts blobs.
+	// MayEvict returns an error if eviction must be postponed. Its argument begun is true if the
+	// registry has already recorded that it evicts blobs, and false if eviction is about to be
+	// enabled.
 	MayEvict func(begun bool) error
 	Now      func() time.Time
 }
@@ -58,9 +59,11 @@ type Backup interface {
 	IsPublished(d digest.Digest, size int64) bool
 	// IsPending reports whether a blob is waiting for its upload.
 	IsPending(d digest.Digest) bool
-	// Unpublish makes IsPublished false for a blob, and reports whether a snapshot had named it.
+	// Unpublish makes the backup forget that a snapshot refers to a blob, so that IsPublished
+	// becomes false. It reports whether a snapshot had referred to the blob.
 	Unpublish(d digest.Digest) bool
-	// Upload stores the content of a blob's record under a new key.
+	// Upload reads a blob through its record rec, and stores the content in the bucket under a new
+	// key.
 	Upload(ctx context.Context, d digest.Digest, rec *format.Record) error
 }
 
@@ -74,12 +77,12 @@ type Evictor struct {
 
 	roundWanted chan struct{}
 	lastRequest time.Time     // when the evictor last asked for a round
-	roundPause  time.Duration // the minimum time from lastRequest to the next request
+	roundPause  time.Duration // the minimum pause between two requests for a round
 
 	surveyed  time.Time // the start of this process's last successful survey
-	tooLarge  bool      // that survey found that the evicted blobs do not fit on the disk
+	tooLarge  bool      // the last survey found that the evicted blobs do not fit on the disk
 	sweeps    layout.Sweeps
-	condemned map[string]bool // the keys in sweeps
+	condemned map[string]bool // the keys that those sweeps have marked for deletion
 }
 
 // New returns an Evictor. It does no I/O.
@@ -87,8 +90,9 @@ func New(store *images.Store, b *layout.Bucket, backup Backup, opt Options) *Evi
 	return &Evictor{store: store, bucket: b, backup: backup, opt: opt, roundWanted: make(chan struct{}, 1)}
 }
 
-// WantsRound reports whether a pass since the last call has found blobs that cannot leave the disk
-// until a round has backed them up. It is safe to call during Pass.
+// WantsRound reports whether the evictor has asked for a backup round since the last call. The
+// evictor asks when it finds blobs that cannot leave the disk until they are backed up. WantsRound
+// is safe to call during Pass.
 func (e *Evictor) WantsRound() bool {
 	select {
 	case <-e.roundWanted:
@@ -143,7 +147,9 @@ func (e *Evictor) surveyInterval(last survey, shortage int64) time.Duration {
 	return 24 * time.Hour
 }
 
-// evictExcess evicts the least recently used blobs among those that the backup has.
+// evictExcess evicts the least recently used blobs until the remaining blobs are within
+// Options.Local, and at least shortage bytes have been freed. It evicts only blobs that are backed
+// up.
 func (e *Evictor) evictExcess(ctx context.Context, shortage int64) error {
 	onDisk, err := resident.List(ctx, e.store)
 	if err != nil {
@@ -167,9 +173,11 @@ func (e *Evictor) evictExcess(ctx context.Context, shortage int64) error {
 		if err != nil || entry.Dropped() {
 			continue
 		}
-		// Subtract a blob that will soon be backed up from the excess, although it cannot be
-		// evicted yet. Otherwise, a more recently used blob would be evicted in its place. Do not
-		// subtract it from the shortage, because a disk that is short of space cannot wait.
+		// Choose the blobs to evict. The variable excess is the number of bytes above the
+		// configured limit, and shortage is the number of bytes that a nearly full disk must free.
+		// A blob that will soon be backed up cannot be evicted yet, but it still reduces excess, so
+		// that a more recently used blob is not evicted in its place. It does not reduce shortage,
+		// because a nearly full disk cannot wait for the upload.
 		size := int64(entry.Size)
 		switch {
 		case e.backup.IsPublished(d, size):
@@ -179,8 +187,9 @@ func (e *Evictor) evictExcess(ctx context.Context, shortage int64) error {
 		case e.backup.IsPending(d):
 			excess -= size
 		case e.opt.Now().Sub(entry.Timestamp.Time()).Abs() < recentlyUsed:
-			// This blob is recent, so the next round will probably back it up. An older blob that
-			// is still not backed up belongs to no manifest.
+			// The blob was pushed or pulled a moment ago, so the next round will probably back it
+			// up. Do not wait for older blobs: if they are still not backed up, no backed-up
+			// manifest refers to them.
 			excess -= size
 			needsRound = true
 		}
@@ -283,8 +292,8 @@ func (e *Evictor) evictBlob(ctx context.Context, d digest.Digest, rec *format.Re
 		return false, err
 	}
 	if object == "" {
-		// The backup assumes that the bucket has this blob, but there is no usable object. A sync
-		// uploads the blob again.
+		// The backup believed that the bucket has this blob, but there is no usable object. Request
+		// a sync, which lists the bucket anew, and uploads the blob again.
 		if e.backup.Unpublish(d) {
 			_, err = state.RequestSync(ctx, e.store)
 		}

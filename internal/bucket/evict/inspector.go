@@ -16,9 +16,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Inspector reads evicted blobs for command-line tools. Unlike with Objects, its reads change
-// neither the registry nor the bucket. If a blob's object is lost, a read fails with
-// images.ErrBlobUnknown, but does not quarantine the blob.
+// Inspector reads evicted blobs for command-line tools. Its reads never change the registry or the
+// bucket. If a blob's object is lost, a read fails with images.ErrBlobUnknown, whereas a read
+// through Objects would also quarantine the blob.
 type Inspector struct{ *Objects }
 
 // Inspect makes a store read its evicted blobs from a bucket through an Inspector, without a cache.
@@ -69,10 +69,10 @@ func (i Inspector) List(ctx context.Context) (has func(d digest.Digest, size int
 	return func(d digest.Digest, size int64) bool { _, ok := listed[blobOf(d, size)]; return ok }, err
 }
 
-// Quarantine handles a missing or damaged object in the same way as a pull: it switches the blob's
-// record to another object, or quarantines the blob if there is none. The argument loss is the
-// error of the failed read. Quarantine returns false if the record has changed in the meantime, or
-// now names another object.
+// Quarantine handles a missing or damaged object, as a pull would: it points the blob's record to
+// another object with the same content, or quarantines the blob if there is none. The argument loss
+// is the error of the failed read. The result is true if the blob was quarantined, and false if
+// another object was found or the record has changed in the meantime.
 func (i Inspector) Quarantine(ctx context.Context, d digest.Digest, rec *format.Record, loss error) (bool, error) {
 	i.loss.Lock()
 	defer i.loss.Unlock()

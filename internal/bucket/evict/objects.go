@@ -57,10 +57,14 @@ func (o *Objects) Open(ctx context.Context, d digest.Digest, rec *format.Record,
 	return o.cache.Open(ctx, d, rec.Size(), object{o, d, rec}, offset, length)
 }
 
-// Check implements images.Bucket. It fails unless the evicted blobs have been compared with the
-// bucket on the registry's current branch, and no other registry has written to or superseded that
-// branch. This detects a rolled-back disk, whose records may name objects that have since been
-// deleted: its branch contains snapshots that the rolled-back state does not know.
+// Check returns nil only if the bucket is known to hold the objects of the evicted blobs. It
+// implements images.Bucket. The evicted blobs must have been compared with the bucket while the
+// registry was on its current branch, and no other registry may have written to or superseded that
+// branch.
+//
+// The second condition detects a disk that was rolled back, whose records may name objects that
+// have since been deleted. The snapshots that were written after the disk's state was saved are
+// unknown to such a registry, so they look like the writes of another registry.
 func (o *Objects) Check(ctx context.Context) error {
 	s, err := state.Load(ctx, o.store)
 	if err != nil {
@@ -113,7 +117,7 @@ func (o *Objects) ownState(ctx context.Context) (*state.State, error) {
 	return &s.Value, err
 }
 
-// object is the bucket object that one version of an evicted blob's record points to. It implements
+// object is an evicted blob's object in the bucket, as named by the record rec. It implements
 // blobcache.Source.
 type object struct {
 	*Objects
@@ -155,8 +159,9 @@ func (o object) Failed(ctx context.Context, cause error) error {
 	return fmt.Errorf("%w: cannot read %s/%s: %s", images.ErrBucketUnavailable, o.bucket, o.key(), cause.Error())
 }
 
-// replaceOrQuarantine moves the record to another object of the blob. If there is none, it
-// quarantines the blob. It changes nothing if the record has a newer version.
+// replaceOrQuarantine handles a missing or damaged object by pointing the blob's record to another
+// object with the same content. If there is none, it quarantines the blob. It leaves the record
+// alone if the record has changed since it was read.
 func (o object) replaceOrQuarantine(ctx context.Context, damaged bool) (quarantined bool, err error) {
 	other, err := o.findReplacement(ctx, damaged)
 	if err != nil {
@@ -171,7 +176,8 @@ func (o object) replaceOrQuarantine(ctx context.Context, damaged bool) (quaranti
 		return false, err
 	}
 	o.store.Logger().Error("an evicted blob is quarantined, because its object is missing or damaged; copy the object back and run \"bucket sync\", or push its image again", "object", o.key())
-	// Request a sync, because the backup still assumes that the bucket has the object.
+	// The backup still assumes that the bucket has the object. Request a sync, which lists the
+	// bucket anew, and notices the loss.
 	_, syncErr := state.RequestSync(ctx, o.store)
 	// Count the blob as lost. While that count is positive, the evictor checks more often whether
 	// lost objects have reappeared.
@@ -179,8 +185,9 @@ func (o object) replaceOrQuarantine(ctx context.Context, damaged bool) (quaranti
 	return true, errors.Join(syncErr, err)
 }
 
-// findReplacement returns the ID of another usable object of the blob, or "". If this object is
-// damaged, findReplacement first condemns it.
+// findReplacement returns the ID of another usable object with the blob's content, or "" if there
+// is none. If the argument damaged is true, findReplacement first confirms that this object is
+// damaged, and marks it for deletion.
 func (o object) findReplacement(ctx context.Context, damaged bool) (string, error) {
 	s, err := o.ownState(ctx)
 	if err != nil {
@@ -225,8 +232,8 @@ func (o object) confirmDamage(ctx context.Context) error {
 	}
 }
 
-// suspect wraps an object so that a failed download only returns its error, and does not quarantine
-// the blob.
+// suspect is an object whose damage is being confirmed by a second download. If that download
+// fails, the error is only returned, and the blob is not quarantined.
 type suspect struct{ object }
 
 func (suspect) Failed(_ context.Context, cause error) error { return cause }

@@ -30,8 +30,9 @@ func (e *Evictor) LiftQuarantines(ctx context.Context, has func(d digest.Digest,
 		return err
 	}
 	slices.Sort(found)
-	// Leave the count of lost blobs unchanged. A positive count makes the next survey run soon, and
-	// that survey corrects all counts.
+	// Do not decrement the stored count of lost blobs here. While that count is positive, the
+	// evictor soon repeats its comparison of all evicted blobs with the bucket, which corrects all
+	// counts.
 	for _, d := range found {
 		if _, err := e.ensureObject(ctx, d); err != nil {
 			return err

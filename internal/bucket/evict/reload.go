@@ -19,10 +19,10 @@ type sizedBlob struct {
 	size   int64
 }
 
-// selectReturning returns the evicted blobs to copy back to the disk, smallest first, because the
-// small blobs include the configurations and signatures that every pull needs. If the disk lacks
-// room for all blobs, it selects only those up to Options.MaxResident, or none if even those do not
-// fit.
+// selectReturning chooses the evicted blobs to copy back to the disk. It sorts them smallest first,
+// because the small blobs include the configurations and signatures that every pull needs. If the
+// disk lacks room for all blobs, it chooses only the blobs of at most Options.MaxResident bytes. If
+// those do not fit either, it chooses none.
 func (e *Evictor) selectReturning(blobs []sizedBlob) []sizedBlob {
 	if e.tooLarge {
 		blobs = slices.DeleteFunc(blobs, func(b sizedBlob) bool { return b.size > e.opt.MaxResident })

@@ -43,8 +43,9 @@ func (s *survey) add(rec *format.Record) {
 	s.Bytes += rec.Size()
 }
 
-// survey compares the evicted blobs with the objects that the bucket has, and corrects the list of
-// resident blobs. It then copies the blobs that belong on the disk back to it.
+// survey checks that each evicted blob has an object in the bucket, according to the function has.
+// It also corrects the list of the evictable blobs on the disk. Finally, it copies evicted blobs
+// back to the disk if eviction is off, or if they are too small to be evicted.
 func (e *Evictor) survey(ctx context.Context, branch string, has func(d digest.Digest, size int64) bool) error {
 	onDisk, err := resident.List(ctx, e.store)
 	if err != nil {
@@ -100,8 +101,9 @@ func (e *Evictor) survey(ctx context.Context, branch string, has func(d digest.D
 			count(d, rec)
 		}
 	}
-	// If bucket.local is not set, copy the large blobs back only if they all fit on the disk. The
-	// setting may have been removed by mistake, and a full disk would stop all pushes.
+	// If bucket.local is not set, eviction is off, and the evicted blobs return to the disk. Copy
+	// the large blobs back only if they all fit, because the setting may have been removed by
+	// mistake, and a full disk would stop all pushes.
 	e.tooLarge = e.opt.Local == 0 && found.Bytes > e.opt.Free()
 	returning := e.selectReturning(evicted)
 	found.Returning = len(returning)
@@ -117,9 +119,10 @@ func (e *Evictor) survey(ctx context.Context, branch string, has func(d digest.D
 	return err
 }
 
-// ensureObject makes sure that an evicted blob has an object that is not marked for deletion. If
-// that is impossible, the blob is quarantined. If the blob is quarantined but its object has
-// reappeared, ensureObject lifts the quarantine. It returns the resulting record.
+// ensureObject makes sure that an evicted blob has an object in the bucket that is not marked for
+// deletion, and returns the blob's resulting record. If the blob has no such object and none can be
+// created, the blob is quarantined. If a quarantined blob's object has reappeared, the quarantine
+// is lifted.
 func (e *Evictor) ensureObject(ctx context.Context, d digest.Digest) (*format.Record, error) {
 	for range 4 {
 		rec, err := e.store.BlobRecord(ctx, d)
@@ -138,9 +141,9 @@ func (e *Evictor) ensureObject(ctx context.Context, d digest.Digest) (*format.Re
 		case object != "":
 			_, err = e.store.SetObject(ctx, rec, object)
 		default:
-			// The blob has no usable object, so upload it again. If its object is marked for
-			// deletion but still exists, the upload copies it to a new key. If the object is gone,
-			// the failed read quarantines the blob.
+			// The blob has no usable object, so upload it again. The upload reads the blob from the
+			// object that its record names. If that object is marked for deletion but still exists,
+			// it is thus copied to a new key. If it is gone, the failed read quarantines the blob.
 			err = e.backup.Upload(ctx, d, rec)
 		}
 		if err != nil && !errors.Is(err, images.ErrBlobUnknown) {
@@ -150,9 +153,10 @@ func (e *Evictor) ensureObject(ctx context.Context, d digest.Digest) (*format.Re
 	return nil, fmt.Errorf("the record of %s keeps changing; the next pass tries again", d)
 }
 
-// SaveSurvey records that each evicted blob has an object that is not marked for deletion, so that
-// pushes can reuse these blobs while the registry is on the given branch. If branch is "", it
-// records only the counts.
+// SaveSurvey stores the counts of the evicted blobs, and records that they have been checked
+// against the bucket: each evicted blob has an object that is not marked for deletion. Pushes may
+// then reuse these blobs for as long as the registry stays on the given branch. If branch is "",
+// SaveSurvey stores only the counts.
 func SaveSurvey(ctx context.Context, store *images.Store, branch string, n Counts) error {
 	_, err := surveyRecord.Update(ctx, store, func(s *survey) error { *s = survey{Branch: branch, Counts: n}; return nil })
 	return err
@@ -164,9 +168,9 @@ func Count(ctx context.Context, store *images.Store) (Counts, error) {
 	return last.Value.Counts, err
 }
 
-// Recount updates the stored counts of evicted blobs. Otherwise, they are corrected only by the
-// daily survey, which never runs in a trial restore. If the registry evicts blobs, Recount reads
-// the records of all blobs.
+// Recount updates the stored number and total size of the evicted blobs. Without this call, only
+// the evictor's daily check against the bucket corrects these figures, and that check never runs in
+// a trial restore. If the registry evicts blobs, Recount reads the records of all blobs.
 func Recount(ctx context.Context, store *images.Store) error {
 	saved, err := state.Load(ctx, store)
 	if err != nil || !saved.Value.Evicts {

@@ -8,25 +8,33 @@ import (
 const (
 	// recentSnapshots is how many of the open branch's newest snapshots never expire.
 	recentSnapshots = 20
-	// recentOfOthers is how many of the newest snapshots of all other branches are kept for a day.
-	// Each restore that claims the bucket starts a new branch, so the number is high enough that
-	// many restores in a row do not expire the snapshot that the next attempt needs.
+	// recentOfOthers is how many snapshots outside the open branch are kept for a day: the newest
+	// ones, counted across all other branches together. Each restore that takes over the bucket
+	// starts a new branch. The number is high, so that a series of such restores does not expire
+	// the snapshot that an operator wants to try next.
 	recentOfOthers = 3 * recentSnapshots
 
 	day = 24 * time.Hour
 )
 
-// Expired returns the snapshots that can be deleted, given the only open branch. The snapshots of
-// that branch and the snapshots that it continues from are thinned out as one history. Expired
-// keeps the most recent snapshots, the last snapshot of each minute for an hour, the first of each
-// hour for a day, and the first of each day for the duration keep. A snapshot counts as old only if
-// both its sequence number and its upload time say so.
+// Expired returns the snapshots that can be deleted. The argument branch must be the only branch
+// that is not superseded. Its snapshots, and the snapshots of earlier branches that it continues
+// from, are thinned out as one history. Expired keeps:
+//
+//   - the most recent snapshots,
+//   - the last snapshot of each minute for an hour,
+//   - the first snapshot of each hour for a day, and
+//   - the first snapshot of each day for the duration keep.
+//
+// A snapshot has reached an age only if both its upload time and its sequence number, which counts
+// the registry's hours of running time, show that age.
 //
 // The remaining snapshots of each other branch are thinned out in the same way, except that the
 // branch's last complete snapshot and all of its later snapshots are kept.
 //
-// The snapshots in the arguments synced and complete never expire. If complete is zero, the open
-// branch has no complete snapshot yet, and no snapshot of another branch expires.
+// The argument synced names the last snapshot whose blobs have all been uploaded, and the argument
+// complete names the last such snapshot that also had no unreadable items. These two snapshots
+// never expire. If complete is zero, no snapshot of another branch expires.
 func (h *History) Expired(branch string, keep time.Duration, synced, complete Name) (expired []Name) {
 	own := h.Of(branch)
 	if len(own) == 0 {

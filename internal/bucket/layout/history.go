@@ -41,7 +41,8 @@ func (b *Bucket) History(ctx context.Context) (*History, error) {
 		}
 		switch found, err := b.head(ctx, e.Name); {
 		case errors.Is(err, ErrDamaged), errors.Is(err, ErrExpired):
-			// A damaged snapshot must not prevent a restore, so use the one before it.
+			// This snapshot is damaged or gone, which must not prevent a restore. Store a
+			// placeholder, which a readable earlier snapshot of the branch replaces.
 			h.heads[e.Branch] = &head{}
 		case err != nil:
 			return nil, err
@@ -53,10 +54,11 @@ func (b *Bucket) History(ctx context.Context) (*History, error) {
 	return h, nil
 }
 
-// inheritedHead returns the head of the branch whose newest snapshot is name, without reading that
-// snapshot. It derives the head from a later branch that both supersedes this branch and continues
-// from it, and returns nil if there is no such branch. The result has an empty Supersedes list,
-// because the later branch also supersedes every branch that this branch superseded.
+// inheritedHead describes the branch whose newest snapshot is name, without the request that
+// reading this snapshot would cost. It needs a branch in later that both continues from this branch
+// and supersedes it, and takes the ancestors from there. It returns nil if there is no such branch.
+// The result's Supersedes list is left empty, because the later branch's list already includes all
+// of its entries.
 func inheritedHead(later []*head, name Name) *head {
 	for _, l := range later {
 		i := slices.IndexFunc(l.Ancestors, name.leadsTo)
@@ -104,7 +106,7 @@ func (h *History) Of(branch string) []Entry {
 // Branches returns the sorted names of the branches that have snapshots.
 func (h *History) Branches() []string { return slices.Sorted(maps.Keys(h.heads)) }
 
-// Open returns the branches that no other branch supersedes.
+// Open returns the names of the open branches. A branch is open until another branch supersedes it.
 func (h *History) Open() []string {
 	return slices.DeleteFunc(h.Branches(), func(branch string) bool { return h.SupersededBy(branch) != "" })
 }
@@ -153,13 +155,14 @@ func (h *History) Abandoned(branch string) []Entry {
 	return slices.DeleteFunc(slices.Clone(h.Entries), func(e Entry) bool { return e.Branch == branch || chain.inherits(e.Name) })
 }
 
-// maxVanished limits how many branches without any snapshots a new branch lists as superseded. Such
-// branches are listed because their registries may still write: a registry may only be stopped, or
-// its first snapshot may still be in flight.
+// maxVanished limits how many branches that have no snapshots in the bucket are included in a new
+// branch's Supersedes list. Such branches are included at all because their registries may still
+// write: a registry may only be stopped, or its first snapshot may still be in flight.
 const maxVanished = 100
 
-// ToSupersede returns the branches that a claim must supersede, oldest first. It includes the given
-// branches, which the claiming registry knows from its own state.
+// ToSupersede returns the branches that a registry must list as superseded when it takes over the
+// bucket, oldest first. The argument own adds branches that the registry knows from its own
+// records, and that the listing may not show.
 func (h *History) ToSupersede(own ...string) []string {
 	var known []string
 	for _, branch := range h.Branches() {

@@ -101,8 +101,9 @@ var ErrDamaged = errors.New("missing or damaged")
 // errMissing wraps ErrDamaged, and means specifically that the object does not exist.
 var errMissing = fmt.Errorf("%w", ErrDamaged)
 
-// damaged wraps the error from reading an object that should exist in ErrDamaged. It returns err
-// unchanged if the cause is a cancellation, an unavailable bucket, or a newer format.
+// damaged classifies the error from reading an object that should exist. It returns err unchanged
+// if the cause is a cancellation, an unavailable bucket, or a newer format. For any other cause, it
+// returns an error that matches ErrDamaged.
 func (b *Bucket) damaged(ctx context.Context, key string, err error) error {
 	if err == nil || ctx.Err() != nil || errors.Is(err, s3.ErrUnavailable) || errors.Is(err, errNewer) {
 		return err

@@ -40,7 +40,9 @@ func sweepSequence(key string) (uint64, bool) {
 // Condemned lists and reads the sweep objects, and returns the set of keys that they mark for
 // deletion.
 func (b *Bucket) Condemned(ctx context.Context) (sweeps Sweeps, keys map[string]bool, err error) {
-	for range 3 { // A running sweep may replace the listed ones before they are read.
+	// Try several times, because a running sweep may delete a listed sweep object before it is
+	// read.
+	for range 3 {
 		if sweeps, err = b.Sweeps(ctx); err != nil {
 			return nil, nil, err
 		}
@@ -65,9 +67,10 @@ func (b *Bucket) readSweeps(ctx context.Context, sweeps Sweeps) (map[string]bool
 	return keys, nil
 }
 
-// Condemn marks keys for deletion by writing a sweep object that lists them. The new object's key
-// sorts after the keys of the earlier sweeps. If the caller then deletes the earlier sweeps, a
-// concurrent listing therefore sees the earlier sweeps, the new one, or both.
+// Condemn marks keys for deletion by writing a list of them, called a sweep object, to the bucket.
+// The argument earlier holds the existing sweep objects, which the caller may delete afterwards.
+// The new object's key sorts after their keys. Listings proceed in key order, so a concurrent
+// listing that misses a deleted sweep object is certain to see the new one.
 func (b *Bucket) Condemn(ctx context.Context, earlier Sweeps, keys []string) error {
 	var sequence uint64
 	if len(earlier) > 0 {

@@ -77,7 +77,8 @@ func (c *catalog) repository(name string) *repository {
 	return c.repositories[name]
 }
 
-// read reads the chosen snapshot.
+// read loads the manifests and tags of the named snapshot, and makes it the snapshot that the
+// Source presents.
 func (s *Source) read(ctx context.Context, name layout.Name) error {
 	snapshot, err := s.load(ctx, s.catalog, name)
 	if err != nil {
@@ -92,8 +93,8 @@ func (s *Source) read(ctx context.Context, name layout.Name) error {
 	return nil
 }
 
-// salvage reads a snapshot into the catalog, and leaves out its damaged parts. It fails if no part
-// is intact.
+// salvage is the fallback for a damaged snapshot: it loads the manifests and tags from the
+// snapshot's intact parts, and lists the damaged parts in s.Skipped. It fails if no part is intact.
 func (s *Source) salvage(ctx context.Context, name layout.Name) error {
 	snapshot, err := s.bucket.ReadSnapshot(ctx, name)
 	if err != nil {
@@ -153,7 +154,8 @@ func (s *Source) readPart(ctx context.Context, key string, f func(*layout.Line) 
 	return err
 }
 
-// load adds the lines of a snapshot to a catalog, apart from the parts that the catalog has seen.
+// load adds the manifests and tags of a snapshot to c. Snapshots share parts, so it skips the parts
+// that c has already read for another snapshot.
 func (s *Source) load(ctx context.Context, c *catalog, name layout.Name) (*layout.Snapshot, error) {
 	snapshot, err := s.bucket.ReadSnapshot(ctx, name)
 	if err != nil {

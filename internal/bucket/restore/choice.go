@@ -21,7 +21,8 @@ type Choice struct {
 	At time.Time
 }
 
-// ErrChoice matches the errors about a Choice that selects no snapshot, or is ambiguous.
+// ErrChoice is wrapped by the errors that are returned if a Choice matches no snapshot, or is
+// ambiguous.
 var ErrChoice = errors.New(`"bucket snapshots" lists the choices for --snapshot`)
 
 // candidates returns the snapshots that match a choice, newest first.

@@ -25,7 +25,8 @@ type factReader struct {
 	snapshots map[layout.Name]*layout.Snapshot // the snapshots that were read; nil if unreadable
 }
 
-// holder is the snapshot from which one kind of facts, such as tokens, is read.
+// holder is the snapshot that holds the data of one kind, such as the tokens, together with the
+// snapshot's name. It can differ from the snapshot whose images are restored.
 type holder struct {
 	layout.Name
 	*layout.Snapshot
@@ -76,8 +77,8 @@ func (r *factReader) readSnapshot(ctx context.Context, name layout.Name) (*layou
 	return snapshot, nil
 }
 
-// each calls f for each fact of a kind in the intact parts of a snapshot, and reports whether all
-// parts were intact. Calls of f are concurrent.
+// each calls f for each line of the kind k, such as each token, in the snapshot h. It skips damaged
+// parts of the snapshot, and reports whether all parts were intact. Calls of f are concurrent.
 func (r *factReader) each(ctx context.Context, h *holder, k *kinds.Kind, f func(context.Context, *layout.Line) error) (intact bool, err error) {
 	isMixed := h.Kinds == nil
 	parts := slices.DeleteFunc(slices.Clone(h.Parts), func(p layout.Part) bool { return !isMixed && p.Kind != k.Name })

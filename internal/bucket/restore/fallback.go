@@ -19,7 +19,8 @@ import (
 // cycle.
 const maxDepth = 16
 
-// image returns a manifest with all its descendants, or nil if any of them is incomplete.
+// image returns the manifest d and, for an index, all manifests below it. It returns nil if lookup
+// does not find one of these manifests, or if the bucket lacks one of their blobs.
 func image(d digest.Digest, lookup func(digest.Digest) *manifest) []*manifest {
 	var all []*manifest
 	visited := make(map[digest.Digest]bool)
@@ -129,8 +130,9 @@ func (s *Source) fallBack(t *tag, r, earlier *repository) (needed []*manifest, e
 	if err != nil {
 		return nil, err
 	}
-	// Extend the tag's history from earlier snapshots only if it was truncated. If it was not, any
-	// older entries belong to a previous tag of the same name, which an earlier restore left out.
+	// A tag's history has a limited length. Extend it from earlier snapshots only if it has reached
+	// that limit. A shorter history is already complete, so any older entries belong to a previous
+	// tag of the same name, which an earlier restore left out.
 	isTruncated := len(line.States) > images.MaxHistory
 	for _, old := range cmp.Or(earlier, &repository{}).tags {
 		if isTruncated && old.name == t.name {
@@ -153,8 +155,9 @@ func (s *Source) fallBack(t *tag, r, earlier *repository) (needed []*manifest, e
 	if needed == nil {
 		line.States = nil
 	} else {
-		// Keep the tag's latest push time. With the older image's time, a retention rule that keeps
-		// the newest tags might delete the tag.
+		// The tag now points to an older image, but it keeps the time of its latest push. If it
+		// took the older image's push time, a retention rule that keeps the newest tags might
+		// delete it.
 		line.Pushed = t.pushed
 		line.Listed = time.Time{}
 		t.digest, t.set = line.States[0].Digest, line.States[0].Set

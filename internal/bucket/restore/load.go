@@ -59,8 +59,9 @@ func newLoader(source *Source, store *images.Store, opt loadOptions) *loader {
 		source: source, records: store.NewLoader(), opt: opt, slots: semaphore.NewWeighted(int64(opt.Jobs)),
 		purged: make(map[string]bool), report: importer.Report{Repositories: []importer.RepositoryReport{}},
 	}
-	// The Copier must ignore the store's purge markers, because an interrupted earlier run may
-	// already have loaded them. The loader checks for purged content itself.
+	// Make the Copier copy content even if the store marks it as purged. An interrupted earlier run
+	// may already have loaded the snapshot's purge markers, but not all of them apply to the
+	// restored images. The loader itself decides which content to leave out as purged.
 	copying := transfer.Options{By: importer.Actor, Jobs: opt.Jobs, Rate: opt.Rate, Purged: transfer.CopyPurged}
 	l.copier = transfer.NewCopier(importer.Content(source), store, copying)
 	l.facts = factReader{Source: source, newest: source.newest(), report: l.problem}
@@ -171,10 +172,12 @@ func (l *loader) loadRepository(ctx context.Context, name string) error {
 	return err
 }
 
-// errNotLoaded is the outcome of a manifest before it has been examined.
+// errNotLoaded is reported for a manifest that the loader has not examined, for example because the
+// snapshot does not contain it.
 var errNotLoaded = errors.New("the snapshot does not have it")
 
-// outcome returns nil if a manifest was loaded, and otherwise the reason.
+// outcome returns nil if the manifest d was loaded. Otherwise, it returns an error that says why
+// the manifest was not loaded.
 func (r *repositoryLoad) outcome(d digest.Digest) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -250,8 +253,9 @@ func (r *repositoryLoad) loadManifest(ctx context.Context, m *manifest) (*images
 	return loaded, r.target.AddManifest(ctx, loaded)
 }
 
-// resolveReferences sets the Evicted and Absent fields of a manifest, and returns the blobs that
-// have to be copied.
+// resolveReferences decides how to restore each blob and child manifest that m refers to. It adds
+// the blobs that stay in the bucket to m.Evicted, adds the unavailable child manifests to m.Absent,
+// and returns the references whose content must be copied.
 func (r *repositoryLoad) resolveReferences(m *images.LoadedManifest) (toCopy []images.Reference, err error) {
 	for _, ref := range m.Document.References {
 		if ref.Child && r.contents.manifest(ref.Digest) != nil {
@@ -288,7 +292,9 @@ func (r *repositoryLoad) checkNotPurged(d digest.Digest) error {
 	return nil
 }
 
-// loadTags loads the tags whose manifests were loaded, and the deleted tags, from oldest to newest.
+// loadTags restores the repository's tags, oldest first. It skips a tag whose manifest was not
+// loaded. It also restores the history of deleted tags, and the digests to which immutable tags are
+// pinned.
 func (r *repositoryLoad) loadTags(ctx context.Context) error {
 	isLoaded := func(d digest.Digest) bool { return r.outcome(d) == nil }
 	pins := make(map[string]digest.Digest)

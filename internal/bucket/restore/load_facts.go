@@ -19,14 +19,16 @@ import (
 // are in use.
 const maxPullsAge = 24 * time.Hour
 
-// newest returns the newest snapshot of the bucket. If several branches are open, it returns the
-// chosen branch's newest snapshot.
+// newest returns the newest snapshot of the bucket's current branch, which is the branch that no
+// other branch supersedes. Unless there is exactly one such branch, it returns the newest snapshot
+// of the branch that is being restored.
 func (s *Source) newest() layout.Name {
 	return cmp.Or(s.history.Newest(), s.newestOf(s.Snapshot.Branch))
 }
 
-// checkNewest reports a problem if the newest snapshot is unreadable, because the purges, blocks,
-// and tokens then come from an older snapshot.
+// checkNewest reports a problem if the newest snapshot is unreadable. A restore takes the purge
+// markers, the blocked images, and the tokens from the newest snapshot, and must otherwise use an
+// older snapshot, in which they may be outdated.
 func (l *loader) checkNewest(ctx context.Context) error {
 	snapshot, err := l.facts.readSnapshot(ctx, l.facts.newest)
 	if err == nil && snapshot == nil {
@@ -35,16 +37,16 @@ func (l *loader) checkNewest(ctx context.Context) error {
 	return err
 }
 
-// follows reports whether other is an earlier snapshot in the history of the chosen snapshot.
-// Comparing sequence numbers would not be enough, because the snapshots may be on unrelated
+// follows reports whether the snapshot that is being restored descends from the snapshot other.
+// Comparing sequence numbers would not be enough, because the two snapshots may be on unrelated
 // branches.
 func (s *Source) follows(other layout.Name) bool {
 	return other != s.Snapshot && slices.ContainsFunc(s.history.Chain(s.Snapshot), func(e layout.Entry) bool { return e.Name == other })
 }
 
-// readPurges fills l.purged with the purged content, which must not be restored. It ignores the
-// purge markers if they come from a snapshot before the restored one, because the content may have
-// been pushed again on purpose since then.
+// readPurges reads the snapshot's purge markers, which name the content that was permanently erased
+// and must not be restored, into l.purged. It ignores markers that come from an earlier snapshot
+// than the restored one, because the content may have been pushed again on purpose since then.
 func (l *loader) readPurges(ctx context.Context) error {
 	h, err := l.facts.find(ctx, kinds.Purges)
 	if err != nil || h == nil || l.source.follows(h.Name) {

@@ -28,14 +28,16 @@ import (
 //     fetches them. The registry already owns the bucket when Recover returns.
 //
 // If it fails with bucket.ErrOvertaken or s3.ErrUnavailable, another attempt can succeed. That
-// attempt needs a store without caches. Other errors need an operator.
+// attempt must use a newly opened images.Store, which has cached nothing from the failed attempt.
+// After any other error, an operator must intervene.
 func (r *Restore) Recover(ctx context.Context) (_ *Report, err error) {
 	begun, err := r.backup.Restoring(ctx)
 	if err != nil {
 		return nil, err
 	}
-	// Read the keys that are marked for deletion before listing the objects. A key is unmarked only
-	// after its object was deleted, so in this order no marked object can appear to be safe.
+	// Read the keys that are marked for deletion before listing the objects. A mark is removed only
+	// after its object was deleted. In the opposite order, an object could be listed, and then be
+	// deleted and unmarked, so that it would appear to exist and to be safe.
 	sweeps, condemned, err := r.bucket.Condemned(ctx)
 	if err != nil {
 		return nil, err
@@ -86,8 +88,9 @@ func (r *Restore) needsOperator(cause error) error {
 	return fmt.Errorf(`the registry cannot recover by itself: %w; run "restore %s --claim --tokens" on this or any empty data directory, and start again`, cause, r.bucket)
 }
 
-// leaveAll returns a selector that leaves every blob in the bucket, unless a sweep may be deleting
-// its object.
+// leaveAll returns a selector that restores every blob as an evicted blob, instead of copying it to
+// the disk. The exceptions are blobs whose objects have the wrong size, or are in condemned, the
+// set of keys that are marked for deletion.
 func (s *Source) leaveAll(condemned map[string]bool) selector {
 	return func(d digest.Digest, size int64) *format.Evicted {
 		e := s.evicted(d, size, 0)
@@ -101,7 +104,9 @@ func (s *Source) leaveAll(condemned map[string]bool) selector {
 // checkIntact fails if the bucket has lost anything that the snapshot needs.
 func (r *Restore) checkIntact(ctx context.Context, source *Source) error {
 	if errors.Is(source.unreadable, layout.ErrExpired) {
-		return bucket.ErrOvertaken // The snapshot has expired, so the previous registry is still running.
+		// Only a running registry deletes expired snapshots, so the previous registry must still be
+		// running.
+		return bucket.ErrOvertaken
 	}
 	if source.unreadable != nil {
 		return r.needsOperator(source.unreadable)
@@ -113,8 +118,9 @@ func (r *Restore) checkIntact(ctx context.Context, source *Source) error {
 	if err != nil || snapshot.Complete.IsZero() {
 		return err
 	}
-	// Some blobs are missing. That is acceptable if they were never uploaded. If the last complete
-	// snapshot needs one of them, however, the blob was uploaded and has been lost since.
+	// Some blobs are missing from the bucket. That is acceptable if their uploads never finished.
+	// However, all blobs of the last complete snapshot were uploaded, so if that snapshot needs a
+	// missing blob, the bucket has lost data.
 	var lost atomic.Value
 	_, err = r.bucket.EachLine(ctx, []layout.Entry{{Name: snapshot.Complete}}, map[string]bool{}, func(_ string, l *layout.Line) {
 		if l.Manifest == nil {
@@ -135,7 +141,8 @@ func (r *Restore) checkIntact(ctx context.Context, source *Source) error {
 	return err
 }
 
-// checkLoaded fails if the store has refused an image that the source offers.
+// checkLoaded fails if the load has refused anything that the snapshot provides. It ignores the
+// problems in source.Skipped, which were known before the load began.
 func (r *Restore) checkLoaded(source *Source, report *Report) error {
 	refused := report.ProblemCount - len(source.Skipped)
 	if refused <= 0 {
@@ -150,11 +157,13 @@ func (r *Restore) checkLoaded(source *Source, report *Report) error {
 	return r.needsOperator(cause)
 }
 
-// claim makes the loaded store the owner of the bucket. It fails with bucket.ErrOvertaken if the
-// bucket has received missing blobs or new snapshots since the load began.
+// claim makes the recovered registry the owner of the bucket, and returns the branches that it
+// supersedes. It fails with bucket.ErrOvertaken if another registry has written to the bucket
+// during the load, by adding a snapshot or by uploading a blob that was missing.
 func (r *Restore) claim(ctx context.Context, source *Source, sweeps layout.Sweeps) (superseded []string, err error) {
-	// Blobs are uploaded after their snapshot is written, so the previous registry may have
-	// uploaded the missing blobs during the load.
+	// Check whether any of the blobs that were missing at the start of the load has arrived since.
+	// A registry uploads blobs after it has written their snapshot, so the previous registry can
+	// add blobs without writing a new snapshot.
 	absent := slices.Sorted(maps.Keys(source.absent))
 	err = r.bucket.Each(ctx, len(absent), func(ctx context.Context, i int) error {
 		objects, err := r.bucket.ObjectsOf(ctx, absent[i])

@@ -80,14 +80,15 @@ type Restore struct {
 	bytes  atomic.Int64
 }
 
-// New returns a Restore. The store must have no policies, which could refuse restored images.
+// New returns a Restore. The store must have been opened without policies, because a policy could
+// refuse an image that is being restored.
 func New(store *images.Store, b *layout.Bucket, opt Options) *Restore {
 	return &Restore{store: store, bucket: b, backup: bucket.New(store, b, bucket.Options{}), opt: opt}
 }
 
-// Progress returns the progress of the copy, and the total size of the snapshot's blobs in bytes.
-// Both are zero while the catalog is being read. The size is also zero if Options.CopyUpTo is set.
-// Progress is safe to call during Run.
+// Progress returns how much has been copied, and the total number of bytes to copy. Both results
+// are zero while the snapshot's manifests and tags are being read. The total is also zero if
+// Options.CopyUpTo leaves the large blobs in the bucket. Progress is safe to call during Run.
 func (r *Restore) Progress() (_ transfer.Progress, bytes int64) {
 	if l := r.loader.Load(); l != nil {
 		return l.Progress(), r.bytes.Load()
@@ -145,7 +146,9 @@ func (r *Restore) leaveLarge(source *Source) selector {
 	return func(d digest.Digest, size int64) *format.Evicted { return source.evicted(d, size, r.opt.CopyUpTo) }
 }
 
-// load marks the store as unfinished, and adds the images of a source to it.
+// load stores mark, which flags the store as an unfinished restore, and then copies the snapshot
+// that source presents into the store. The function leave selects the blobs that stay in the
+// bucket.
 func (r *Restore) load(ctx context.Context, source *Source, mark state.Restore, leave selector) (_ *Report, err error) {
 	gc.New(r.store, gc.Options{}).InitCursors(ctx)
 	if err := r.backup.BeginRestore(ctx, mark, leave != nil); err != nil {
@@ -162,7 +165,8 @@ func (r *Restore) load(ctx context.Context, source *Source, mark state.Restore, 
 	return report, err
 }
 
-// complete adds the outcome of a restore to its report, which may be nil after an error.
+// complete finishes the report of a restore that has ended with err: it sets the counts of evicted
+// blobs, and records whether the restore succeeded. The report may be nil if err is not.
 func (r *Restore) complete(ctx context.Context, report *Report, err error) (*Report, error) {
 	if report == nil {
 		return nil, err
@@ -176,8 +180,9 @@ func (r *Restore) complete(ctx context.Context, report *Report, err error) (*Rep
 	return report, err
 }
 
-// open opens the chosen snapshot. If mark describes an interrupted restore, open insists on the
-// snapshot of that restore, because mixing two snapshots would bring deleted tags back.
+// open opens the snapshot that the options select. If mark describes an interrupted restore that
+// can be continued, open fails unless the snapshot is the one that this restore began with. Mixing
+// two snapshots would bring deleted tags back.
 func (r *Restore) open(ctx context.Context, mark *state.Restore) (*Source, error) {
 	opt := SourceOptions{Choice: r.opt.Choice, TempDir: r.opt.TempDir}
 	if mark == nil || mark.MustErase {

@@ -40,26 +40,27 @@ type Source struct {
 	bucket  *layout.Bucket
 	history *layout.History     // the listing from which the snapshot was chosen
 	objects map[string][]object // the objects of each blob, newest first, by db.PackDigest
-	// unreadable is the reason why the chosen snapshot was skipped or salvaged, or nil.
+	// unreadable is the error from reading the chosen snapshot, or nil. If it is set, the Source
+	// presents an earlier snapshot instead, or only the intact parts of a snapshot.
 	unreadable error
-	// absent is a set of blobs that the bucket lacks. It contains one missing blob for each
-	// incomplete manifest.
+	// absent holds blobs that the snapshot needs, but that the bucket lacks. If a manifest has
+	// several missing blobs, only one of them is included.
 	absent map[digest.Digest]bool
 
 	mu      sync.Mutex       // guards Bytes, damaged, and the catalogs while parts are read
 	damaged map[string]error // the parts that were found to be unreadable, by key
-	// mixed caches the lines other than manifests and tags that were found in parts with images, by
-	// the key of the part.
+	// mixed caches the tokens and other non-image lines that older versions of the program stored
+	// in the same parts as manifests and tags. It is indexed by the part's key.
 	mixed map[string][]*layout.Line
 	*catalog
-	state section // the file _registry.jsonl
+	state section // the file _registry.jsonl that PrepareImport builds, in the spool
 }
 
 type object struct {
 	id       string
 	size     int64
-	uploaded int64 // in Unix milliseconds
-	counted  bool  // included in Source.Bytes
+	uploaded int64 // the upload time, in Unix milliseconds
+	counted  bool  // whether the size has been added to Source.Bytes
 }
 
 // SourceOptions configure Open.
@@ -108,7 +109,9 @@ func Open(ctx context.Context, b *layout.Bucket, opt SourceOptions) (_ *Source, 
 			_ = file.Close()
 		}
 	}()
-	// Snapshots share their parts, so one damaged part can affect all candidates.
+	// First try to read each candidate snapshot in full. If that fails for all of them, try again
+	// without their damaged parts. Snapshots share parts, so one damaged part can affect every
+	// candidate.
 	for _, read := range []func(context.Context, layout.Name) error{s.read, s.salvage} {
 		s.Skipped = nil
 		for _, e := range candidates {
@@ -190,8 +193,10 @@ func (s *Source) Open(ctx context.Context, repository string, d digest.Digest) (
 	return nil, 0, fs.ErrNotExist
 }
 
-// evicted returns a reference to the newest object of a blob, for a record that leaves the blob in
-// the bucket. It returns nil unless the object's size equals statedSize and exceeds limit.
+// evicted returns the location of a blob's newest object, so that the blob can be restored as an
+// evicted blob instead of being copied. It returns nil if the blob has no object, if the object's
+// size differs from statedSize (the size in the manifest), or if the blob is not larger than limit
+// bytes.
 func (s *Source) evicted(d digest.Digest, statedSize, limit int64) *format.Evicted {
 	if objects := s.objects[db.PackDigest(d)]; len(objects) > 0 && objects[0].size == statedSize && statedSize > limit {
 		return &format.Evicted{Size: statedSize, Object: objects[0].id}

@@ -50,9 +50,11 @@ type State struct {
 	// Reserved holds the names of the latest snapshots that this registry has written or tried to
 	// write on its branch, oldest first. A recent snapshot with any other name comes from another
 	// copy of the registry.
-	Reserved  []layout.Name `json:"reserved,omitempty"`
-	Sequence  uint64        `json:"sequence,omitempty"`
-	HourBegan time.Time     `json:"hour_began,omitzero"` // when the current hour of sequence numbers began; see layout.PerHour
+	Reserved []layout.Name `json:"reserved,omitempty"`
+	Sequence uint64        `json:"sequence,omitempty"`
+	// HourBegan is when the current hour of running time began. Each such hour has its own range of
+	// layout.PerHour sequence numbers.
+	HourBegan time.Time `json:"hour_began,omitzero"`
 
 	// Synced describes the last snapshot whose blobs have all been uploaded. Complete is the last
 	// such snapshot that also had no unreadable items. These two snapshots never expire.
@@ -77,7 +79,7 @@ type Restore struct {
 	MustErase bool `json:"must_erase,omitempty"`
 }
 
-// Recovery describes an automatic recovery from the bucket.
+// Recovery describes a restore from the bucket that a registry ran by itself when it started empty.
 type Recovery struct {
 	Time     time.Time   `json:"time"` // when the recovery finished
 	Snapshot layout.Name `json:"snapshot"`
@@ -93,10 +95,10 @@ type Recovery struct {
 type Checkpoint struct {
 	Snapshot layout.Name `json:"snapshot"`
 	Time     time.Time   `json:"time"`
-	// Request is the sequence number of the last call of Sync before Time.
+	// Request identifies the last call of Sync before Time. These calls are numbered consecutively.
 	Request uint64 `json:"request,omitempty"`
-	// Stop is the sequence number of the last request before Time in which a stopping registry
-	// asked for a final round.
+	// Stop identifies the last request for a final backup that a stopping process made before Time.
+	// These requests are numbered consecutively.
 	Stop uint64 `json:"stop,omitempty"`
 	// Problems lists the first items that the snapshot may lack, and ProblemCount counts all of
 	// them.
@@ -112,8 +114,9 @@ const maxReserved = 32
 func (s *State) StartBranch(branch string, h *layout.History) {
 	s.Ancestors = slices.DeleteFunc(s.forks(h), func(fork layout.Name) bool { return len(h.Of(fork.Branch)) == 0 })
 	s.Origin = layout.Name{}
-	// A restored registry continues the backup's current hour. Starting a new hour would make all
-	// snapshots count as one hour older.
+	// Snapshots age by hours of running time. A restored registry continues the hour in which the
+	// backup's newest snapshot was written, because starting a new hour would make all snapshots
+	// count as one hour older.
 	if s.HourBegan.IsZero() {
 		s.HourBegan = h.HourBegan()
 	}
@@ -127,7 +130,8 @@ func (s *State) StartBranch(branch string, h *layout.History) {
 }
 
 // forks returns the Ancestors list for a new branch that starts from the registry's current
-// content.
+// content. For each earlier branch in the registry's history, the list has the last snapshot that
+// belongs to that history.
 func (s *State) forks(h *layout.History) []layout.Name {
 	if !s.Origin.IsZero() {
 		return append(h.Ancestors(s.Origin.Branch), s.Origin)
@@ -148,9 +152,9 @@ func (s *State) Successor(h *layout.History) string {
 	if by := h.SupersededBy(s.Branch); by != "" {
 		return by
 	}
-	// After very many claims, the open branch may no longer list this branch as superseded, because
-	// that list is limited. The only remaining sign is that all snapshots of this branch have
-	// expired.
+	// No branch lists this branch as superseded, but such a list has a limited length, and may have
+	// dropped this branch after very many takeovers. Assume that this has happened if this branch
+	// once had a snapshot, now has none, and the current branch's list is full.
 	if !s.Synced.Snapshot.IsZero() && len(h.Of(s.Branch)) == 0 {
 		return h.WithTruncatedList()
 	}
@@ -165,10 +169,12 @@ func (s *State) MayWrite() bool { return s.Restore == nil && !s.Drill && s.Super
 // until the clock had caught up.
 func (s *State) IsHourOver(now time.Time) bool { return now.Sub(s.HourBegan).Abs() >= time.Hour }
 
-// Reserve chooses the name of the next snapshot, and adds it to s.Reserved. The sequence number
-// advances to a new hour only if the bucket has a snapshot from the current hour. Otherwise, the
-// hours of a bucket outage would count towards the age of the existing snapshots, and make them
-// expire.
+// Reserve chooses the name of the next snapshot, and adds it to s.Reserved.
+//
+// Sequence numbers also measure the age of snapshots: each hour of running time has its own range
+// of numbers. When an hour is over, Reserve moves to the next range only if the bucket has a
+// snapshot in the current range. Otherwise, the existing snapshots would age during an outage of
+// the bucket, and would expire as soon as it ends.
 func (s *State) Reserve(id string, now time.Time, h *layout.History) layout.Name {
 	if len(h.Of(s.Branch)) == 0 {
 		s.Opened = now.UTC()
@@ -197,8 +203,10 @@ func (s *State) isForeign(e layout.Entry) bool {
 	return len(s.Reserved) == 0 || e.Sequence >= s.Reserved[0].Sequence && !slices.Contains(s.Reserved, e.Name)
 }
 
-// RequestSync records a request for a sync, and returns the request's number. The number is higher
-// than that of every fulfilled request, even if the record with the counter was lost.
+// RequestSync asks for a full comparison of the registry with the bucket by incrementing a stored
+// counter, and returns the counter's new value. The value is higher than that of every fulfilled
+// request, even if the counter's record was lost, so that the new request is never mistaken for a
+// fulfilled one.
 func RequestSync(ctx context.Context, store *images.Store) (uint64, error) {
 	saved, err := Load(ctx, store)
 	if err != nil {

@@ -50,11 +50,12 @@ type Catalog struct {
 
 	repositories []*repository // ordered by name
 	facts        map[*kinds.Kind][]Part
-	hourlyDue    bool // the next Scan also reads pulls and findings
+	hourlyDue    bool // the next Scan also reads pull times and vulnerability findings
 	problems     []images.Problem
 }
 
-// item is a manifest, a tag, or a fact.
+// item is the in-memory form of one line of the backup. It describes a manifest, a tag, or a piece
+// of other data, such as a token.
 type item struct {
 	name string // the name in the repository's list of manifests or tags
 	// stamp is a hash of the item's entry in the repository's list of manifests or tags. If that
@@ -65,16 +66,18 @@ type item struct {
 	// again when its part is written.
 	line []byte
 	size int32 // the length of the line, or 0 if the item is left out of the catalog
-	// place is a hash of the name. For a fact, it selects the part that holds the fact. For
-	// manifests and tags, it determines the boundaries between parts.
+	// place is a salted hash of the item's name, which is used to divide the catalog into parts.
+	// For manifests and tags, it determines where a part ends. For other data, it selects the part
+	// that holds the item.
 	place uint32
-	// changed is when a manifest was pushed or a tag was last changed, in Unix seconds. It is taken
-	// from the backed-up data, so that a restored registry divides its catalog into the same parts.
+	// changed is when a manifest was pushed or a tag was last changed, in Unix seconds. Items are
+	// sorted by this time before they are divided into parts. The time is itself backed up, so a
+	// restored registry arrives at the same parts as the original.
 	changed int64
 	// mirrored is set for a manifest that was fetched from an upstream registry, and for the tags
 	// of such a manifest. These items are not backed up.
 	mirrored bool
-	sum      [16]byte        // a hash of the line
+	sum      [16]byte        // a hash of the encoded line
 	needs    []digest.Digest // the manifests that a tag or an index points to
 	// times holds a manifest's timestamps as of the scan, and is nil for other items. The manifest
 	// is read again when its part is written, and the timestamps in its record may have changed by
@@ -131,7 +134,8 @@ func (c *Catalog) Scan(ctx context.Context) error {
 // Problems returns the items that the last scan could not read.
 func (c *Catalog) Problems() []images.Problem { return c.problems }
 
-// setLine encodes a line, and stores it in an item together with its size and its hashes.
+// setLine encodes l as JSON, and stores the result in the item it. It also sets the item's size,
+// the hash of its content, and the hash of its name.
 func (c *Catalog) setLine(it *item, repository string, l statefile.Line) (err error) {
 	if it.line, err = l.Encode(); err != nil {
 		return err

@@ -10,7 +10,9 @@ import (
 // fact is an entry that is neither a manifest nor a tag.
 type fact struct {
 	item
-	read func(context.Context) (statefile.Line, error) // if not nil, reads a line that is too large to keep in memory
+	// read, if not nil, fetches the fact's line from the store. It is set for a line that is too
+	// large to keep in memory.
+	read func(context.Context) (statefile.Line, error)
 }
 
 // largeFactSize is the assumed length of a line that is not kept in memory, in bytes.
@@ -21,12 +23,15 @@ const largeFactSize = 8 << 10
 // that data.
 func (c *Catalog) RefreshHourly() { c.hourlyDue = true }
 
-// scanFacts reads the data other than manifests and tags. That data has no fingerprints to detect
-// changes, so it is read in full. scanFacts must run after the images were read: if a purge has
-// removed an image from the catalog, the catalog then also has that purge's marker.
+// scanFacts reads the backed-up data other than manifests and tags, such as tokens. There is no
+// cheap way to detect changes in this data, so it is read in full. scanFacts must run after the
+// images were read. A snapshot that lacks an image because of a purge is then certain to contain
+// that purge's marker, which keeps a restore from bringing the image back.
 func (c *Catalog) scanFacts(ctx context.Context, repositories []string) error {
 	if c.hourlyDue {
-		// A failure of these writes must not stop the backup, and the next hour repeats them.
+		// Write the pending pull times, and complete the list of purged content, so that the scan
+		// finds both in the store. Ignore the errors, because they must not stop the backup, and
+		// the calls are repeated in an hour.
 		_ = c.store.StorePulls(ctx)
 		_ = c.store.ListEarlierPurges(ctx)
 	}
@@ -55,9 +60,9 @@ func (c *Catalog) scanFacts(ctx context.Context, repositories []string) error {
 	return nil
 }
 
-// divideFacts divides the facts of one kind into parts. Most facts are tiny, so the number of parts
-// depends on their total size rather than on their count. This keeps the number of uploads low in
-// an hour with many pulls.
+// divideFacts divides the lines of one kind of data, such as pull times, into parts. Most lines are
+// tiny, so the number of parts depends on their total size rather than on their count. Fewer parts
+// mean fewer uploads in an hour in which many pull times have changed.
 func (c *Catalog) divideFacts(k *kinds.Kind, facts []*fact) []Part {
 	bytes := 0
 	for _, f := range facts {

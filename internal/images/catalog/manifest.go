@@ -12,9 +12,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// describe returns the catalog line of a manifest, and the sizes that the manifest states for the
-// blobs in that line. The line is nil if the manifest is mirrored or has no content. It fails with
-// ErrLost if the manifest is damaged.
+// describe returns the line that represents a manifest in the backup. It also returns the size of
+// each blob that the line lists, as stated in the manifest. The line is nil if the manifest belongs
+// to the pull-through cache, or if its content no longer exists. describe fails with ErrLost if the
+// manifest is damaged.
 func (c *Catalog) describe(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (*statefile.Manifest, []int64, error) {
 	if isMirrored(d, rec) {
 		return nil, nil, nil

@@ -16,9 +16,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 )
 
-// Part is a subset of the catalog's entries. It is valid until the next scan.
+// Part is a subset of the catalog's entries that the backup stores as one object. It is valid until
+// the next scan.
 type Part struct {
-	Kind string // the name of a kind of facts, or "" for manifests and tags
+	// Kind names the type of data in the part, such as "tokens". It is "" for a part with manifests
+	// and tags.
+	Kind string
 	// Fingerprint is the same for two parts only if they have the same lines.
 	Fingerprint string
 	entries     []entry
@@ -27,13 +30,17 @@ type Part struct {
 type entry struct {
 	*item
 	repository string
-	read       func(context.Context) (statefile.Line, error) // if not nil, reads a line that is too large to keep in memory
+	// read, if not nil, fetches the entry's line from the store. It is set for a line that is too
+	// large to keep in memory.
+	read func(context.Context) (statefile.Line, error)
 }
 
-// bytesPerEntry makes a long line count as several entries, so that parts stay small.
+// bytesPerEntry limits the size of parts that contain long lines: a line counts as one more entry
+// towards Options.PartSize for each bytesPerEntry bytes of its length.
 const bytesPerEntry = 4 << 10
 
-// Parts returns the parts with manifests and tags, followed by those with facts.
+// Parts divides the catalog into parts, each of which the backup stores as one object. The parts
+// with manifests and tags come first, followed by the parts with other data, such as tokens.
 func (c *Catalog) Parts() []Part {
 	parts := c.divideByAge()
 	for _, k := range kinds.Facts() {
@@ -47,15 +54,17 @@ func (c *Catalog) Parts() []Part {
 func (c *Catalog) Kinds() []string { return kinds.Names() }
 
 // divideByAge sorts the manifests and tags by the time of their last change, and cuts that sequence
-// into parts, so that new entries share a part. With parts chosen by hash, each push would rewrite
-// two parts: one for the manifest and one for the tag. The cut points depend on the entries
-// themselves, as in content-defined chunking, so that a deletion rarely changes more than one part.
-// The newest part comes first.
+// into parts, each of which is stored as one object. The manifest and the tag of a push thus land
+// in the same part, and only that part is uploaded again. If entries were assigned to parts by
+// hash, each push would change two parts. The cut points depend on the entries themselves, as in
+// content-defined chunking, so that a deletion rarely changes more than one part. The newest part
+// comes first.
 func (c *Catalog) divideByAge() (parts []Part) {
 	entries := slices.Collect(c.entries())
 	slices.SortFunc(entries, func(a, b entry) int { return cmp.Or(cmp.Compare(a.changed, b.changed), cmp.Compare(a.place, b.place)) })
-	// A part is not cut before it reaches half of PartSize. After that, the hash triggers a cut
-	// after another half on average, so the average part has about PartSize entries.
+	// A part is not cut before it has PartSize/2 entries. From then on, each entry's hash triggers
+	// a cut with a probability of 2/PartSize, so the average part has about PartSize entries. A
+	// long entry counts as several entries.
 	half := (c.opt.PartSize + 1) / 2
 	start, total := 0, 0
 	for i, e := range entries {
@@ -81,9 +90,9 @@ func newPart(kind string, entries []entry) Part {
 	return Part{Kind: kind, Fingerprint: hex.EncodeToString(hash.Sum(nil)[:16]), entries: entries}
 }
 
-// divide distributes entries over parts by linear hashing, with one part for each PartSize of the
-// total weight. A changed entry therefore changes only its own part, and as the catalog grows, only
-// one part at a time is split.
+// divide distributes entries over parts by linear hashing. The argument weight is the total size of
+// the entries in the unit of Options.PartSize, and determines the number of parts. With linear
+// hashing, a changed entry changes only its own part, and growth splits only one part at a time.
 func (c *Catalog) divide(kind string, weight int, entries iter.Seq[entry]) []Part {
 	parts := make([]Part, (weight+c.opt.PartSize-1)/c.opt.PartSize)
 	mask := uint32(1)<<bits.Len(uint(len(parts))) - 1
@@ -100,7 +109,7 @@ func (c *Catalog) divide(kind string, weight int, entries iter.Seq[entry]) []Par
 	return parts
 }
 
-// entries yields the manifests and tags.
+// entries yields the manifests and tags that belong in the backup, across all repositories.
 func (c *Catalog) entries() iter.Seq[entry] {
 	return func(yield func(entry) bool) {
 		all := func(repository string, items []*item) bool {

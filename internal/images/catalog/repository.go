@@ -16,7 +16,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// repository holds the items of one repository.
+// repository holds the manifests and tags of one repository, as of the last scan.
 type repository struct {
 	name string
 	// fingerprint identifies the state of the repository's lists of manifests and tags at the time
@@ -36,9 +36,10 @@ func find(items []*item, name string) *item {
 
 var stampSeed = maphash.MakeSeed()
 
-// stamp returns the hash by which the next scan recognizes that the list entry e is unchanged. It
-// returns 0, which forces another read, if the record rec that the entry announces has not been
-// written yet. The record may be nil.
+// stamp returns a hash of the list entry e, by which the next scan recognizes that the entry is
+// unchanged, and skips reading the entry's record rec. A list entry is written before its record.
+// If the record has not been written yet, so that rec is nil or older than e, stamp returns 0,
+// which makes the next scan read the record again.
 func stamp(e *format.ListEntry, rec *format.Record) uint64 {
 	if db.Pending(e, rec) {
 		return 0
@@ -55,8 +56,9 @@ func hashEntry(e *format.ListEntry) uint64 {
 type repositoryScan struct {
 	*Catalog
 	old, next *repository
-	// unlisted holds the manifests that a tag or an index needs, but that were deleted during the
-	// scan, by name. Their content stays readable for the grace period.
+	// unlisted holds, by name, the manifests that a tag or an index points to, but that were
+	// deleted during the scan. They can still be backed up, because the content of a deleted
+	// manifest stays readable during the restore period.
 	unlisted     map[string]*item
 	firstProblem int // the index of this repository's first entry in Catalog.problems
 }
@@ -185,7 +187,9 @@ func (s *repositoryScan) addManifest(ctx context.Context, e *format.ListEntry) e
 	return err
 }
 
-// readManifest returns the item of a manifest. If the manifest has no list entry, e is nil.
+// readManifest reads a manifest's record, passes the manifest's blobs to Options.Need, and returns
+// the manifest as a catalog item. The argument e is the manifest's entry in the repository's list
+// of manifests, or nil if the list lacks it.
 func (s *repositoryScan) readManifest(ctx context.Context, d digest.Digest, e *format.ListEntry) (*item, error) {
 	it := &item{name: db.PackDigest(d)}
 	rec, err := s.store.DB().Records().Read(ctx, db.ManifestKey(s.next.name, d))

@@ -18,12 +18,13 @@ type suffixes func(ctx context.Context, from Source) ([]string, error)
 // once returns a single empty suffix, for a kind whose prefixes are already complete names.
 func once(context.Context, Source) ([]string, error) { return []string{""}, nil }
 
-// perRepository returns the repository names as suffixes, for a kind that has a record or list for
-// each repository.
+// perRepository returns the names of all repositories. It serves the kinds that have one record or
+// list per repository, named by the kind's prefix followed by the repository's name.
 func perRepository(_ context.Context, from Source) ([]string, error) { return from.Repositories, nil }
 
-// perSource returns the names of the followed registries as suffixes, for a kind that has a record
-// or list for each of these sources.
+// perSource returns the names of the registries from which this registry copies, or once copied,
+// repositories. It serves the kinds that have one record or list per such registry, named by the
+// kind's prefix followed by the registry's name.
 func perSource(ctx context.Context, from Source) (sources []string, err error) {
 	err = eachFollowed(ctx, from, func(f *statefile.Followed) error {
 		sources = append(sources, f.Source)

@@ -23,7 +23,8 @@ type Treatment int
 const (
 	// WithImages means that the data is backed up as part of the manifests and tags.
 	WithImages Treatment = iota + 1
-	// AsFacts means that the kind's Codec saves and loads the data.
+	// AsFacts means that the data is backed up separately from the images, as lines that the kind's
+	// Codec writes and reads. Such lines are called facts.
 	AsFacts
 	// Derived means that a restore or the running registry rebuilds the data.
 	Derived
@@ -34,7 +35,8 @@ const (
 
 // Kind is a kind of record or list.
 type Kind struct {
-	// Keys lists the prefixes of the names of the records and lists.
+	// Keys lists name prefixes. A record or list belongs to this kind if its name begins with one
+	// of them.
 	Keys      []string
 	Treatment Treatment
 
@@ -93,7 +95,7 @@ type Fact struct {
 	Read func(ctx context.Context) (statefile.Line, error)
 }
 
-// ErrInvalid means that a line does not belong to the kind of its part.
+// ErrInvalid means that a line of a backup is not valid for the kind of data that its part holds.
 var ErrInvalid = errors.New("the line is invalid")
 
 // Of returns the kind of a record or list, or nil if the table lacks it.
@@ -110,12 +112,14 @@ func (k *Kind) has(name string) bool {
 	return slices.ContainsFunc(k.Keys, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
 
-// Facts returns the kinds of facts, in the order in which a restore loads them.
+// Facts returns the kinds that a backup stores separately from the images, such as tokens and pull
+// times, in the order in which a restore loads them.
 func Facts() []*Kind {
 	return slices.DeleteFunc(slices.Clone(table), func(k *Kind) bool { return k.Treatment != AsFacts })
 }
 
-// Names returns the names of the kinds of facts.
+// Names returns the names of the kinds that a backup stores separately from the images, such as
+// "tokens" and "pulls".
 func Names() (names []string) {
 	for _, k := range Facts() {
 		names = append(names, k.Name)

@@ -38,13 +38,14 @@ var table = []*Kind{
 	{Keys: []string{db.RetentionPauseKey}, Treatment: AsFacts, Name: "retention-pause", Codec: copyRecords(once)},
 	{Keys: []string{db.RunningList}, Treatment: AsFacts, Name: "running", Codec: copyLists(once)},
 	Pulls,
-	// The date of the first vulnerability scan must be restored. Without it, a pull rule that
-	// limits severity would accept every image that has no findings.
+	// The date of the first vulnerability scan must be restored. A pull rule that limits severity
+	// accepts an unscanned image only if the image predates the first scan. Without the date, the
+	// rule would accept every unscanned image.
 	{Keys: []string{db.ScanningKey}, Treatment: AsFacts, Name: "first-scan", Codec: copyRecords(once)},
 	{Keys: []string{db.FixesList}, Treatment: AsFacts, Name: "fix-dates", Codec: copyLists(once), Hourly: true},
 	{Keys: []string{"scan:", "scans:"}, Treatment: AsFacts, Name: "findings", Codec: findingCodec, Hourly: true},
 
-	// Indexes, and the schedule of garbage collection.
+	// Lists for looking up records, quota ledgers, and the schedule of garbage collection.
 	{Keys: []string{db.CatalogList, "manifests:", "tags:", "referrers:", "users:", "ledger:", "review:", "reaping:"}, Treatment: Derived},
 	// The progress and the leases of background tasks, and cached documents of OpenID providers.
 	{Keys: []string{"bucket:", "resident:", "follower:", db.FollowProbeKey, "issuer:"}, Treatment: Derived},
@@ -53,7 +54,8 @@ var table = []*Kind{
 
 	// Mirrored content.
 	{Keys: []string{db.MirroredList, db.OriginKey}, Treatment: Omitted},
-	// Unfinished uploads and conversions.
+	// Unfinished uploads, and the saved progress of tools such as the import from docker-registry
+	// 0.9.
 	{Keys: []string{"upload:", "memory:"}, Treatment: Omitted},
 	// Sessions.
 	{Keys: []string{db.SharedSecretKey, "signin:", "signout:"}, Treatment: Omitted},

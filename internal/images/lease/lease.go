@@ -34,8 +34,8 @@ type Options struct {
 // Lease is one process's view of a lease. It is not safe for concurrent use, except for Holder.
 type Lease struct {
 	opt   Options
-	seen  Term      // the last term of another process
-	since time.Time // when this process first saw that term
+	seen  Term      // the last term that was seen with another process as its holder
+	since time.Time // when this process first read the term in the field seen
 }
 
 // New returns a Lease.
@@ -52,12 +52,12 @@ func New(opt Options) *Lease {
 // Holder returns the name of this process in a Term.
 func (l *Lease) Holder() string { return l.opt.Holder }
 
-// Available reports whether this process may replace the stored term with its own.
+// Available reports whether this process may take the lease, given the term that is stored now.
 //
-// A term expires Duration after its renewal time. To tolerate a holder whose clock is ahead, a term
-// also expires once this process has seen no renewal for Duration, and a term whose renewal time is
-// far in the future expires immediately. If this process's own clock is ahead, it takes the lease
-// early, and then keeps it.
+// A term normally expires Options.Duration after its renewal time. That time comes from the
+// holder's clock, which may be ahead. A term therefore also expires once this process has watched
+// it for Duration without seeing a renewal, and it expires immediately if its renewal time is far
+// in the future. If this process's own clock is ahead, it takes the lease early, and then keeps it.
 func (l *Lease) Available(stored Term) bool {
 	if stored.Holder == "" || stored.Holder == l.opt.Holder || l.opt.Exclusive {
 		return true

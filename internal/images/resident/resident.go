@@ -33,14 +33,15 @@ const (
 type Recorder struct {
 	store     *images.Store
 	timestamp func() format.Timestamp
-	// maxResident is the size in bytes up to which a blob is not recorded, and background runs the
-	// writes to the list. RecordUseNow replaces both for simulations.
+	// Only blobs larger than maxResident bytes are recorded. The function background starts a write
+	// to the store, normally in another goroutine. RecordUseNow replaces both fields for
+	// simulations.
 	maxResident int64
 	background  func(f func(context.Context))
 
 	mu      sync.Mutex
 	enabled bool
-	since   time.Time              // when recent was cleared
+	since   time.Time              // when the map recent was last cleared
 	recent  map[digest.Digest]bool // the blobs whose use has been queued
 	queue   []format.ListEntry
 	writing bool
@@ -63,15 +64,17 @@ func (r *Recorder) RecordUse() {
 	r.enabled = true
 }
 
-// RecordUseNow is the variant of RecordUse for simulations. It records blobs above the given size
-// in bytes, and writes each use before Used returns.
+// RecordUseNow enables the recording of pushes and pulls for a simulation. Unlike RecordUse, it
+// makes Used write to the store synchronously instead of in the background. Only blobs larger than
+// maxResident bytes are recorded.
 func (r *Recorder) RecordUseNow(maxResident int64) {
 	r.RecordUse()
 	r.maxResident = maxResident
 	r.background = func(f func(context.Context)) { f(context.Background()) }
 }
 
-// Used implements images.Bucket.
+// Used records a push or a pull of a blob that is on the disk, unless the blob is too small to be
+// evicted. It implements images.Bucket.
 func (r *Recorder) Used(d digest.Digest, size int64, pushed bool) {
 	if size > r.maxResident && r.enqueue(d, size, pushed) {
 		r.background(r.write)
@@ -126,8 +129,9 @@ func List(ctx context.Context, from *images.Store) (*store.List, error) {
 	return from.DB().Records().List(ctx, residentList)
 }
 
-// Append writes additions and removals to the list of the evictable blobs on the disk. It may use
-// the reserved disk space, so it works even if the disk is full. It reorders entries.
+// Append adds entries to, or removes entries from, the list of the blobs that are on the disk and
+// could be evicted. It may use the reserved disk space, so it works even if the disk is full. It
+// sorts the slice entries in place.
 func Append(ctx context.Context, store *images.Store, entries []format.ListEntry) error {
 	// Sort the entries newest first, as the store's Append requires.
 	slices.SortFunc(entries, func(a, b format.ListEntry) int { return b.Timestamp.Time().Compare(a.Timestamp.Time()) })

@@ -70,7 +70,7 @@ func (b *Block) Repository() string {
 	return name
 }
 
-// Tag is the history of a tag.
+// Tag describes a tag, including the digests that it pointed to earlier.
 type Tag struct {
 	Repository string `json:"repository"`
 	Name       string `json:"name"`
