@@ -53,7 +53,9 @@ func (s *Store) AdoptBlob(ctx context.Context, repository string, d digest.Diges
 				return nil // Damaged content must not replace an evicted blob.
 			}
 			blob, err := s.db.StoreBlob(ctx, d, blob, old.Content, old.Inline)
-			if err == nil && old.State != format.StateLive && blob.Content.Equal(&old.Content) { // damaged content stays quarantined
+			// If the old record was quarantined because its content is damaged, and the new blob
+			// uses that content, quarantine the blob too.
+			if err == nil && old.State != format.StateLive && blob.Content.Equal(&old.Content) {
 				_, err = s.db.SetState(ctx, blob, old.State, 1)
 			}
 			return err
@@ -65,8 +67,10 @@ func (s *Store) AdoptBlob(ctx context.Context, repository string, d digest.Diges
 	)
 }
 
-// takeOver registers the record with the given name as a future owner of the content that the old
-// record refers to. It then verifies that the old record still refers to that content.
+// takeOver lets a new record share the chunks of the record old. It first registers name, the key
+// of the new record, as a future owner of the chunks, so that garbage collection keeps them. It
+// then reads the old record again, and fails with ErrChanged if that record no longer refers to the
+// chunks.
 func (s *Store) takeOver(ctx context.Context, old *format.Record, name string) error {
 	if old.Content.Empty() {
 		return nil

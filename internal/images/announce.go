@@ -13,10 +13,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// announceBatch is the number of references whose back-references are added at a time. A refused
-// manifest leaves one short, useless back-reference list for each missing reference, and the batch
-// size limits how many such lists it leaves. One batch is enough for a Docker image, which has at
-// most 127 layers.
+// announceBatch is the number of references that get their back-references in one batch.
+// Back-references are written before the references are checked, so a refused manifest leaves a
+// useless back-reference list for each missing reference in the batch. The batch size limits that
+// waste. One batch is enough for a Docker image, which has at most 127 layers.
 const announceBatch = 128
 
 // maxAbsent limits the length of the list db.Manifest.Absent, because that list is stored in the
@@ -40,9 +40,10 @@ func (p *put) announceAll(ctx context.Context, ts format.Timestamp) (old *format
 	}
 }
 
-// announce performs the first round of writes of a manifest push. It schedules a garbage collection
-// review of the manifest, adds a back-reference from each of the given references to the manifest,
-// and adds a back-reference from the manifest to each tag of the request.
+// announce performs the first round of writes of a manifest push, which tell garbage collection and
+// concurrent deletions what the push needs. It adds the manifest to the back-references of each of
+// the given references, and adds the request's tags to the back-references of the manifest. It also
+// schedules a later garbage collection check (a review) of the manifest.
 func (p *put) announce(ctx context.Context, ts format.Timestamp, references []db.Reference) error {
 	s := p.store
 	lists := []store.Entries{s.db.ReviewEntries(ts, db.Review{Kind: db.ReviewManifest, Repository: p.repository, Digest: p.Digest})}
@@ -102,8 +103,8 @@ func (p *put) hasSeen(r db.Reference) bool {
 }
 
 // check reads and validates the given references, the manifest's current record, and the tags of
-// the request. The parameter announced says that the back-references have already been written. In
-// that case, check also revives the referenced objects that are marked for deletion.
+// the request. The caller passes true for announced if it has already written the back-references.
+// In that case, check also revives referenced blobs and manifests that are marked for deletion.
 func (p *put) check(ctx context.Context, references []db.Reference, announced bool) (old *format.Record, tags []*db.Tag, err error) {
 	names := []string{p.key, db.OwnerKey(p.repository)}
 	for _, name := range p.Tags {
@@ -188,10 +189,10 @@ func (p *put) checkOwner(rec *format.Record) error {
 	return o.check(p.repository, p.By)
 }
 
-// findChild reports whether a child of an index exists. rec is the child's manifest record. If
-// announced is true, the child already has a back-reference to the index, and findChild restores a
-// child that is being deleted. The child may also be a blob, because BuildKit lists blobs in
-// indexes.
+// findChild reports whether a child of an index exists. rec is the child's manifest record. The
+// child may also be a blob, because BuildKit lists blobs in indexes. The caller passes true for
+// announced if it has already added the index to the child's back-references. In that case,
+// findChild restores a child that is being deleted.
 func (p *put) findChild(ctx context.Context, r db.Reference, rec *format.Record, announced bool) (_ bool, err error) {
 	s := p.store
 	if announced && rec != nil && rec.State == format.StateDeleting {
@@ -209,8 +210,9 @@ func (p *put) findChild(ctx context.Context, r db.Reference, rec *format.Record,
 	return p.findBlob(ctx, r, link, blob, announced)
 }
 
-// findBlob reports whether a blob exists in the repository. If announced is true, the blob already
-// has a back-reference to the manifest, and findBlob revives a blob that is marked for deletion.
+// findBlob reports whether a blob exists in the repository. The caller passes true for announced if
+// it has already added the manifest to the blob's back-references. In that case, findBlob revives a
+// blob that is marked for deletion.
 func (p *put) findBlob(ctx context.Context, r db.Reference, link, blob *format.Record, announced bool) (_ bool, err error) {
 	s := p.store
 	there := func(rec *format.Record) bool { return db.Visible(rec) || !announced && db.Revivable(rec) }
@@ -237,8 +239,9 @@ func (p *put) findBlob(ctx context.Context, r db.Reference, link, blob *format.R
 	return true, p.checkSize(r, blob)
 }
 
-// checkComplete fails with *MissingError if a pushed index lists a mirrored image that is only
-// partly stored here, because the missing parts might never be fetched.
+// checkComplete fails with *MissingError if a child of a pushed index was mirrored from an upstream
+// registry, and some of the child's own blobs or children are not stored here. The index is refused
+// because the mirror might never fetch the missing objects.
 func (p *put) checkComplete(ctx context.Context, child db.Reference, rec *format.Record) error {
 	if p.Origin != "" || p.restore != nil || child.Optional || !db.WasMirrored(rec) {
 		return nil

@@ -93,8 +93,9 @@ func (s *Store) UntagAttached(ctx context.Context, repository string, d digest.D
 }
 
 func (s *Store) untagAttached(ctx context.Context, repository, tag string, d digest.Digest, rec *format.Record, actor string) error {
-	// Read the tag before the manifest. If the image was pushed again and the tag was set
-	// afterwards, the read of the manifest then sees the new version of the image.
+	// Read the tag before the image's manifest, to avoid deleting a tag that belongs to a new push
+	// of the image. If the tag was set after such a push, the read of the manifest below sees the
+	// new version, and the tag is kept.
 	t, err := s.db.ReadTag(ctx, repository, tag)
 	if err != nil || t.Digest == "" {
 		return err
@@ -110,8 +111,9 @@ func (s *Store) untagAttached(ctx context.Context, repository, tag string, d dig
 		}
 	}
 	reviews := []db.Review{{Kind: db.ReviewManifest, Repository: repository, Digest: t.Digest}}
-	// Also review the tag's earlier manifests, because each added signature replaces the tag's
-	// manifest with a new manifest.
+	// Also schedule garbage collection checks of the manifests that the tag pointed to earlier.
+	// Each added signature moves the tag to a new manifest, and leaves the previous manifest
+	// behind.
 	for _, c := range t.History {
 		if c.Digest != "" {
 			reviews = append(reviews, db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: c.Digest})

@@ -15,7 +15,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Blob is a snapshot of a blob at the time of its lookup. Its content stays readable for a grace
+// Blob describes a blob as it was when it was looked up. Its content stays readable for a grace
 // period after the blob is removed.
 type Blob struct {
 	Digest digest.Digest
@@ -78,7 +78,9 @@ func (s *Store) found(ctx context.Context, repository string, d digest.Digest, l
 		}
 		links, err := s.records.List(ctx, db.BlobBackrefList(d))
 		if e, ok := links.Get(repository); ok && !e.Dropped() && s.db.MayArrive(e.Timestamp) {
-			u.Current = repository // the blob was pushed again just before its link was condemned
+			// The blob was recently pushed again, just before its link was marked for deletion, so
+			// treat the link as in use.
+			u.Current = repository
 		}
 		return u, err
 	})
@@ -97,11 +99,13 @@ func (s *Store) found(ctx context.Context, repository string, d digest.Digest, l
 	return b, nil
 }
 
-// used reports whether a link or blob record can be served. A record that is condemned (marked for
-// deletion) stays for at least one grace period. During the first half of that period the record is
-// always served; afterwards it is served only while something refers to it. This method does not
-// clear the deletion mark. Only a push that has already added its back-reference may clear the
-// mark.
+// used reports whether a blob may be served, judging by rec, which is either the blob's record or
+// its link to a repository. A record that is marked for deletion (condemned) stays for at least one
+// grace period. During the first half of that period, the blob is always served. Afterwards, it is
+// served only if find reports that something refers to it.
+//
+// used does not clear the deletion mark. Only a push that has already added its back-reference may
+// clear the mark.
 func (s *Store) used(rec *format.Record, find func() (db.Uses, error)) (bool, error) {
 	if !db.Revivable(rec) || rec.Mtime.Time().Add(s.opt.Grace/2).After(s.opt.Now()) {
 		return db.Visible(rec) || db.Revivable(rec), nil
@@ -112,8 +116,8 @@ func (s *Store) used(rec *format.Record, find func() (db.Uses, error)) (bool, er
 
 // commitBlob performs the final writes of a blob push, after DB.Announce has added the
 // back-reference. It links the blob to the repository, and writes the blob's record unless the
-// record already exists. The result kept is true if the blob's record refers to the given content
-// and inline data.
+// record already exists. The result kept is true if the blob now uses the content that the caller
+// passed, and false if it uses an existing copy.
 func (s *Store) commitBlob(
 	ctx context.Context, repository string, d digest.Digest, content format.Content, inline []byte, actor string,
 ) (b *Blob, kept bool, err error) {
@@ -240,9 +244,9 @@ func (s *Store) deleteBlob(ctx context.Context, repository string, d digest.Dige
 		}
 	}
 	if err := unused(); err != nil {
-		// A push has just added a back-reference, so the deletion fails. The link stays marked for
-		// deletion, which is harmless, because a marked link is still served while a manifest
-		// refers to it.
+		// A concurrent push has just added a back-reference to the blob, so the deletion fails. The
+		// link that puts the blob in this repository stays marked for deletion. That is harmless,
+		// because the blob is still served while a manifest refers to it.
 		return err
 	}
 	if rec, err = s.db.SetState(ctx, rec, format.StateTombstone, db.StepRemoved); err != nil {
@@ -254,20 +258,22 @@ func (s *Store) deleteBlob(ctx context.Context, repository string, d digest.Dige
 	return s.db.RemoveFromLedgers(ctx, db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d}, rec.Timestamp)
 }
 
-// Mount adds a blob of another repository to a repository without copying it. If source is empty,
-// any repository may be the source, so the caller must be allowed to pull from all repositories. It
-// fails with ErrBlobUnknown if the blob must be uploaded.
+// Mount adds a blob of another repository to a repository without copying it. source is the
+// repository to mount from. If source is empty, any repository may be used, so the caller must be
+// allowed to pull from all repositories. Mount fails with ErrBlobUnknown if the blob must be
+// uploaded.
 func (s *Store) Mount(ctx context.Context, repository, source string, d digest.Digest, actor string) (*Blob, error) {
 	return s.mount(ctx, repository, source, d, actor, func(ctx context.Context) (string, error) {
-		if s.links.get(db.LinkKey(source, d)) { // only a hint, because mount reads the link again
+		// The cached answer may be stale. That is safe, because mount reads the link again.
+		if s.links.get(db.LinkKey(source, d)) {
 			return source, nil
 		}
 		return s.mountable(ctx, source, d)
 	})
 }
 
-// MountAny is like Mount, but chooses the source repository itself. If mayBeSource is nil, all
-// repositories are allowed.
+// MountAny is like Mount, but finds a repository that has the blob by itself. It considers only
+// repositories for which mayBeSource returns true, or all repositories if mayBeSource is nil.
 func (s *Store) MountAny(ctx context.Context, repository string, mayBeSource func(repository string) bool, d digest.Digest, actor string) (*Blob, error) {
 	if mayBeSource == nil {
 		return s.Mount(ctx, repository, "", d, actor)
@@ -304,8 +310,9 @@ func (s *Store) mount(
 	if err != nil {
 		return nil, err
 	}
-	// Do not add a back-reference to a missing blob, or each push of a new layer would schedule a
-	// useless review.
+	// Fail before adding a back-reference if no repository has the blob. Clients try a mount before
+	// they upload a layer, so each new layer would otherwise schedule a useless garbage collection
+	// check.
 	if source == "" {
 		return nil, fmt.Errorf("%s: %w %s", d, ErrBlobUnknown, from)
 	}

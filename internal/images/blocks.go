@@ -21,11 +21,12 @@ import (
 type Block struct {
 	// Image has the form REPOSITORY, REPOSITORY:TAG, or REPOSITORY@DIGEST.
 	Image string
-	// Digest is the manifest that the tag pointed to here when it was blocked, or "" if unknown.
-	// That manifest is also blocked.
+	// Digest is the manifest that the blocked tag pointed to in this registry when the block was
+	// added, or "" if that is unknown. That manifest is also blocked.
 	Digest digest.Digest
-	// Parts lists the children of a blocked index, recursively, if the index was stored here. They
-	// are also blocked.
+	// Parts lists the manifests that a blocked index contains, including those in nested indexes.
+	// These manifests are blocked too. The children are known only if the index was stored in this
+	// registry.
 	Parts  []digest.Digest
 	Reason string // at most MaxReason bytes
 	By     string
@@ -37,7 +38,7 @@ const (
 	MaxReason = 200
 	// maxBlocks limits the number of denylist entries, because servers keep all of them in memory.
 	maxBlocks = 10_000
-	// maxBlockedParts bounds Block.Parts.
+	// maxBlockedParts limits how many children of a blocked index are recorded in Block.Parts.
 	maxBlockedParts = 1000
 )
 
@@ -112,11 +113,13 @@ func (s *Store) Block(ctx context.Context, b Block) error {
 	return errors.Join(err, s.records.Append(ctx, db.BlocksList, entries...))
 }
 
-// partOf separates a blocked index from a child's digest in an entry's name. It sorts before every
-// character of an image name, so that the children directly follow their index in the list.
+// partOf is the separator in the name of a denylist entry for a child of a blocked index. It stands
+// between the name of the index and the child's digest. It sorts before every character of an image
+// name, so that the children directly follow their index in the list.
 const partOf = " "
 
-// addParts adds the children of a blocked index to b.Parts, if the index is stored here.
+// addParts adds the manifests that a blocked index contains to b.Parts, so that they are blocked
+// too. It does nothing if the index is not stored in this registry.
 func (s *Store) addParts(ctx context.Context, b *Block) error {
 	name, d, _ := strings.Cut(b.Image, "@")
 	repository, _, _ := strings.Cut(name, ":")
@@ -125,8 +128,8 @@ func (s *Store) addParts(ctx context.Context, b *Block) error {
 		m, err := s.Manifest(ctx, repository, next)
 		switch {
 		case errors.Is(err, ErrManifestUnknown), errors.Is(err, ErrDigestInvalid):
-			// If the block has no digest, the error only says that the digest is invalid, and there
-			// is nothing to add.
+			// The manifest is not stored here, so it has no known children to add. ErrDigestInvalid
+			// occurs if the block names no digest, which also leaves nothing to add.
 		case err != nil:
 			return err
 		default:

@@ -100,7 +100,9 @@ func (s *Store) ManifestBackrefs(ctx context.Context, repository string, d diges
 
 // Sharing describes the manifests and repositories that use a blob.
 type Sharing struct {
-	Manifests    int      // manifests of the repository that refer to it, including deleted ones that can be restored
+	// Manifests counts the repository's manifests that refer to the blob, including deleted
+	// manifests that can still be restored.
+	Manifests    int
 	Repositories []string // other repositories that have the blob and are visible to the caller
 }
 

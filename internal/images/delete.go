@@ -58,8 +58,9 @@ func (s *Store) deleteManifestWith(ctx context.Context, repository string, d dig
 		if !db.Visible(rec) && !db.Unreadable(rec) {
 			return fmt.Errorf("%s: %w in %s", d, ErrManifestUnknown, repository)
 		}
-		// Advance the clock past the manifest's timestamp, or fail. If that timestamp were in the
-		// future, the manifest's tags could be neither deleted nor restored.
+		// Advance this process's clock past the manifest's timestamp. This fails if the timestamp
+		// is too far in the future. The deletion then stops, because it could neither delete nor
+		// restore the tags of such a manifest.
 		if err := s.records.Observe(rec.Timestamp, rec.Name); err != nil {
 			return err
 		}
@@ -78,8 +79,9 @@ func (s *Store) DeleteVersion(ctx context.Context, repository string, d digest.D
 	return s.DeleteUnless(ctx, repository, d, rec, actor, func(tag string) error { return s.db.CheckDeletable(repository, tag) })
 }
 
-// DeleteUntagged is like DeleteVersion, for an untagged manifest. It fails with *InUseError if a
-// tag has been pointed at the manifest in the meantime.
+// DeleteUntagged deletes the version rec of an untagged manifest. It fails with *InUseError if a
+// tag has been pointed at the manifest in the meantime, and with db.ErrConflict if the manifest was
+// pushed again.
 func (s *Store) DeleteUntagged(ctx context.Context, repository string, d digest.Digest, rec *format.Record, actor string) error {
 	return s.DeleteUnless(ctx, repository, d, rec, actor, func(tag string) error {
 		if s.GoesWithImage(repository, tag, d) {
@@ -145,8 +147,9 @@ func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Di
 		}
 	}
 	version := rec.Timestamp.Step(0)
-	// A push writes the manifest before its tags. If one of these tags belongs to a newer push,
-	// reading the manifest again therefore reveals that push.
+	// Read the manifest again, to avoid deleting a tag that belongs to a newer push of the same
+	// manifest. A push writes the manifest before its tags, so such a push would show as a newer
+	// timestamp.
 	if len(tags) > 0 {
 		now, err := s.records.Read(ctx, rec.Name)
 		if err != nil {
@@ -222,8 +225,9 @@ func (s *Store) DeletedBy(ctx context.Context, repository string, d digest.Diges
 	return "", false, nil
 }
 
-// FinishDeletion completes an interrupted deletion by removing the manifest's remaining list
-// entries and attached tags. rec is the record of the deleted manifest.
+// FinishDeletion completes an interrupted deletion. It removes the manifest's remaining list
+// entries, and deletes the tags that are attached to the manifest, such as sha256-HEX.sig. rec is
+// the record of the deleted manifest.
 func (s *Store) FinishDeletion(ctx context.Context, repository string, d digest.Digest, rec *format.Record, actor string) error {
 	m, err := db.DescribeManifest(d, rec)
 	if err != nil {
@@ -251,7 +255,8 @@ func (s *Store) FinishDeletion(ctx context.Context, repository string, d digest.
 	return s.UntagAttached(ctx, repository, d, rec, tags, actor)
 }
 
-// unlistIfListed finishes a deletion that was interrupted while the manifest was still listed.
+// unlistIfListed finishes the interrupted deletion of a manifest if the manifest is still in the
+// repository's list of manifests. Otherwise, it does nothing.
 func (s *Store) unlistIfListed(ctx context.Context, repository string, d digest.Digest, rec *format.Record, actor string) error {
 	manifests, err := s.records.List(ctx, db.ManifestsList(repository))
 	if err != nil || !manifests.Has(db.PackDigest(d)) {
@@ -260,7 +265,9 @@ func (s *Store) unlistIfListed(ctx context.Context, repository string, d digest.
 	return s.FinishDeletion(ctx, repository, d, rec, actor)
 }
 
-// unlist removes a deleted manifest from the lists and schedules reviews of its references.
+// unlist removes a deleted manifest from the repository's list of manifests and from its subject's
+// list of referrers. It also schedules garbage collection checks (reviews) of the blobs and child
+// manifests that the manifest referred to.
 func (s *Store) unlist(ctx context.Context, repository string, d digest.Digest, rec *format.Record, actor string) error {
 	lists, err := s.unlistEntries(ctx, repository, d, rec)
 	if err != nil {
@@ -289,10 +296,12 @@ func (s *Store) cleanUpAfterDeletion(ctx context.Context, repository string, d d
 	return s.db.RemoveIfEmpty(ctx, repository)
 }
 
-// unlistEntries returns the list entries that remove a deleted manifest from its lists and that
-// schedule reviews of its references. The entries that remove the manifest have the timestamp of
-// the deletion, which is just above the timestamp of the deleted version. Every entry of a later
-// push is therefore newer.
+// unlistEntries returns the list entries that complete the deletion of a manifest. They remove the
+// manifest from the list of manifests and from its subject's list of referrers, and they schedule
+// garbage collection checks (reviews) of the objects that it referred to.
+//
+// The removals have the timestamp of the deletion, which is just above the timestamp of the deleted
+// version. They therefore cannot remove the entries of a later push, which are newer.
 func (s *Store) unlistEntries(ctx context.Context, repository string, d digest.Digest, rec *format.Record) ([]store.Entries, error) {
 	var a db.ManifestAttr
 	if err := json.Unmarshal(rec.Attrs[db.AttrManifest], &a); err != nil {
@@ -313,7 +322,9 @@ func (s *Store) unlistEntries(ctx context.Context, repository string, d digest.D
 	return lists, nil
 }
 
-// referenceReviews returns reviews of everything that a manifest refers to.
+// referenceReviews returns a review, which is a scheduled check by garbage collection, for each
+// blob and child manifest that the manifest rec refers to. After the manifest is deleted, these
+// checks remove the objects that nothing else uses.
 func (s *Store) referenceReviews(ctx context.Context, repository string, rec *format.Record, mediaType string) (reviews []db.Review, err error) {
 	content, err := s.db.Content(ctx, rec)
 	if quorum.LostEverywhere(err) { // the content is lost, so leave its references for fsck to find

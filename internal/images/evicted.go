@@ -21,7 +21,8 @@ import (
 type Bucket interface {
 	// Open returns a reader for a range of an evicted blob. The range must lie within the blob.
 	Open(ctx context.Context, d digest.Digest, rec *format.Record, offset, length int64) BlobReader
-	// Used notes a push or a read of a blob that is on the disk. It must not block.
+	// Used records that a blob on the disk was just read or, if pushed is true, pushed. It must not
+	// block.
 	Used(d digest.Digest, size int64, pushed bool)
 	// Check fails with ErrBucketUnavailable unless the bucket is known to hold the objects of the
 	// evicted blobs.
@@ -44,8 +45,8 @@ func (s *Store) checkEvicted(ctx context.Context, blob *format.Record) error {
 	if err := s.bucket.Check(ctx); err != nil {
 		return err
 	}
-	// Read the record again. The check may have succeeded only because it found that this blob's
-	// object is lost, and quarantined the blob.
+	// Read the blob's record again. A successful Check does not prove that this blob is intact,
+	// because Check may have found the blob's object lost, and quarantined the blob.
 	now, err := s.records.Read(ctx, blob.Name)
 	if err == nil && db.Unreadable(now) {
 		err = db.ErrConflict
@@ -99,9 +100,9 @@ func (r *movingReader) reopen(failure error) error {
 	if !errors.Is(failure, store.ErrEvicted) {
 		return failure
 	}
-	// Bytes from a bucket object are verified only when the whole object has been read. If such
-	// bytes were already returned, fail instead of continuing from another source, because they
-	// would never be verified.
+	// Fail if the content has moved too often, or if bytes from a bucket object were already
+	// returned. Such bytes are verified only when the whole object has been read, so continuing
+	// from another location would leave them unverified.
 	r.moves++
 	if r.moves > maxMoves || r.evicted && r.offset > r.start {
 		return fmt.Errorf("%w: the object of %s was replaced during the download", ErrBucketUnavailable, r.digest)

@@ -66,7 +66,8 @@ func (f *Fingerprinter) Fingerprints(ctx context.Context, repositories []string)
 	return summaries, nil
 }
 
-// current returns the fingerprints of one batch of repositories, by name.
+// current returns the fingerprints (hashes of the lists) of one batch of repositories, by
+// repository name. It recomputes the fingerprints whose cached value is out of date.
 func (f *Fingerprinter) current(ctx context.Context, repositories []string) (map[string]cachedFingerprint, error) {
 	// Get the revisions before the lists, so that a change in between invalidates the cached
 	// fingerprint.

@@ -21,15 +21,16 @@ func Author(user string) string {
 	return user
 }
 
-// TagVersion is a state of a tag in its history.
+// TagVersion is one entry in a tag's history. It says when the tag was set or deleted, and whether
+// the manifest is still available.
 type TagVersion struct {
 	Digest digest.Digest // "" if the tag was deleted
 	Set    time.Time
 	By     string        // who set or deleted it; "" if unknown
 	With   digest.Digest // the manifest whose deletion deleted the tag
 	There  bool          // true if the manifest can be pulled
-	// Until is the earliest time at which the deleted manifest stops being restorable. It is zero
-	// if the manifest exists or was permanently removed.
+	// Until is the time until which an undelete is guaranteed to be able to restore the deleted
+	// manifest. It is zero if the manifest exists or was permanently removed.
 	Until time.Time
 }
 

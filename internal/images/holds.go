@@ -22,7 +22,8 @@ import (
 // Garbage collection removes orphans. Other manifests stay until a user or a retention rule deletes
 // them. Neither garbage collection nor retention deletes a running image; see package running.
 
-// HoldQuery asks what keeps an existing manifest.
+// HoldQuery is the argument of Store.Holds. It asks which tag, index, or subject keeps an existing
+// manifest from being garbage collected.
 type HoldQuery struct {
 	Repository string
 	Digest     digest.Digest
@@ -30,11 +31,13 @@ type HoldQuery struct {
 	// IgnoredTags and IgnoredManifests are treated as if they were already deleted.
 	IgnoredTags      map[string]bool
 	IgnoredManifests map[digest.Digest]bool
-	// Everywhere makes the query fail unless every group answers.
+	// Everywhere makes the query read from all groups instead of a majority. The query then fails
+	// if any group does not answer.
 	Everywhere bool
 }
 
-// Holds is the answer to a HoldQuery. If Holder is set, the other fields are incomplete.
+// Holds describes what keeps a manifest from being garbage collected. The search stops at the first
+// tag or manifest that keeps it, so the other fields are incomplete if Holder is set.
 type Holds struct {
 	// Holder is a tag, or the digest of an index or subject, that keeps the manifest; "" if there
 	// is none.
@@ -100,8 +103,9 @@ func Repushed(rec *format.Record, backrefs *store.List) format.Timestamp {
 }
 
 // pushTime returns the time of the last recorded push of an existing manifest. It uses the earlier
-// of the record's Mtime and Timestamp, because either field can advance alone: marking the manifest
-// for deletion changes Mtime, and a repeated push may change only Timestamp.
+// of the record's Mtime and Timestamp, because either field can advance without the other. Marking
+// the manifest for deletion advances Mtime, and a repeated push that does not reset the manifest's
+// age advances only Timestamp.
 func pushTime(rec *format.Record) format.Timestamp { return min(rec.Mtime, rec.Timestamp).Step(0) }
 
 // holdFinder holds the state of a running HoldQuery.
@@ -112,8 +116,8 @@ type holdFinder struct {
 	read  func(ctx context.Context, name string) (*format.Record, error)
 }
 
-// find examines the back-references, newest first, and then the subject. It stops at the first
-// holder.
+// find searches for a tag or manifest that keeps the queried manifest, and stores the first match
+// in f.Holder. It examines the back-references, newest first, and then the manifest's subject.
 func (f *holdFinder) find(ctx context.Context, backrefs *store.List) error {
 	for e := range backrefs.ByAge() {
 		index, tag, err := db.ParseBackref(e.Name)
@@ -162,7 +166,9 @@ func (f *holdFinder) addTag(ctx context.Context, name string, announced format.T
 		if err != nil {
 			return err
 		}
-		holds = holds && (exists || !f.IgnoredManifests[image]) // the tag is deleted with its image
+		// An attached tag is deleted with its image. If the query treats that image as deleted, the
+		// tag therefore does not keep the manifest.
+		holds = holds && (exists || !f.IgnoredManifests[image])
 	}
 	if holds {
 		f.Holder = name
@@ -182,8 +188,9 @@ func (f *holdFinder) addIndex(ctx context.Context, index digest.Digest, announce
 		return nil
 	}
 	if rec != nil && rec.State == format.StateTombstone && rec.Mtime < pushTime(f.Record) {
-		// The manifest was pushed again after the index was erased, so the manifest does not belong
-		// to that index.
+		// The manifest was pushed again after the deleted index was permanently removed. That push
+		// is independent of the index, so the index's deletion does not make the manifest an
+		// orphan.
 		return nil
 	}
 	if !db.Superseded(rec, announced) {
@@ -196,9 +203,10 @@ func (f *holdFinder) addIndex(ctx context.Context, index digest.Digest, announce
 	return nil
 }
 
-// addImage examines an image that the manifest is attached to, and reports whether the image
-// exists. An image that was never pushed is not a parent, because attachments may arrive before
-// their image.
+// addImage reads the record of an image that the manifest is attached to, and reports whether the
+// image exists. If the image was deleted, addImage adds it to f.Parents and marks the manifest as
+// orphaned. An image that was never pushed does not make the manifest an orphan, because
+// attachments may arrive before their image.
 func (f *holdFinder) addImage(ctx context.Context, image digest.Digest) (exists bool, err error) {
 	rec, err := f.read(ctx, db.ManifestKey(f.Repository, image))
 	switch {
@@ -206,7 +214,9 @@ func (f *holdFinder) addImage(ctx context.Context, image digest.Digest) (exists 
 		return false, err
 	case (db.Visible(rec) || db.Revivable(rec)) && !f.IgnoredManifests[image]:
 		return true, nil
-	case db.WasMirrored(rec) && !db.WasMirrored(f.Record): // the image can be mirrored again, but the attachment cannot
+	case db.WasMirrored(rec) && !db.WasMirrored(f.Record):
+		// A mirrored image was removed, but its attachment was pushed. Treat the image as existing,
+		// to keep the attachment: upstream can provide the image again, but not the attachment.
 		return true, nil
 	}
 	f.Orphaned, f.Parents = true, append(f.Parents, Parent{image, rec})

@@ -26,8 +26,8 @@ import (
 // Loader is safe for concurrent use.
 type Loader struct {
 	store *Store
-	// sending is held while a batch is written. Concurrent batches would queue up in the storage,
-	// and time out there on a slow machine.
+	// sending is held while a batch is written, so that only one batch is in flight. Concurrent
+	// batches would queue up in the storage, and could time out there on a slow machine.
 	sending sync.Mutex
 	// failed is the error of a batch that could not be written, and is guarded by sending. That
 	// batch held the writes of other callers too, so every later call fails as well.
@@ -108,7 +108,8 @@ func (l *Loader) Flush(ctx context.Context) error {
 	return l.sendIf(ctx, func(*batch) bool { return true })
 }
 
-// add calls f with the lock held, and sends the batch if it is full afterwards.
+// add calls f, with l.mu held, to add writes to the pending batch. If the batch is then full, add
+// writes it to the storage.
 func (l *Loader) add(ctx context.Context, f func(*batch)) error {
 	l.mu.Lock()
 	f(&l.pending)
@@ -120,7 +121,8 @@ func (l *Loader) add(ctx context.Context, f func(*batch)) error {
 	return l.sendIf(ctx, (*batch).isFull)
 }
 
-// sendIf waits for the previous batch, and then sends the pending batch if it meets a condition.
+// sendIf waits until the previous batch has been written. It then writes the pending batch, if
+// condition returns true for that batch.
 func (l *Loader) sendIf(ctx context.Context, condition func(*batch) bool) (err error) {
 	l.sending.Lock()
 	defer l.sending.Unlock()
@@ -230,17 +232,19 @@ func (r *RepositoryLoader) AddManifest(ctx context.Context, m *LoadedManifest) e
 	}
 	now := r.store.records.Now()
 	backref := format.Add(db.ManifestBackref(m.Digest), ts)
-	// Store the current time in Size, where db.Announced reads it. The entry's own timestamp is
-	// older than the blobs that were just copied, so these blobs would otherwise look like an
-	// unfinished push that still awaits its manifest.
+	// Store the current time in Size, where db.Announced reads it. The back-reference has the
+	// timestamp of the original push, which is older than the blobs that were just copied from the
+	// backup. Without the current time, it would seem that no manifest has referred to these blobs
+	// since they arrived, and they would count as an unfinished push.
 	backref.Size = uint64(now)
 	return r.add(ctx, func(b *batch) {
 		b.write(rec)
 		b.append(db.ManifestsList(r.name), p.manifestEntry(ts))
 		if subject := m.Document.Subject; subject != "" {
 			b.append(db.ReferrersList(r.name, subject), p.referrerEntry(ts))
-			// Schedule a garbage collection review, because the referrer's subject may have been
-			// purged. No other kind of loaded manifest can be garbage.
+			// Schedule a garbage collection check of this referrer. Its subject may have been
+			// purged, which would make the referrer garbage. Manifests without a subject need no
+			// check, because they cannot be garbage after a load.
 			review := r.store.db.ReviewEntries(now, db.Review{Kind: db.ReviewManifest, Repository: r.name, Digest: m.Digest})
 			b.append(review.List, review.Entries...)
 		}
@@ -257,7 +261,9 @@ func (r *RepositoryLoader) AddManifest(ctx context.Context, m *LoadedManifest) e
 	})
 }
 
-// addEvicted adds a blob whose content is only in the bucket, unless it was added before.
+// addEvicted adds the records of a blob whose content is only in the bucket to the batch b: the
+// blob's own record, and the link that makes the blob readable in the repository. It skips the
+// records that were added before.
 func (r *RepositoryLoader) addEvicted(b *batch, d digest.Digest, e *format.Evicted, ts format.Timestamp, actor string) {
 	name := db.PackDigest(d)
 	if !r.blobs[name] {
@@ -316,8 +322,8 @@ func (r *RepositoryLoader) AddTag(ctx context.Context, name string, states []Tag
 	})
 }
 
-// entryWithTime returns a list entry with the timestamp ts. The entry also stores the time at which
-// its tag was set, which db.TagSet reads back.
+// entryWithTime returns a list entry with the timestamp ts. The entry also stores set, the time at
+// which the tag was set, which db.TagSet reads back.
 func entryWithTime(name string, ts format.Timestamp, set time.Time) format.ListEntry {
 	e := format.Add(name, ts)
 	e.Value = db.TagEntryValue(unlessEqual(set, ts.Time()))

@@ -37,8 +37,9 @@ func (s *Store) manifest(ctx context.Context, repository string, d digest.Digest
 	return m, err
 }
 
-// Tagged looks up a manifest by tag, or fails with ErrManifestUnknown. It reads the tag together
-// with its last known manifest, which saves a round trip if the tag has not moved.
+// Tagged looks up a manifest by tag, or fails with ErrManifestUnknown. It reads the tag and, in the
+// same request, the manifest that the tag pointed to when this process last read it. That saves a
+// round trip if the tag has not moved.
 func (s *Store) Tagged(ctx context.Context, repository, tag string) (*db.Manifest, error) {
 	if err := CheckTag(tag); err != nil {
 		return nil, err
@@ -63,9 +64,9 @@ func (s *Store) Tagged(ctx context.Context, repository, tag string) (*db.Manifes
 		if t.Digest == "" {
 			return nil, fmt.Errorf("%s:%s: %w", repository, tag, ErrManifestUnknown)
 		}
-		// Use the speculative read of the manifest only if it found the manifest. If it found
-		// nothing, the manifest may have been pushed between the read of the manifest and the read
-		// of the tag.
+		// The manifest that the tag pointed to last time was read together with the tag. Use that
+		// record only if it shows an existing manifest. Otherwise, read the manifest again, because
+		// it may have been pushed after its record was read but before the tag was read.
 		if t.Digest == guess && db.Visible(records[1]) {
 			return s.manifest(ctx, repository, guess, records[1])
 		}
@@ -77,9 +78,10 @@ func (s *Store) Tagged(ctx context.Context, repository, tag string) (*db.Manifes
 		if !db.Restorable(rec) {
 			return s.manifest(ctx, repository, t.Digest, rec)
 		}
-		// The manifest was deleted, either together with the tag or just before the tag was set. If
-		// a second read finds the tag unchanged, the manifest was deleted before the tag was set.
-		// The push that set the tag is then about to restore the manifest, or has crashed.
+		// The tag points to a deleted manifest. Either the tag has since been deleted with the
+		// manifest, or the manifest was deleted just before the tag was set. If a second read finds
+		// the tag unchanged, the latter is true. The push that set the tag should then restore the
+		// manifest, but it may have crashed, so restore the manifest here.
 		if t.Record.Timestamp == last {
 			if rec, err = s.bringBack(ctx, repository, t.Digest, rec); err != nil {
 				return nil, err
@@ -90,8 +92,8 @@ func (s *Store) Tagged(ctx context.Context, repository, tag string) (*db.Manifes
 	}
 }
 
-// bringBack restores a manifest that is deleted or being deleted although a tag or an index needs
-// it. It returns the current record.
+// bringBack restores a manifest that a tag or an index needs, but that has been deleted or is being
+// deleted. It returns the manifest's record after the attempt.
 func (s *Store) bringBack(ctx context.Context, repository string, d digest.Digest, rec *format.Record) (*format.Record, error) {
 	p, err := s.restoration(ctx, repository, d, rec, "")
 	if err != nil {
@@ -110,7 +112,8 @@ func (s *Store) BringBack(ctx context.Context, repository string, d digest.Diges
 	return err
 }
 
-// restoration returns a put that writes a deleted manifest again.
+// restoration returns a push request (a put) that, when run, stores the deleted manifest rec again
+// with its original content and metadata.
 func (s *Store) restoration(ctx context.Context, repository string, d digest.Digest, rec *format.Record, actor string) (*put, error) {
 	m, err := db.DescribeManifest(d, rec)
 	if err != nil {

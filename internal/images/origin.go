@@ -76,7 +76,7 @@ func (s *Store) LegacyUpstream(ctx context.Context) (LegacyUpstream, error) {
 	f := LegacyUpstream{}
 	if db.Visible(rec) {
 		f = LegacyUpstream{Origin: string(rec.Attrs[db.AttrLegacyUpstream]), Until: rec.Mtime.Time()}
-		if len(rec.Inline) > 0 { // nothing has been pushed yet
+		if len(rec.Inline) > 0 { // the storage still belongs to the mirror, because nothing has been pushed yet
 			return LegacyUpstream{Origin: string(rec.Inline), Until: s.records.Now().Time()}, nil
 		}
 	}

@@ -23,9 +23,9 @@ func (s *Store) Orphans(ctx context.Context, repository string) (map[digest.Dige
 	return s.findOrphans(ctx, repository, manifests, tags, math.MaxInt)
 }
 
-// findOrphans finds orphans with a breadth-first search that starts from up to limit deleted
-// manifests. A manifest with several parents is examined again whenever a parent turns out to be an
-// orphan.
+// findOrphans returns the manifests that belong only to deleted images. It makes a breadth-first
+// search through children and attachments, starting from up to limit deleted manifests. A manifest
+// with several parents is examined again whenever another of its parents turns out to be an orphan.
 func (s *Store) findOrphans(ctx context.Context, repository string, manifests, tags *store.List, limit int) (map[digest.Digest]bool, error) {
 	queue, erased, err := s.recentlyDeleted(ctx, repository, manifests, limit)
 	if err != nil {
@@ -65,10 +65,12 @@ func (s *Store) findOrphans(ctx context.Context, repository string, manifests, t
 	return orphans, nil
 }
 
-// recentlyDeleted lists the deleted manifests whose orphans may still exist. Garbage collection
-// deletes the last orphan up to two grace periods after it has erased the manifest's content. The
-// first result contains all of these manifests, and the second result contains only the manifests
-// whose content was erased.
+// recentlyDeleted lists the deleted manifests whose children or attachments may still exist as
+// orphans. Garbage collection first erases a deleted manifest's content, and deletes its last
+// orphan up to two grace periods later.
+//
+// The result recent contains all of these deleted manifests. The result erased contains the subset
+// whose content has already been erased.
 func (s *Store) recentlyDeleted(ctx context.Context, repository string, manifests *store.List, limit int) (recent, erased []digest.Digest, err error) {
 	var dropped []digest.Digest
 	for e := range manifests.ByAge() {
@@ -100,8 +102,9 @@ func (s *Store) recentlyDeleted(ctx context.Context, repository string, manifest
 	return recent, erased, nil
 }
 
-// childrenOfErased finds the children of manifests whose content is erased, by reading the
-// back-references of up to limit manifests of the repository.
+// childrenOfErased returns the children of each deleted index in erased. The content of these
+// indexes is gone and cannot be parsed. The function therefore reads the back-references of up to
+// limit manifests of the repository, and looks for the indexes in them.
 func (s *Store) childrenOfErased(
 	ctx context.Context, repository string, manifests *store.List, erased []digest.Digest, limit int,
 ) (map[digest.Digest][]digest.Digest, error) {

@@ -22,8 +22,8 @@ type Owner struct {
 	// Via lists the IDs of the registries that the images have passed through, as far as they are
 	// known. The repository is not offered back to these registries.
 	Via []string `json:"via,omitempty"`
-	// Since is when following began or was resumed. The follower does not overwrite local changes
-	// that are newer.
+	// Since is when replication from the source began or was resumed. The follower does not
+	// overwrite a local change that was made after this time.
 	Since time.Time `json:"since"`
 	// Promoted is set after a failover. The repository then accepts pushes.
 	Promoted bool `json:"promoted,omitempty"`

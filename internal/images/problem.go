@@ -6,9 +6,9 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// Problem describes an item that an import, an export, or a conversion skipped, and why. If Digest
-// is empty, the item is an entire repository. If Repository is empty, the problem concerns the
-// entire source or registry.
+// Problem describes a repository, tag, or manifest that an import, an export, or a conversion has
+// skipped, and why. If Tag and Digest are empty, an entire repository was skipped. If Repository is
+// empty, the problem concerns the entire input or registry.
 type Problem struct {
 	Repository string        `json:"repository"`
 	Tag        string        `json:"tag,omitempty"`

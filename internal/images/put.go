@@ -58,11 +58,13 @@ type put struct {
 	doc        *db.Document
 	key        string
 	client     context.Context //nolint:containedctx // the request's context, which ends when the client disconnects
-	// skipsBackrefs is true while the request expects that the manifest already exists and that its
-	// record needs no change. The request then does not add back-references to the manifest's
-	// layers and children. If the record must be written after all, the request is retried with
-	// back-references, because the deletion of an earlier version makes the older back-references
-	// obsolete.
+	// skipsBackrefs is an optimization for a repeated push. It is true while the request expects
+	// that the manifest already exists and that its record needs no change. The request then adds
+	// no back-references to the manifest's layers and children.
+	//
+	// If the record must be written after all, the flag is cleared and the request is retried. The
+	// existing back-references are then not enough, because they became obsolete if an earlier
+	// version of the manifest was deleted.
 	skipsBackrefs bool
 
 	content   format.Content // the chunks of a manifest that is too large to store inline
@@ -143,7 +145,7 @@ func (p *put) run(ctx context.Context) (*db.Manifest, error) {
 	return p.runLocked(ctx)
 }
 
-// runLocked implements run, after the tags were locked.
+// runLocked executes the request. The caller has already locked the request's tags.
 func (p *put) runLocked(ctx context.Context) (*db.Manifest, error) {
 	s, repository := p.store, p.repository
 	p.set = make(map[string]bool)
@@ -195,8 +197,9 @@ func (p *put) attempt(ctx context.Context, ts format.Timestamp) (*format.Record,
 		return nil, context.Cause(p.client)
 	}
 	p.written = true
-	// A tag that depends on a Paxos vote or on a condition is written with a separate storage
-	// request.
+	// If the request is conditional, or if a new immutable tag first needs a Paxos vote on its
+	// target, the tags cannot be written together with the manifest. They are written afterwards,
+	// with separate storage requests.
 	plain, voted := changes, []tagChange(nil)
 	if p.conditional() || slices.ContainsFunc(changes, func(c tagChange) bool { return p.awaitsDecision(c.tag) }) {
 		plain, voted = nil, changes
@@ -214,7 +217,9 @@ func (p *put) attempt(ctx context.Context, ts format.Timestamp) (*format.Record,
 	return p.restoreIfDeleted(ctx, rec, changes)
 }
 
-// conditional reports whether the tags may only be set if they have not changed.
+// conditional reports whether the request must set its tags with a compare-and-swap, which fails if
+// a tag has changed since it was read. That applies to restorations and to requests with a
+// precondition.
 func (p *put) conditional() bool {
 	return p.restore != nil || p.IfUnchanged != nil || len(p.IfMatch)+len(p.IfNoneMatch) > 0
 }
@@ -272,20 +277,23 @@ func (p *put) nextVersion(ctx context.Context, ts format.Timestamp, old *format.
 		p.skipsBackrefs = false
 		return nil, db.ErrConflict
 	case old != nil && p.restore != nil && !p.restore.requested:
-		// Use the smallest increment, so that a later deletion wins even if this write arrives
-		// after it.
+		// Use the timestamp directly after the deleted version's, instead of the current time. A
+		// later deletion then has a higher timestamp, and wins even if this write arrives after it.
 		ts = old.Timestamp.Next()
 	case old != nil && old.Timestamp >= ts:
 		return nil, cmp.Or(p.store.records.Observe(old.Timestamp, old.Name), db.ErrConflict)
 	}
 	rec := &format.Record{State: format.StateLive, Timestamp: ts, Mtime: ts, Name: p.key}
 	if p.restore != nil {
-		rec.Mtime = old.Mtime // all pushes and pulls that restore this version write identical records
+		// Keep the old Mtime, so that concurrent requests that restore the same version write
+		// identical records.
+		rec.Mtime = old.Mtime
 	}
 	if exists && !refresh {
 		// Keep Mtime, because the manifest itself does not change. This write only advances the
-		// record's timestamp to match the back-references, so that a later deletion supersedes
-		// these back-references.
+		// record's timestamp to that of the back-references that this request has added. A deletion
+		// derives its timestamp from the record's, and must be newer than these back-references to
+		// make them obsolete.
 		rec.Mtime = old.Mtime
 	}
 	if exists {
@@ -333,9 +341,10 @@ type tagChange struct {
 	rec *format.Record
 }
 
-// changeTags returns the tag records to write. A tag that already points to the manifest only gets
-// a new timestamp. The new timestamp overrides any newer version that a failed request, such as a
-// partial deletion, may have left in a minority of the groups.
+// changeTags returns the tag records to write. If a tag already points to the manifest, its record
+// is only rewritten with a new timestamp. That is needed because a failed request, such as a
+// partial deletion, may have left a newer version of the tag in a minority of the groups. The new
+// timestamp overrides such a version.
 func (p *put) changeTags(ts format.Timestamp, tags []*db.Tag, exists bool) ([]tagChange, error) {
 	var changes []tagChange
 	for _, t := range tags {
@@ -373,8 +382,8 @@ func (p *put) changeTags(ts format.Timestamp, tags []*db.Tag, exists bool) ([]ta
 func (p *put) entry(c tagChange) format.ListEntry {
 	e := format.Add(c.tag.Name, c.rec.Timestamp)
 	if p.conditional() {
-		// The entry's timestamp can be old after a conditional write, so store the time of this
-		// push in Size, where db.Announced reads it.
+		// A conditional write takes a timestamp just above the tag's previous version, which may be
+		// old. Store the real time of this push in Size, where db.Announced reads it.
 		e.Size = uint64(p.store.records.Now())
 	}
 	switch {
@@ -405,9 +414,11 @@ func (p *put) manifestEntry(version format.Timestamp) format.ListEntry {
 }
 
 // write writes the manifest's record, unless the record already exists, and the manifest's list
-// entries. It then writes the tag records in unconditional. That slice either equals changes, or is
-// empty if the caller writes the tags separately. write also makes sure that the repository is in
-// the catalog.
+// entries. It also makes sure that the repository is in the catalog.
+//
+// changes holds all tag changes of the request. The slice unconditional holds the changes whose tag
+// records write must store after the manifest. That slice either equals changes, or is empty if the
+// caller stores the tag records itself.
 func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag, changes, unconditional []tagChange) error {
 	s := p.store
 	name := db.PackDigest(p.Digest)
@@ -427,7 +438,7 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 		add(db.ReferrersList(p.repository, subject), p.referrerEntry(rec.Timestamp))
 	}
 	var names []format.ListEntry
-	var left []db.Review // reviews of the manifests that the tags pointed to before
+	var left []db.Review // garbage collection checks of the tags' previous manifests
 	for _, c := range changes {
 		if len(unconditional) > 0 || !p.awaitsDecision(c.tag) {
 			names = append(names, p.entry(c))
@@ -440,9 +451,9 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 		switch {
 		case t.Digest != p.Digest || slices.ContainsFunc(changes, func(c tagChange) bool { return c.tag == t }):
 		case p.fromClient():
-			// The tag's record stays the same, but the tag now counts as just pushed. Renew its
-			// list entry, which changes the repository's fingerprint, so that the backup notices
-			// the new push time.
+			// The client has pushed a tag that already points to this manifest. The tag's record
+			// stays the same, but its push time changes. The backup detects changes only by hashing
+			// the repository's lists, so renew the tag's list entry to make it notice the new time.
 			e := p.entry(tagChange{t, t.Record})
 			e.Size = uint64(s.records.Now()) // Size holds the time of this push
 			names = append(names, e)
@@ -475,8 +486,9 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 	if err := s.db.AddToCatalog(ctx, p.repository); err != nil || !named {
 		return err
 	}
-	// Remember that the repository is in the catalog. It stays in the catalog for as long as this
-	// version of the manifest exists, because of the version's list entry.
+	// Cache the fact that the repository is in the catalog, so that a repeated push can skip that
+	// check. The fact holds for as long as this version of the manifest exists, because a
+	// repository leaves the catalog only when its list of manifests is empty.
 	s.catalogued.set(p.key, rec.Timestamp)
 	return nil
 }
@@ -508,9 +520,10 @@ func (p *put) markSet(changes []tagChange) {
 	}
 }
 
-// restoreIfDeleted makes sure that the manifest still exists after its tags were set. It restores
-// the manifest if a concurrent deletion missed the tags, and one of the tags still has the version
-// that this request wrote.
+// restoreIfDeleted makes sure that the manifest still exists after its tags were set. A concurrent
+// deletion may have deleted the manifest without seeing the new tags, which would then point to
+// nothing. In that case, restoreIfDeleted restores the manifest, provided that at least one tag
+// still has the version that this request wrote.
 func (p *put) restoreIfDeleted(ctx context.Context, rec *format.Record, changes []tagChange) (*format.Record, error) {
 	if len(changes) == 0 {
 		return rec, nil
@@ -567,8 +580,9 @@ func (p *put) isListed(list, name string, oldest format.Timestamp) bool {
 	return ok && !e.Dropped() && e.Timestamp >= oldest
 }
 
-// takesOver reports whether the request pushes a manifest that was mirrored. The manifest then
-// counts as pushed, and cache eviction no longer removes it.
+// takesOver reports whether the request pushes a manifest that is already stored as a copy from an
+// upstream registry. The manifest then counts as pushed, and is no longer evicted from the mirror's
+// cache.
 func (p *put) takesOver(old *format.Record) bool {
 	if p.Origin != "" || p.restore != nil {
 		return false

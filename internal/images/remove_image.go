@@ -14,8 +14,8 @@ import (
 // RemoveImage is a request to remove a tag with its image, or a manifest with all of its tags.
 type RemoveImage struct {
 	Repository string
-	// Tag names a tag that is removed together with its image, unless another tag or an index
-	// refers to the image. If Digest is set, too, the tag must point to it.
+	// Tag names the tag to remove. The tag's image is removed too, unless another tag or an index
+	// refers to the image. If Digest is also set, the tag must point to that digest.
 	Tag    string
 	Digest digest.Digest
 	By     string // the user; "" if unknown
@@ -26,9 +26,10 @@ type RemoveImage struct {
 type RemovedImage struct {
 	Digest digest.Digest // the digest of the image
 	Tags   []string
-	// User is a tag or index that still refers to the image, or "" if the image was removed.
+	// User names a tag or an index that still refers to the image, and has therefore kept the image
+	// from being removed. It is "" if the image was removed.
 	User string
-	// Until is the earliest time at which the image stops being restorable.
+	// Until is the time until which an undelete is guaranteed to be able to restore the image.
 	Until time.Time
 }
 
@@ -94,7 +95,9 @@ func (s *Store) RemoveImage(ctx context.Context, request RemoveImage) (done Remo
 	return done, s.DeleteTag(ctx, request.Repository, request.Tag, request.By, done.Digest)
 }
 
-// planRemoval determines which tags are removed, and whether the image stays.
+// planRemoval works out the effect of a request without changing anything. It stores the tags to
+// remove in done.Tags. If another tag or an index keeps the image, it stores that name in
+// done.User.
 func (s *Store) planRemoval(ctx context.Context, request *RemoveImage, done *RemovedImage) error {
 	if request.Tag == "" {
 		if _, err := s.Manifest(ctx, request.Repository, done.Digest); err != nil {

@@ -39,8 +39,8 @@ type RemovedItem struct {
 // RemovedRepository counts what was removed or, in a dry run, would be.
 type RemovedRepository struct {
 	Manifests, Tags int
-	// Until is the earliest time at which the repository stops being restorable. It is zero in a
-	// dry run.
+	// Until is the time until which an undelete is guaranteed to be able to restore the repository.
+	// It is zero in a dry run.
 	Until time.Time
 }
 
@@ -201,7 +201,7 @@ func (r *remover) removeManifests(ctx context.Context, indexes bool) (used error
 			return nil, err
 		}
 		page, more := list.Page(after, removePage, func(e format.ListEntry) bool { return e.Timestamp < r.startedAt })
-		// Record the manifests for undelete.
+		// Record which manifests this removal deletes, so that an undelete can restore them.
 		taken := make([]format.ListEntry, 0, len(page))
 		for _, e := range page {
 			taken = append(taken, format.Add(e.Name, r.startedAt))
@@ -308,8 +308,9 @@ func (r *remover) tagsOf(ctx context.Context, d digest.Digest) (tags []RemovedIt
 	return tags, nil
 }
 
-// unlistMissing removes a list entry whose manifest does not exist. An interrupted deletion or push
-// leaves such entries.
+// unlistMissing removes an entry from the list of manifests whose manifest does not exist. An
+// interrupted deletion or push leaves such entries. The entry is kept if a push in progress may
+// still write the manifest.
 func (r *remover) unlistMissing(ctx context.Context, e format.ListEntry, rec *format.Record) error {
 	if !db.Superseded(rec, e.Timestamp) && r.db.MayArrive(e.Timestamp) {
 		return nil
@@ -339,15 +340,18 @@ func (r *remover) removeLeftoverTags(ctx context.Context) error {
 	}
 }
 
-// removeLeftoverTag removes a tag whose manifest was pushed again after the removal began. If an
-// interrupted push has left only a list entry, it removes the entry.
+// removeLeftoverTag removes a tag that is still listed after the repository's manifests were
+// deleted. A tag is left over if its manifest was pushed again after the removal began, and was
+// therefore kept. If the tag has only a list entry, left by an interrupted push, the function
+// removes that entry.
 func (r *remover) removeLeftoverTag(ctx context.Context, e format.ListEntry) error {
 	t, err := r.db.ReadTag(ctx, r.Repository, e.Name)
 	if err != nil {
 		return err
 	}
 	if t.Digest != "" {
-		if t.Record.Timestamp > e.Timestamp { // the tag was also set again
+		if t.Record.Timestamp > e.Timestamp {
+			// The tag was set again after its list entry was read, so keep the tag.
 			return nil
 		}
 		if err := r.db.CheckDeletable(r.Repository, e.Name); err != nil {

@@ -8,9 +8,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// releaseClaims releases the quota that a failed request claimed, except for items that exist. If
-// the request had begun to write and the error is not a definite refusal, the claims are kept,
-// because a write may still take effect.
+// releaseClaims releases the quota that a failed request has reserved. Blobs, manifests, and tags
+// that exist continue to count. If the request had begun to write and err is not a definite
+// refusal, the whole reservation is kept, because a write may still take effect.
 func (p *put) releaseClaims(ctx context.Context, err error) error {
 	claim := p.quota.claim
 	var missing *MissingError

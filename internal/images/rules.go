@@ -41,10 +41,12 @@ func (p *put) checkImmutable(ctx context.Context, tags []*db.Tag) error {
 	return nil
 }
 
-// appendOnly reports whether a tag that points to the manifest d is used for the attachments of
-// another manifest, and so may be appended to. The tag's name is not enough to decide this, because
-// some tools also publish images under sha256-HEX. Adding a layer or a platform to such an image
-// would change the code that runs.
+// appendOnly reports whether a tag holds the attachments of another manifest, such as its
+// signatures. Such a tag may move to a manifest with additional entries even if the tag is
+// immutable. d and doc describe the manifest that the tag points to.
+//
+// The tag's name is not enough to decide this, because some tools also publish images under
+// sha256-HEX. Adding a layer or a platform to such an image would change the code that runs.
 func appendOnly(tag string, d digest.Digest, doc *db.Document) bool {
 	subject := AttachedTo(tag)
 	if subject == "" || subject == d {
@@ -94,8 +96,9 @@ func (p *put) awaitsDecision(t *db.Tag) bool {
 }
 
 // decideImmutable uses Paxos to make concurrent requests agree on one manifest for a new immutable
-// tag. The manifest has already been written, so it can be pulled if it wins. A losing request also
-// applies the decision, because the winner may have crashed.
+// tag. This request's manifest has already been written, so it can be pulled if it wins. If another
+// manifest wins, this request points the tag at that manifest before it fails, because the winning
+// request may have crashed before setting the tag.
 func (p *put) decideImmutable(ctx context.Context, changes []tagChange) error {
 	for _, c := range changes {
 		if !p.awaitsDecision(c.tag) {
@@ -122,7 +125,8 @@ func (p *put) decideImmutable(ctx context.Context, changes []tagChange) error {
 	return nil
 }
 
-// applyDecision points a tag at the manifest that won the Paxos vote, if that manifest exists.
+// applyDecision points an immutable tag at the manifest d, which won the Paxos vote on the tag's
+// target. It does nothing if the tag is already set, or if the manifest does not exist.
 func (p *put) applyDecision(ctx context.Context, tag string, d digest.Digest) error {
 	s := p.store
 	t, err := s.db.ReadTag(ctx, p.repository, tag)
@@ -130,7 +134,8 @@ func (p *put) applyDecision(ctx context.Context, tag string, d digest.Digest) er
 		return err
 	}
 	m, err := s.Manifest(ctx, p.repository, d)
-	if errors.Is(err, ErrManifestUnknown) { // the manifest was deleted while the rule was not in force
+	if errors.Is(err, ErrManifestUnknown) {
+		// The manifest can only have been deleted while no rule made the tag immutable.
 		return nil
 	}
 	if err != nil {
@@ -201,8 +206,8 @@ func (p *put) countTags(tags []*db.Tag, changes []tagChange) {
 	}
 }
 
-// record stores an item's timestamp and reports whether a timestamp had already been recorded for
-// the item. q.mu must be held.
+// record stores since as the timestamp of the record of the blob, manifest, or tag t. It reports
+// whether a timestamp had already been stored for t. q.mu must be held.
 func (q *putQuota) record(t *db.QuotaItem, since format.Timestamp) (known bool) {
 	if q.timestamps == nil {
 		q.timestamps = make(map[string]format.Timestamp)
@@ -212,7 +217,8 @@ func (q *putQuota) record(t *db.QuotaItem, since format.Timestamp) (known bool) 
 	return known
 }
 
-// countBlob records a referenced blob as a quota item.
+// countBlob notes one of the manifest's blobs, so that the request later reserves quota for the
+// blob. It does nothing if the repository has no quota.
 func (p *put) countBlob(d digest.Digest, link, blob *format.Record) {
 	if len(p.store.db.Rules().Scopes(p.repository)) == 0 {
 		return

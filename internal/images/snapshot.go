@@ -36,12 +36,13 @@ func (e BusyTagError) Error() string {
 	return fmt.Sprintf("tag %s:%s changes too frequently", e.Repository, e.Tag)
 }
 
-// Snapshot returns a snapshot of the present state. The argument busy names the tags for which an
-// earlier snapshot failed with BusyTagError. These tags are read immediately, before further
-// changes can push the needed state out of their histories.
+// Snapshot returns a point-in-time view of the registry's present state. The argument busy names
+// tags that changed so often that an earlier Snapshot failed with BusyTagError. These tags are read
+// immediately, before further changes can drop the needed state from their limited histories.
 func (s *Store) Snapshot(ctx context.Context, busy ...BusyTagError) (*Snapshot, error) {
-	// Reading the lists advances this process's clock past the timestamps that any registry has
-	// written.
+	// Read the catalog and the lists of every repository before choosing the time of the snapshot.
+	// Reading advances this process's clock past the timestamps in the lists, so the snapshot
+	// includes the changes of registries whose clocks are ahead.
 	repositories, err := s.records.List(ctx, db.CatalogList)
 	if err != nil {
 		return nil, err
@@ -95,7 +96,7 @@ func (s *Snapshot) Damaged(ctx context.Context) (bool, error) {
 	return list.Damaged(), err
 }
 
-// TagSnapshot is the state of a tag in a snapshot.
+// TagSnapshot is the state of a tag in a Snapshot, which is a point-in-time view of the registry.
 type TagSnapshot struct {
 	Name string
 	// States holds the tag's state at the time of the snapshot, followed by its earlier states,
@@ -111,7 +112,8 @@ type TagSnapshot struct {
 	Lost bool
 }
 
-// RepositorySnapshot is a repository in a snapshot. Its tags must be read before its manifests.
+// RepositorySnapshot is the view of one repository in a Snapshot. Callers must read the
+// repository's tags before they read its manifests.
 type RepositorySnapshot struct {
 	*Snapshot
 	name string
@@ -120,7 +122,8 @@ type RepositorySnapshot struct {
 	manifests map[digest.Digest]*format.Record // cached records, without their content
 }
 
-// Repository returns the snapshot of one repository. The repository need not exist.
+// Repository returns the view of one repository at the time of the snapshot. The repository need
+// not exist.
 func (s *Snapshot) Repository(name string) *RepositorySnapshot {
 	return &RepositorySnapshot{Snapshot: s, name: name, manifests: make(map[digest.Digest]*format.Record)}
 }
@@ -131,9 +134,10 @@ func (r *RepositorySnapshot) Damaged(ctx context.Context) (bool, error) {
 	if err != nil || manifests.Damaged() || tags.Damaged() || manifests.Empty() == tags.Empty() {
 		return manifests.Damaged() || tags.Damaged(), err
 	}
-	// Exactly one of the two lists is empty. A push adds entries to both lists before it writes a
-	// tag's record, so if a tag exists, the empty list must have been lost. Read the lists again
-	// before reporting that, because the push may have happened after the first read.
+	// Exactly one of the two lists, manifests and tags, is empty. That is valid unless a tag
+	// exists: a push adds entries to both lists before it writes a tag's record, so the empty list
+	// must then have been lost. Read the lists again before reporting the loss, because the tag may
+	// have been pushed after the first read.
 	if tagged, err := r.hasTag(ctx, manifests, tags); err != nil || !tagged {
 		return false, err
 	}
@@ -160,9 +164,9 @@ func (r *RepositorySnapshot) hasTag(ctx context.Context, manifests, tags *store.
 	return false, nil
 }
 
-// Tags calls f for each tag, one at a time and in any order. It skips a deleted tag, unless the tag
-// is immutable and its target is still recorded (TagSnapshot.Decided). It includes tags whose data
-// is lost (TagSnapshot.Lost).
+// Tags calls f for each tag in the snapshot, one at a time and in any order. It skips a deleted
+// tag, unless the tag is immutable and the manifest chosen as its permanent target is still
+// recorded (TagSnapshot.Decided). It includes tags whose data is lost (TagSnapshot.Lost).
 func (r *RepositorySnapshot) Tags(ctx context.Context, f func(TagSnapshot) error) error {
 	list, err := r.records.List(ctx, db.TagsList(r.name))
 	if err != nil {
@@ -210,9 +214,9 @@ func (r *RepositorySnapshot) Tag(ctx context.Context, name string) (TagSnapshot,
 			return t, BusyTagError{r.name, name}
 		}
 	}
-	// Deleting a manifest deletes its tags one by one. So that the snapshot sees these deletions as
-	// atomic, use the time at which the manifest was deleted instead of the time of the tag's
-	// deletion.
+	// Deleting a manifest deletes its tags one by one, but the snapshot must show either all of
+	// these deletions or none. If the manifest's deletion finished after the snapshot, therefore
+	// ignore the deletion of this tag.
 	if len(states) > 1 && states[0].Digest == "" && states[0].With != "" {
 		went, err := r.deletedSince(ctx, states[0])
 		if err != nil {
@@ -226,7 +230,8 @@ func (r *RepositorySnapshot) Tag(ctx context.Context, name string) (TagSnapshot,
 		return t, nil
 	}
 	target, err := r.target(ctx, states[0])
-	t.Lost = target == nil // a deletion would have left a tombstone
+	// Even a deleted manifest leaves a tombstone, so a missing record means that data was lost.
+	t.Lost = target == nil
 	if err != nil || !r.existed(target) {
 		return t, err
 	}
@@ -236,8 +241,9 @@ func (r *RepositorySnapshot) Tag(ctx context.Context, name string) (TagSnapshot,
 	return t, err
 }
 
-// manifest returns the record of a manifest and caches it, so that all of its tags see the same
-// version. It reads the record again if the cached version predates notBefore.
+// manifest returns the record of a manifest. It caches the record, so that all tags that point to
+// the manifest see the same version. It reads the record again if the cached version was last
+// modified before notBefore.
 func (r *RepositorySnapshot) manifest(ctx context.Context, d digest.Digest, notBefore time.Time) (*format.Record, error) {
 	r.mu.Lock()
 	rec, known := r.manifests[d]
@@ -255,12 +261,12 @@ func (r *RepositorySnapshot) manifest(ctx context.Context, d digest.Digest, notB
 	return rec, nil
 }
 
-// readManifest returns the record of a manifest without its content, or nil.
+// readManifest returns the record of a manifest without its content, or nil if there is no record.
 //
 // A refused or abandoned deletion leaves the manifest in StateDeleting, although the manifest is
 // still served. A deletion takes effect only when it deletes its first tag. If it has deleted no
-// tag, readManifest moves the returned Mtime past the snapshot, so that the manifest counts as
-// existing in the snapshot.
+// tag, readManifest sets the Mtime of the returned record to just after the time of the snapshot.
+// The deletion then appears to have happened later, so the snapshot includes the manifest.
 func (r *RepositorySnapshot) readManifest(ctx context.Context, d digest.Digest) (*format.Record, error) {
 	stored, err := r.records.Read(ctx, db.ManifestKey(r.name, d))
 	if err != nil || stored == nil {
@@ -277,9 +283,10 @@ func (r *RepositorySnapshot) readManifest(ctx context.Context, d digest.Digest) 
 	return rec, err
 }
 
-// deletedSince reports whether a manifest's deletion finished after the snapshot was taken.
-// tagDeletion is the state of a tag that was deleted together with that manifest. A deletion of a
-// later version of the manifest is ignored.
+// deletedSince reports whether the deletion that removed a tag was still unfinished at the time of
+// the snapshot. tagDeletion is the history entry of a tag that was deleted together with its
+// manifest. The result is false if the manifest's record shows the deletion of a different, later
+// version.
 func (r *RepositorySnapshot) deletedSince(ctx context.Context, tagDeletion db.TagChange) (bool, error) {
 	rec, err := r.manifest(ctx, tagDeletion.With, time.Time{})
 	if err != nil || rec == nil || rec.State != format.StateDeleting && rec.State != format.StateDeleted {
@@ -288,12 +295,15 @@ func (r *RepositorySnapshot) deletedSince(ctx context.Context, tagDeletion db.Ta
 	return rec.Mtime > r.at && (tagDeletion.Version == 0 || tagDeletion.Version == db.DeletedVersion(rec).Step(0)), nil
 }
 
-// target returns the record of the manifest that a tag state points to. The manifest may already
-// have been deleted at the time of the snapshot, because a deletion marks the manifest before it
-// deletes the manifest's tags.
+// target returns the record of the manifest that a tag pointed to in the given state. The record
+// may show that the manifest was already deleted at the time of the snapshot, although the tag
+// still existed. The reason is that a deletion marks the manifest first, and deletes its tags
+// afterwards.
 func (r *RepositorySnapshot) target(ctx context.Context, state db.TagChange) (*format.Record, error) {
 	rec, err := r.manifest(ctx, state.Digest, time.Time{})
-	if err == nil && !r.existed(rec) { // the manifest may just have been pushed with the tag
+	// The cached record may be stale if the manifest was pushed together with the tag, so read the
+	// record again.
+	if err == nil && !r.existed(rec) {
 		rec, err = r.manifest(ctx, state.Digest, state.Set)
 	}
 	return rec, err

@@ -27,7 +27,8 @@ type (
 	Manifest = db.Manifest
 	// Tag is the state of a tag and its history.
 	Tag = db.Tag
-	// TagChange is a state of a tag. Digest is "" if the tag was deleted.
+	// TagChange is one entry in a tag's history: the tag was set to Digest, or was deleted if
+	// Digest is "".
 	TagChange = db.TagChange
 	// PolicyError means that a policy forbids a request.
 	PolicyError = db.PolicyError
@@ -46,9 +47,11 @@ type Store struct {
 	originKnown atomic.Bool
 	legacy      atomic.Pointer[LegacyUpstream]
 	pulls       pulls
-	targets     directCache[digest.Digest]    // the last known manifest of each tag, by tag key
-	links       directCache[bool]             // links that were seen to exist, by link key
-	catalogued  directCache[format.Timestamp] // manifest versions that keep their repository in the catalog, by manifest key
+	targets     directCache[digest.Digest] // the last known manifest of each tag, by tag key
+	links       directCache[bool]          // true if the repository was seen to have the blob, by db.LinkKey
+	// catalogued maps the key of a manifest to the timestamp of a version that this process has
+	// added to the list of manifests. While that version exists, its repository is in the catalog.
+	catalogued directCache[format.Timestamp]
 
 	fingerprinter *Fingerprinter
 }

@@ -33,9 +33,11 @@ type Summary struct {
 type RepositorySummary struct {
 	Name string `json:"name"`
 	// Fingerprint is a hash of the lists of tags and manifests, including their timestamps.
-	Fingerprint string   `json:"fingerprint,omitempty"`
-	Age         int64    `json:"age"`           // seconds since the newest list entry was added
-	Via         []string `json:"via,omitempty"` // the IDs of the registries that the images have passed through
+	Fingerprint string `json:"fingerprint,omitempty"`
+	Age         int64  `json:"age"` // seconds since the newest list entry was added
+	// Via lists the IDs of the registries through which the repository's images were replicated to
+	// this registry.
+	Via []string `json:"via,omitempty"`
 }
 
 // Inventory is the part of a repository's state that a follower compares with its own copy.
@@ -45,7 +47,7 @@ type Inventory struct {
 	Subjects map[digest.Digest]digest.Digest `json:"subjects,omitempty"`
 }
 
-// TagState is a tag in an Inventory.
+// TagState is the last change of a tag, in the form that is sent to a follower.
 type TagState struct {
 	Name   string        `json:"name"`
 	Digest digest.Digest `json:"digest,omitempty"` // "" if the tag does not exist

@@ -136,13 +136,14 @@ func (s *Store) untagSteps(repository string, removals ...tagChange) []store.Ste
 	}
 }
 
-// replaceTag writes a conditional change of a tag whose list entry has already been added. It fails
-// with kv.ErrStale if the tag has changed since it was read.
+// replaceTag writes a new version of a tag with a compare-and-swap. It fails with kv.ErrStale if
+// the tag has changed since it was read. The caller has already added the new version's entry to
+// the tag list.
 //
-// If a deletion won the race, its timestamp may be older than that entry, which would leave a
-// deleted tag in the list. So replaceTag advances the tombstone to the entry's timestamp and drops
-// the entry. The write that advances the tombstone is conditional, because a concurrent undelete
-// would use the same timestamp.
+// If the change that won was a deletion, its timestamp may be older than the new list entry, so the
+// deleted tag would stay in the list. replaceTag therefore advances the tombstone's timestamp to
+// that of the entry, and removes the entry. It also advances the tombstone with a compare-and-swap,
+// because a concurrent undelete would use the same timestamp.
 func (s *Store) replaceTag(ctx context.Context, repository string, c tagChange) error {
 	if err := s.records.Replace(ctx, c.rec, c.tag.Record); !errors.Is(err, kv.ErrStale) {
 		return err
@@ -158,7 +159,8 @@ func (s *Store) replaceTag(ctx context.Context, repository string, c tagChange) 
 }
 
 // finishUntag removes a deleted tag from the tag list, if an interrupted deletion has left it
-// there. The entry of a later push is newer than the tombstone, and stays.
+// there. If the list entry is not older than the tag's tombstone, the entry belongs to a later push
+// of the tag, and is kept.
 func (s *Store) finishUntag(ctx context.Context, repository string, t *db.Tag) error {
 	if t.Record == nil || t.Record.State != format.StateTombstone {
 		return nil

@@ -27,10 +27,10 @@ type ToolState struct {
 	record *format.Record // nil if the value has never existed
 }
 
-// Exists reports whether there is a value.
+// Exists reports whether the tool has a value stored under this name.
 func (t ToolState) Exists() bool { return db.Visible(t.record) }
 
-// Content returns the value, or nil if there is none.
+// Content returns the bytes that the tool has stored, or nil if the value does not exist.
 func (t ToolState) Content() []byte {
 	if !t.Exists() {
 		return nil

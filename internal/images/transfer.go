@@ -56,9 +56,9 @@ func IsUnavailable(err error) bool {
 	return errors.As(err, &q) && !IsLost(err) || errors.Is(err, ErrBucketUnavailable)
 }
 
-// AddHistory adds the history that an imported tag had in its source, newest first. All added
-// states count as older than the tag's present state. AddHistory does nothing if the tag does not
-// exist or already has a history.
+// AddHistory gives an imported tag the history that it had before the import. The states must be
+// ordered newest first, and all of them count as older than the tag's present state. AddHistory
+// does nothing if the tag does not exist or already has a history.
 func (s *Store) AddHistory(ctx context.Context, repository, tag string, states []db.TagChange) error {
 	ctx, cancel := s.db.Detach(ctx)
 	defer cancel()

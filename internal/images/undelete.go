@@ -17,21 +17,24 @@ import (
 // Undelete is a request to restore a tag, a manifest, or a repository.
 type Undelete struct {
 	Repository string
-	// Tag names a tag to reset to the manifest that it pointed to before its deletion or last
-	// change.
+	// Tag names the tag to restore. The tag is set back to the manifest that it pointed to before
+	// it was deleted or last moved.
 	Tag string
 	// Digest is a manifest to restore, together with the tags that were deleted with it. If Tag is
-	// set, Digest selects the earlier manifest that the tag will point to. If both are empty, the
-	// repository is restored to its state before the last removal.
+	// also set, Digest instead selects which of the tag's earlier manifests the tag will point to.
+	// If Tag and Digest are both empty, the whole repository is restored to its state before its
+	// last removal.
 	Digest digest.Digest
-	// IfDeleted makes the request fail with ErrNotDeleted if Tag exists.
+	// IfDeleted allows the request to restore only a deleted tag. If Tag exists, the request fails
+	// with ErrNotDeleted.
 	IfDeleted bool
 	// IfMatch, if not empty, is the manifest that Tag must currently point to. If the tag points
 	// elsewhere, the undelete fails with ErrPrecondition.
 	IfMatch digest.Digest
 	By      string // the user; default: db.ByUndelete
-	// DryRun only checks that the content still exists, and ignores quotas and immutable tags. To
-	// predict the result, run a real undelete inside WithScratch.
+	// DryRun makes the undelete change nothing. A dry run only checks that the content still
+	// exists, and ignores quotas and immutable tags. To predict the result exactly, run a real
+	// undelete inside Store.WithScratch, which discards all changes.
 	DryRun bool
 }
 
@@ -41,7 +44,8 @@ func (u *Undelete) String() string { return Name(u.Repository, u.Tag, u.Digest) 
 type Undeleted struct {
 	Manifests []digest.Digest // the restored manifests, including children and referrers
 	Tags      []string
-	// Until is the earliest restore deadline of the manifests, or zero if no manifest was restored.
+	// Until is the earliest of the deadlines by which these manifests had to be restored. It is
+	// zero if no manifest was restored.
 	Until time.Time
 }
 
@@ -60,20 +64,21 @@ type undeletion struct {
 type restoration struct {
 	by     string                 // the user name to record in tag histories
 	pushed time.Time              // when the manifest was first pushed
-	wanted func(now *db.Tag) bool // reports whether a tag is to be set, given its present state
+	wanted func(now *db.Tag) bool // reports whether to set a tag, given its current state
 	// tagPushed holds the time of each tag's last push. An undelete keeps these times, so that the
 	// restored tags do not count as newly pushed.
 	tagPushed map[string]time.Time
 	// requested is true if a user has asked for an undelete. It is false if a push or a pull
 	// restores the manifest because it raced with a deletion.
 	//
-	// Like a push, an undelete gives the manifest's record the same timestamp as the
-	// back-references that it adds. If the record were older, the next deletion would also be older
-	// than these back-references, and they would look like a push in progress.
+	// The flag selects the timestamp of the restored record. A requested undelete works like a
+	// push: the record gets the same new timestamp as the back-references that the undelete adds. A
+	// later deletion derives its timestamp from the record's. With an older record, that deletion
+	// would be older than the back-references, which would then look like a push in progress.
 	requested bool
 }
 
-// tagger returns the user who sets the tags.
+// tagger returns the user name that the histories of the request's tags record for this change.
 func (p *put) tagger() string {
 	if p.restore != nil {
 		return p.restore.by
@@ -169,8 +174,8 @@ func (u *undeletion) restoreTag(ctx context.Context) error {
 		return fmt.Errorf("%s: %w: the tag exists", &u.request, ErrNotDeleted)
 	}
 	if want := u.request.IfMatch; want != "" && want != t.Digest {
-		// If the tag changes after this check, undeletion.push detects the change and does not set
-		// the tag.
+		// The tag may still change after this check. That is safe, because undeletion.push sets the
+		// tag only if it is unchanged.
 		return fmt.Errorf("%s:%s: %w: the tag points to %s", u.request.Repository, u.request.Tag, ErrPrecondition, cmp.Or(string(t.Digest), "nothing"))
 	}
 	d := u.request.Digest
@@ -198,7 +203,8 @@ func (u *undeletion) restoreTag(ctx context.Context) error {
 	return nil
 }
 
-// maxRestorations limits the attempts of restoreManifest.
+// maxRestorations limits how often restoreManifest tries to restore a manifest whose blobs or
+// children are being deleted concurrently.
 const maxRestorations = 10
 
 // restoreManifest restores a manifest, and points each of the given tags to it unless the tag has
@@ -314,8 +320,9 @@ func (u *undeletion) push(ctx context.Context, p *put, set []*db.Tag) error {
 	return nil
 }
 
-// restoreReference restores one reference of a deleted manifest: a child, or the link of a blob
-// that was deleted separately but whose content still exists.
+// restoreReference restores one object that a deleted manifest refers to. A child manifest is
+// undeleted. A blob that was deleted from the repository is linked to the repository again,
+// provided that its content still exists.
 func (u *undeletion) restoreReference(ctx context.Context, name string, r db.Reference, manifestDeletedAt format.Timestamp) error {
 	if r.Child {
 		rec, err := u.records.Read(ctx, db.ManifestKey(u.request.Repository, r.Digest))
@@ -337,10 +344,14 @@ func (u *undeletion) restoreReference(ctx context.Context, name string, r db.Ref
 		return nil
 	case !available:
 		return fmt.Errorf("%s: %w: it refers to %s, which was removed", name, ErrTooLate, r.Digest)
-	case there(old) || u.request.DryRun: // pushing the manifest revives a condemned link
+	case there(old) || u.request.DryRun:
+		// An existing link needs no work here. If it is marked for deletion, the push of the
+		// manifest revives it.
 		return nil
 	}
-	// As in a mount, add the link's back-reference first, and then read the blob.
+	// Add the repository to the blob's back-references first, and then read the blob. In this
+	// order, a concurrent garbage collection either sees the back-reference, or this read sees its
+	// deletion.
 	ctx, cancel := u.db.Detach(ctx)
 	defer cancel()
 	if err := u.db.Announce(ctx, u.records.Now(), u.request.Repository, r.Digest, format.ContentID{}, ""); err != nil {
@@ -350,7 +361,8 @@ func (u *undeletion) restoreReference(ctx context.Context, name string, r db.Ref
 		blob, err = u.db.KeepBlob(ctx, blob)
 	}
 	if err != nil || !db.Visible(blob) {
-		return err // the push reports missing references
+		// If the blob is gone, err is nil. The push of the manifest then reports the missing blob.
+		return err
 	}
 	claim, err := u.db.Claim(ctx, u.request.Repository, db.QuotaItem{Kind: db.ItemBlob, Repository: u.request.Repository, Digest: r.Digest, Size: blob.Size()})
 	if err != nil {
@@ -363,9 +375,9 @@ func (u *undeletion) restoreReference(ctx context.Context, name string, r db.Ref
 	return claim.Confirm(ctx, func(*db.QuotaItem) format.Timestamp { return linked.Timestamp })
 }
 
-// wasInRepository reports whether a repository had a blob when a manifest that refers to the blob
-// was deleted. The check keeps an undelete from exposing a blob that belongs only to other
-// repositories.
+// wasInRepository reports whether the blob r belonged to the repository at the time when a manifest
+// that refers to it was deleted. formerLink is the repository's link record for the blob. The check
+// keeps an undelete from exposing a blob that belongs only to other repositories.
 func wasInRepository(r db.Reference, formerLink *format.Record, manifestDeletedAt format.Timestamp) bool {
 	if formerLink == nil || formerLink.State != format.StateTombstone {
 		return false
@@ -373,13 +385,15 @@ func wasInRepository(r db.Reference, formerLink *format.Record, manifestDeletedA
 	if _, purged := formerLink.Attrs[db.AttrPurged]; purged {
 		return false
 	}
-	// A repository keeps a required blob for as long as it keeps the manifest. An optional blob may
-	// have been removed before the manifest was deleted, so compare the times.
+	// A required blob cannot leave a repository while a manifest refers to it, so it was there when
+	// the manifest was deleted. An optional blob can, so check that its link was not removed before
+	// the manifest was deleted.
 	return !r.Optional || formerLink.Mtime >= manifestDeletedAt
 }
 
-// restoreAttached restores the referrers of a deleted manifest, and the manifests of its attached
-// tags, if they were deleted together with that manifest or later.
+// restoreAttached restores the attachments of the deleted manifest d, whose record is subject.
+// Attachments are referrers, and manifests with an attached tag such as sha256-HEX.sig. An
+// attachment is restored only if it was deleted together with d, or later.
 func (u *undeletion) restoreAttached(ctx context.Context, d digest.Digest, subject *format.Record) error {
 	referrers, err := u.records.List(ctx, db.ReferrersList(u.request.Repository, d))
 	if err != nil {
@@ -436,8 +450,9 @@ func (u *undeletion) tagsDeletedWith(ctx context.Context, d digest.Digest, rec *
 	return tags, nil
 }
 
-// DeletedTags returns the tags that were deleted with a manifest and have not been set again since.
-// It includes attached tags.
+// DeletedTags returns the tags that were deleted together with the manifest d and have not been set
+// again since. The result includes the manifest's attached tags, which are named after its digest,
+// such as sha256-HEX.sig.
 func (s *Store) DeletedTags(ctx context.Context, repository string, d digest.Digest) (names []string, err error) {
 	rec, err := s.records.Read(ctx, db.ManifestKey(repository, d))
 	if err != nil || !db.Restorable(rec) {

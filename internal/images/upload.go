@@ -22,20 +22,26 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// An upload only grows, so the timestamp of its record is derived from its length. The longest
-// version therefore wins in every group and in every repair, without conditional writes. A part
-// that is sent twice has the same bytes, which the final digest check verifies. All of these
-// timestamps are in the past, so they never advance a clock. Mtime holds the real time of the last
-// change.
+// The timestamp of an upload's record is derived from the upload's length instead of the clock. An
+// upload only grows, so the newest version is the longest, and it wins in every group and in every
+// repair without conditional writes. Data that a client sends twice has the same bytes both times,
+// which the final digest check verifies.
+//
+// Read as times, all of these timestamps are in the past, so they never advance a registry's clock.
+// The record's Mtime holds the real time of the last change.
 const (
-	uploadShift                      = 12 // leaves room for renewals between the timestamps of two lengths
+	// An upload's timestamp is its length plus one, shifted left by uploadShift bits. The gap
+	// between two lengths leaves timestamps for renewals, which rewrite the record without adding
+	// data.
+	uploadShift                      = 12
 	uploadEnd       format.Timestamp = 1 << 56
 	uploadCancelled                  = uploadEnd
 	uploadCompleted                  = uploadEnd + format.Stamps
 )
 
-// uploadVersion returns the timestamp of the upload record that replaces base. That is normally ts,
-// which encodes the upload's length or its end.
+// uploadVersion returns the timestamp for the upload record that replaces the record base. The
+// result is normally ts, which the caller has derived from the upload's length, or from the fact
+// that the upload has ended.
 func uploadVersion(base *format.Record, ts format.Timestamp) format.Timestamp {
 	if base != nil && base.Timestamp > uploadCompleted { // base was written by an earlier release
 		return base.Timestamp.Next()
@@ -44,8 +50,9 @@ func uploadVersion(base *format.Record, ts format.Timestamp) format.Timestamp {
 }
 
 // minIdle is the shortest idle time after which a garbage collector might remove an upload. A
-// collector waits for gc.minUploadIdle, but its clock may be up to ten minutes ahead, so minIdle is
-// shorter by a safety margin.
+// collector waits for gc.minUploadIdle by its own clock, which may be up to ten minutes ahead of
+// this process's clock. minIdle is therefore shorter than gc.minUploadIdle by those ten minutes and
+// a safety margin.
 const minIdle = timescale.Hour / 15
 
 // uploadRenewalInterval is how often the record of an upload is renewed while the upload receives
@@ -71,7 +78,8 @@ func (r *renewingReader) Read(b []byte) (int, error) {
 	}
 	if now := r.store.opt.Now(); now.After(r.nextRenewal) && now.Sub(rec.Mtime.Time()) > uploadRenewalInterval {
 		r.nextRenewal = now.Add(uploadRenewalInterval / 5)
-		if renewed, failed := r.store.renewUpload(r.ctx, rec); failed == nil { // errors are reported at the end of the request
+		// A failed renewal is ignored here. Errors are reported at the end of the request.
+		if renewed, failed := r.store.renewUpload(r.ctx, rec); failed == nil {
 			*r.upload = renewed
 		}
 	}
@@ -101,10 +109,11 @@ func (s *Store) renewUpload(ctx context.Context, rec *format.Record) (*format.Re
 	return now, nil
 }
 
-// checkNotEnded returns ErrUploadUnknown if garbage collection ended an idle upload after the
-// caller read the upload's record. Call it only after the blob was registered as a future owner of
-// the upload's content, so that garbage collection keeps the content if it ends the upload after
-// this check.
+// checkNotEnded returns ErrUploadUnknown if garbage collection has removed an idle upload since the
+// caller read the upload's record.
+//
+// The caller must first register the new blob as a future owner of the upload's chunks. If garbage
+// collection removes the upload after this check, it then sees that owner and keeps the chunks.
 func (s *Store) checkNotEnded(ctx context.Context, upload *format.Record) error {
 	if upload == nil || upload.Content.Empty() || upload.Mtime.Time().Add(minIdle).After(s.opt.Now()) {
 		return nil
@@ -341,8 +350,9 @@ func (s *Store) openUpload(ctx context.Context, repository, id string, offset in
 	return s.resume(ctx, rec)
 }
 
-// resume renews an idle upload, so that a collector cannot remove it concurrently. It returns the
-// current record.
+// resume prepares an upload to be continued, and returns its current record. If the upload has been
+// idle for so long that garbage collection might remove it at any moment, resume first marks it as
+// active.
 func (s *Store) resume(ctx context.Context, rec *format.Record) (*format.Record, error) {
 	if rec == nil || rec.Content.Empty() || rec.Mtime.Time().Add(minIdle).After(s.opt.Now()) {
 		return rec, nil
@@ -362,8 +372,9 @@ func (s *Store) writer(ctx context.Context, key string, base *format.Record) *st
 	return s.records.ResumeWriter(ctx, base)
 }
 
-// hasher returns a hash that already covers the content of base. It returns nil if the content must
-// be read again to compute the hash.
+// hasher returns a hash that has already consumed the data stored in the upload record base, by
+// restoring the hash state saved in that record. It returns nil if there is no usable saved state.
+// The caller must then read the data again to compute the hash.
 func (s *Store) hasher(algorithm digest.Algorithm, base *format.Record) (hash.Hash, error) {
 	h := algorithm.Hash()
 	if base == nil || base.Size() == 0 {
@@ -471,7 +482,9 @@ func (s *Store) Finish(ctx context.Context, repository, id string, offset int64,
 // fails, garbage collection removes the upload.
 func (s *Store) endUpload(ctx context.Context, rec *format.Record, b *Blob) {
 	ctx = kv.UseReserve(ctx)
-	if lost := rec.Without(&b.record.Content); !lost.Empty() { // the blob already existed
+	// Discard the uploaded chunks that the blob does not use. There are such chunks if the blob
+	// already existed before this upload.
+	if lost := rec.Without(&b.record.Content); !lost.Empty() {
 		if err := s.records.Discard(ctx, lost, rec.Name, db.BlobKey(b.Digest)); err != nil {
 			return
 		}

@@ -25,12 +25,12 @@ type Usage struct {
 	Partial   bool  // Bytes is too low, because not all manifests were read
 }
 
-// Part is a manifest or blob of a repository.
+// Part is a manifest or a blob that contributes to the size of a repository.
 type Part struct {
 	Digest digest.Digest
 	Size   int64 // in bytes
-	// Orphaned is set if the manifest that this part was found in belongs only to deleted images.
-	// Another manifest may still use the same blob.
+	// Orphaned is set if this is a manifest that belongs only to deleted images, or a blob that was
+	// reached through such a manifest. Another manifest may still use the same blob.
 	Orphaned bool
 }
 
@@ -50,8 +50,8 @@ func (s *Store) Usage(ctx context.Context, repository string, maxManifests int) 
 	return u, err
 }
 
-// partSizes maps the manifests and blobs of live images to their sizes, so that each is counted
-// once.
+// partSizes maps the digests of manifests and blobs to their sizes, so that an object that several
+// images share is counted once. It omits objects that only deleted images use.
 type partSizes map[digest.Digest]int64
 
 func (sizes partSizes) add(p Part) error {
@@ -94,7 +94,8 @@ func (s *Store) EachPartIn(ctx context.Context, repositories []string, f func(in
 	return usages, w.flush(ctx)
 }
 
-// partWalker visits the parts of manifests, and reads the manifests in batches.
+// partWalker calls visit for manifests and for the blobs that they refer to. It queues the
+// manifests, so that their records can be read in batches.
 type partWalker struct {
 	*Store
 	visit func(index int, p Part) error
@@ -113,7 +114,9 @@ type queuedManifest struct {
 	digest     digest.Digest
 }
 
-// add queues up to maxManifests manifests of a repository, and returns the repository's counts.
+// add queues up to maxManifests manifests of a repository to be visited, and flushes the queue
+// whenever it is full. It returns a Usage with the repository's numbers of tags and manifests, but
+// without Bytes.
 func (w *partWalker) add(ctx context.Context, r *walkedRepository, tags *store.List, maxManifests int) (u Usage, err error) {
 	if r.orphans, err = w.findOrphans(ctx, r.name, r.manifests, tags, maxManifests); err != nil {
 		return u, err
@@ -139,7 +142,8 @@ func (w *partWalker) add(ctx context.Context, r *walkedRepository, tags *store.L
 	return u, nil
 }
 
-// flush visits the parts of the queued manifests.
+// flush reads the records of all queued manifests in one batch, and empties the queue. It calls
+// w.visit for each of these manifests, and for each blob that the manifest refers to.
 func (w *partWalker) flush(ctx context.Context) error {
 	keys := make([]string, len(w.queue))
 	for i, m := range w.queue {
@@ -163,8 +167,9 @@ func (w *partWalker) flush(ctx context.Context) error {
 	return nil
 }
 
-// eachPartOf calls f for a manifest, if it exists, and for each of its blobs that the repository
-// has. It returns the children that are manifests.
+// eachPartOf calls f for the manifest d, whose record is rec, and for each blob that the manifest
+// refers to and that the repository has. It does nothing if the manifest does not exist. It does
+// not descend into child manifests, but returns their digests.
 func (s *Store) eachPartOf(
 	ctx context.Context, repository string, d digest.Digest, rec *format.Record, manifests *store.List, f func(Part) error,
 ) ([]digest.Digest, error) {
@@ -184,7 +189,9 @@ func (s *Store) eachPartOf(
 			children = append(children, r.Digest)
 			continue
 		}
-		if r.Child || r.Optional { // the blob may be missing
+		// A manifest is accepted even if such a blob is missing, so count the blob only if the
+		// repository has it.
+		if r.Child || r.Optional {
 			link, err := s.records.Read(ctx, db.LinkKey(repository, r.Digest))
 			if err != nil {
 				return nil, err
@@ -201,8 +208,8 @@ func (s *Store) eachPartOf(
 }
 
 // ImageSize returns the total size of a manifest and of everything that it refers to, directly or
-// indirectly. Each part is counted once, and only if the repository has it. The result is 0 if the
-// manifest does not exist.
+// indirectly. Each manifest or blob is counted once, and only if the repository has it. The result
+// is 0 if the manifest does not exist.
 func (s *Store) ImageSize(ctx context.Context, repository string, d digest.Digest) (int64, error) {
 	manifests, err := s.records.List(ctx, db.ManifestsList(repository))
 	if err != nil {

@@ -12,8 +12,9 @@ import (
 type Change struct {
 	Repository string
 	Deleted    bool // the manifest or the tags were deleted; otherwise they were pushed or restored
-	// Digest is the manifest. It is empty if tags were deleted, because the deletion of a manifest
-	// and of its tags are separate changes.
+	// Digest identifies the manifest that was pushed, restored, or deleted. It is empty if the
+	// change is a deletion of tags. The deletion of a tagged manifest is reported as separate
+	// changes for the tags and for the manifest.
 	Digest    digest.Digest
 	MediaType string   // empty for a deletion
 	Size      int64    // the manifest's size in bytes; 0 for a deletion
@@ -47,8 +48,8 @@ func (s *Store) reportUntagged(ctx context.Context, repository, actor string, ta
 	s.report(ctx, c)
 }
 
-// report reports the manifest and the tags that the request has written. A restoration that finds
-// its work already done reports nothing.
+// report tells the Store's watcher about the manifest and the tags that the request has written. An
+// undelete or other restoration reports nothing if the manifest already existed and no tag was set.
 func (p *put) report(ctx context.Context, existed bool, changes []tagChange) {
 	tags := p.Tags
 	if p.restore != nil {

@@ -20,7 +20,7 @@ type AwaitedBlobs struct {
 	Until time.Time `json:"until"` // when the last of the blobs can be removed
 }
 
-// Add adds a blob of the given size in bytes.
+// Add counts one more blob, which has the given size in bytes and is kept until the given time.
 func (a *AwaitedBlobs) Add(size int64, until time.Time) {
 	a.Bytes += size
 	if until.After(a.Until) {

@@ -23,8 +23,10 @@ type Uses struct {
 // added. A request may be executed an hour after it was sent, and clocks differ by minutes.
 const PendingUseTimeout = 7 * timescale.Hour / 6
 
-// mayStillRefer reports whether a reference may still be written, given that its back-reference was
-// added at ts. rec is the record that the back-reference names.
+// mayStillRefer reports whether a manifest or link that does not exist now may still come to exist,
+// and so refer to an object. rec is the record of that manifest or link, and ts is the time at
+// which it was added to the object's back-references. The result is true if rec can be revived, or
+// if the push that added the back-reference may still write the record.
 func (db *DB) mayStillRefer(rec *format.Record, ts format.Timestamp) bool {
 	return Revivable(rec) || db.pendingUntil(ts).After(db.opt.Now()) && !Superseded(rec, ts)
 }
@@ -85,7 +87,8 @@ func (db *DB) backrefsExcept(ctx context.Context, repository string, d digest.Di
 	return u, tags, nil
 }
 
-// LinkUses searches for a repository that has a blob.
+// LinkUses searches the back-references of the blob d for a repository that has a link to the blob,
+// or may be about to get one.
 func (db *DB) LinkUses(ctx context.Context, d digest.Digest) (Uses, error) {
 	var u Uses
 	list, err := db.records.List(ctx, BlobBackrefList(d))

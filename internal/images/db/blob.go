@@ -19,10 +19,12 @@ func (db *DB) ReadBlob(ctx context.Context, repository string, d digest.Digest) 
 	return both[0], both[1], nil
 }
 
-// Announce adds a repository to the back-references of a blob, and schedules a garbage collection
-// review of the link between the two. It must be called before every write of a link. uploadKey is
-// the key of the upload record that holds the content so far, or "" if the content was written for
-// the blob's own record.
+// Announce tells garbage collection that a repository is about to get a blob. It adds the
+// repository to the blob's back-references, and schedules a later check (a review) of the link
+// between the two. It must be called before every write of a link.
+//
+// uploadKey is the key of the upload record that holds the content so far. It is "" if the content
+// was written directly for the blob's own record.
 func (db *DB) Announce(ctx context.Context, ts format.Timestamp, repository string, d digest.Digest, content format.ContentID, uploadKey string) error {
 	return Concurrently(
 		func() error {

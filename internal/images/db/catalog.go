@@ -44,8 +44,9 @@ func (db *DB) RemoveIfEmpty(ctx context.Context, repository string) error {
 	if empty, err := db.isEmpty(ctx, repository); err != nil || !empty {
 		return err
 	}
+	// Read the catalog just to advance the clock past its entries. The fence (a timestamp marker)
+	// below is then newer than the repository's entry, so a removal with its timestamp wins.
 	if _, err := db.records.List(ctx, CatalogList); err != nil {
-		// Reading the catalog advances the clock past its entries, so that the fence is newer.
 		return err
 	}
 	fence := format.ListEntry{Type: format.ListFence, Timestamp: db.records.Now()}

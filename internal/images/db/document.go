@@ -49,8 +49,8 @@ type Reference struct {
 	MediaType string
 	// Child is set for an entry of an index: a manifest or, in a BuildKit cache, a blob.
 	Child bool
-	// Optional is set if the target of the reference may be missing. If the target exists, it is
-	// kept.
+	// Optional is set if the manifest is valid even without the referenced blob or manifest. If
+	// that object does exist, the reference still keeps it from being garbage collected.
 	Optional bool
 	// RefusedURL is set for a foreign layer whose URLs are not allowed.
 	RefusedURL bool
@@ -88,8 +88,8 @@ type parsed struct {
 	FSLayers      jsontext.Value    `json:"fsLayers"`
 }
 
-// mediaTypeArtifact comes from release candidates of the specification. Some clients have pushed
-// it.
+// mediaTypeArtifact is the media type of artifact manifests, which only release candidates of the
+// OCI image specification define. It is supported because some clients have pushed such manifests.
 const mediaTypeArtifact = "application/vnd.oci.artifact.manifest.v1+json"
 
 // MakeReferencesOptional allows every reference to be missing. A mirror needs this, because it
@@ -279,7 +279,8 @@ func nonDistributable(mediaType string) bool {
 	return mediaType == MediaTypeDockerForeign || strings.HasPrefix(mediaType, "application/vnd.oci.image.layer.nondistributable.v1.")
 }
 
-// optional reports whether the target of a descriptor may be missing.
+// optional reports whether a manifest is accepted even if the blob or manifest that d describes is
+// missing. child is true if d is an entry of an index.
 func (v *Validation) optional(d *v1.Descriptor, child bool) bool {
 	switch {
 	case v.Disabled:

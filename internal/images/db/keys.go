@@ -80,7 +80,8 @@ func PackDigest(d digest.Digest) string {
 	return "\x00" + string(d) // an algorithm that another package registered
 }
 
-// UnpackDigest reverses PackDigest.
+// UnpackDigest converts the compact binary form in which lists store a digest (see PackDigest) back
+// into a digest.
 func UnpackDigest(s string) (digest.Digest, error) {
 	if s != "" && s[0] == 0 {
 		d := digest.Digest(s[1:])
@@ -146,8 +147,8 @@ func PulledList(repo string) string { return "pulled:" + repo }
 const PulledPrecision = 24 * time.Hour
 
 // MirroredList is the key of the list of all manifests and blobs that were fetched from upstream
-// registries, with their sizes. Entries are named by QuotaItem.Entry. A manifest's entry has the
-// timestamp of its last pull.
+// registries, with their sizes. QuotaItem.Entry returns the name of each entry. The timestamp of a
+// manifest's entry is the time of the manifest's last pull.
 const MirroredList = "mirrored:"
 
 func RemovalKey(repository string) string { return "removal:" + repository }

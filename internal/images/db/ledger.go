@@ -47,11 +47,13 @@ const (
 	ItemTag      itemKind = 't'
 )
 
-// ClaimSeparator separates the name of an item from the ID of a claim.
+// ClaimSeparator is used in the ledger entry of a quota reservation (a Claim). It separates the
+// name of the blob, manifest, or tag from the ID of the reservation.
 const ClaimSeparator = "\x00"
 
-// Entry returns the name of the item's ledger entry. It begins with the digest, so that the entries
-// of a blob in several repositories are adjacent.
+// Entry returns the name under which a quota ledger lists this blob, manifest, or tag. For a blob
+// or manifest, the digest comes before the repository, so that the entries of the same blob in
+// several repositories sort next to each other.
 func (i *QuotaItem) Entry() string {
 	name := []byte{byte(i.Kind)}
 	if i.Kind == ItemTag {
@@ -62,8 +64,9 @@ func (i *QuotaItem) Entry() string {
 	return string(append(append(name, d...), i.Repository...))
 }
 
-// CountKey returns the prefix of an entry's name that identifies the item. Entries with the same
-// prefix are counted only once.
+// CountKey returns the part of a ledger entry's name that identifies the blob, manifest, or tag. It
+// omits the ID of a claim and, for a blob or manifest, the repository. Entries with the same key
+// count only once towards a quota.
 func CountKey(name string) string {
 	if name == "" || itemKind(name[0]) == ItemTag {
 		name, _, _ = strings.Cut(name, ClaimSeparator)
@@ -73,8 +76,9 @@ func CountKey(name string) string {
 	return name[:min(len(name), 1+max(n, 0)+int(min(size, 256)))]
 }
 
-// ParseItem parses the name of a ledger entry. If the entry is a claim, the result claim is its ID;
-// otherwise it is "".
+// ParseItem parses the name of a quota ledger entry, and returns the blob, manifest, or tag that
+// the entry counts. If the entry is only a reservation (a Claim), ParseItem also returns the
+// claim's ID. For any other entry, that ID is "".
 func ParseItem(name string) (i QuotaItem, claim string, ok bool) {
 	if name == "" {
 		return i, "", false
@@ -104,7 +108,8 @@ func LedgerList(s *policy.Scope) string {
 	return "ledger:" + s.String()
 }
 
-// ClaimID returns the ID of the claim that an entry belongs to, or "".
+// ClaimID returns the ID of the quota reservation (Claim) in the name of a ledger entry, or "" if
+// the entry is not a reservation.
 func ClaimID(name string) string {
 	_, id, _ := strings.Cut(name[min(len(name), len(CountKey(name))):], ClaimSeparator)
 	if itemKind(name[0]) == ItemTag {
@@ -143,8 +148,9 @@ func Count(list *store.List, includeClaim func(name, claim string) bool) (sum Ta
 	return sum
 }
 
-// Claim reserves space for items in the ledgers of all scopes that contain them. A nil Claim is
-// valid: the repository has no quota.
+// Claim is a reservation of quota for blobs, manifests, or tags that are about to be written. It is
+// recorded in the ledger of each quota scope that covers their repository. A nil Claim is valid,
+// and means that the repository has no quota.
 type Claim struct {
 	db     *DB
 	scopes []policy.Scope
@@ -157,13 +163,15 @@ const (
 	// claimTries is the number of attempts to reserve quota. Retrying helps when the quota is only
 	// briefly filled by competing claims that will themselves be refused.
 	claimTries = 6
-	// ClaimTTL is how long a claim stays valid if its item has not been written. The time is long
-	// because a request may be executed an hour late.
+	// ClaimTTL is how long a claim keeps its quota reserved if the blob, manifest, or tag has not
+	// been written. The time is long because the storage may execute a delayed write up to an hour
+	// after it was sent.
 	ClaimTTL = 2 * timescale.Hour
 )
 
-// Claim reserves space for items. It fails with *PolicyError if that would exceed a quota. The
-// caller must later call Confirm or Withdraw on the result.
+// Claim reserves quota for blobs, manifests, or tags that are about to be written to a repository.
+// It fails with *PolicyError if that would exceed a quota. The caller must later call Confirm or
+// Withdraw on the result.
 func (db *DB) Claim(ctx context.Context, repository string, items ...QuotaItem) (*Claim, error) {
 	scopes := db.Rules().Scopes(repository)
 	if len(scopes) == 0 {
@@ -192,7 +200,8 @@ func (db *DB) Claim(ctx context.Context, repository string, items ...QuotaItem) 
 	return nil, db.quotaError(ctx, refused)
 }
 
-// reserve appends the claims to the ledgers and checks the quotas.
+// reserve appends the claim to the ledger of each quota scope, and then checks that scope's quotas.
+// It returns a *refusal if a quota is exceeded. try is the number of earlier attempts.
 func (c *Claim) reserve(ctx context.Context, try int) error {
 	s := c.db
 	for i := range c.scopes {
@@ -227,7 +236,8 @@ func (c *Claim) reserve(ctx context.Context, try int) error {
 	return nil
 }
 
-// checkQuota returns the quota that a claim exceeds, or nil.
+// checkQuota reads the ledger of a scope, to which the claim has already been added. It returns a
+// refusal if the claim exceeds one of the scope's quotas, and nil if the claim fits.
 func (c *Claim) checkQuota(ctx context.Context, scope *policy.Scope) (*refusal, error) {
 	list, err := c.db.records.List(ctx, LedgerList(scope))
 	if err != nil {
@@ -237,9 +247,10 @@ func (c *Claim) checkQuota(ctx context.Context, scope *policy.Scope) (*refusal, 
 	if scope.Exceeded(all.Bytes, all.Tags) == nil {
 		return nil, nil
 	}
-	// If another request has claimed an item but not yet written it, treat the item as new for this
-	// request too. Otherwise, two requests that set the same new tag would each rely on the other
-	// request's claim.
+	// Compute the usage before this claim without any entry for the claimed items, even if another
+	// request has claimed the same items. The items then count as growth caused by this request.
+	// Otherwise, two requests that set the same new tag would each see the tag as already counted,
+	// and both would pass the quota.
 	mine := make(map[string]bool, len(c.Items))
 	for _, t := range c.Items {
 		mine[CountKey(t.Entry())] = true
@@ -264,7 +275,7 @@ func (c *Claim) checkQuota(ctx context.Context, scope *policy.Scope) (*refusal, 
 	return &refusal{scope: scope, quota: quota, used: others, wanted: all, definitive: alone}, nil
 }
 
-// Withdraw removes the claim from the ledgers.
+// Withdraw releases the quota that the claim has reserved, by removing the claim's ledger entries.
 func (c *Claim) Withdraw(ctx context.Context) error {
 	if c == nil {
 		return nil
@@ -281,8 +292,9 @@ func (c *Claim) Withdraw(ctx context.Context) error {
 	return nil
 }
 
-// Confirm replaces the claim by the entries of its items. recordTimestamp must return 0 for an item
-// whose record does not exist.
+// Confirm replaces the reservation with permanent ledger entries for the blobs, manifests, and tags
+// that were written. recordTimestamp must return the timestamp of an item's record, or 0 if the
+// record does not exist. In the latter case, the item's reservation is simply released.
 func (c *Claim) Confirm(ctx context.Context, recordTimestamp func(t *QuotaItem) format.Timestamp) error {
 	if c == nil {
 		return nil
@@ -311,8 +323,9 @@ func newestFirst(entries []format.ListEntry) {
 	slices.SortStableFunc(entries, func(a, b format.ListEntry) int { return cmp.Compare(b.Timestamp, a.Timestamp) })
 }
 
-// RemoveFromLedgers removes an item from the ledgers after its record was removed. ts is the
-// timestamp of that record.
+// RemoveFromLedgers removes a blob, manifest, or tag from the quota ledgers, so that it no longer
+// counts towards a quota. It is called after the object's record was removed. ts is the timestamp
+// of that record.
 func (db *DB) RemoveFromLedgers(ctx context.Context, t QuotaItem, ts format.Timestamp) error {
 	for _, scope := range db.Rules().Scopes(t.Repository) {
 		if err := db.records.Append(ctx, LedgerList(&scope), format.Drop(t.Entry(), ts)); err != nil {
@@ -331,7 +344,7 @@ func (db *DB) LedgerAppends(repository string, entries []format.ListEntry) (appe
 	return appends
 }
 
-// String returns the name of the item for messages.
+// String returns the name of the blob, manifest, or tag, for use in messages.
 func (i *QuotaItem) String() string {
 	if i.Kind == ItemTag {
 		return i.Repository + ":" + i.Tag

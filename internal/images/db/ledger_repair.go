@@ -14,12 +14,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// LedgerRepositoryPrefix is the first byte of a marker entry in a ledger. The marker says that all
-// items of one repository have been added to the ledger.
+// LedgerRepositoryPrefix is the first byte of a marker entry in a quota ledger. The marker says
+// that the blobs, manifests, and tags of one repository have all been added to the ledger.
 const LedgerRepositoryPrefix = 'r'
 
-// OpenLedger backfills a ledger with the items that were pushed before the quota existed or while
-// the quota was disabled. Only the first claim after such a change has to wait for the backfill.
+// OpenLedger backfills a quota's ledger with the blobs, manifests, and tags that were pushed before
+// the quota existed or while the quota was disabled. Only the first push after the quota was added
+// or enabled has to wait for the backfill.
 func (db *DB) OpenLedger(ctx context.Context, scope *policy.Scope) error {
 	since := format.Timestamp(db.quotasSince.Load())
 	list, err := db.records.List(ctx, LedgerList(scope))
@@ -157,8 +158,9 @@ func (r *reconcileLimiter) begin(list string, now time.Time) bool {
 
 const maxReconciled = 10_000
 
-// Reconcile removes from a ledger the entries whose items no longer exist. It does nothing if the
-// ledger was reconciled a moment ago.
+// Reconcile corrects a quota ledger that overcounts, by removing the entries of blobs, manifests,
+// and tags that no longer exist. It does nothing if this process has reconciled the ledger within
+// the last reconcileInterval.
 func (db *DB) Reconcile(ctx context.Context, scope *policy.Scope) error {
 	if !db.reconciled.begin(LedgerList(scope), db.opt.Now()) {
 		return nil
@@ -184,8 +186,9 @@ func (db *DB) Reconcile(ctx context.Context, scope *policy.Scope) error {
 	return errors.Join(g.Wait(), context.Cause(ctx))
 }
 
-// LedgerCorrection returns the list entries that correct the ledger entry e, if e's item is missing
-// or its claim has expired. It returns no entries if e is valid.
+// LedgerCorrection checks the entry e of a quota ledger, and returns the list entries that correct
+// it. An entry needs a correction if its blob, manifest, or tag does not exist, or if it is a
+// reservation (a claim) that has expired. The result is empty if e is valid.
 func (db *DB) LedgerCorrection(ctx context.Context, e *format.ListEntry) (changes []format.ListEntry, err error) {
 	t, id, ok := ParseItem(e.Name)
 	young := e.Timestamp.Time().Add(ClaimTTL).After(db.opt.Now())
@@ -209,8 +212,9 @@ func (db *DB) LedgerCorrection(ctx context.Context, e *format.ListEntry) (change
 	return changes, nil
 }
 
-// ItemExists reports whether an item exists or can be revived. It also returns the timestamp of the
-// item's record, or 0.
+// ItemExists reports whether a blob, manifest, or tag exists. An object that is only marked for
+// deletion counts as existing, because a push can revive it. ItemExists also returns the timestamp
+// of the object's record, or 0 if there is no record.
 func (db *DB) ItemExists(ctx context.Context, t *QuotaItem) (format.Timestamp, bool, error) {
 	rec, err := db.records.Read(ctx, t.Key())
 	if err != nil || rec == nil {
@@ -219,7 +223,8 @@ func (db *DB) ItemExists(ctx context.Context, t *QuotaItem) (format.Timestamp, b
 	return rec.Timestamp, Visible(rec) || Revivable(rec), nil
 }
 
-// Key returns the key of the item's record.
+// Key returns the key of the record that shows whether the item exists: the record of the manifest
+// or tag, or for a blob, its link to the repository.
 func (i *QuotaItem) Key() string {
 	switch i.Kind {
 	case ItemManifest:

@@ -64,8 +64,9 @@ func (db *DB) Document(ctx context.Context, d digest.Digest, rec *format.Record)
 	return doc, err
 }
 
-// AllowMissing marks as optional the references that a stored manifest is allowed to lack. These
-// are all references of a mirrored manifest, and the children listed in Absent.
+// AllowMissing marks as optional those references in doc that the stored manifest m is allowed to
+// lack. If m was mirrored from an upstream registry, all references are optional. Otherwise,
+// AllowMissing marks the children that were already missing when m was imported (m.Absent).
 func (m *Manifest) AllowMissing(doc *Document) {
 	if m.Origin != "" {
 		doc.MakeReferencesOptional()
@@ -109,7 +110,8 @@ type ManifestAttr struct {
 	Absent []digest.Digest `json:"x,omitempty"`
 }
 
-// DescribeManifest returns a manifest without its content.
+// DescribeManifest decodes the metadata in a manifest's record. It does not read the manifest's
+// content, so the field Content of the result is nil.
 func DescribeManifest(d digest.Digest, rec *format.Record) (*Manifest, error) {
 	var a ManifestAttr
 	if err := json.Unmarshal(rec.Attrs[AttrManifest], &a); err != nil {
@@ -132,7 +134,8 @@ func WasMirrored(rec *format.Record) bool {
 	return rec.Attrs[AttrMirrored] != nil || json.Unmarshal(rec.Attrs[AttrManifest], &a) == nil && a.Origin != ""
 }
 
-// Tombstone returns the tombstone that permanently removes a record.
+// Tombstone returns the tombstone that permanently removes the version rec of a record. It does not
+// write the tombstone.
 func Tombstone(rec *format.Record, now format.Timestamp) *format.Record {
 	gone := &format.Record{State: format.StateTombstone, Timestamp: rec.Timestamp.Step(StepRemoved), Mtime: now, Name: rec.Name}
 	if WasMirrored(rec) {

@@ -11,7 +11,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// refusal describes a claim that exceeds a quota.
+// refusal describes a request for space (a Claim) that was refused because it exceeds a quota.
 type refusal struct {
 	scope        *policy.Scope
 	quota        *policy.Quota
@@ -44,11 +44,13 @@ func (db *DB) spaceRemedy(ctx context.Context, r *refusal) string {
 		return raise
 	}
 	awaited, err := db.awaitedIn(ctx, r.scope)
-	if err != nil || awaited.Bytes == 0 { // the refusal is valid without this detail
+	if err != nil || awaited.Bytes == 0 {
+		// If the lookup failed, give the general advice, without mentioning unfinished pushes.
 		return remove
 	}
 	sooner := remove
-	if awaited.Bytes+needed > r.quota.Bytes { // deleting all images would not be enough
+	if awaited.Bytes+needed > r.quota.Bytes {
+		// Even after deleting all images, the unfinished pushes would leave too little room.
 		sooner = raise
 	}
 	return fmt.Sprintf("%s belong to unfinished pushes: to remove them, wait until %s and %s; to make room sooner, %s",

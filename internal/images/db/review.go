@@ -31,8 +31,9 @@ type Review struct {
 	// instead.
 	Name   string
 	Digest digest.Digest
-	// Content identifies the content that was uploaded for the blob in a ReviewLink. That content
-	// is discarded if the blob's record refers to other content.
+	// Content is set in a ReviewLink, and identifies the chunks that the push of the blob has
+	// uploaded. Garbage collection discards these chunks if the blob's record refers to other
+	// content.
 	Content format.ContentID
 }
 
@@ -47,19 +48,20 @@ const (
 	ReviewRemoval  ReviewKind = 'r' // the removal of a repository
 )
 
-// ReviewShards is the number of lists that the reviews of one hour are split into, which spreads
-// them over the nodes of a group.
+// ReviewShards is the number of lists into which the scheduled garbage collection checks (reviews)
+// of one hour are split. Splitting spreads the checks over the nodes of a group.
 const ReviewShards = 8
 
-// ReviewList returns the key of one shard of the reviews that are due in the given hour. Hours are
-// counted from the Unix epoch.
+// ReviewList returns the key of one shard of the list of garbage collection checks (reviews) that
+// are due in the given hour. Hours are counted from the Unix epoch.
 func ReviewList(hour int64, shard int) string {
 	key := append(make([]byte, 0, 32), "review:"...) // one allocation, because a scan builds thousands of keys
 	key = append(strconv.AppendInt(key, hour, 10), ':')
 	return string(strconv.AppendInt(key, int64(shard), 10))
 }
 
-// ReviewLists returns the keys of all shards of the reviews that are due in the given hour.
+// ReviewLists returns the keys of all shards of the list of garbage collection checks (reviews)
+// that are due in the given hour.
 func ReviewLists(hour int64) []string {
 	lists := make([]string, ReviewShards)
 	for shard := range lists {
@@ -87,7 +89,8 @@ func PackOptionalDigest(d digest.Digest) string {
 	return PackDigest(d)
 }
 
-// ScheduleReviews schedules reviews for the end of the grace period.
+// ScheduleReviews makes garbage collection examine the objects that the reviews name, after the
+// grace period has passed. ts is the timestamp for the list entries that hold the reviews.
 func (db *DB) ScheduleReviews(ctx context.Context, ts format.Timestamp, reviews ...Review) error {
 	if len(reviews) == 0 {
 		return nil
@@ -95,7 +98,8 @@ func (db *DB) ScheduleReviews(ctx context.Context, ts format.Timestamp, reviews 
 	return db.records.AppendAll(ctx, db.ReviewEntries(ts, reviews...))
 }
 
-// ReviewEntries returns the list entries that ScheduleReviews would append for one or more reviews.
+// ReviewEntries returns the list entries that schedule one or more garbage collection checks
+// (reviews), so that the caller can write them together with other entries.
 func (db *DB) ReviewEntries(ts format.Timestamp, reviews ...Review) store.Entries {
 	entries := make([]format.ListEntry, 0, len(reviews))
 	for i := range reviews {
@@ -109,12 +113,14 @@ func (db *DB) ReviewEntries(ts format.Timestamp, reviews ...Review) store.Entrie
 // HourOf returns the number of hours from 1970 to t.
 func HourOf(t time.Time) int64 { return format.TrashHour(format.Timestamp(t.UnixNano())) }
 
-// NextReviewHour returns the hour in which a review is due if it is scheduled now.
+// NextReviewHour returns the hour, counted from the Unix epoch, in which garbage collection runs a
+// check (a review) that is scheduled now. That is the first full hour after the grace period.
 func (db *DB) NextReviewHour() int64 {
 	return HourOf(db.opt.Now().Add(db.opt.Grace)) + 1
 }
 
-// ParseReview parses the result of Encode. ok is false for anything else.
+// ParseReview decodes a Review from the name of its list entry, which Review.Encode produces. ok is
+// false for any other string.
 func ParseReview(s string) (c Review, ok bool) {
 	if s == "" {
 		return c, false
@@ -151,9 +157,10 @@ func ParseReview(s string) (c Review, ok bool) {
 	return c, true
 }
 
-// CurrentReviewList corrects the key of a review list that was written with a clock that ran ahead.
-// If the list is due later than any valid list, the result is the key of the list that currently
-// receives new reviews. Otherwise, the key is returned unchanged.
+// CurrentReviewList corrects the key of an hourly list of scheduled garbage collection checks
+// (reviews), if the key was computed with a clock that ran ahead. If the list is due later than any
+// correct clock could have chosen, the result is the key of the list that currently receives new
+// reviews. Otherwise, the key is returned unchanged.
 func CurrentReviewList(list string, now time.Time, grace time.Duration) string {
 	rest, ok := strings.CutPrefix(list, "review:")
 	if !ok {
@@ -169,7 +176,8 @@ func CurrentReviewList(list string, now time.Time, grace time.Duration) string {
 	return ReviewList(due, n)
 }
 
-// MaxReviewDelay is the longest delay with which a review may be added to its list. It covers three
-// causes: a request may be executed an hour after it was sent, clocks differ by minutes, and a
-// single step may take a long time.
+// MaxReviewDelay is the longest time that can pass between choosing the hourly list for a review (a
+// scheduled garbage collection check) and the review's arrival in that list. It covers three
+// causes: the storage may execute a request an hour after it was sent, clocks differ by minutes,
+// and a single step may take a long time.
 const MaxReviewDelay = 3 * timescale.Hour

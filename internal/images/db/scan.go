@@ -18,8 +18,8 @@ func ScanKey(repository string, d digest.Digest) string {
 // timestamp of the last attempt. If that attempt failed, the entry's value is the reason.
 func ScansList(repository string) string { return "scans:" + repository }
 
-// FixesList is the key of the list of vulnerabilities for which a scan has reported a fix. An entry
-// has the timestamp of the first such report.
+// FixesList is the key of the list of vulnerabilities that have a fix, according to a scan. An
+// entry's timestamp is the time at which a scan first reported the fix.
 const FixesList = "fixes:"
 
 // ScanningKey is the key of the record that the first scan writes. Its Mtime is when scanning

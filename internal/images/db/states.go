@@ -28,19 +28,22 @@ func (db *DB) RestorableUntil(rec *format.Record) time.Time {
 // Different states of a record need different offsets, because a late write with the same timestamp
 // would replace the record.
 const (
-	// Offset 1 marks a quarantined version; see package store.
+	// Offset 1 is reserved for package store, which uses it to quarantine a damaged version.
 	StepDeleting  = 2
-	StepUntagged  = 2 // a tag was deleted, but not with its manifest
+	StepUntagged  = 2 // a tag was deleted by itself, rather than together with its manifest
 	StepCondemned = 3
 	StepDeleted   = 4
 	StepRemoved   = 5
-	StepPurged    = 6 // a tombstone was purged after the removal
+	StepPurged    = 6 // a purge has marked the tombstone of a record that was already removed
 )
 
 // Superseded reports whether a back-reference with the timestamp ts is permanently obsolete. r is
-// the record that the back-reference names. If r was deleted with a newer timestamp, any write with
-// the timestamp ts that is still in flight loses to that deletion. Wall-clock time cannot decide
-// this, because a registry with a slow clock may add a back-reference after the deletion.
+// the record that the back-reference names, such as the referring manifest. The back-reference is
+// obsolete if r was deleted with a timestamp newer than ts: the write that the back-reference
+// announced has the timestamp ts, so it loses to the deletion even if it is still in flight.
+//
+// The test compares timestamps rather than wall-clock times, because a registry with a slow clock
+// may add such a back-reference after the deletion has happened.
 func Superseded(r *format.Record, ts format.Timestamp) bool {
 	return r != nil && !Visible(r) && r.Timestamp > ts
 }
@@ -79,7 +82,8 @@ func (db *DB) Link(ctx context.Context, repository string, d digest.Digest, oldL
 	return linked, db.records.Write(ctx, linked)
 }
 
-// nextLink returns the link record that replaces oldLink, which must not be visible (see Visible).
+// nextLink returns a new record that links the blob d to a repository. It replaces oldLink, which
+// must be nil, deleted, or marked for deletion. A link that was only marked keeps its attributes.
 func (db *DB) nextLink(repository string, d digest.Digest, oldLink *format.Record, actor string) *format.Record {
 	linked := NewLink(repository, d, db.records.Now(), actor)
 	if Revivable(oldLink) {
@@ -120,9 +124,10 @@ func (db *DB) KeepBlob(ctx context.Context, lastRead *format.Record) (*format.Re
 	return nil, fmt.Errorf("%s: %w", lastRead.Name, ErrConflict)
 }
 
-// StoreBlob is like KeepBlob, but writes a new record with the given content if the blob does not
-// exist. Of several concurrent pushes, the last writer wins, and garbage collection removes the
-// content of the losers (see package store).
+// StoreBlob returns the current record of a blob. It revives a blob that is marked for deletion,
+// and writes a new record with the given content if the blob does not exist or is evicted. old is
+// the record that the caller has read. Of several concurrent pushes, the last writer wins, and
+// garbage collection removes the content of the others.
 func (db *DB) StoreBlob(ctx context.Context, d digest.Digest, old *format.Record, content format.Content, inline []byte) (*format.Record, error) {
 	rec, isNew, err := db.blobVersion(ctx, d, old, content, inline)
 	if err != nil || !isNew {
@@ -131,8 +136,9 @@ func (db *DB) StoreBlob(ctx context.Context, d digest.Digest, old *format.Record
 	return rec, db.records.Write(ctx, rec)
 }
 
-// StoreAndLink combines StoreBlob and Link in one step. oldBlob and oldLink are the records that
-// the caller has read.
+// StoreAndLink stores a blob, as StoreBlob does, and makes it readable in a repository, as Link
+// does. It writes both records with one request. oldBlob and oldLink are the records that the
+// caller has read.
 func (db *DB) StoreAndLink(
 	ctx context.Context, repository string, d digest.Digest, oldBlob, oldLink *format.Record, content format.Content, inline []byte, actor string,
 ) (blob, link *format.Record, err error) {
@@ -185,7 +191,8 @@ func (db *DB) SetState(ctx context.Context, old *format.Record, state format.Sta
 	return next, db.records.Write(ctx, next)
 }
 
-// WithState returns the record that SetState writes.
+// WithState returns a copy of the record old with the given state, without writing it. The copy's
+// timestamp is the version's timestamp plus offset, and its Mtime is the current time.
 func (db *DB) WithState(old *format.Record, state format.State, offset format.Timestamp) *format.Record {
 	next := *old
 	next.State = state

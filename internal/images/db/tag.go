@@ -28,21 +28,23 @@ func DeletedVersion(deleted *format.Record) format.Timestamp {
 type Tag struct {
 	Name string
 	TagChange
-	// History lists earlier states, newest first, up to MaxHistory. If two registries set a tag at
-	// the same moment, one of the two may be missing.
+	// History lists up to MaxHistory earlier states, newest first. If two registries set the tag at
+	// the same moment, the history may lack the change that was overwritten.
 	History []TagChange
 
 	Record *format.Record
 	rule   int // the version of the timestamp rule that the tag's writer followed
 }
 
-// TagChange is a state of a tag. Digest is "" if the tag was deleted.
+// TagChange is one entry in a tag's history: the tag was set to Digest, or was deleted if Digest is
+// "".
 type TagChange struct {
 	Digest digest.Digest `json:"d,omitempty"`
 	Set    time.Time     `json:"t"`
 	By     string        `json:"b,omitempty"` // who set or deleted it; "" if unknown
 	With   digest.Digest `json:"w,omitempty"` // the manifest whose deletion deleted the tag
-	// Undeleted is true if an undelete set the tag. Earlier releases set By to ByUndelete instead.
+	// Undeleted is true if an undelete set the tag. Earlier releases did not have this field, and
+	// marked an undelete by setting By to ByUndelete.
 	Undeleted bool `json:"u,omitempty"`
 	// Version is set if the tag was deleted together with the manifest With. It is the timestamp of
 	// the version of that manifest that was deleted.
@@ -63,19 +65,21 @@ type tagValue struct {
 	Rule int `json:"r,omitempty"`
 }
 
-// rule is the value of tagValue.Rule that this release writes. It stands for the rule that a value
-// gets a new timestamp only when a client writes it.
+// rule is the version of the timestamp rules that this release follows, and writes to
+// tagValue.Rule. In version 1, a value gets a new timestamp only when a client writes it.
 const rule = 1
 
 // ByUndelete is the user name that the undelete command records in a tag's history.
 const ByUndelete = "(undelete)"
 
 // SetBefore returns the time at which a deleted tag was last pointed at the manifest d, according
-// to the tag's history. It returns zero if the time is unknown. An undelete of the tag is ignored.
+// to the tag's history. It returns zero if the time is unknown. Restoring the deleted tag with an
+// undelete does not count as setting it.
 func (t *Tag) SetBefore(d digest.Digest) time.Time { return lastSet(t.History, d).Set }
 
-// Pusher returns the user who pointed the tag at its manifest, or "" if unknown. An undelete of the
-// tag is ignored.
+// Pusher returns the user who pointed the tag at its current manifest, or "" if that user is
+// unknown. If the tag was deleted and then undeleted, the result is still the user who originally
+// set it.
 func (t *Tag) Pusher() string {
 	return lastSet(append([]TagChange{t.TagChange}, t.History...), t.Digest).By
 }
@@ -92,9 +96,9 @@ func lastSet(states []TagChange, d digest.Digest) TagChange {
 	return TagChange{}
 }
 
-// TagEntryValue encodes the time at which a tag was set as the value of its list entry. The value
-// is needed when the entry's own timestamp is different from that time, for example after a
-// conditional write or an undelete.
+// TagEntryValue returns the bytes to store in the Value field of a tag's list entry. They encode
+// set, the time at which the tag was set. That time must be stored when it differs from the entry's
+// own timestamp, for example after a conditional write or an undelete.
 func TagEntryValue(set time.Time) []byte {
 	if set.IsZero() {
 		return nil
@@ -127,12 +131,13 @@ func TagSet(e format.ListEntry) time.Time {
 	return e.Timestamp.Time()
 }
 
-// LastPush returns the time at which a tag was last pushed with the manifest that it points to, or
-// zero if that is unknown.
+// LastPush returns the time at which a tag was last pushed with the manifest in state, or zero if
+// that time is unknown.
 //
-// Pushing the same manifest again changes neither the tag nor its history, but like every push it
-// first renews the tag's back-reference to the manifest. An undelete renews the back-reference too,
-// and stores the time of the last real push as the value of the back-reference's entry.
+// The tag's history cannot provide this time, because pushing the same manifest again changes
+// neither the tag nor its history. However, every push renews the tag's entry in the manifest's
+// back-references, so LastPush reads that entry. An undelete also renews the entry, but stores the
+// time of the last real push in the entry's Value field.
 func (db *DB) LastPush(ctx context.Context, repository, tag string, state TagChange) (time.Time, error) {
 	backrefs, err := db.records.List(ctx, BackrefList(repository, state.Digest))
 	if err != nil {
@@ -188,13 +193,14 @@ func (db *DB) WarnOfOldRegistry(t *Tag) {
 	}
 }
 
-// ChangedRecord returns the record of the tag t after the change c. A change without a digest
-// deletes the tag.
+// ChangedRecord returns the record that stores c as the new state of the tag t, and moves the
+// previous state into the history. If c has no digest, the record is a tombstone, which deletes the
+// tag. version is the record's timestamp, and changedAt is the time of the change.
 func (t *Tag) ChangedRecord(repository string, c TagChange, version, changedAt format.Timestamp) (*format.Record, error) {
 	c.Set = changedAt.Time()
 	v := tagValue{TagChange: c, Rule: rule}
-	// A tag that was never set has no earlier state, although RemoveTagName may have written a
-	// tombstone for it.
+	// Add the previous state to the history only if the tag has ever been set. Having a record does
+	// not prove that, because RemoveTagName writes a tombstone for a tag whose first push failed.
 	if !t.Set.IsZero() {
 		v.History = append([]TagChange{t.TagChange}, t.History...)
 		v.History = v.History[:min(len(v.History), MaxHistory)]
@@ -219,8 +225,9 @@ func (t *Tag) ChangedSince(earlier *Tag) bool {
 }
 
 // RemoveTagName removes the entry e from the tag list if the tag does not exist, which happens when
-// the push that added the entry crashed or was refused. It writes a tombstone that wins over late
-// writes of that push, but loses to any other push.
+// the push that added the entry crashed or was refused. It first writes a tombstone for the tag,
+// with a timestamp just above the entry's. A delayed write of the failed push therefore cannot
+// create the tag, whereas any newer push can.
 func (db *DB) RemoveTagName(ctx context.Context, repository string, e format.ListEntry) error {
 	t, err := db.ReadTag(ctx, repository, e.Name)
 	if err != nil || t.Digest != "" {

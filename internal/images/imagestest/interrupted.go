@@ -11,8 +11,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Interrupted wraps a registry's storage. After a number of operations, it either runs another
-// registry's action or kills the registry.
+// Interrupted wraps a registry's storage to simulate a race or a crash. After a given number of
+// storage operations, it either runs an action, such as a request to another registry, or makes all
+// further operations fail as if the registry had been killed.
 type Interrupted struct {
 	*MemStore
 	Left atomic.Int64
@@ -49,7 +50,8 @@ func (s *Interrupted) begin() error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.Left.Load() > 0 { // another operation has already triggered the interruption
+	if s.Left.Load() > 0 {
+		// Another operation has already run the action, and has reset the counter.
 		return nil
 	}
 	if s.by == nil {

@@ -201,9 +201,10 @@ func CollectedUntil(t testing.TB, records *store.Records, now time.Time) {
 	}
 }
 
-// StartEpochNow moves timescale.Epoch to the present. Call it from TestMain if no store in the
-// package's tests is older than the test. On a store without cursors, a search for garbage then
-// covers 40 days, and does not get slower every year.
+// StartEpochNow moves timescale.Epoch, the time before which no record can exist, to the present.
+// Call it from TestMain if no store in the package's tests is older than the test. The first
+// garbage collection of a store searches the hourly lists back to that time. After this call, the
+// search covers 40 days, and does not get slower every year.
 func StartEpochNow() { timescale.Epoch = time.Now() }
 
 // Advance moves the clock.
