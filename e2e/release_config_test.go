@@ -162,7 +162,7 @@ func compareCharts(t *testing.T, _ release) observer {
 			file := filepath.Join(t.TempDir(), "values.yaml")
 			require.NoError(t, os.WriteFile(file, []byte(values), 0o600))
 			rendered, err := command(t, []string{"KUBECONFIG=" + filepath.Join(t.TempDir(), "none")},
-				"helm", "template", "registry", filepath.Join(r.source, "deploy", "helm"), "--values", file)
+				"helm", "template", "registry", filepath.Join(r.source, "deploy", "helm"), "--kube-version", "1.31.0", "--values", file)
 			b[name+": renders"] = fmt.Sprint(err == nil)
 			if err != nil {
 				t.Log(err)
