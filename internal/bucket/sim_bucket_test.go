@@ -10,6 +10,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
@@ -90,11 +91,7 @@ func (c simClient) send(ctx context.Context, request string, maxDelay time.Durat
 		due := c.now.Add(time.Duration(c.rand.Int64N(int64(maxDelay))))
 		c.bucket.late = append(c.bucket.late, lateRequest{due, func() { c.logf("late: %s", request); _ = execute() }})
 	}
-	fault := -1
-	if c.faulty && (maxDelay > 0 || c.chance(10)) {
-		fault = c.rand.IntN(40)
-	}
-	switch {
+	switch fault := c.drawFault(maxDelay > 0); {
 	case fault == 0:
 		return errInjected
 	case fault == 1:
@@ -112,6 +109,19 @@ func (c simClient) send(ctx context.Context, request string, maxDelay time.Durat
 		c.pause(ctx, request)
 	}
 	return err
+}
+
+// drawing guards the random source, because a push checks its evicted blobs concurrently.
+var drawing sync.Mutex
+
+// drawFault returns a number below 40 that selects the fault of a request, or -1 for no fault.
+func (c simClient) drawFault(isWrite bool) int {
+	drawing.Lock()
+	defer drawing.Unlock()
+	if c.faulty && (isWrite || c.chance(10)) {
+		return c.rand.IntN(40)
+	}
+	return -1
 }
 
 // These are the longest delays of requests.

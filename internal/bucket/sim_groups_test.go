@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"strings"
 	"sync"
 	"time"
 
@@ -199,7 +200,14 @@ func (g groupsSim) heal() {
 	}
 	g.advance(2 * time.Hour)
 	g.collect(g.r)
-	clear(g.r.doubtUntil)
+	// A refused push can leave a manifest that can be read by its digest, but that no list names.
+	// The backup need not have it. All other doubts end now, but not for earlier snapshots.
+	isUnsettled := func(name string, _ digest.Digest) bool { return g.r.doubtUntil[name] == math.MaxInt }
+	for name, until := range g.r.doubtUntil {
+		if !strings.Contains(name, "@") {
+			g.r.doubtUntil[name] = min(until, len(g.r.log)-1)
+		}
+	}
 	for i := range g.r.processes {
 		g.restart(g.r, i)
 	}
@@ -216,8 +224,11 @@ func (g groupsSim) heal() {
 	require.NoError(g.t, err)
 	disk.log = []contents{g.read(opened)}
 	g.checkPulls(opened, disk.log[0])
-	if !maps.Equal(want, disk.log[0]) {
-		g.failf("new groups have %v instead of %v", disk.log[0], want)
+	got := maps.Clone(disk.log[0])
+	maps.DeleteFunc(got, isUnsettled)
+	maps.DeleteFunc(want, isUnsettled)
+	if !maps.Equal(want, got) {
+		g.failf("new groups have %v instead of %v", got, want)
 	}
 	status, err = g.sync(g.start(disk))
 	if err != nil || status.State != bucket.StateInSync {
