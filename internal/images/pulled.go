@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -22,6 +23,7 @@ const maxPulled = 50_000
 type pulls struct {
 	mu      sync.Mutex
 	waiting map[string]map[digest.Digest]bool // the pulled manifests, by repository
+	writing map[string]map[digest.Digest]bool // the pulls that StorePulls has taken from waiting
 	n       int
 	storing bool
 }
@@ -66,10 +68,11 @@ func (s *Store) StorePulls(ctx context.Context) error {
 	p.mu.Lock()
 	waiting := p.waiting
 	p.waiting, p.n = nil, 0
+	p.writing = waiting
 	p.mu.Unlock()
 	var errs []error
 	for repository, digests := range waiting {
-		if err := s.storePullsOf(ctx, repository, digests); err != nil {
+		if err := s.storePullsOf(ctx, repository, maps.Clone(digests)); err != nil {
 			errs = append(errs, err)
 			for d := range digests {
 				s.Pulled(repository, d) // keep the pull for the next attempt
@@ -78,6 +81,7 @@ func (s *Store) StorePulls(ctx context.Context) error {
 	}
 	p.mu.Lock()
 	p.storing = false
+	p.writing = nil
 	p.mu.Unlock()
 	return errors.Join(errs...)
 }
@@ -86,6 +90,11 @@ func (s *Store) StorePulls(ctx context.Context) error {
 // time of its last pull. A returned time may be up to db.PulledPrecision too early. Some of the
 // manifests may have been deleted since.
 func (s *Store) PulledSince(ctx context.Context, repository string, since time.Time) (map[digest.Digest]time.Time, error) {
+	// A pull moves from memory to the list, so memory is read first.
+	s.pulls.mu.Lock()
+	unstored := slices.Collect(maps.Keys(s.pulls.waiting[repository]))
+	unstored = slices.AppendSeq(unstored, maps.Keys(s.pulls.writing[repository]))
+	s.pulls.mu.Unlock()
 	list, err := s.records.List(ctx, db.PulledList(repository))
 	if err != nil {
 		return nil, err
@@ -97,9 +106,7 @@ func (s *Store) PulledSince(ctx context.Context, repository string, since time.T
 		}
 	}
 	now := s.opt.Now()
-	s.pulls.mu.Lock()
-	defer s.pulls.mu.Unlock()
-	for d := range s.pulls.waiting[repository] {
+	for _, d := range unstored {
 		pulled[d] = now
 	}
 	return pulled, nil
