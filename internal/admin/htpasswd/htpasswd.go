@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"time"
+	"unicode/utf8"
 
 	"golang.org/x/crypto/bcrypt"
 
@@ -35,12 +36,14 @@ var (
 
 // userName matches a valid name for a new user. It excludes the characters that have a special
 // meaning in access rules or in an htpasswd file.
-var userName = regexp.MustCompile(`^[\pL\pN][\pL\pN._@+-]{0,63}$`)
+//
+// The length is checked separately, because a counted repetition of \pL takes megabytes.
+var userName = regexp.MustCompile(`^[\pL\pN][\pL\pN._@+-]*$`)
 
 // CheckName returns an error unless a new user can have this name.
 func CheckName(name string) error {
 	switch {
-	case !userName.MatchString(name):
+	case utf8.RuneCountInString(name) > 64 || !userName.MatchString(name):
 		return errors.New("a user name has up to 64 letters, digits, and . _ @ + -, and begins with a letter or a digit")
 	case name == "anonymous" || name == "users":
 		return fmt.Errorf("%q is a reserved word in access rules; choose another name", name)

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
+	"unicode/utf8"
 
 	"github.com/opencontainers/go-digest"
 
@@ -38,11 +39,13 @@ var (
 // namePattern matches valid names of environments. It admits host names and the names of kubectl's
 // contexts. It admits no character that a shell interprets, because operators copy names from the
 // status into commands.
-var namePattern = regexp.MustCompile(`^[\pL\pN][\pL\pN._:@/-]{0,99}$`)
+//
+// The length is checked separately, because a counted repetition of \pL takes megabytes.
+var namePattern = regexp.MustCompile(`^[\pL\pN][\pL\pN._:@/-]*$`)
 
 // CheckName returns an error unless name is a valid name of an environment.
 func CheckName(name string) error {
-	if !namePattern.MatchString(name) {
+	if utf8.RuneCountInString(name) > 100 || !namePattern.MatchString(name) {
 		return fmt.Errorf("%.110q cannot name an environment: begin with a letter or digit, and use up to 100 letters, digits, and the characters . _ : @ / -", name)
 	}
 	return nil
