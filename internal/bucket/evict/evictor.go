@@ -293,7 +293,7 @@ func (e *Evictor) evictBlob(ctx context.Context, d digest.Digest, rec *format.Re
 	}
 	if object == "" {
 		// The backup believed that the bucket has this blob, but there is no usable object. Request
-		// a sync, which lists the bucket anew, and uploads the blob again.
+		// a sync, which lists the bucket again, and uploads the blob.
 		if e.backup.Unpublish(d) {
 			_, err = state.RequestSync(ctx, e.store)
 		}

@@ -177,7 +177,7 @@ func (o object) replaceOrQuarantine(ctx context.Context, damaged bool) (quaranti
 	}
 	o.store.Logger().Error("an evicted blob is quarantined, because its object is missing or damaged; copy the object back and run \"bucket sync\", or push its image again", "object", o.key())
 	// The backup still assumes that the bucket has the object. Request a sync, which lists the
-	// bucket anew, and notices the loss.
+	// bucket again, and notices the loss.
 	_, syncErr := state.RequestSync(ctx, o.store)
 	// Count the blob as lost. While that count is positive, the evictor checks more often whether
 	// lost objects have reappeared.

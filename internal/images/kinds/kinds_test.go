@@ -71,7 +71,7 @@ func TestTableIsConsistent(t *testing.T) {
 	require.Len(t, slices.Compact(slices.Sorted(slices.Values(Names()))), len(Facts()))
 }
 
-// Otherwise, whoever can write to the bucket could add a token to a restore without --tokens.
+// Otherwise, any writer of the bucket could add a token to a restore without --tokens.
 func TestLinesCannotWriteOtherKinds(t *testing.T) {
 	to := Target{Loader: imagestest.NewStore(t, kvtest.NewMem(1), db.Options{}).NewLoader()}
 	forged := &statefile.Line{Record: &statefile.Record{Name: "token:1"}, Entry: &statefile.Entry{List: "tokens:"}}
