@@ -29,8 +29,9 @@ var ErrDamaged = errors.New(`the list of delayed tags is damaged, and may have l
 // 0, and the timestamps of the entries give the order in which the digests were served.
 //
 // Registries that share the storage need no lock. Write appends only the entries that have changed,
-// and gives them the timestamp of the preceding Read. A registry that waits long for upstream
-// between the two calls therefore cannot undo a decision that was stored in the meantime.
+// and gives them the timestamp of the preceding Read. If a registry waits a long time for upstream
+// between Read and Write, its entries are therefore older than any decision that another registry
+// has stored in the meantime, and cannot overwrite that decision.
 type Store struct {
 	records *store.Records
 	last    atomic.Pointer[store.List] // the result of the last successful read
@@ -89,9 +90,9 @@ func (s *Store) list(ctx context.Context) (*store.List, error) {
 	return list, nil
 }
 
-// Write stores next as the new state of a tag. The argument old is the previous state, as returned
-// by Read. Of the digests in next.Served, only next.Current() may be new, because Write stores no
-// other addition to that list.
+// Write stores next as the new state of a tag. old is the previous state, as returned by Read.
+// Write adds at most one served digest, next.Current(), so every other digest in next.Served must
+// already be in old.Served.
 func (s *Store) Write(ctx context.Context, old Stored, next Tag) error {
 	name := func(d digest.Digest) string { return images.Name(old.Repository, old.Name, d) }
 	var entries []format.ListEntry

@@ -25,8 +25,8 @@ const (
 // return a new state, and do not modify the receiver's slices.
 type Tag struct {
 	// Served lists the digests that were served, with the current digest last. If upstream returns
-	// to an earlier digest, the later digests are removed, so a second hijack with the same image
-	// is delayed again.
+	// to an earlier digest, the later digests are removed from the list. If one of them was a
+	// hijacker's image and reappears, it therefore counts as new and must wait for the delay again.
 	Served []digest.Digest
 	// Waiting lists the digests that the tag has had upstream after the current digest, oldest
 	// first.

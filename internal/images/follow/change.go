@@ -12,8 +12,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 )
 
-// change is a difference between a local tag and the same tag at the source, or a revoked
-// signature.
+// change is a pending update of a local repository. It either sets or deletes a tag to match the
+// source, or deletes a signature that the source has revoked.
 type change struct {
 	local *db.Tag         // the local tag, which was read before the source's tag
 	to    images.TagState // the source's tag; its Digest is "" if the source lacks the tag
@@ -75,8 +75,9 @@ func (c *comparison) suspect(ctx context.Context, local *db.Tag, theirs images.T
 	moved, extended := theirs.Digest != "", c.source.extended
 	switch {
 	case local.Undeleted && slices.ContainsFunc(local.History, func(h db.TagChange) bool { return h.By == c.actor }):
-		// The local tag was undeleted, and an operator has since run "follow resume", which allows
-		// the follower to overwrite the tag without a further confirmation.
+		// The local tag was undeleted, and its history shows that the follower has set it before.
+		// The follower leaves an undeleted tag alone until an operator runs "follow resume", so
+		// that command must have been run. No further confirmation is needed.
 		return "", nil
 	case extended && theirs.Changed.Before(c.pushed[local.Name]):
 		if local.By != c.actor {
@@ -115,9 +116,9 @@ func (c *comparison) suspect(ctx context.Context, local *db.Tag, theirs images.T
 }
 
 // isNeededByRunningImage reports whether a tag that the source has deleted must stay, because its
-// image is reported as running. A tag that is attached to a running image, such as a cosign
-// signature, stays only if the source has deleted the signed image too. If the source still has the
-// signed image, it has revoked the signature on purpose.
+// image is reported as running (see package running). If the tag holds a signature or another
+// attachment of a running image, it stays only if the source has deleted that image too. If the
+// source still has the image, it has revoked the signature on purpose, and the tag must go.
 func (c *comparison) isNeededByRunningImage(ctx context.Context, local *db.Tag) (bool, error) {
 	subject := images.AttachedTo(local.Name)
 	c.runningMu.Lock()
@@ -131,12 +132,12 @@ func (c *comparison) isNeededByRunningImage(ctx context.Context, local *db.Tag) 
 
 // apply moves and deletes the tags of a repository as planned in r.changes, except for changes that
 // await an operator's confirmation. Tags that are attached to an image, such as cosign signatures,
-// come last. They are then deleted together with their image, and an undelete restores both.
+// come last. If their image is deleted too, that deletion therefore takes them along, and an
+// undelete of the image restores them.
 //
-// The argument reachable says whether the source can be contacted. If it is false, deletions are
-// postponed, because each deletion must first be verified with the source. The failure of a single
-// change is recorded in r. apply returns an error only if the source is unavailable or ctx has
-// ended.
+// If reachable is false, the source cannot be contacted. Deletions are then postponed, because each
+// deletion must first be verified with the source. The failure of a single change is recorded in r.
+// apply returns an error only if the source is unavailable or ctx has ended.
 func (f *Follower) apply(ctx context.Context, r *repository, reachable bool) (err error) {
 	isAttached := func(c *change) int { return min(1, len(images.AttachedTo(c.reference()))) }
 	slices.SortStableFunc(r.changes, func(a, b *change) int { return isAttached(a) - isAttached(b) })
@@ -144,9 +145,10 @@ func (f *Follower) apply(ctx context.Context, r *repository, reachable bool) (er
 		var failed error
 		switch {
 		case c.held || c.to.Digest == "" && !f.opt.Deletions:
-			// Do not apply the change, but keep it in r.changes. A deletion that an operator has
-			// confirmed also stays there if Options.Deletions is off. If it were removed,
-			// Follower.admit would forget the confirmation, and the operator would be asked again.
+			// The change is held back, or is a deletion while Options.Deletions is off. Do not
+			// apply it, but keep it in r.changes. An operator may already have confirmed the
+			// deletion, and Follower.admit forgets the confirmation of a change that is no longer
+			// planned, so the operator would be asked again.
 			return false
 		case c.to.Digest != "":
 			failed = f.setTag(ctx, r, c)

@@ -43,10 +43,13 @@ const (
 type result struct {
 	replaced bool // the source has a new registry ID, and local tags do not match it yet
 	tags     int  // the number of selected tags that exist locally
-	// arrived holds the creation times of those local tags that are younger than guardWindow.
+	// arrived holds the times at which local tags first appeared, for the tags that appeared within
+	// the last guardWindow. Follower.newTags counts them.
 	arrived []time.Time
 	copying map[digest.Digest]*download // images that are being copied
-	pending map[string]*change          // for each tag, the oldest change whose image is still being copied
+	// pending holds, for each tag, the oldest change whose image is still being copied (see
+	// comparison.catchUp).
+	pending map[string]*change
 	// next is the first tag whose download could not start because too many downloads were running.
 	// The next comparison begins with this tag.
 	next      string
@@ -57,12 +60,13 @@ type result struct {
 	expired   int                       // the number of the source's tags that a local retention rule has deleted
 	anExpired string                    // the alphabetically first tag that a retention rule has deleted
 	deleted   []string                  // the source's tags that were deleted locally other than by retention, as by a purge
-	failures  map[string]error          // by item, such as "tag v1"
+	failures  map[string]error          // errors of single tags and referrers, keyed by a label such as "tag v1"
 	behind    error                     // names the first tag or referrer whose image is still being copied
 	err       error                     // why the repository as a whole could not be compared
 }
 
-// fail records that an item, such as a tag, could not be brought in step with the source.
+// fail records that a tag or referrer could not be brought in step with the source. item is its
+// label in the report, such as "tag v1".
 func (r *result) fail(item string, err error) {
 	if r.failures == nil {
 		r.failures = make(map[string]error)
@@ -97,7 +101,8 @@ type comparison struct {
 	start  time.Time
 	search bool                       // look for new referrers of all images
 	listed map[string]images.TagState // the source's tags
-	// pushed maps the name of each local tag to the time of the tag's original push to the source.
+	// pushed maps the name of each local tag to the time at which its current image was originally
+	// pushed. For a copied tag, that is the time of the push to the source.
 	pushed map[string]time.Time
 	// synced maps each tag that is attached to an image, such as a cosign signature, to a function
 	// that syncs the tag. The function does its work only on the first call.
@@ -171,9 +176,9 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 	}
 	// Owner.Via lists the IDs of the registries that the repository was copied through, and ends
 	// with the source's ID. If the source now reports a different ID, it was replaced, for example
-	// by a restore. In that case, keep the old ID as the last entry. After a restart, the follower
-	// then detects the replacement again, and continues to hold back changes until an operator
-	// confirms them.
+	// by a restore, and changes must be held back until an operator confirms them. Keep the old ID
+	// as the last entry of the stored list, so that the follower detects the replacement again
+	// after a restart.
 	via := r.offered.Via
 	replaced := r.followed.Load() && len(via) > 0 && len(owner.Via) > 0 && via[len(via)-1] != owner.Via[len(owner.Via)-1]
 	if replaced {
@@ -197,8 +202,9 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 	})
 	err = c.run(ctx, inventory)
 	// If the source was replaced by a registry with a new ID, the old ID can be forgotten once the
-	// local tags match the new source. They match if no changes remain, apart from confirmed
-	// deletions. Those are ignored if Options.Deletions is off, because they will never be applied.
+	// local tags match the new source. They match if the comparison was complete, and found no
+	// changes to apply. Deletions that an operator has confirmed do not count as such changes if
+	// Options.Deletions is off, because they will never be applied.
 	matched := replaced && err == nil && c.behind == nil && len(c.failures) == 0 && slices.EqualFunc(c.changes, r.changes, func(now, before *change) bool {
 		return before.confirmed && now.reference() == before.reference() && now.to.Digest == "" && !f.opt.Deletions
 	})
@@ -216,7 +222,9 @@ func (f *Follower) compare(ctx context.Context, r *repository) error {
 	return f.claim(ctx, r, &owner, r.offered.Via, start)
 }
 
-// examples returns the first selected tag of an inventory, and the first match of each tag pattern.
+// examples returns a few of the source's tags, which prove that the repository has selected tags
+// and show which tag patterns match. They are the first selected tag in the inventory, and the
+// first match of each tag pattern.
 func (f *Follower) examples(inventory images.Inventory) (tags []string) {
 	coverage := f.selection.Coverage()
 	for _, t := range inventory.Tags {
@@ -254,9 +262,10 @@ func (f *Follower) isMirrored(name string) bool { return f.opt.Mirrored != nil &
 // claim records that a repository follows this source (see images.Owner), or updates the source's
 // details in that record.
 //
-// The caller must take the time start before it checks that the repository has no local images. If
-// that check misses a concurrent push, the pushed tag is then newer than start. The follower treats
-// such a tag as changed locally, and does not overwrite it.
+// start is recorded as the time at which following began. The caller must read it from the clock
+// before checking that the repository has no local images. If that check misses a concurrent push,
+// the pushed tag is then newer than start, so the follower treats the tag as changed locally and
+// does not overwrite it.
 func (f *Follower) claim(ctx context.Context, r *repository, owner *images.Owner, via []string, start time.Time) (err error) {
 	if r.followed.Load() && owner.URL == f.opt.Client.URL && (via == nil || slices.Equal(owner.Via, via)) {
 		return nil
@@ -291,8 +300,8 @@ func (c *comparison) run(ctx context.Context, inventory images.Inventory) error 
 	if err != nil {
 		return err
 	}
-	// Tags take turns (round robin), so that tags that keep moving cannot occupy all downloads
-	// forever.
+	// Begin with the tag whose download could not start in the previous comparison. The tags thus
+	// take turns, and tags that keep moving cannot occupy all download slots forever.
 	if i := slices.IndexFunc(local, func(t *db.Tag) bool { return t.Name == c.r.next }); i > 0 {
 		local = slices.Concat(local[i:], local[:i])
 	}
@@ -348,9 +357,9 @@ func (c *comparison) run(ctx context.Context, inventory images.Inventory) error 
 	return err
 }
 
-// noteItem records in c.result that a tag or referrer has failed, or is still being copied. The
-// argument item names it, as in "tag v1". noteItem returns err with that name as a prefix, and does
-// nothing if err is nil.
+// noteItem records in c.result that a tag or referrer has failed, or is still being copied. item is
+// its label, such as "tag v1". noteItem returns err with that label as a prefix, and does nothing
+// if err is nil.
 func (c *comparison) noteItem(ctx context.Context, item string, err error) error {
 	if err == nil {
 		return nil
@@ -390,9 +399,9 @@ func runAll(steps []func() error) error {
 	return cmp.Or(g.Wait(), cmp.Or(errs...))
 }
 
-// once is like sync.OnceValue, but concurrent callers wait for a channel instead of a mutex. A step
-// may sleep through a rate limit, and the clock of testing/synctest stops while a mutex has
-// waiters.
+// once is like sync.OnceValue, but concurrent callers wait on a channel instead of a mutex. This
+// matters in tests: a step may sleep until a rate limit ends, and the fake clock of
+// testing/synctest does not advance while a goroutine waits for a mutex.
 func once(step func() error) func() error {
 	var started atomic.Bool
 	var err error

@@ -107,8 +107,8 @@ func (d *differ) note(ctx context.Context, name string, err error) error {
 	return nil
 }
 
-// repository compares the local repository name with the source's repository sourceName. sourceName
-// is "" if the source does not offer the repository.
+// repository compares a local repository with its counterpart at the source. name is the local
+// name. sourceName is the name at the source, or "" if the source does not offer the repository.
 func (d *differ) repository(ctx context.Context, name, sourceName string) error {
 	ours, err := d.store.Inventory(ctx, name)
 	if err != nil && !errors.Is(err, images.ErrNameUnknown) {
@@ -234,10 +234,9 @@ func (d *differ) lackingFinder(ctx context.Context, name, sourceName string, the
 	}
 }
 
-// findRevoked checks whether the source has deleted a signature that this registry still has for
-// one image. The argument parts lists the manifests of that image, and signaturesOf holds their
-// local signatures. findRevoked returns the tag or digest of the first deleted signature, or "" if
-// there is none.
+// findRevoked checks whether the source has deleted a signature that this registry still has for an
+// image. It returns the tag or digest of the first such signature, or "" if there is none. parts
+// lists the image's manifests, and signaturesOf maps each manifest to its local signatures.
 func (d *differ) findRevoked(ctx context.Context, sourceName string, parts []digest.Digest, signaturesOf map[digest.Digest][]signature) (string, error) {
 	for _, part := range parts {
 		for _, s := range signaturesOf[part] {

@@ -39,7 +39,7 @@ const (
 	kindRevoked    kind = "revoked"      // the source has deleted a signature, but deletions are not followed
 	// kindExpired means that a local retention rule has deleted tags that the source still serves.
 	// It is reported once per repository rather than per tag, because retention keeps deleting
-	// further tags, which would each need an acknowledgment.
+	// further tags, and an operator would have to acknowledge each of them.
 	kindExpired  kind = "deleted by retention"
 	kindPromoted kind = "promoted"
 )
@@ -114,8 +114,8 @@ func unmatched(coverage *transfer.Coverage) (list []difference) {
 }
 
 // report builds the Report after all repositories have been compared, and stores the differences
-// that were found. It collects the differences of each repository in the list all. The caller
-// passes any other differences, such as invalid repository names, in the argument differences.
+// that were found. all lists the repositories, whose differences report collects itself.
+// differences holds those that the caller has found elsewhere, such as invalid repository names.
 func (f *Follower) report(ctx context.Context, all []*repository, differences []difference) (report Report, err error) {
 	coverage := f.selection.Coverage()
 	for _, r := range all {
@@ -140,16 +140,16 @@ func (f *Follower) report(ctx context.Context, all []*repository, differences []
 	return report, nil
 }
 
-// describe adds a repository's counts, running downloads, and held changes to a report. The
-// repository's differences are added separately.
+// describe adds a repository's counts, running downloads, and changes that await confirmation to a
+// report. The repository's differences are added separately.
 func (f *Follower) describe(r *repository, report *Report) {
 	if r.behind != nil && r.err == nil {
 		report.add(&report.Copying, r.name, r.behind.Error())
 	}
 	if r.promoted && f.failedOver {
-		// All repositories have been promoted by a failover, so nothing follows the source any
-		// more. This is not recorded as a difference, because an operator could acknowledge a
-		// difference, and the status would then be "in sync".
+		// A failover has promoted all repositories, so nothing follows the source any more. Count
+		// the repository directly instead of storing a difference for it. An operator could
+		// acknowledge a difference, and the status would then wrongly be "in sync".
 		report.Promoted++
 	}
 	if !r.followed.Load() {
@@ -165,8 +165,9 @@ func (f *Follower) describe(r *repository, report *Report) {
 		if c.held {
 			report.add(&report.Held, c.name(r.name), c.describe(f.opt.Deletions))
 		} else {
-			// The source has lost the tag, and an operator has confirmed the loss. The local tag
-			// stays, because deletions are not followed.
+			// The only changes that remain without being held back are deletions that an operator
+			// has confirmed. They are not applied if Options.Deletions is off, so the local tag
+			// counts as kept.
 			report.Kept++
 		}
 	}
@@ -236,9 +237,10 @@ func (f *Follower) storeDifferences(ctx context.Context, differences []differenc
 	return isAcknowledged, appendAll(ctx, records, key, updates)
 }
 
-// Acknowledge accepts the differences that the last poll has found in the selected repositories, so
-// that they no longer keep the status from being "in sync". With undo, it withdraws acknowledgments
-// instead. It returns a description of each affected difference.
+// Acknowledge accepts the differences from the source that the follower has most recently found in
+// the selected repositories, so that they no longer keep the status from being "in sync". If undo
+// is true, it withdraws acknowledgments instead. It returns a description of each affected
+// difference.
 func Acknowledge(ctx context.Context, s *images.Store, source string, selected Selection, undo bool) (changed []string, err error) {
 	records, key := s.DB().Records(), db.FollowDifferencesList(source)
 	list, err := records.List(ctx, key)

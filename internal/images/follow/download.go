@@ -62,11 +62,12 @@ func (c *comparison) download(ctx context.Context, image digest.Digest) error {
 	}
 }
 
-// catchUp lets a tag make progress if the source moves it faster than its images can be copied. In
-// that situation, a follower that copied only the newest image would never finish. The argument
-// newest is the tag's latest change, whose image is still being copied. catchUp also continues to
-// copy the image of the tag's oldest unapplied change. It returns that oldest change once the image
-// is complete, and errCopying until then.
+// catchUp lets a tag make progress if the source moves it faster than its images can be copied. A
+// follower that always switched to the newest image would never finish a copy.
+//
+// newest is the tag's latest change, whose image is still being copied. catchUp keeps copying the
+// image of the tag's oldest unapplied change as well. Once that image is complete, it returns the
+// oldest change for the caller to apply. Until then, it returns errCopying.
 func (c *comparison) catchUp(ctx context.Context, newest *change) (*change, error) {
 	name := newest.local.Name
 	oldest := newest

@@ -78,8 +78,9 @@ type Follower struct {
 	// registry, so the follower must not start to follow new repositories. The value changes only
 	// at the start of a pass.
 	failedOver bool
-	// pollStart is when the current poll began. A poll is one pass, unless a rate limit interrupts
-	// that pass. Further passes then continue the poll. The value is zero between polls.
+	// pollStart is when the follower began its current check of all the source's repositories (a
+	// poll). If a rate limit interrupts the check, pollStart stays set, so that the next call of
+	// Pass resumes the check instead of starting over. It is zero once the check has ended.
 	pollStart time.Time
 	downloads atomic.Int64 // the number of running downloads
 	// largeComparison ensures that only one repository with a very long tag list is compared at a

@@ -13,10 +13,11 @@ import (
 )
 
 // The guard holds back unusual moves and deletions of tags until an operator confirms them. It
-// stores its decisions in a list, with an entry for each moved or deleted tag, so that they survive
-// a restart. An entry's name is REPOSITORY:TAG, and its value is the new digest. A revoked
-// signature counts as a deleted tag, and is named REPOSITORY@DIGEST. The entry's Size field holds
-// one of the following states.
+// stores its decisions in db.FollowChangesList, so that they survive a restart. The list has an
+// entry for each moved or deleted tag, whose name is REPOSITORY:TAG and whose value is the new
+// digest. A revoked signature counts as a deleted tag, and is named REPOSITORY@DIGEST. The entry's
+// Size field holds one of the following states. In them, "the limit" is the number of changes that
+// Options.MaxChanged allows without confirmation.
 const (
 	admitted         = iota // the change was allowed, and counts towards the limit until guardWindow has passed
 	heldByLimit             // the change exceeded the limit, so all other changes are held back too
@@ -34,9 +35,9 @@ const (
 // admit decides which of the planned moves and deletions of tags may be applied, and which are held
 // back until an operator confirms them. It stores these decisions before any change is applied.
 //
-// The argument complete says whether all repositories were compared. If so, admit removes the
-// stored decisions about changes that are no longer planned. Otherwise it keeps them, because the
-// changes may belong to a repository that was not compared.
+// complete is true if all repositories were compared. In that case, admit removes the stored
+// decisions about changes that are no longer planned. Otherwise it keeps them, because the changes
+// may belong to a repository that was not compared.
 func (f *Follower) admit(ctx context.Context, all []*repository, complete bool) error {
 	records := f.store.DB().Records()
 	list, err := records.List(ctx, db.FollowChangesList(f.opt.Name))
@@ -102,9 +103,10 @@ func (f *Follower) admit(ctx context.Context, all []*repository, complete bool) 
 	return appendAll(ctx, records, db.FollowChangesList(f.opt.Name), updates)
 }
 
-// newTags counts the tags that have arrived within guardWindow, except for those of the initial
-// copy of the source. Such new tags do not raise the limit on changes. Otherwise, a source could
-// add many tags in order to be allowed to delete all other tags.
+// newTags counts the tags that have arrived within guardWindow, not including the initial copy of
+// the source. The caller subtracts them from the number of tags on which the limit on changes is
+// based. Otherwise, a source could raise the limit by adding many tags, and could then delete all
+// older tags without confirmation.
 func (f *Follower) newTags(all []*repository) (n int) {
 	copied, now := f.Status().FirstCopied, f.now()
 	for _, r := range all {

@@ -37,9 +37,9 @@ func Resume(ctx context.Context, s *images.Store, source string, selected Select
 }
 
 // Failback reverses a failover: it makes the selected repositories follow the source, even if they
-// have local images or were promoted. It changes only the repositories that the source offers. The
-// source does not offer a repository while it is still following that repository from this
-// registry.
+// have local images or were promoted. It changes only the repositories that the source offers. If
+// the source itself follows a repository from this registry, it does not offer that repository, so
+// the two registries cannot end up following each other.
 //
 // The result localOnly lists the selected local repositories that the source does not offer, and
 // that therefore remain ordinary repositories. The source may have deleted them after the failover.
@@ -132,9 +132,10 @@ func (selected Selection) update(ctx context.Context, s *images.Store, names []s
 	return changed, nil
 }
 
-// setOwner stores the owner record of a repository. Before that, it adds the repository to
-// db.FollowedList, so that Promote finds the repository even after a crash. Afterwards, it updates
-// that list entry, so that the follower reads the new owner record.
+// setOwner stores the owner record of a repository, and writes the repository's entry in
+// db.FollowedList both before and after that. The first write ensures that Promote finds the
+// repository even after a crash. The second write gives the entry a new timestamp, which makes the
+// follower read the new owner record.
 func setOwner(ctx context.Context, s *images.Store, repository string, owner images.Owner) error {
 	if _, err := s.Recheck(ctx, repository); err != nil {
 		return err

@@ -49,20 +49,24 @@ type repository struct {
 	changed  time.Time // when the fingerprint last changed
 	compared time.Time // when the last comparison began; zero forces a comparison
 	searched time.Time // when all images were last checked for new referrers
-	local    string    // the fingerprint of the local repository at the start of the last pass
+	local    string    // the local repository's fingerprint in the last pass; see noteLocalChanges
 	sourceID string    // the source's registry ID when noteSourceID last ran for this repository
-	examples []string  // source tags that show which tag patterns match, one per pattern
-	polled   time.Time // when the last poll that finished comparing this repository began
+	// examples holds a few of the source's tags, which show that the configured tag patterns match
+	// (see Follower.examples).
+	examples []string
+	// polled is set to Follower.pollStart when the repository has been compared, so that a pass
+	// that resumes after a rate limit can skip the repository.
+	polled time.Time
 	// tagged is set when the follower writes a tag, and makes the next pass compare the repository
 	// again. The local fingerprint alone is not enough to trigger that comparison: if the new tag
 	// is purged before the next pass, the fingerprint returns to its old value.
 	tagged atomic.Bool
-	// verified maps the tags that this poll has already checked to their digests at the source. If
-	// a rate limit interrupts the poll, the next pass skips these tags. The map is cleared once the
-	// poll has finished comparing the repository.
+	// verified maps the tags that have already been checked to their digests at the source. If a
+	// rate limit interrupts the comparison of the repository, the next pass skips these tags. The
+	// map is cleared once the comparison has finished.
 	verified map[string]digest.Digest
 	// searchedImages holds the images that the current search for new referrers has already
-	// checked. With a slow source, the search takes several polls, and would otherwise start over
+	// checked. With a slow source, the search takes several passes, and would otherwise start over
 	// in each of them.
 	searchedImages map[digest.Digest]bool
 	// revoked holds the tags and digests of the local signatures that the source has revoked. It is
@@ -155,7 +159,8 @@ func (f *Follower) Pass(ctx context.Context) Status {
 	return f.Status()
 }
 
-// endPoll makes the next pass start a new poll.
+// endPoll forgets which repositories and tags have already been checked, so that the next pass
+// starts from the beginning instead of resuming.
 func (f *Follower) endPoll() {
 	f.pollStart = time.Time{}
 	for _, r := range f.repositories {
@@ -360,10 +365,12 @@ func (f *Follower) hasRetention(repository string) bool {
 }
 
 // noteSourceID prevents a cycle in which two registries follow each other's copy of a repository.
-// It is called for a followed repository that the source no longer offers. The source may have been
-// rebuilt empty with a new registry ID, and may now follow this registry. If it copied its former
-// repository back, both registries would refuse pushes to that repository. noteSourceID therefore
-// adds the new ID to Owner.Via, the list of registries to which the repository is never offered.
+// It is called for a followed repository that the source no longer offers.
+//
+// The source may have been rebuilt, empty and with a new registry ID, and may now follow this
+// registry. If it copied its former repository back, each registry would treat the repository as a
+// copy and refuse pushes to it. This registry never offers a repository to the registries in its
+// Owner.Via, so noteSourceID adds the source's new ID to that list.
 func (f *Follower) noteSourceID(ctx context.Context, r *repository) error {
 	if f.source.id == "" || f.source.id == r.sourceID {
 		return nil

@@ -55,8 +55,7 @@ func (c *comparison) repair(ctx context.Context, local []*db.Tag) error {
 }
 
 // repairImage copies an image from the source again if its manifest, one of its blobs, or one of
-// its child manifests is missing locally. The argument tagged says whether a local tag points to
-// the image.
+// its child manifests is missing locally. tagged is true if a local tag points to the image.
 func (c *comparison) repairImage(ctx context.Context, d digest.Digest, tagged bool) error {
 	m, err := c.store.Manifest(ctx, c.r.name, d)
 	if err == nil {

@@ -28,7 +28,7 @@ type signature struct {
 }
 
 // unconfirmedSignatures returns the local signatures that the source may have revoked, because they
-// are missing from its inventory (its list of tags and referrers). Only an elliptics-registry
+// are missing from theirs, the source's list of tags and referrers. Only an elliptics-registry
 // includes referrers in that list. For any other source, the result therefore contains every local
 // signature that is stored as a referrer.
 func (f *Follower) unconfirmedSignatures(ctx context.Context, repository string, theirs images.Inventory) (list []signature, err error) {

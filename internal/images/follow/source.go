@@ -28,8 +28,9 @@ const (
 	maxID         = 64 // bytes of a registry's ID or of a fingerprint
 )
 
-// source reads a registry. It uses the extension endpoints for followers if the registry has them,
-// and otherwise only the OCI distribution specification.
+// source reads a registry. It uses the extension endpoints if the registry has them: these are the
+// paths below _elliptics/follow, which an elliptics-registry serves for its followers. Otherwise it
+// uses only the OCI distribution API.
 type source struct {
 	*remote.Client
 	extended bool   // whether the last listing of the source found the extension endpoints
@@ -45,10 +46,12 @@ func newSource(opt remote.ClientOptions) (*source, error) {
 	return &source{Client: client}, err
 }
 
-// list returns the repositories that the source offers to the follower with the given registry ID.
-// The Via field of each repository includes the source. If the source lacks the extension
-// endpoints, list returns unvalidated names. It then reads the source's catalog only if there are
-// no patterns, or if a pattern has a wildcard.
+// list returns the repositories that the source offers to this registry, whose ID is follower. The
+// Via field of each repository ends with the source's ID.
+//
+// If the source lacks the extension endpoints, list returns only names, which it does not validate.
+// Patterns without wildcards are then taken as names. The source's catalog is read only if a
+// pattern has a wildcard, or if there are no patterns.
 func (s *source) list(ctx context.Context, follower string, patterns []string) ([]images.RepositorySummary, error) {
 	list, err := s.summary(ctx, follower)
 	if status := statusOf(err); status/100 != 4 && !errors.Is(err, errMalformed) || status == http.StatusTooManyRequests {

@@ -50,7 +50,7 @@ type Status struct {
 	Error       string    `json:"error,omitempty"` // why the last pass failed as a whole
 	Report
 
-	otherSettings bool // the status was stored for other Settings than the reader's
+	otherSettings bool // the process that stored the status has different Settings than the process that reads it
 }
 
 // Report is the result of the last pass that was able to list the source's repositories.
@@ -186,7 +186,8 @@ func (s Settings) digest() digest.Digest {
 	return d
 }
 
-// storedStatus is the content of the lease's record.
+// storedStatus is the content of the record db.FollowStatusKey, which holds both the status and the
+// lease that selects the following process.
 type storedStatus struct {
 	Status
 	Holder   string        `json:"holder"`   // the process that holds the lease; "" if it was released

@@ -16,8 +16,8 @@ import (
 
 // syncTag brings one tag in step with the source. If the tag exists only at the source, syncTag
 // creates it. If an existing local tag must be moved or deleted, syncTag only plans that change.
-// The argument local must have been read before the call, so that it is never newer than the state
-// that syncTag reads from the source.
+// local is the state of the local tag. Because it was read before the call, it is never newer than
+// the state that syncTag reads from the source.
 func (c *comparison) syncTag(ctx context.Context, local *db.Tag) error {
 	name := local.Name
 	listed, isListed := c.listed[name]
@@ -75,8 +75,9 @@ func (c *comparison) syncTag(ctx context.Context, local *db.Tag) error {
 	switch err := c.copyWithAttachedTags(ctx, name, theirs.Digest); {
 	case err == nil:
 		if !c.source.extended {
-			// Remember the source's digest. A later pass of this poll skips the tag only if the
-			// local tag has that digest by then, so a failed copy is still retried.
+			// Remember the source's digest, in case a rate limit interrupts this pass. The next
+			// pass then skips the tag only if the local tag has that digest, so the tag is still
+			// retried if setting it fails.
 			c.noteVerified(theirs)
 		}
 		return c.submit(ctx, ch)
@@ -86,13 +87,13 @@ func (c *comparison) syncTag(ctx context.Context, local *db.Tag) error {
 	if ch, err = c.catchUp(ctx, ch); err != nil {
 		return err
 	}
-	// The older change is ready, but the source's newest image is still being copied. Return
-	// errCopying even if submit succeeds.
+	// An earlier image of the tag has now been copied, so move the tag to that image. Return
+	// errCopying even if that succeeds, because the tag's newest image is still being copied.
 	return cmp.Or(c.submit(ctx, ch), errCopying)
 }
 
-// noteVerified records the digest that the source has reported for a tag, so that the rest of this
-// poll does not ask the source about the tag again.
+// noteVerified records the digest that the source has reported for a tag, so that a pass that
+// resumes after a rate limit does not ask the source about the tag again.
 func (c *comparison) noteVerified(theirs images.TagState) {
 	c.record(func() {
 		if c.r.verified == nil {
@@ -127,9 +128,11 @@ func (c *comparison) noteRemoved(local *db.Tag) {
 
 // isSearchDue reports whether to ask the source for new referrers of a tag's image. This is never
 // needed if the source is an elliptics-registry, which lists all referrers together with the tags.
-// With any other source, every image is checked once per searchInterval. Images are usually signed
-// soon after their push, so a tag that is new since the follower's initial copy is also checked at
-// doubling intervals: after 1, 2, 4, and more times Options.Interval.
+// With any other source, every image is checked once per searchInterval.
+//
+// Images are usually signed soon after their push, so new tags are checked more often: when their
+// age reaches 1, 2, 4, 8, ... times Options.Interval. The tags of the follower's initial copy do
+// not count as new.
 func (c *comparison) isSearchDue(local *db.Tag) bool {
 	if c.source.extended {
 		return false

@@ -43,8 +43,8 @@ func (c *chain) read(ctx context.Context, target *images.Store) error {
 	})
 }
 
-// add processes one line of the export's state file. It records the time of the export, and the
-// tags that were set later than the newest export that the target has already imported.
+// add processes one line of the export's state file. It records the time of the export in c.moment,
+// and adds a tag to c.newTags if the tag is newer than all exports imported so far.
 func (c *chain) add(l statefile.Line) {
 	if l.Moment != nil {
 		c.moment = *l.Moment
@@ -56,8 +56,9 @@ func (c *chain) add(l statefile.Line) {
 	}
 }
 
-// wasImported reports whether all blobs of an image are in earlier exports that were already
-// imported into this repository.
+// wasImported reports whether the target has received all blobs of the image d before. That is the
+// case if this export omits each of them in favor of an earlier export, and that earlier export is
+// no newer than the last export imported into this repository.
 func (r *repositoryImport) wasImported(ctx context.Context, d digest.Digest, mediaType string) bool {
 	imported, visited := r.chain.imported[r.name], map[digest.Digest]bool{d: true}
 	source, isFiles := r.source.(Source)

@@ -1,6 +1,14 @@
 // Package importer copies images into a registry from files, from the backup in a bucket, or from
 // another running registry. The target may keep serving during an import. Package backup opens the
 // files, and its tests cover both packages.
+//
+// The package uses these terms:
+//
+//   - The source is what an import reads, and the target is the registry that it writes to.
+//   - An attached tag belongs to an image through its name, as cosign's sha256-HEX.sig does.
+//   - The state file of an export holds what an OCI layout cannot, such as tag histories, blocked
+//     images, and tokens (see package statefile).
+//   - An incremental export lists all images, but omits the blobs that earlier exports contain.
 package importer
 
 import (
@@ -26,8 +34,8 @@ type Options struct {
 	// Repositories selects the repositories to import, including those nested below them. If it is
 	// empty, all repositories are imported.
 	Repositories []string
-	// As names the target repository if the source does not name its repository. This name replaces
-	// the placeholder Unnamed, including where Unnamed is the prefix of a longer name.
+	// As is the name of the target repository if the source has no repository names. Such a source
+	// reports the placeholder Unnamed, or names below it, and As takes the placeholder's place.
 	As string
 	// Overwrite also replaces tags that were not set by an import.
 	Overwrite bool
@@ -97,7 +105,7 @@ type Importer struct {
 	report            Report
 	moved             map[string]images.Tag // the previous states of the tags that were moved, by REPOSITORY:TAG
 	coverage          *transfer.Coverage
-	failedAttachments map[string]bool // attached tags with a problem, as REPOSITORY:TAG
+	failedAttachments map[string]bool // attached tags, such as signatures, that failed to import, as REPOSITORY:TAG
 }
 
 // New returns an Importer that reads from files. Call its Run method to perform the import.
@@ -112,8 +120,8 @@ func New(source Source, target *images.Store, opt Options) *Importer {
 
 // NewForBucket returns an Importer that reads from files in a bucket. It differs from the Importer
 // that New returns in two ways: it refuses an index if one of the index's children is unreadable,
-// and it ends the import if the bucket has an outage. The problems in known, which the caller has
-// already found, are added to the report.
+// and it ends the import if the bucket has an outage. known lists problems that the caller has
+// already found, which are added to the report.
 func NewForBucket(source Source, known []Problem, target *images.Store, opt Options) *Importer {
 	im := New(source, target, opt)
 	im.salvage = false
@@ -203,10 +211,10 @@ func (im *Importer) checkWritable(ctx context.Context, name string) error {
 	return transfer.RetryStorage(ctx, func() error { return im.target.CheckWriter(ctx, name, Actor) })
 }
 
-// tagsInOrder is how many of the newest tags are set sequentially, in source order, because
-// retention rules that keep the newest tags depend on that order. Older tags are set concurrently,
-// and get artificial push times just before the present that preserve their order. Because those
-// times are recent, retention spares these tags for one grace period.
+// tagsInOrder is how many of a repository's newest tags are set one after the other, in the
+// source's order. The order matters to retention rules that keep the newest tags. Older tags are
+// set concurrently. To preserve their order too, they get artificial push times just before the
+// present. Because those times are recent, retention spares these tags for one grace period.
 const tagsInOrder = 1000
 
 // tagAttempts limits the attempts to set a tag that clients are changing concurrently.

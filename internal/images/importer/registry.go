@@ -131,8 +131,8 @@ func (c *registryCatalog) sort(ctx context.Context, repository string, tags []re
 	remote.SortByPush(tags)
 }
 
-// cover marks the repository and tag patterns that match the given tags of the source as used, so
-// that they are not reported as matching nothing.
+// cover records which of the configured patterns match the source's repository and its tags, so
+// that these patterns are not reported as matching nothing.
 func (im *Importer) cover(repository string, tags []string) {
 	im.mu.Lock()
 	defer im.mu.Unlock()

@@ -30,11 +30,12 @@ type repositoryImport struct {
 
 	mu      sync.Mutex
 	refused map[digest.Digest]string // reasons why manifests could not be imported
-	// deleted holds the manifests that could not be imported because they were deleted from the
-	// target after an earlier import, and this incremental export omits their blobs.
+	// deleted holds the manifests in refused that are not reported as problems. An earlier import
+	// had already copied these images, so this incremental export omits their blobs. The target no
+	// longer has the blobs, so the images must have been deleted from it on purpose.
 	deleted map[digest.Digest]bool
 	done    RepositoryReport
-	pulled  []digest.Digest // manifests that this import has tagged
+	pulled  []digest.Digest // manifests that this import has tagged, and will record as pulled
 }
 
 // tag is a tag to set in the target.
@@ -93,8 +94,8 @@ func (im *Importer) repository(ctx context.Context, from string) error {
 }
 
 // noteUnscanned adds a warning to the report if a pull rule that limits vulnerability severity will
-// accept the imported images unchecked. That happens if the target has never run a scan, because an
-// import copies no findings, and such a rule takes effect only with the first scan.
+// accept the imported images unchecked. An import copies no scan results, and such a rule accepts
+// images without a result as long as the target has never run a scan.
 func (r *repositoryImport) noteUnscanned(ctx context.Context) error {
 	for _, rule := range r.target.Rules().PullRules(r.name) {
 		if !rule.LimitsSeverity() || r.copy.Counts().Manifests == 0 {
@@ -135,8 +136,8 @@ func (r *repositoryImport) copyImages(ctx context.Context, from string) error {
 	return r.copyAttached(ctx, attached)
 }
 
-// add records an entry of the source. The entry's tag name may be empty. add reports whether this
-// is the first entry for that manifest.
+// add records a manifest that the source has listed, together with its tag. t.name is "" for an
+// untagged manifest. add reports whether the source has listed the manifest for the first time.
 func (r *repositoryImport) add(t tag) (first bool) {
 	switch err := images.CheckTag(t.name); {
 	case t.name == "":
@@ -154,8 +155,8 @@ func (r *repositoryImport) add(t tag) (first bool) {
 }
 
 // copyAttached imports attached tags, such as cosign signatures, if the target has the image that
-// they belong to. copyAttached makes two passes, because an attachment such as an SBOM can have a
-// signature of its own.
+// they belong to. copyAttached goes through the tags twice, because an attachment such as an SBOM
+// can have a signature of its own.
 func (r *repositoryImport) copyAttached(ctx context.Context, tags []tag) error {
 	for range 2 {
 		for _, t := range tags {
@@ -313,10 +314,12 @@ func (r *repositoryImport) setTag(ctx context.Context, t tag) error {
 	return nil
 }
 
-// checkTag returns an error if the tag t must not be set, because an attachment of its image is
-// missing, or because it names an index whose images are all missing. The argument current is the
-// tag's digest in the target, or "" if the tag is new. Files may be the last copy of a registry, so
-// an import from files applies these checks only if t would replace a different image.
+// checkTag returns an error if the tag t must not be set. There are two reasons: an attachment of
+// its image, such as a signature, could not be imported, or t points to an index whose images are
+// all missing. current is the tag's digest in the target, or "" if the tag is new.
+//
+// Files may be the last copy of a registry, so an import from files applies these checks only if t
+// would replace a different image.
 func (r *repositoryImport) checkTag(t tag, current digest.Digest) error {
 	if r.fromFiles && (current == "" || current == t.digest) {
 		return nil

@@ -80,8 +80,9 @@ func (im *Importer) recordMove(repository string, old images.Tag) {
 // was imported. This is not an error, because a restore does it on purpose.
 //
 // Comparing push times would not detect such a rollback, because the target knows only when it
-// imported an image, not when the image was first pushed. Instead, noteRollbacks checks whether the
-// image that the tag has lost is absent from the tag's history in the export.
+// imported an image, not when the image was first pushed. Instead, noteRollbacks looks for the
+// tag's previous image in the tag's history in the export. If the history lacks that image, the
+// export was made before the image was pushed.
 func (im *Importer) noteRollbacks(ctx context.Context) {
 	if len(im.moved) == 0 {
 		return

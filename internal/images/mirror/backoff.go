@@ -19,12 +19,16 @@ const allKeys = ""
 // requests to it.
 type upstream struct {
 	*remote.Endpoint
-	backoffs expiring.Map[bool] // active backoffs by key; true if a failure caused it (see backOff)
+	// backoffs holds the keys of the cached tags, manifests, and lists that upstream must not be
+	// asked about for a while. A value is true if the last request failed, and false if it
+	// succeeded.
+	backoffs expiring.Map[bool]
 }
 
-// backOff suppresses upstream requests about a cached item for the given interval. After a failure,
-// the interval is at least minPause. If upstream is unreachable or is rate-limiting requests,
-// backOff also suppresses requests about all other cached items.
+// backOff suppresses upstream requests about a cached tag, manifest, or list for the given
+// interval. key identifies that content, and failed is the error of the last request, or nil if the
+// request succeeded. After a failure, the interval is at least minPause. If upstream is unreachable
+// or is rate-limiting requests, backOff also suppresses requests about all other cached content.
 func (u *upstream) backOff(key string, interval time.Duration, failed *remote.Error) {
 	if failed == nil {
 		u.backoffs.Put(key, false, interval)
@@ -36,13 +40,15 @@ func (u *upstream) backOff(key string, interval time.Duration, failed *remote.Er
 	}
 }
 
-// backOffKey records a failure that concerns only one cached item.
+// backOffKey records a failed request, and suppresses further requests only about the cached tag,
+// manifest, or list that key identifies.
 func (u *upstream) backOffKey(key string, interval time.Duration) {
 	u.backoffs.Put(key, true, max(interval, minPause))
 }
 
-// isBackingOff reports whether requests about a cached item are suppressed, and whether a failure
-// is the reason.
+// isBackingOff reports whether upstream requests about the cached tag, manifest, or list that key
+// identifies are suppressed. The result failed is true if the reason is a failure, rather than a
+// recent successful request.
 func (u *upstream) isBackingOff(key string) (active, failed bool) {
 	failed, active = u.backoffs.Get(key)
 	if active {

@@ -46,8 +46,8 @@ func (m *Mirror) fetchBlobs(ctx context.Context, repository string, of *images.M
 	return nil
 }
 
-// fetchBlob waits until a blob is stored. While it waits, it calls the function cached with the
-// number of bytes that have arrived so far.
+// fetchBlob waits until a blob is stored. While it waits, it reports progress by calling cached
+// with the number of bytes that have arrived so far.
 func (m *Mirror) fetchBlob(ctx context.Context, repository string, d digest.Digest, cached func(int64)) error {
 	b, err := m.Blob(ctx, repository, d)
 	if err != nil {

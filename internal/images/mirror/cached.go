@@ -91,8 +91,8 @@ func (m *Mirror) cachedPlatforms(ctx context.Context, repository string, image *
 	return platforms, err
 }
 
-// addCachedPlatforms adds the platform keys of those index entries that are cached with all their
-// blobs.
+// addCachedPlatforms adds to platforms the key of each index entry whose manifest and blobs are all
+// cached. It descends into nested indexes, up to the given depth.
 func (m *Mirror) addCachedPlatforms(ctx context.Context, repository string, entries []indexEntry, platforms map[platformKey]bool, visitedIndexes map[digest.Digest]bool, depth int) error {
 	for _, e := range entries {
 		if e.isIndex && (depth == 1 || visitedIndexes[e.digest]) {
@@ -142,8 +142,8 @@ func (m *Mirror) hasBlobs(ctx context.Context, repository string, manifest *imag
 }
 
 // configuredPlatform returns the platform of an image that is not part of an index. It reads the
-// platform from the image's cached configuration blob. The platform is needed when the next version
-// of the tag is an index.
+// platform from the image's cached configuration blob. If the image's tag moves to an index, this
+// platform determines which of the index's images is downloaded.
 func (m *Mirror) configuredPlatform(ctx context.Context, repository string, image *images.Manifest) platformKey {
 	manifest := image.Document()
 	if manifest.Config == nil {
@@ -162,9 +162,10 @@ func (m *Mirror) configuredPlatform(ctx context.Context, repository string, imag
 	return keyOf(&platform)
 }
 
-// entriesFor returns those entries of an index that are for the given platforms, and those that are
-// nested indexes. If a platform has no entry, clients may choose another variant of the
-// architecture, so entriesFor returns the entries for all variants.
+// entriesFor returns the entries of an index that are for the given platforms, and the entries that
+// are nested indexes. If the index has no exact match for a platform, clients may choose another
+// variant of the same architecture, so entriesFor then returns the entries for all variants of that
+// architecture.
 func entriesFor(index *images.Manifest, platforms map[platformKey]bool) []indexEntry {
 	entries := entriesOf(index)
 	missing := maps.Clone(platforms)

@@ -23,9 +23,9 @@ const maxClockSkew = time.Minute
 func (m *Mirror) isDelayed(tag string) bool { return m.opt.Delay > 0 && images.AttachedTo(tag) == "" }
 
 // delayedManifest returns the manifest to serve for a tag to which Options.Delay applies. Such a
-// tag keeps its previous image for a while after it has moved upstream. Like revalidate, which
-// calls it for these tags, delayedManifest returns upstream failures to the caller. The argument
-// cached is the manifest of the cached tag, or nil if the tag is not cached.
+// tag keeps its previous image for a while after it has moved upstream. cached is the manifest of
+// the cached tag, or nil if the tag is not cached. If upstream fails, delayedManifest returns the
+// error, and leaves it to the caller to fall back to the cached tag.
 func (m *Mirror) delayedManifest(ctx context.Context, repository, tag string, cached *images.Manifest) (*images.Manifest, error) {
 	now, err := m.advance(ctx, repository, tag)
 	served := now.Current()
@@ -63,10 +63,10 @@ func (m *Mirror) delayedManifest(ctx context.Context, repository, tag string, ca
 	return manifest, err
 }
 
-// checkServed checks whether a delayed tag may be served with its current digest, which can be
-// older than the tag's digest upstream. It returns an error if the tag has no current digest, if
-// upstream refuses the image with that digest, or if the tag could not be resolved upstream. It is
-// not an error if upstream refuses only the tag's newer image.
+// checkServed checks whether a delayed tag may be served with the digest now.Current(), which can
+// be older than the tag's digest upstream. It returns an error if the tag has no digest to serve,
+// if upstream refuses the image with that digest, or if the tag could not be resolved upstream. It
+// is not an error if upstream refuses only the tag's newer image.
 func (m *Mirror) checkServed(ctx context.Context, repository, tag string, now advanced) error {
 	served := now.Current()
 	var failed *remote.Error
@@ -166,8 +166,9 @@ func (m *Mirror) resolve(ctx context.Context, repository, reference string) (dig
 	return got.Digest, nil
 }
 
-// readDelayed returns the state of a delayed tag. If the tag was cached or moved while the delay
-// was off, readDelayed first records the cached digest as the served digest.
+// readDelayed returns the delay state of a tag. If the tag was cached or moved while Options.Delay
+// was off, that state is missing or outdated. readDelayed then first records the cached digest as
+// the digest being served.
 func (m *Mirror) readDelayed(ctx context.Context, repository, tag string) (delay.Stored, error) {
 	name := m.cache.name(repository)
 	stored, err := m.delayed.Read(ctx, name, tag)

@@ -14,15 +14,17 @@
 //
 // A missing blob is downloaded once for all clients, into an upload of this registry (download.go).
 // Clients read the upload while it grows (reader.go), so a slow client does not delay other
-// clients, and a broken download can be resumed. The last part is withheld until the digest is
-// verified. For an hour after a digest mismatch, the blob is proxied without being stored, because
-// each pull would otherwise leave garbage. Ranges far ahead of the download are proxied too, and
-// all content is proxied while the storage is failing.
+// clients, and a broken download can be resumed. The upload is stored in parts, and the last part
+// is withheld until the digest is verified. For an hour after a digest mismatch, the blob is
+// proxied without being stored, because each pull would otherwise leave garbage. Ranges far ahead
+// of the download are proxied too, and all content is proxied while the storage is failing.
 //
-// Images can be fetched in advance (pull.go, prefetch.go) and blocked (blocks.go). If a cache of a
-// single registry is reconfigured to cache several registries, the images that it already has are
-// reused (legacy.go).
+// The attachments of a pulled image, that is, its signatures, SBOMs and attestations, are fetched
+// in the background (attachments.go). Images can be fetched in advance (pull.go, prefetch.go) and
+// blocked (blocks.go). If a cache of a single registry is reconfigured to cache several registries,
+// the images that it already has are reused (legacy.go).
 //
 // The package never writes to upstream, and follows deletions only if Options.FollowDeletions is
-// set. Package gc evicts images that are no longer pulled.
+// set. Images that are no longer pulled are removed by package mirrorcache or, in a cache of a
+// single registry, by a retention rule (package gc).
 package mirror

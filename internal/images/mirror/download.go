@@ -17,8 +17,9 @@ import (
 )
 
 const (
-	// smallBlob is the maximum size in bytes of a blob that is stored in a single part. If the
-	// first request for such a blob fails, the blob is stored in several parts instead.
+	// smallBlob is the size in bytes up to which a blob is stored with a single write, without
+	// making partial data available. If the first request for such a blob fails, the retry stores
+	// it in parts like a large blob.
 	smallBlob = 1 << 20
 	// A download is stored in parts, and clients can read a part only after it has ended. A part
 	// ends after partSize bytes, or after a time limit between minPartTime and maxPartTime. The
@@ -309,8 +310,9 @@ func (d *download) after(ctx context.Context, offset int64) (*images.Blob, error
 var errTooFarAhead = errors.New("the range is too far ahead of the download")
 
 // afterIfNear waits until the download has passed the given offset, and returns the data received
-// so far. It returns errTooFarAhead instead if the wait would be long. If whole is true, the client
-// needs the entire blob, and therefore accepts a longer wait.
+// so far. It returns errTooFarAhead instead if the offset is more than maxWaitAhead bytes ahead of
+// the download. If whole is true, the client needs the entire blob, so it waits even then, unless
+// the download's speed suggests a wait of more than maxPartWait.
 func (d *download) afterIfNear(ctx context.Context, offset int64, whole bool) (*images.Blob, error) {
 	return d.await(ctx, offset, func(have int64) bool {
 		ahead, since := offset-have, have-d.first
@@ -322,8 +324,8 @@ func (d *download) afterIfNear(ctx context.Context, offset int64, whole bool) (*
 }
 
 // await waits until the download has passed the given offset, and returns the data received so far.
-// It gives up with errTooFarAhead as soon as isFar, which is called with the number of bytes
-// available, returns true.
+// While it waits, it calls isFar with the number of bytes available. If isFar returns true, await
+// gives up with errTooFarAhead.
 func (d *download) await(ctx context.Context, offset int64, isFar func(have int64) bool) (*images.Blob, error) {
 	for {
 		d.mu.Lock()

@@ -100,7 +100,7 @@ type Mirror struct {
 	blockedTags     expiring.Map[digest.Digest] // tags that point to blocked digests upstream
 	loggedDeletions expiring.Map[struct{}]      // tags whose deletion upstream was logged
 	public          expiring.Map[struct{}]      // repositories that upstream serves anonymously
-	guarded         expiring.Map[struct{}]      // repositories in which upstream has refused a manifest
+	guarded         expiring.Map[struct{}]      // repositories in which upstream has refused a manifest; see noteRefusal
 	attachments     attachments
 	blocks          *blocks
 	// These fields default to the constants with the same names. Tests override them.
@@ -249,9 +249,8 @@ func (m *Mirror) fetch(ctx context.Context, repository, reference string, tags .
 }
 
 // storeManifest stores a manifest that was received from upstream, and points the given tags to it.
-// The argument previous is the manifest that the tags are expected to point to now, or nil if the
-// tags are new. storeManifest returns the manifest even if storing fails, so that clients still
-// receive it.
+// previous is the manifest that the tags are expected to point to now, or nil if the tags are new.
+// storeManifest returns the manifest even if storing fails, so that clients still receive it.
 func (m *Mirror) storeManifest(ctx context.Context, repository string, received, previous *images.Manifest, tags ...string) *images.Manifest {
 	if m.opt.ReadOnly || m.cache.check(ctx) != nil {
 		return received

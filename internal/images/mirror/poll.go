@@ -14,8 +14,9 @@ import (
 )
 
 const (
-	// maxPollInterval is the longest interval at which the tags that have waiting images are
-	// compared with upstream. The interval is a tenth of the delay if that is shorter.
+	// maxPollInterval is the longest interval at which a tag is compared with upstream while a new
+	// image of that tag waits for Options.Delay to pass. The interval is a tenth of the delay if
+	// that is shorter.
 	maxPollInterval = 10 * time.Minute
 	// toleratedPolls is how many consecutive polls may fail before the failure is reported to the
 	// operator. A short outage needs no report, because it only makes images wait a little longer.
@@ -87,7 +88,8 @@ func (m *mirrored) adoptCachedTags(ctx context.Context) error {
 	return nil
 }
 
-// pollWaiting compares each waiting tag with upstream, and returns the last error.
+// pollWaiting compares each tag whose new image is waiting for the delay to pass with upstream. It
+// returns the last error.
 func (m *mirrored) pollWaiting(ctx context.Context) error {
 	tags, failure := m.delayed.Waiting(ctx, m.opt.Name+"/")
 	for _, t := range tags {

@@ -118,7 +118,8 @@ func (m *Mirror) Mirrored(repository string) (string, error) {
 	return m.up.Name(repository), nil
 }
 
-// Pull fetches an image and its attachments, skipping content that is already cached.
+// Pull fetches an image and its attachments, such as signatures, skipping content that is already
+// cached.
 func (m *Mirror) Pull(ctx context.Context, p Pull) (Pulled, error) {
 	name, err := m.Mirrored(p.Repository)
 	if err != nil {
@@ -140,7 +141,8 @@ func (r *Registries) Mirrored(repository string) (string, error) {
 	return m.cache.name(m.up.Name(name)), nil
 }
 
-// Pull fetches an image and its attachments, skipping content that is already cached.
+// Pull fetches an image and its attachments, such as signatures, skipping content that is already
+// cached.
 func (r *Registries) Pull(ctx context.Context, p Pull) (Pulled, error) {
 	if _, err := r.Mirrored(p.Repository); err != nil {
 		return Pulled{}, err
@@ -204,10 +206,10 @@ func (m *Mirror) newest(ctx context.Context, repository string, i Image) (resolv
 		return resolved{}, err
 	}
 	result, err := m.coalesce(ctx, newTagTimeout, "newest "+key, func(ctx context.Context) (any, error) {
-		// The request to upstream can be skipped only if this tag was recently compared
-		// successfully. The tag's own entry in backoffs records that. Do not use isBackingOff here,
-		// because during an outage it returns true for every tag, even for a tag that was never
-		// compared.
+		// The request to upstream can be skipped only if this tag was recently compared with
+		// upstream successfully. Such a comparison leaves an entry with the value false in
+		// backoffs, so read that entry directly. isBackingOff would not do, because during an
+		// outage it returns true for every tag, even for a tag that was never compared.
 		m.mu.Lock()
 		failed, checked := m.up.backoffs.Get(key)
 		isCurrent := checked && !failed && m.updates[key] == nil

@@ -31,7 +31,7 @@ type reader struct {
 	from   *download
 	offset int64
 	left   int64
-	now    images.BlobReader // reads the current part; nil if the method next must be called first
+	now    images.BlobReader // reads the data that was available at the last call of next; nil if next must be called
 }
 
 // next waits for data at the current offset, and opens a reader for that data.

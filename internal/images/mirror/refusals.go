@@ -21,10 +21,11 @@ func (m *Mirror) refusalIn(ctx context.Context, repository string, err error) *r
 	return failed
 }
 
-// dropRefused removes a tag from the cache after upstream has refused it. Later pulls therefore
-// fail too, even by digest, on other machines, and during an outage. The tag may have moved
-// upstream, so the cached image is removed only if upstream also refuses its digest. The result is
-// the error for the client.
+// dropRefused removes a tag from the cache after upstream has refused it, and returns the error for
+// the client. It also removes the cached image, so that later pulls fail even by digest, on other
+// machines, and during an outage. However, the tag may have moved upstream, and the refusal may
+// concern only its new image. dropRefused therefore requests the cached image by digest, and keeps
+// the image if upstream serves it or reports it as not found.
 func (m *Mirror) dropRefused(ctx context.Context, repository, tag string, cached *images.Manifest, refusal *remote.Error) error {
 	m.opt.Logger.Warn("the upstream registry refuses a cached tag; removing it from the cache", "repository", repository, "tag", tag, "error", refusal)
 	m.cancelUpdate(repository + ":" + tag)
@@ -95,8 +96,8 @@ func (m *Mirror) checkDigest(ctx context.Context, repository string, cached *ima
 		return err
 	}
 	var failed *remote.Error
-	// If upstream serves the image or has deleted it, failed stays nil, and the check counts as
-	// successful.
+	// failed stays nil if upstream serves the image or has deleted it, because neither result is a
+	// *remote.Error. backOff then records the check as successful.
 	errors.As(err, &failed)
 	m.up.backOff(key, m.opt.CheckInterval, failed)
 	return nil

@@ -124,7 +124,8 @@ func (r *Registries) find(ctx context.Context, repository string) (*mirrored, st
 // source decides where a repository is read from. For a mirrored repository, it returns the mirror
 // and the repository's name upstream. For any other repository, it returns a nil mirror and the
 // name in the storage. If the client's ns query parameter named a registry that is not mirrored,
-// source returns an error that wraps unknown, the caller's "not found" error.
+// source fails. Its error then wraps unknown, which is the "not found" error that suits the
+// caller's request.
 func (r *Registries) source(ctx context.Context, repository string, unknown error) (m *mirrored, name string, err error) {
 	if ns, ok := ctx.Value(otherRegistry{}).(string); ok {
 		return nil, "", fmt.Errorf("%s: %w here: %s is not among mirror.registries", repository, unknown, ns)

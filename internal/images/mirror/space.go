@@ -11,7 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/mirrorcache"
 )
 
-// part describes a blob in the form that mirrorcache.Cache uses to track the size of the cache.
+// part returns a blob's repository, digest, and size as a mirrorcache.Part, which is how package
+// mirrorcache accounts for the space that the blob uses.
 func (s cache) part(repository string, d digest.Digest, size int64) mirrorcache.Part {
 	return mirrorcache.Part{Repository: s.name(repository), Digest: d, Size: size}
 }

@@ -75,9 +75,10 @@ func (m *Mirror) tagged(ctx context.Context, repository, tag string) (*images.Ma
 	return nil, err
 }
 
-// choose selects the manifest to serve for a tag. It returns the newly resolved manifest if
-// upstream can deliver that manifest's layers, or if no manifest is cached. Otherwise, it returns
-// the cached manifest.
+// choose selects the manifest to serve for a tag. If the tag has moved upstream, and its new image
+// is still being downloaded, choose returns the new manifest only if upstream appears able to
+// deliver the layers. Otherwise it returns the cached manifest. If no download is running or no
+// manifest is cached, it always returns the manifest in now.
 func (m *Mirror) choose(ctx context.Context, cached *images.Manifest, now resolved) *images.Manifest {
 	if now.update == nil || cached == nil || m.isServable(ctx, now.update) {
 		return now.manifest
@@ -89,7 +90,7 @@ func (m *Mirror) choose(ctx context.Context, cached *images.Manifest, now resolv
 type comparison struct {
 	valid  bool // the outcome is recent, so no new comparison is due
 	failed bool
-	update *update // the tag's running update; nil if there is none
+	update *update // the background download of the tag's new image; nil if there is none
 }
 
 // lastComparison returns the outcome of a tag's last comparison with upstream. It must be called
@@ -149,8 +150,8 @@ func (m *Mirror) compare(ctx context.Context, repository, tag string) (resolved,
 }
 
 // latest looks up which manifest a tag points to upstream, makes the stored tag follow, and
-// schedules the tag's next comparison with upstream. The argument cached is the manifest of the
-// stored tag, or nil if the tag is not stored.
+// schedules the tag's next comparison with upstream. cached is the manifest of the stored tag, or
+// nil if the tag is not stored.
 func (m *Mirror) latest(ctx context.Context, repository, tag string, cached *images.Manifest) (resolved, error) {
 	key := repository + ":" + tag
 	if cached == nil {
@@ -205,8 +206,8 @@ func (m *Mirror) fetchTag(ctx context.Context, repository, tag string) (*images.
 }
 
 // revalidate asks upstream which manifest a cached tag should now point to, and returns that
-// manifest. The argument have is the manifest that the tag points to in the cache. If upstream's
-// manifest is new, revalidate stores it, but leaves it to the caller to move the stored tag.
+// manifest. have is the manifest that the tag points to in the cache. If upstream's manifest is
+// new, revalidate stores it, but leaves it to the caller to move the stored tag.
 func (m *Mirror) revalidate(ctx context.Context, repository, tag string, have *images.Manifest) (*images.Manifest, error) {
 	if m.isDelayed(tag) {
 		return m.delayedManifest(ctx, repository, tag, have)

@@ -30,8 +30,8 @@ const (
 //
 // The stored tag therefore always points to an image that can be pulled without upstream. The
 // previous image stays tagged during the download, so it survives restarts and garbage collection
-// like any tagged image. Other registries on the same storage need not know about the update
-// either.
+// like any tagged image. Other registries on the same storage see an ordinary tag, and need not
+// know about the update.
 type update struct {
 	from   digest.Digest // the digest that the stored tag pointed to when the update began
 	to     *images.Manifest
@@ -78,8 +78,8 @@ func (m *Mirror) moveTag(ctx context.Context, repository, tag string, have, next
 	return resolved{next, u}
 }
 
-// confirm records that a stored tag matches upstream. It cancels any running update of the tag, and
-// schedules the tag's next comparison with upstream.
+// confirm records that a stored tag matches upstream. It cancels any background update that would
+// move the tag, and schedules the tag's next comparison with upstream.
 func (m *Mirror) confirm(key string, current *images.Manifest) resolved {
 	m.cancelUpdate(key)
 	m.up.backOff(key, m.opt.CheckInterval, nil)
@@ -170,17 +170,17 @@ func (m *Mirror) endUpdate(repository, tag string, u *update) {
 		m.opt.Logger.Warn("cannot download the new image of a tag; serving the previous image", "repository", repository, "tag", tag, "digest", u.to.Digest, "error", failed)
 	case u.err != nil:
 		// The update failed locally, for example in the storage, so the new image is not cached and
-		// can only be proxied. Clear the backoff, so that each request checks whether upstream
-		// works.
+		// can only be proxied. Proxying requires a working upstream. Clear the backoff, so that
+		// each request for the tag contacts upstream, and gets the previous image if that fails.
 		m.up.backoffs.Remove(key)
 	}
 }
 
-// isServable reports whether a client that receives the new manifest of an update can expect to
-// receive its layers too. It waits until the update has finished, or until upstream has sent data
-// in two consecutive periods of progressWindow. One period is not enough, because the data in it
-// may be just the manifests. The client loses little by waiting, because the layers that it needs
-// are being downloaded in the meantime.
+// isServable reports whether a client that receives the new manifest of a moved tag can expect to
+// receive its layers too. u is the job that downloads the new image. isServable waits until u has
+// finished, or until upstream has sent data in two consecutive periods of progressWindow. One
+// period is not enough, because the data in it may be just the manifests. The client loses little
+// by waiting, because the layers that it needs are being downloaded in the meantime.
 func (m *Mirror) isServable(ctx context.Context, u *update) bool {
 	ctx, cancel := context.WithTimeout(ctx, m.knownTagTimeout)
 	defer cancel()

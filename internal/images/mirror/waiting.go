@@ -42,7 +42,7 @@ func (r *Registries) Waiting(ctx context.Context, repository string) ([]delay.Im
 	return list, nil
 }
 
-// ErrNotWaiting means that there is no image to release.
+// ErrNotWaiting is returned by Release if the given image is not waiting for its delay to pass.
 var ErrNotWaiting = errors.New("no such image waits; \"mirror waiting\" lists the waiting images")
 
 // Release lets a tag serve a new image at once, instead of after Options.Delay, and moves the

@@ -39,11 +39,10 @@ type Options struct {
 // image is evicted with its signatures and with the layers that no other image needs. Pushed images
 // and running images are never evicted.
 //
-// Any number of registries may run a Cache on the same storage. They share the mirror list
-// (db.MirroredList), which holds the size and last use of every cached manifest and blob. Each
-// registry adds an item to the list before fetching the item, and then reads the list to check the
-// limit. If several registries add items concurrently, at least the last registry to read the list
-// sees all of the items.
+// Any number of registries may run a Cache on the same storage. They share the list of cached
+// content (db.MirroredList). A registry adds a manifest or blob to the list before fetching it, and
+// then reads the list to check the limit. If several registries do so concurrently, at least the
+// last registry to read the list sees all of the additions.
 //
 // The methods of a nil Cache do nothing.
 type Cache struct {

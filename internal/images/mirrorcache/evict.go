@@ -37,8 +37,8 @@ func (c *Cache) shrink(ctx context.Context) error {
 			if used, err = c.size(ctx); err != nil || used <= c.limits.Space {
 				return err
 			}
-			// A shared layer frees space only when it is evicted from all repositories, so several
-			// passes may be needed.
+			// A shared layer frees space only when it is evicted from all repositories, so one call
+			// of evict may not free enough.
 			freed, err := c.evict(ctx, eviction{bytes: used - c.limits.Space, by: "(mirror.space)"})
 			if err != nil {
 				return err
@@ -59,10 +59,10 @@ func (c *Cache) withLock(ctx context.Context, f func() error) error {
 	return f()
 }
 
-// eviction is one pass over the mirrored images, which removes the least recently pulled ones
-// first.
+// eviction holds the settings and the state of one call of Cache.evict, which goes through the
+// mirrored images and removes the least recently pulled images first.
 type eviction struct {
-	bytes   int64                                              // the pass ends when this many bytes are freed
+	bytes   int64                                              // the eviction ends when this many bytes are freed
 	expired func(repository string, unused time.Duration) bool // selects images by the time since their last pull; nil selects all
 	// cut makes the eviction erase content at once instead of moving it to the trash. That frees
 	// disk space immediately, but makes running downloads of the content fail.
@@ -73,9 +73,9 @@ type eviction struct {
 	list *store.List
 	now  time.Time
 	gone map[string]bool // entries that were dropped from the list
-	// later collects the list entries of images that this pass has skipped, because they were
-	// pulled recently or cannot be evicted. At the end of the pass, these entries get a newer time
-	// of last use.
+	// later collects the list entries of images that this eviction has skipped, because they were
+	// pulled recently or cannot be evicted. At the end of the eviction, these entries get a newer
+	// time of last use, so that the next eviction does not begin with them.
 	later  []format.ListEntry
 	images int
 	freed  int64
@@ -83,8 +83,9 @@ type eviction struct {
 	running running.Guard
 }
 
-// evict runs an eviction and returns the bytes that it dropped from the mirror list. c.evicting
-// must be held. The eviction fails unless every replica group of the storage is reachable.
+// evict runs an eviction and returns the bytes that it dropped from the list of cached content.
+// c.evicting must be held. The eviction fails unless every replica group of the storage is
+// reachable.
 func (c *Cache) evict(ctx context.Context, e eviction) (freed int64, err error) {
 	ctx = kv.Reclaim(ctx)
 	if err := c.records.VerifyBalanced(ctx); err != nil {
@@ -138,11 +139,11 @@ func (e *eviction) readList(ctx context.Context) (err error) {
 }
 
 // consider decides whether to evict the image that contains the manifest t, and evicts it if so.
-// The argument entry is the manifest's entry in the list of cached content, and holds the time of
-// its last pull. The image stays if any of its manifests was pulled after that time, is reported as
-// running, or was pushed rather than mirrored.
+// entry is the manifest's entry in the list of cached content, and holds the time of its last pull.
+// The image stays if any of its manifests was pulled after that time, is reported as running, or
+// was pushed rather than mirrored.
 func (e *eviction) consider(ctx context.Context, entry *format.ListEntry, t *db.QuotaItem) error {
-	if err := e.readList(ctx); err != nil { // read the list again, because clients keep pulling during a long pass
+	if err := e.readList(ctx); err != nil { // reread, because clients keep pulling during a long eviction
 		return err
 	}
 	if now, ok := e.list.Get(entry.Name); !ok || now.Dropped() || now.Timestamp > entry.Timestamp {
@@ -193,8 +194,9 @@ func (e *eviction) consider(ctx context.Context, entry *format.ListEntry, t *db.
 // maxParts limits the number of manifests that are evicted as one image.
 const maxParts = 10_000
 
-// top returns the root manifest of the image that the manifest d belongs to. It finds the root by
-// following parent indexes, subjects, and attached tags. It returns "" if d no longer exists.
+// top returns the root manifest of the image that the manifest d belongs to. To find the root, it
+// repeatedly steps from a manifest to an index that lists it, to its subject, or to the image that
+// its cosign tag (such as sha256-HEX.sig) names. It returns "" if d no longer exists.
 func (e *eviction) top(ctx context.Context, repository string, d digest.Digest) (digest.Digest, error) {
 	seen := make(map[digest.Digest]bool)
 	for !seen[d] {

@@ -54,8 +54,9 @@ type Checker struct {
 	signedIndexes memo.Cache[manifestKey, digest.Digest]
 	entries       memo.Cache[indexEntry, bool] // whether an index lists a manifest
 	fixable       memo.Cache[scanKey, []vulnerability]
-	// scanned maps the name of a repository to the fingerprint of its contents at the time when it
-	// was last found to have no unscanned images to report.
+	// scanned lets Checker.Unscanned skip repositories. It holds the repositories in which no image
+	// is accepted without a scan, each with the fingerprint (a hash of its contents) that it had
+	// when that was determined. An entry is valid while the fingerprint stays the same.
 	scanned  memo.Cache[string, string]
 	decoding ctxlock.Mutex // held while a scan report is decoded
 }

@@ -8,4 +8,7 @@
 // the rules merely because of what it claims to be. Signatures and other attachments are exempt
 // only after a check that no client can run or install them (attachment.go). If a check reaches one
 // of its limits, the result is "undecided", which never counts as passing.
+//
+// A rule can have exceptions, each of which tolerates one image or vulnerability until a given
+// time.
 package pullrules

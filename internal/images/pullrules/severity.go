@@ -164,7 +164,8 @@ func (k *check) checkResult(ctx context.Context, p platform, result scans.Result
 
 // needsScan returns the failure for an image that has no usable scan result. If the last attempt to
 // scan the image has failed, the image is refused. Otherwise the check is undecided until a result
-// arrives, and state supplies the explanation, such as "has not been scanned since 2 May 2026".
+// arrives. state is the explanation for that second case, such as "has not been scanned since 2 May
+// 2026".
 func needsScan(p platform, result scans.Result, state string) failure {
 	if result.Failure != nil {
 		return failure{reason: p.noun() + " could not be scanned: " + result.Failure.Reason}
@@ -218,8 +219,8 @@ func (k *check) vulnerabilities(ctx context.Context, d digest.Digest, result sca
 	if ok {
 		return list, nil
 	}
-	// Decode one report at a time to bound memory, because a report can be large, and many nodes
-	// pull a new image at the same moment.
+	// Decode one report at a time to bound memory, because a report can be large, and many clients
+	// may pull a new image at the same moment.
 	if err := k.decoding.LockContext(ctx); err != nil {
 		return nil, err
 	}

@@ -118,8 +118,8 @@ func (c *Checker) unscannedIn(ctx context.Context, r images.RepositorySummary) (
 }
 
 // acceptedUnscanned returns the digests of the given manifests that need a scan, have no scan
-// result, and were pushed before the registry's first scan. The result complete is false if one of
-// the manifests is not stored yet, which happens during a push.
+// result, and were pushed before the registry's first scan. complete is false if one of the
+// manifests is listed but not stored yet, which happens during a push.
 func (c *Checker) acceptedUnscanned(ctx context.Context, repository string, digests []digest.Digest) (list []digest.Digest, complete bool, err error) {
 	began, err := c.scans.Began(ctx)
 	if err != nil {

@@ -85,7 +85,8 @@ type Client struct {
 	attempts int
 	hint     string // ClientOptions.LoginHint
 	// harbor says whether the registry is Harbor. hasInventory says whether it serves the inventory
-	// endpoint of elliptics-registry. Each is nil until a response has revealed the answer.
+	// endpoint, at which an elliptics-registry lists a repository's tags with their push times.
+	// Each is nil until a response has revealed the answer.
 	harbor, hasInventory atomic.Pointer[bool]
 }
 
@@ -202,9 +203,9 @@ func (c *Client) Manifest(ctx context.Context, repository string, d digest.Diges
 	return m.Content, m.MediaType, nil
 }
 
-// manifest reads a manifest. Harbor sends the same error code whether the manifest or its whole
-// repository is missing. After that code, manifest therefore tries to list the repository's tags,
-// and returns errManifestUnknown only if that succeeds.
+// manifest reads a manifest. Harbor sends the error code NOT_FOUND both for a missing manifest and
+// for a missing repository. To tell the two apart, manifest then tries to list the repository's
+// tags, and returns errManifestUnknown only if that succeeds.
 func (c *Client) manifest(ctx context.Context, repository, reference string) (*images.Manifest, error) {
 	m, err := c.up.Manifest(ctx, repository, reference, maxManifest)
 	if errors.Is(err, errHarborNotFound) {
@@ -294,8 +295,9 @@ func (c *Client) blobError(err error) error {
 	return c.unexplained(err)
 }
 
-// unexplained converts errors that a caller could mistake for proof that content is missing, such
-// as a 404 without a registry error code, into errors that do not suggest this.
+// unexplained converts an error that a caller could mistake for proof that content is missing into
+// an error that matches neither ErrNotFound nor fs.ErrNotExist. An example is a 404 without a
+// registry's error code, which may come from a proxy.
 func (c *Client) unexplained(err error) error {
 	switch {
 	case errors.Is(err, ErrNotFound):

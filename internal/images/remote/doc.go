@@ -1,8 +1,9 @@
-// Package remote reads from other registries. It never writes to them.
+// Package remote reads from other registries. It never writes to them. In this package, "upstream"
+// means the registry that is being read.
 //
 // An Endpoint sends single requests. It authenticates, respects rate limits, refuses redirects from
 // a public registry to private addresses, and removes credentials from errors. The pull-through
-// cache uses it directly, because its clients retry for themselves.
+// cache uses an Endpoint directly, because its clients retry for themselves.
 //
 // A Client adds retries and deadlines, and reports content as missing only if the registry's
 // response proves it. Importing and following use a Client.

@@ -32,8 +32,9 @@ type requestKind int
 const (
 	// tagRequest is a request for a tag or a list, which starts a pull.
 	tagRequest requestKind = iota
-	// digestRequest is a request for a manifest by digest. Docker Hub counts it as part of the
-	// request for the index, so it is sent even if the rate limit allows no more pulls.
+	// digestRequest is a request for a manifest by digest. It usually follows the request for an
+	// index, and Docker Hub counts the two as one pull, so it is sent even if the rate limit allows
+	// no more pulls.
 	digestRequest
 	// blobRequest is a request for a blob. It is sent even if the rate limit allows no more pulls,
 	// because the registry has already counted the pull when it served the manifest.

@@ -108,9 +108,9 @@ func (u *Endpoint) resumePages(ctx context.Context, repository, path string, at 
 	return &Error{Upstream: u.URL.Host, Sent: "too long a list", Err: fmt.Errorf("%s has more than %d pages", list, maxPages)}
 }
 
-// withoutManifests reads a tag list, and returns it without its member "manifest", in which
-// Google's registries describe every manifest of the repository. The limit, in bytes, applies to
-// the result and to each description.
+// withoutManifests reads a tag list, and returns it without its JSON field "manifest", in which
+// Google's registries describe every manifest of the repository. limit is the maximum size in bytes
+// of the result, and of each single description that is skipped.
 func withoutManifests(r io.Reader, limit int64) ([]byte, error) {
 	limited := &io.LimitedReader{R: r, N: limit}
 	d, kept := json.NewDecoder(limited), make(map[string]json.RawMessage)

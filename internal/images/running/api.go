@@ -10,7 +10,7 @@ type Receipt struct {
 	// the host names of those registries.
 	Others     int      `json:"others"`
 	OtherHosts []string `json:"other_hosts"`
-	// Denied lists the references that were ignored, because the reporter lacks the report
+	// Denied lists the references that were ignored, because the reporter lacks the "report"
 	// permission for their repositories.
 	Denied  []string  `json:"denied"`
 	Missing []Missing `json:"missing"`

@@ -1,5 +1,6 @@
 // Package running stores which images run in which environment, such as a Kubernetes cluster.
-// Retention and the mirror's eviction keep those images.
+// Retention and the mirror's eviction keep those images. A client, the reporter, regularly sends a
+// report, which is the complete list of the images that run in one environment.
 //
 // All data is in one list (db.RunningList), so a reader gets a consistent state from one cached
 // read. The list has two kinds of entries:
@@ -9,7 +10,8 @@
 //
 // An image is protected for as long as it has an entry, in any state. An entry never expires by
 // itself: only a later report or Remove deletes it. The protection therefore continues if the
-// reporter stops. A report is suspicious if it is much shorter than the previous report.
+// reporter stops. A report is suspicious if it is much shorter than the previous report. An entry
+// goes through these states:
 //
 //	          a report omits it               a report omits it seven days later
 //	listed ----------------------> departed -------------------------------------> removed
@@ -17,7 +19,7 @@
 //	   | a suspicious report omits it | Confirm
 //	   +-------> unconfirmed ---------+
 //
-// Reports need no lock. A report gives the tombstone of an entry the timestamp of the version that
-// it has read. If a concurrent report lists the image again, its entry is newer than the tombstone,
-// and wins.
+// Reports need no lock. When a report removes an entry, it gives the tombstone the timestamp of the
+// version that it has read. If a concurrent report lists the image again, the new entry is
+// therefore newer than the tombstone, and wins.
 package running

@@ -81,7 +81,8 @@ func Read(ctx context.Context, s *images.Store) (*List, error) {
 // Empty reports whether the list has no entries, so that no image is known to run anywhere.
 func (l *List) Empty() bool { return l == nil || l.list.Len() == 0 }
 
-// Damaged reports whether the stored list is corrupted. A Guard then protects every image.
+// Damaged reports whether the stored list is corrupted. Guard.Protects then reports every image as
+// protected, because entries may have been lost.
 func (l *List) Damaged() bool { return l != nil && l.list.Damaged() }
 
 // withPrefix yields the list entries whose names begin with a prefix, in order.
@@ -175,7 +176,8 @@ type Environment struct {
 	// the reporter had lost the permission for the repository. These images count as running until
 	// Confirm is called.
 	Unconfirmed int `json:"unconfirmed"`
-	// Departed is the number of references that no longer run, but are kept for a rollback.
+	// Departed is the number of references that no longer run, but stay protected for
+	// RollbackPeriod in case the deployment is rolled back.
 	Departed int `json:"departed"`
 }
 

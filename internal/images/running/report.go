@@ -76,9 +76,9 @@ type Report struct {
 	Environment string
 	Reporter    string // the user; "" without authentication
 	Images      []Image
-	// Covers reports whether the reporter has the report permission for a repository. A nil Covers
-	// permits all repositories. Images must contain only permitted repositories; Replace does not
-	// check that.
+	// Covers reports whether the reporter has the "report" permission for a repository. A nil
+	// Covers permits all repositories. Images must contain only permitted repositories; Replace
+	// does not check that.
 	Covers func(repository string) bool
 }
 
@@ -111,7 +111,7 @@ func Replace(ctx context.Context, s *images.Store, r Report) error {
 	header.Value = []byte(r.Reporter[:min(len(r.Reporter), format.MaxEntryValue)])
 	var changes []format.ListEntry
 	if previous, _ := l.list.Get(header.Name); !l.list.Has(header.Name) {
-		changes = append(changes, header) // Claim the name before writing any image.
+		changes = append(changes, header) // Claim the environment's name before writing any image.
 	} else if string(previous.Value) != string(header.Value) {
 		return ErrOtherReporter
 	}
@@ -145,8 +145,9 @@ func Replace(ctx context.Context, s *images.Store, r Report) error {
 	if err := l.checkRoom(string(header.Value), growth); err != nil {
 		return err
 	}
-	// The header holds the time of the last report. Write it last, so that the environment becomes
-	// stale if its reports keep failing halfway.
+	// The header entry holds the time of the environment's last report. Write it last, so that
+	// reports that keep failing halfway do not refresh that time, and the environment shows up as
+	// stale.
 	return l.write(ctx, append(changes, header))
 }
 
@@ -188,8 +189,9 @@ func hasShrunk(old []entry, reported map[Image]bool) bool {
 	return 2*len(after) <= len(before) || 2*len(reported) < references
 }
 
-// Confirm accepts that the unconfirmed images of an environment no longer run, and returns their
-// number. They stay protected for RollbackPeriod. Confirm can fail with ErrUnknown.
+// Confirm records an operator's confirmation that the images which a distrusted report has omitted
+// (see Environment.Unconfirmed) no longer run, and returns their number. They stay protected for
+// RollbackPeriod. Confirm fails with ErrUnknown if the environment does not exist.
 func Confirm(ctx context.Context, s *images.Store, environment string) (int, error) {
 	l, err := readExisting(ctx, s, environment)
 	if err != nil {

@@ -23,8 +23,8 @@ func (l *List) Images(ctx context.Context, repository string) (map[digest.Digest
 }
 
 // resolve maps manifests of a repository to the sorted environments that use them, as Images does.
-// It starts from the tags and digests whose entries the callback selected accepts, instead of those
-// that are running.
+// Whereas Images starts from the running tags and digests, resolve starts from the entries for
+// which selected returns true.
 func (l *List) resolve(ctx context.Context, repository string, selected func(entry) bool) (map[digest.Digest][]string, error) {
 	byReference := make(map[string][]string)
 	for e := range l.entries(repository + separator) {
@@ -158,8 +158,8 @@ func (l *List) platforms(ctx context.Context, repository string, d digest.Digest
 }
 
 // Guard tells a job that deletes images, such as retention, which manifests it must keep. It caches
-// its results until the list of running images changes, so use a new Guard for each pass of the
-// job. The zero value is ready to use. A Guard is not safe for concurrent use.
+// its results until the list of running images changes, so use a new Guard for each run of the job.
+// The zero value is ready to use. A Guard is not safe for concurrent use.
 type Guard struct {
 	version   listVersion
 	protected map[string]map[digest.Digest][]string // by repository
@@ -173,7 +173,7 @@ type listVersion struct {
 
 // Protects reports whether a manifest belongs to a running image (see List.Images), or is kept for
 // a rollback. Call it right before each deletion. It rereads the list, so that reports that arrive
-// during a long pass take effect.
+// during a long job take effect.
 func (g *Guard) Protects(ctx context.Context, s *images.Store, repository string, d digest.Digest) (bool, error) {
 	l, err := Read(ctx, s)
 	switch {

@@ -123,7 +123,7 @@ func (s *Store) Report(ctx context.Context, r Result) (*Report, error) {
 	plain, err := gzip.NewReader(bytes.NewReader(content))
 	if err == nil {
 		// The stored report can be larger than the uploaded report, because it includes FixSeen and
-		// may use more JSON escapes. The limit allows for that.
+		// may use more JSON escapes. The limit is therefore a multiple of the limit for uploads.
 		err = json.UnmarshalRead(io.LimitReader(plain, 4*scan.MaxBytes), report)
 	}
 	if err != nil {
@@ -154,8 +154,8 @@ func (r *Report) summarize(scanned time.Time) Summary {
 // compressors holds gzip writers, whose allocation costs more than compressing a typical report.
 var compressors = sync.Pool{New: func() any { return gzip.NewWriter(nil) }}
 
-// encode returns the two parts of the record that stores the report. The result attr is the summary
-// as JSON, and content is the entire report as gzip-compressed JSON.
+// encode returns the two parts of the record that stores the report. attr is the summary as JSON,
+// and content is the entire report as gzip-compressed JSON.
 func (r *Report) encode(summary Summary) (attr, content []byte, err error) {
 	if attr, err = json.Marshal(summaryAttr{formatVersion, summary}); err != nil {
 		return nil, nil, fmt.Errorf("%w: %w", scan.ErrInvalid, err)

@@ -10,14 +10,14 @@ import (
 // Coverage states how much of the visible registry a search has covered, so that nobody mistakes an
 // empty answer for proof that no image has a package.
 type Coverage struct {
-	Images       int `json:"images"`        // platform images, without indexes and artifacts
+	Images       int `json:"images"`        // platform images, without image indexes and artifacts
 	WithPackages int `json:"with_packages"` // images with a complete package list from a scan or an SBOM
 	Scanned      int `json:"scanned"`       // images whose findings were searched
 	// OldestScan is the time of the oldest result among the scanned images. That result cannot
 	// include vulnerabilities that were published later.
 	OldestScan time.Time `json:"oldest_scan,omitzero"`
-	// Omitted is the number of images whose packages or findings were left out because the index
-	// had reached its memory limit.
+	// Omitted is the number of images whose packages or findings were left out because the search
+	// index had reached its memory limit.
 	Omitted int `json:"omitted"`
 	// PendingRepositories is the number of repositories that are not indexed yet, or could not be
 	// checked for changes. Their hits and counts may be missing.

@@ -1,14 +1,15 @@
 // Package search finds images by name, tag, digest, package, or vulnerability. It also summarizes
 // all vulnerabilities, and finds the images that are due for a scan.
 //
-// Each process keeps its own index in memory, so there is no stored format. The index is empty
-// until the first query, and no work is done between queries. Every query starts an update, which
-// compares each repository's lists of manifests, tags, and scans with the index, and reads only the
-// entries that have changed. If the update takes too long, the query is answered from the partial
-// index, and the answer says so.
+// Each process keeps its own search index in memory, so there is no stored format. The index is
+// empty until the first query, and no work is done between queries. Every query starts an update,
+// which compares each repository's lists of manifests, tags, and scans with the index, and reads
+// only the entries that have changed. If the update takes too long, the query is answered from the
+// partial index, and the answer says so.
 //
-// Packages and findings are terms in a dictionary, and each image has a sorted, delta-encoded list
-// of term numbers. A query first matches the dictionary, and then reads all lists. Such a forward
+// Each distinct package or finding (a vulnerability in a package) is a term, and a dictionary
+// assigns a number to each term. Each image has a sorted, delta-encoded list of term numbers. A
+// query first finds the matching terms in the dictionary, and then reads all lists. Such a forward
 // index needs one or two bytes for each package of an image, and replacing an image's list is
 // trivial. An inverted index would answer faster, but would need far more memory or code.
 package search

@@ -45,9 +45,10 @@ type DueImage struct {
 // true. Images that were never scanned come first, starting with the newest. They are followed by
 // the images whose last attempt is oldest.
 //
-// A scanned image is due again every day if the image or its index is running, or was pushed or
-// pulled in the last 30 days. An image whose last scan failed is also due at least daily. If maxAge
-// is not zero, every image whose last scan attempt is older than maxAge is due too.
+// A scanned image is due again every day if the image, or an image index that lists it, is running,
+// or was pushed or pulled in the last 30 days. An image whose last scan failed is also due at least
+// daily. If maxAge is not zero, every image whose last scan attempt is older than maxAge is due
+// too.
 func (x *Index) Due(ctx context.Context, visible func(repository string) bool, maxAge time.Duration, limit int) (*DueImages, error) {
 	v, err := x.view(ctx, visible)
 	if err != nil {
@@ -135,8 +136,8 @@ func (m *manifest) isDue(now time.Time, maxAge time.Duration, used activity) boo
 	case waited <= rescanInterval:
 		return false
 	}
-	// Pulls of a parent index count too, because a client that already has the image requests only
-	// the index.
+	// Pulls of a multi-platform index that lists the image count too, because a client that already
+	// has the image requests only that index.
 	isActive := func(m *manifest) bool {
 		last, _ := used.pulled.Get(db.PackDigest(m.digest))
 		return age(max(m.version, last.Timestamp)) < activePeriod || slices.ContainsFunc(m.tags, func(t *tag) bool { return age(t.version) < activePeriod })

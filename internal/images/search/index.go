@@ -16,9 +16,9 @@ import (
 
 // Options configure an Index. The zero value of each field selects its default.
 type Options struct {
-	// Memory limits the packages and findings in the index, in bytes. Default: 512 MiB. An index
-	// that has reached the limit omits further package lists, and is rebuilt after an hour to drop
-	// obsolete entries.
+	// Memory limits the packages and findings in the search index, in bytes. Default: 512 MiB. An
+	// index that has reached the limit omits further package lists, and is rebuilt after an hour to
+	// drop obsolete entries.
 	Memory int
 	// Wait is how long a query waits for the update of the index. Default: 10 seconds.
 	Wait time.Duration
@@ -58,7 +58,7 @@ type Index struct {
 // entry is an indexed repository.
 type entry struct {
 	*repository
-	verified int // the number of the last update that found the entry to be current
+	verified int // the sequence number (Index.updates) of the last update that found the entry current
 }
 
 // New returns an empty Index of the images in s. It does no I/O. The caller must call Close.
@@ -83,7 +83,7 @@ const (
 	tagBytes      = 70
 )
 
-// Bytes estimates the memory of the index. It is zero until the first query.
+// Bytes estimates the memory of the search index. It is zero until the first query.
 func (x *Index) Bytes() (n int64) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -96,7 +96,7 @@ func (x *Index) Bytes() (n int64) {
 	return n + int64(x.dictionary.used())
 }
 
-// view is the part of the index that one caller may see. It never changes.
+// view is the part of the search index that one caller may see. It never changes.
 type view struct {
 	repositories []*repository // sorted by name
 	terms        []term
@@ -104,7 +104,7 @@ type view struct {
 	pending      int // the number of repositories that are missing or may be outdated
 }
 
-// view updates the index, and returns the repositories for which visible returns true.
+// view updates the search index, and returns the repositories for which visible returns true.
 func (x *Index) view(ctx context.Context, visible func(repository string) bool) (*view, error) {
 	names, err := x.catalog(ctx)
 	if err != nil {
@@ -147,9 +147,10 @@ func (x *Index) catalog(ctx context.Context) ([]string, error) {
 	return names, err
 }
 
-// requestUpdate starts an update of the index, or queues one if an update is already running. The
-// returned channel is closed when the requested update has ended. Concurrent callers share the
-// queued update. The second result is the number of the update that is running now.
+// requestUpdate starts an update of the search index, or queues one if an update is already
+// running. The returned channel is closed when the requested update has ended. Concurrent callers
+// share the queued update. The second result is the sequence number of the update that is running
+// now.
 func (x *Index) requestUpdate() (done <-chan struct{}, running int) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -194,15 +195,16 @@ func (x *Index) startUpdate() {
 	})
 }
 
-// update is one pass over all repositories. Only one update runs at a time.
+// update is one run that brings the search index up to date for all repositories. Only one update
+// runs at a time.
 type update struct {
 	*Index
 	number     int
 	dictionary *dictionary
 }
 
-// run brings the index up to date for all repositories. If one repository cannot be indexed, run
-// continues with the others, and returns the first error.
+// run brings the search index up to date for all repositories. If one repository cannot be indexed,
+// run continues with the others, and returns the first error.
 func (u *update) run(ctx context.Context) error {
 	names, err := u.catalog(ctx)
 	if err != nil {
@@ -228,8 +230,8 @@ func (u *update) run(ctx context.Context) error {
 	return first
 }
 
-// findChanged returns the names of the given repositories that must be indexed again. It marks
-// every other given repository as up to date as of this update.
+// findChanged returns those of the given repositories that must be indexed again. For each
+// unchanged repository, it records that this update has found the indexed data to be current.
 func (u *update) findChanged(ctx context.Context, names []string) (changed []string, err error) {
 	current, err := u.changes.Fingerprints(ctx, names)
 	if err != nil {

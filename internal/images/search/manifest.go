@@ -26,7 +26,7 @@ type manifest struct {
 
 	// These are the relations within the repository, which repository.link sets.
 	tags    []*tag
-	parents []*manifest // the indexes that list the manifest
+	parents []*manifest // the image indexes that list the manifest
 	sboms   []*attachedSBOM
 }
 
@@ -36,14 +36,15 @@ type content struct {
 	version format.Timestamp // the timestamp in the repository's manifest list; 0 if the manifest does not exist
 	pushed  format.Timestamp
 	isImage bool // the manifest is a container image, not an index or an artifact
-	// retry is true if the next update must read the manifest again, because the blob of an SBOM
-	// was missing. A pull-through cache, for example, lacks the blob until a client pulls it.
+	// retry is true if the next update of the search index must read the manifest again, because
+	// the blob of an SBOM was missing. A pull-through cache, for example, lacks the blob until a
+	// client pulls it.
 	retry    bool
 	children []child
 	sbom     *attachedSBOM // nil unless the manifest contains an SBOM
 }
 
-// child is an entry of an index.
+// child is an entry of an image index.
 type child struct {
 	digest   digest.Digest
 	platform string
@@ -55,7 +56,7 @@ type child struct {
 type packageList struct {
 	terms    termList
 	complete bool // the list has packages, and none were left out
-	omitted  bool // the terms were left out, because the index was full
+	omitted  bool // the terms were left out, because the search index was full
 }
 
 type attachedSBOM struct {
@@ -70,7 +71,7 @@ type scanState struct {
 	failed    bool             // the last attempt failed
 }
 
-// isIndexed reports whether the index has the result of a scan.
+// isIndexed reports whether the search index has the result of a scan.
 func (s *scanState) isIndexed() bool { return s.succeeded != 0 && !s.omitted }
 
 // These constants limit the work for one manifest, because anyone who may push can make a manifest
@@ -80,10 +81,13 @@ const (
 	maxSBOMs    = 8
 )
 
-// readManifest brings the index entry m up to date. The argument version is the manifest's
-// timestamp in the repository's list of manifests; if it has changed, the manifest is read again.
-// The argument attempt is the manifest's entry in the list of scan attempts; if it has changed, the
-// scan result is read again.
+// readManifest brings m, the search index's data about one manifest, up to date. It reads from the
+// storage only what has changed since m was filled:
+//
+//   - It reads the manifest if version differs from m.version, or if m.retry is set. version is the
+//     timestamp of the manifest's entry in the repository's list of manifests.
+//   - It reads the scan result if a new scan was attempted. attempt is the manifest's entry in
+//     db.ScansList, which records the last attempt.
 func (u *update) readManifest(ctx context.Context, repository string, m *manifest, version format.Timestamp, attempt format.ListEntry) (err error) {
 	if m.version != version || m.retry {
 		if m.content, err = u.readContent(ctx, repository, m.digest); isMissing(err) {
@@ -193,8 +197,8 @@ func (u *update) readScan(ctx context.Context, repository string, m *manifest, a
 }
 
 // eachList calls f with each package list that describes the image m: the list from its scan, and
-// the lists from its SBOMs. An SBOM that is attached to a parent index does not say which platform
-// it describes, so it counts for every image of that index.
+// the lists from its SBOMs. An SBOM that is attached to an image index that lists m does not say
+// which platform it describes, so it counts for every image of that index.
 func (m *manifest) eachList(f func(list *packageList, source string)) {
 	f(&m.scan.packageList, SourceScan)
 	for _, s := range m.sboms {
@@ -207,7 +211,7 @@ func (m *manifest) eachList(f func(list *packageList, source string)) {
 	}
 }
 
-// platform returns the platform under which an index lists the manifest, or "".
+// platform returns the platform under which an image index lists the manifest, or "".
 func (m *manifest) platform() string {
 	for _, index := range m.parents {
 		if i := slices.IndexFunc(index.children, func(c child) bool { return c.digest == m.digest }); i >= 0 {

@@ -17,14 +17,14 @@ import (
 // lists are the stored lists from which a repository is indexed.
 type lists struct{ manifests, tags, scans *store.List }
 
-// repository holds the indexed data of one repository. It is immutable: an update of the index
-// replaces it with a new value.
+// repository holds the indexed data of one repository. It is immutable: an update of the search
+// index replaces it with a new value.
 type repository struct {
 	name        string
 	fingerprint string
 	// settled is false if the repository's list of manifests or tags had an entry whose record was
-	// not written yet, as happens during a push. The next update of the index then tries again to
-	// read that record.
+	// not written yet, as happens during a push. The next update of the search index then tries
+	// again to read that record.
 	settled   bool
 	manifests []manifest // sorted by digest
 	tags      []tag      // sorted by name
@@ -119,9 +119,9 @@ func (u *update) readTags(ctx context.Context, r *repository, list *store.List, 
 	return nil
 }
 
-// link connects each manifest to its tags, to the indexes that list it, and to its SBOMs. Tools
-// attach an SBOM in three ways: as a referrer, with one of cosign's tags, or with an annotation in
-// the index (BuildKit).
+// link connects each manifest to its tags, to the image indexes that list it, and to its SBOMs.
+// Tools attach an SBOM in three ways: as a referrer, with one of cosign's tags, or with an
+// annotation in the image index (BuildKit).
 func (r *repository) link() {
 	attach := func(artifact *manifest, subject digest.Digest) {
 		if m := r.find(subject); m != nil && artifact.sbom != nil {

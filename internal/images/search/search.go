@@ -32,11 +32,11 @@ type Results struct {
 type Hit struct {
 	Repository string        `json:"repository"`
 	Digest     digest.Digest `json:"digest"`
-	// Tags are up to 10 tags of the manifest and of the indexes that list it, with matching tags
-	// first.
+	// Tags are up to 10 tags of the manifest and of the image indexes that list it, with matching
+	// tags first.
 	Tags     []string  `json:"tags,omitempty"`
 	MoreTags bool      `json:"more_tags,omitempty"`
-	Platform string    `json:"platform,omitempty"` // "" unless an index lists the manifest
+	Platform string    `json:"platform,omitempty"` // "" unless an image index lists the manifest
 	Pushed   time.Time `json:"pushed"`
 	// Matches are up to 10 matching packages and findings. MoreMatches is true if there are more.
 	Matches     []Match `json:"matches,omitempty"`
@@ -65,8 +65,8 @@ const (
 	maxPerHit       = 10 // tags or matches
 )
 
-// found is a manifest in the search index, together with its repository. The index may be outdated,
-// so Search checks the manifest against the storage before returning it as a Hit.
+// found is a manifest in the search index, together with its repository. The search index may be
+// outdated, so Search checks the manifest against the storage before returning it as a Hit.
 type found struct {
 	repository *repository
 	manifest   *manifest
@@ -125,8 +125,8 @@ func (x *Index) Search(ctx context.Context, q Query, visible func(repository str
 	return results, nil
 }
 
-// search returns the repository's manifests that match a query. The argument set says, by term
-// number, which packages and findings match the query.
+// search returns the repository's manifests that match a query. set[n] is true if the package or
+// finding with the term number n matches the query.
 func (r *repository) search(q *Query, set []bool) (hits []found) {
 	sboms := make(map[*packageList]bool) // One SBOM can apply to many images, but is read only once.
 	hasTerm := func(list *packageList, source string) bool {
@@ -152,8 +152,8 @@ func (r *repository) search(q *Query, set []bool) (hits []found) {
 	return hits
 }
 
-// verify reads the manifest and the tags of a hit, because the index may be outdated. It returns
-// the zero Hit if the manifest was deleted or no longer matches.
+// verify reads the manifest and the tags of a hit from the storage, because the search index may be
+// outdated. It returns the zero Hit if the manifest was deleted or no longer matches.
 func (x *Index) verify(ctx context.Context, q *Query, f found) (Hit, error) {
 	m, repository := f.manifest, f.repository.name
 	if rec, err := x.records.Read(ctx, db.ManifestKey(repository, m.digest)); err != nil || !db.Visible(rec) {

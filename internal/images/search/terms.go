@@ -28,8 +28,8 @@ func findingTerm(f *scan.Finding) term {
 	return term(strings.Join([]string{"", strings.Join(f.Names(), " "), f.Severity.String(), f.Package, f.Version, f.Fix}, separator))
 }
 
-// match decodes a term, which is a package or a finding, into a Match. The argument source is
-// SourceScan or SourceSBOM.
+// match decodes a term, which is a package or a finding, into a Match. source is SourceScan or
+// SourceSBOM.
 func (t term) match(source string) Match {
 	fields := strings.Split(string(t), separator)
 	if fields[0] != "" {

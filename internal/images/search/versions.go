@@ -97,10 +97,10 @@ func (s versionSet) includes(version string) bool {
 	})
 }
 
-// admits reports whether a version may satisfy the bound. The argument side is -1 for an upper
-// bound, which admits lower versions, and +1 for a lower bound. If the version cannot be ordered
-// relative to the bound, admits returns true, because missing an affected package is worse than
-// listing an unaffected one.
+// admits reports whether a version may satisfy the bound. side is -1 for an upper bound, which
+// admits lower versions, and +1 for a lower bound. If the version cannot be ordered relative to the
+// bound, admits returns true, because missing an affected package is worse than listing an
+// unaffected one.
 func (b bound) admits(version string, side int) bool {
 	if b.version == "" {
 		return true

@@ -15,12 +15,13 @@ import (
 // Overview lists the vulnerabilities of all images that a caller may see.
 type Overview struct {
 	// List has the vulnerabilities of running images first. Both these and the remaining
-	// vulnerabilities are sorted by severity, then by whether a fix exists, and then by the number
-	// of images.
+	// vulnerabilities are sorted by severity, then by whether a fix exists, and then by the numbers
+	// of running images and of all images.
 	List     []*Vulnerability `json:"-"`
 	Coverage Coverage         `json:"coverage"`
-	// Running is the number of platform images that run in an environment. RunningUnscanned is the
-	// number of running images whose scan result is missing from the index.
+	// Running is the number of platform images that run in some environment, such as a Kubernetes
+	// cluster. RunningUnscanned is the number of running images whose scan result is missing from
+	// the search index.
 	Running          int `json:"running"`
 	RunningUnscanned int `json:"running_unscanned"`
 }
@@ -37,7 +38,8 @@ type Vulnerability struct {
 	// Images is the number of affected platform images, and Running is how many of them run.
 	Images  int `json:"images"`
 	Running int `json:"running"`
-	// Environments are the sorted environments of the running images.
+	// Environments lists, in sorted order, the environments (such as Kubernetes clusters) in which
+	// the affected images run.
 	Environments []string `json:"environments,omitempty"`
 	// Examples are up to 10 of the running images. Platforms with the same tag appear once.
 	Examples []Example `json:"examples,omitempty"`
@@ -56,7 +58,7 @@ type Fix struct {
 // Example names a running image.
 type Example struct {
 	Repository string        `json:"repository"`
-	Tag        string        `json:"tag,omitempty"` // a tag of the image or of its index
+	Tag        string        `json:"tag,omitempty"` // a tag of the image or of an image index that lists it
 	Digest     digest.Digest `json:"digest"`
 }
 
@@ -107,7 +109,7 @@ type deployment struct {
 }
 
 // locate sets d.environments and d.tag from the list of running images. An image runs in an
-// environment if the list names the image, or an index that contains it, by digest or by tag.
+// environment if the list names the image, or an image index that contains it, by digest or by tag.
 func (d *deployment) locate(list *running.List) {
 	lineage := []*manifest{d.manifest}
 	for i := 0; i < len(lineage) && i < maxChildren; i++ {

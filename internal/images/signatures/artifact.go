@@ -89,7 +89,7 @@ type Artifact struct {
 	// Skipped is the number of layers that were not read because of MaxPerArtifact.
 	Skipped int
 
-	isCosignReferrer bool // it has the artifact type by which cosign finds legacy signatures
+	isCosignReferrer bool // the artifact type is TypeCosignReferrer, so cosign finds it among the referrers
 }
 
 // IsFinal reports whether reading the artifact again would give the same result.
@@ -236,8 +236,8 @@ func (v *Verifier) withBlob(ctx context.Context, repository string, d digest.Dig
 	return err
 }
 
-// Verdicts returns the verification results of the artifact's signatures for the manifest subject
-// at the time now. The argument where says how the artifact is attached to subject. A signature
+// Verdicts returns the verification results of the artifact's signatures, as they apply to the
+// manifest subject at the time now. where says how the artifact is attached to subject. A signature
 // counts as verified only if it names subject, and if it is attached in a place in which cosign or
 // notation would look for it.
 func (a *Artifact) Verdicts(now time.Time, subject digest.Digest, where Location) (list []Signature) {

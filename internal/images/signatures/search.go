@@ -35,8 +35,8 @@ type Result struct {
 	// Found reports whether a signature is attached, from any signer. Attestations do not count.
 	Found    bool
 	Verified bool
-	// Expires is when the verified signature expires, or zero if it does not. If no signature lasts
-	// until Query.ValidUntil, it is the latest expiry.
+	// Expires is when the verified signature expires, or zero if it never expires. If all verified
+	// signatures expire before Query.ValidUntil, Expires is the latest of their expiry times.
 	Expires time.Time
 	// Problem is the reason why the first rejected signature was rejected, or "".
 	Problem string
@@ -141,8 +141,9 @@ func (r *Result) add(a *Artifact, verdicts []Signature) {
 // referrersPage is the number of referrers that are listed at once.
 const referrersPage = 100
 
-// candidates yields the manifests that are attached to the subject and may be signatures. The
-// referrer that was verified last comes first, which usually makes listing the others unnecessary.
+// candidates yields the manifests that are attached to the subject and may be signatures. If an
+// earlier search found a trusted signature in a referrer, that referrer comes first, which usually
+// makes listing the other referrers unnecessary.
 func (v *Verifier) candidates(ctx context.Context, q *Query) iter.Seq2[candidate, error] {
 	return func(yield func(candidate, error) bool) {
 		if d, ok := v.lastVerified.Get(cacheKey{q.Trust, q.Repository, q.Subject}); ok {
@@ -177,8 +178,9 @@ func (v *Verifier) candidates(ctx context.Context, q *Query) iter.Seq2[candidate
 	}
 }
 
-// artifact returns the verdicts on the signatures in a manifest, from the cache if possible.
-// Otherwise, it uses up one of the query's reads.
+// artifact returns the verification results for the signatures in the manifest d, from the cache if
+// possible. If it has to read the manifest, it decrements q.MaxReads, and fails with a LimitError
+// if no reads are left.
 func (v *Verifier) artifact(ctx context.Context, q *Query, d digest.Digest) (Artifact, error) {
 	key, now := cacheKey{q.Trust, q.Repository, d}, v.now()
 	if a, ok := v.artifacts.Get(key); ok && (a.isVerified() || now.Sub(a.read) < rereadAfter) {

@@ -62,9 +62,9 @@ type Options struct {
 	// Purged says whether purged content is copied again. By default, it is refused.
 	Purged PurgedPolicy
 	// Reuse selects the repositories of the target from which existing blobs are mounted, instead
-	// of being copied from the source. If Reuse is nil, all repositories are selected. In that
-	// case, a source that merely knows the digest of any stored blob can make that blob readable in
-	// the repositories that it is copied to.
+	// of being copied from the source. If Reuse is nil, all repositories are selected. That
+	// requires a trusted source: by merely listing the digest of a private blob in a manifest, a
+	// source could make that blob readable in the repository that is being copied.
 	Reuse func(repository string) bool
 	// Room, if not nil, makes each image wait until the disk has room for it.
 	Room *Room
@@ -114,8 +114,8 @@ type Counts struct {
 }
 
 // Repository copies images from one repository to another. It remembers which blobs it has copied
-// or failed to copy, so each pass over a repository needs a new Repository value. It is safe for
-// concurrent use.
+// or failed to copy and does not try them again, so use a new Repository value each time a
+// repository is copied. It is safe for concurrent use.
 type Repository struct {
 	// Salvage, if not nil, is called for each child of an index that cannot be copied. The index is
 	// then stored without that child. Set this field before the first call of Copy.
@@ -170,9 +170,9 @@ func (r *Repository) IsSparse(d digest.Digest) bool {
 }
 
 // CheckTag returns an error if a tag must not point to a manifest that Copy has stored, because the
-// manifest is an index whose images are all missing. It never refuses an attached tag, such as the
-// referrers fallback tag sha256-DIGEST, because the index under that tag may list only referrers
-// that have been deleted.
+// manifest is an index whose images are all missing. Tags that are named after an image's digest,
+// such as the referrers fallback tag sha256-HEX, are never refused. The index under such a tag may
+// legitimately list only referrers that have been deleted.
 func (r *Repository) CheckTag(tag string, d digest.Digest) error {
 	if images.AttachedTo(tag) != "" {
 		return nil
@@ -182,8 +182,8 @@ func (r *Repository) CheckTag(tag string, d digest.Digest) error {
 }
 
 // SetTag points a tag to a stored manifest. It fails with images.ErrPrecondition unless the tag
-// currently points to the expected digest. If that digest is empty, the tag must not exist. The
-// parameter pushed is the time of the push at the source; zero means now.
+// currently points to the expected digest. If that digest is empty, the tag must not exist. pushed
+// is the time of the push at the source; zero means now.
 func (r *Repository) SetTag(ctx context.Context, tag string, d, expected digest.Digest, pushed time.Time) error {
 	m, err := r.stored(ctx, d)
 	if err != nil {

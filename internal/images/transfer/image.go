@@ -138,8 +138,9 @@ func (im *image) store(ctx context.Context, d digest.Digest, mediaType string, d
 	if err != nil {
 		return err
 	}
-	// Check the blobs of a stored manifest too, because they may have been lost. Skip optional
-	// blobs, so that those missing from the source are not requested in every run.
+	// If the target already has the manifest, still check its blobs, because they may have been
+	// lost. However, skip the blobs that a manifest may lack (Reference.Optional), such as foreign
+	// layers. The source may lack them too, and would otherwise be asked for them in every run.
 	if !isNew && !opt.Verify {
 		references = slices.DeleteFunc(references, func(ref images.Reference) bool { return ref.Optional && !ref.Manifest })
 	}

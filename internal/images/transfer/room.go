@@ -9,15 +9,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// Room makes copies wait until eviction has freed enough disk space for them. It admits whole
-// images rather than single blobs, because a blob can be evicted only after its manifest is stored,
-// so a disk full of half-copied images would stay full. It is safe for concurrent use, and several
-// Copiers may share it.
+// Room makes copies wait until the target's disk has enough space for them. It is for registries
+// that free space by eviction: the backup uploads blobs to the bucket, and they are then removed
+// from the disk. Room admits whole images rather than single blobs. A blob can be evicted only
+// after its manifest is stored, so a disk full of half-copied images would stay full.
+//
+// A Room is safe for concurrent use, and several Copiers may share it.
 type Room struct {
 	// Free returns how many more bytes the disk can hold.
 	Free func() int64
-	// Backlog reports whether a running registry evicts blobs, and whether its backup still has to
-	// upload some of them.
+	// Backlog reports the state of eviction. evicts is true if a running registry evicts blobs to
+	// the bucket. uploading is true if its backup still has blobs to upload.
 	Backlog func(ctx context.Context) (evicts, uploading bool)
 
 	mu       sync.Mutex

@@ -28,9 +28,9 @@ func (s Selection) HasTag(name string) bool { return len(s.Tags) == 0 || s.Tags.
 // signature is.
 func (s Selection) MayNeed(tag string) bool { return s.HasTag(tag) || images.AttachedTo(tag) != "" }
 
-// Coverage finds the patterns of a Selection that match nothing. Such a pattern is either a typo or
-// names something that the source hides from this user, so ignoring it would leave the copy
-// incomplete.
+// Coverage finds the patterns of a Selection that match nothing. Such a pattern either has a typo,
+// or names something that the source hides from this user. It must be reported, because the copy
+// would otherwise be incomplete without anyone noticing.
 type Coverage struct {
 	repositories, tags policy.Patterns // the patterns that have not matched yet
 	hasTag             bool            // some pattern for tags has matched

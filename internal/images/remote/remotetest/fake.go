@@ -130,8 +130,8 @@ func (f *Fake) challenge(w http.ResponseWriter, r *http.Request, scope string) {
 }
 
 // lacks reports whether the fake must respond to a request for a manifest with the error code in
-// f.MissingTag. All products send that code for a missing tag. Only Harbor also sends it for a
-// missing digest.
+// f.MissingTag. Every product that sets MissingTag sends that code for a missing tag. Only Harbor
+// also sends it for a missing digest.
 func (f *Fake) lacks(ctx context.Context, repository, reference string) bool {
 	if images.CheckTag(reference) == nil {
 		_, err := f.Store.Tag(ctx, repository, reference)
