@@ -21,9 +21,9 @@ import (
 // apiFlags are the flags of the commands that are clients of a running registry.
 type apiFlags struct {
 	tokenFile, ca string
-	// dockerOnly makes a command ignore the credentials from "podman login". It is set by the
-	// commands that existed before Podman logins were supported. Scripts may run those commands
-	// anonymously, and an outdated Podman login would make such scripts fail.
+	// dockerOnly makes a command ignore the credentials from "podman login". The commands "scan"
+	// and "search" set it for compatibility: existing scripts may run them anonymously, and would
+	// fail if the command sent an outdated Podman login.
 	dockerOnly bool
 }
 

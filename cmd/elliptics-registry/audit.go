@@ -29,9 +29,9 @@ func withAudit(settings *config.Settings, dryRun bool, record *access.Record, ru
 	return err
 }
 
-// openAudit opens the audit log of the registry. If the audit log is configured to go to the
-// registry's standard output, which a command cannot write to, the command uses its own standard
-// error instead.
+// openAudit opens the audit log of the registry. If the audit log is configured as "stdout", the
+// command writes its audit records to its own standard error, because it cannot write to the
+// standard output of the registry's process.
 func openAudit(settings *config.Settings) (*access.Audit, error) {
 	if settings.Config.Log.Audit == "stdout" {
 		return access.AuditTo(os.Stderr, slog.Default()), nil

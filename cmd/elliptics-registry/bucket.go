@@ -79,8 +79,9 @@ func (t *bucketTool) isAlone() bool { return t.storage.Node != nil && t.storage.
 
 var errNoBucket = cli.Usagef(`this registry has no bucket; start it with "serve --bucket s3://BUCKET/PREFIX", or give a --config with a bucket section`)
 
-// status returns the backup status that the registry has stored. If the registry has not reached
-// its bucket yet, the bucket URL is taken from the configuration.
+// status returns the backup status that the registry has stored. That status has no bucket URL
+// until the registry has first connected to its bucket, so a missing URL is taken from the
+// configuration.
 func (t *bucketTool) status() (bucket.Status, error) {
 	s, err := bucket.ReadStatus(t.cmd.Context(), t.store)
 	s.URL = cmp.Or(s.URL, t.settings.Config.Bucket.URL)
@@ -170,10 +171,10 @@ func (t *bucketTool) finish(s bucket.Status, good bool) error {
 	return err
 }
 
-// finishSync prints the backup status after a sync. It fails if the backup has problems, or if
-// another copy of the registry has its own active branch in the bucket. It does not require the
-// state "in sync", because changes made during a long upload may already have left the backup
-// behind again.
+// finishSync prints the backup status after a sync. It fails if some data cannot be backed up, or
+// if another copy of the registry still writes its own branch to the bucket. It does not require
+// the state "in sync", because clients may have pushed during a long upload, so the backup may
+// already lag again.
 func (t *bucketTool) finishSync(s bucket.Status, err error) error {
 	if err != nil {
 		return err
@@ -235,8 +236,9 @@ last found it. Any state other than "in sync" counts as a problem.`,
 		if err != nil {
 			return err
 		}
-		// The stored status says that a backup is running, but no server is. The server has
-		// crashed, and its backup lease has not expired yet.
+		// If the stored status says that the backup is running, but no server is running on the
+		// data directory, then the server has crashed and its lease on the backup has not expired
+		// yet. Report the backup as stopped.
 		if t.isAlone() && s.Running {
 			s.Running = false
 			if s.ReadOnly == "" {

@@ -27,8 +27,9 @@ type snapshotEntry struct {
 	Name       string `json:"name"`
 	Branch     string `json:"branch"`
 	Superseded bool   `json:"superseded"`
-	// Inherited is true if the snapshot's branch has been replaced by a newer branch, but the
-	// snapshot is an ancestor of the current branch and therefore part of its history.
+	// Inherited is true if the snapshot is on a superseded branch, but still belongs to the history
+	// of the bucket's newest snapshot. That is the case if the newer branch was forked from this
+	// snapshot or from a later one.
 	Inherited bool      `json:"inherited"`
 	Time      time.Time `json:"time"`
 	Manifests int       `json:"manifests"`

@@ -18,7 +18,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
-// permission is the JSON output of "check-access" for an action.
+// permission is the JSON output of "check-access" for one action, such as pull or push.
 type permission struct {
 	Action  policy.Action `json:"action"`
 	Allowed bool          `json:"allowed"`
@@ -26,8 +26,9 @@ type permission struct {
 	// Violations lists the pull rules that the image named on the command line violates for this
 	// user, or will violate within 14 days.
 	Violations []pullrules.Violation `json:"violations,omitempty"`
-	// Unscanned names the pull rules that limit the severity of vulnerabilities, and that accept
-	// the image only because it has no scan result.
+	// Unscanned names the pull rules that accept the image only because it has not been scanned.
+	// These rules limit the severity of vulnerabilities, so they might refuse the image after a
+	// scan.
 	Unscanned []string `json:"unscanned,omitempty"`
 }
 

@@ -18,9 +18,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
-// checkImage applies the pull rules to a stored image. The parameter result is the user's
-// permission to pull, which checkImage updates with the outcome. The returned explanation has one
-// line for each rule.
+// checkImage applies the pull rules to a stored image. result is the user's permission to pull
+// according to the access rules, and checkImage updates it with the outcome of the pull rules. The
+// returned explanation has one line for each pull rule.
 func checkImage(cmd *cobra.Command, s *config.Settings, user policy.User, image images.ImageRef, mirrored bool, result *permission) (explanation string, err error) {
 	rules := s.Policy.PullRules(image.Repository)
 	if len(rules) == 0 {

@@ -41,9 +41,10 @@ needs, on temporary objects. To check a running cluster, use "cluster status".
 Exit status: 0 the configuration is good, 1 it has errors, 2 wrong use of this
 command. "serve" exits with 2 for a bad configuration.`
 
-// singleGroupWarning is printed if the Elliptics nodes have only one group. It is not an error even
-// with --strict, because it applies only to nodes that run dnet_ioserv, and the configuration does
-// not say which program the nodes run.
+// singleGroupWarning is printed if the external Elliptics nodes have only one group. The warning
+// applies only to nodes that run dnet_ioserv, the original C++ server of Elliptics. The
+// configuration does not say which server the nodes run, so the warning is not an error even with
+// --strict.
 const singleGroupWarning = "there is only one group; if it runs dnet_ioserv, a crash of that server can lose an acknowledged write, so use three groups"
 
 // checkConfigFlags are the flags of "check-config".
@@ -201,8 +202,9 @@ func checkStorage(ctx context.Context, cmd *cobra.Command, s *config.Settings) (
 	return fmt.Sprintf("every node is connected, and each group is on one: %v", s.Storage.Groups), nil
 }
 
-// minPartTimeout is the minimum timeout for the test that sends the bucket a request as large as
-// the backup's largest upload. That request needs this much time on a slow link.
+// minPartTimeout is the minimum timeout for bucket.CheckPartSize, which sends the bucket a request
+// as large as the backup's largest upload request. Sending that much data can take minutes on a
+// slow connection.
 const minPartTimeout = 2 * time.Minute
 
 // versioningWarning is printed if the bucket has S3 object versioning enabled.

@@ -35,9 +35,10 @@ type spaceReport struct {
 	// Mirrored describes the images that are cached from other registries. It is absent if there
 	// are no such images, or if "du" is limited to some repositories.
 	Mirrored *mirroredSpace `json:"mirrored,omitempty"`
-	// Evicted describes the blobs that have left the disk and are only in the bucket. It always
-	// covers the whole registry, and comes from the registry's last count. All other sizes include
-	// these blobs. It is absent if there are no such blobs.
+	// Evicted describes the blobs that have left the disk and are only in the bucket. It is absent
+	// if there are no such blobs. The figures come from the stored backup status, so they may be
+	// out of date, and they cover the whole registry even if "du" is limited to some repositories.
+	// All other sizes in this report include the evicted blobs.
 	Evicted *evictedSpace `json:"evicted,omitempty"`
 	// Quotas are the quotas that apply to the listed repositories, the fullest first.
 	Quotas []usage.QuotaUsage `json:"quotas,omitempty"`
@@ -49,8 +50,8 @@ type evictedSpace struct {
 }
 
 type mirroredSpace struct {
-	Bytes int64 `json:"bytes"`           // counting shared layers once
-	Space int64 `json:"space,omitempty"` // the value of mirror.space; absent if it is not set
+	Bytes int64 `json:"bytes"`           // the size of the cached images, counting shared layers once
+	Space int64 `json:"space,omitempty"` // the cache's size limit (mirror.space); absent if there is none
 }
 
 func duCommand() *cobra.Command {
@@ -101,8 +102,8 @@ func measure(cmd *cobra.Command, store *images.Store, within string, unique bool
 	defer show.End()
 	show.Update(cli.Stage{Name: "reading manifests"})
 	collector, reporter := gc.New(store, gc.Options{}), usage.New(store)
-	// Only the text output may estimate the size of unreferenced blobs. JSON is for scripts, which
-	// get exact numbers.
+	// For text output, estimate the size of unreferenced blobs from a sample, which is faster. JSON
+	// is for scripts, so it always has exact numbers.
 	if !flags.WantsJSON() {
 		reporter = reporter.Estimating()
 	}
@@ -132,7 +133,8 @@ func measure(cmd *cobra.Command, store *images.Store, within string, unique bool
 		if status, err = bucket.ReadStatus(cmd.Context(), store); status.EvictedBlobs > 0 {
 			done.Evicted = &evictedSpace{status.EvictedBlobs, status.EvictedBytes}
 		}
-		// An unfinished restore is not an error here, because the sizes show how far it has got.
+		// ErrUnfinished means that a restore from the bucket into this registry has not finished.
+		// Ignore that error, because the sizes are still useful: they show the restore's progress.
 		if errors.Is(err, bucket.ErrUnfinished) {
 			err = nil
 		}

@@ -110,8 +110,8 @@ func (f *storeFlags) open(cmd *cobra.Command) (*target, *elliptics.Session, erro
 	}
 	wait, cancel := context.WithTimeout(cmd.Context(), f.timeout)
 	defer cancel()
-	// Wait for the connections to all nodes. While some nodes of a group are not connected, their
-	// keys would be routed to the wrong nodes.
+	// Wait for the connections to all nodes. While a node is not connected, the client would route
+	// requests for that node's keys to other nodes of the same group.
 	if err := s.client.Settle(wait); err != nil {
 		return nil, nil, errors.Join(err, s.close())
 	}
@@ -264,7 +264,7 @@ func formatTime(t elliptics.Time) string {
 	return t.Time().Format("2006-01-02T15:04:05.000000Z")
 }
 
-// errorText returns an error as text, for JSON.
+// errorText returns the message of err for JSON output, or "" if err is nil.
 func errorText(err error) string {
 	if err == nil {
 		return ""

@@ -75,7 +75,8 @@ func eachServer(n *elliptics.Client, do func(elliptics.RemoteStatus) error) erro
 	return errors.Join(errs...)
 }
 
-// routeDocument is what "elliptics routes" prints in JSON for each backend.
+// routeDocument is what "elliptics routes" prints in JSON for each Elliptics backend, which is a
+// storage unit of a node.
 type routeDocument struct {
 	Remote      string  `json:"remote"`
 	Connected   bool    `json:"connected"`
@@ -87,7 +88,8 @@ type routeDocument struct {
 	Error       string  `json:"error,omitempty"`
 }
 
-// ownerDocument is what "elliptics routes KEY" prints in JSON for each group.
+// ownerDocument is what "elliptics routes KEY" prints in JSON for each group: the node and the
+// backend that are responsible for the key in that group.
 type ownerDocument struct {
 	ID      string `json:"id"`
 	Group   uint32 `json:"group"`

@@ -84,8 +84,8 @@ func part(alreadyRead, wanted uint64) uint64 {
 	return min(pieceSize, wanted-alreadyRead)
 }
 
-// copyRecord writes a record to w. It writes the first piece, which the caller has already read,
-// and then reads and writes the remaining pieces.
+// copyRecord writes a record to w in pieces of up to pieceSize bytes. The caller has already read
+// the first piece, so copyRecord writes that piece, and then reads and writes the remaining ones.
 func copyRecord(ctx context.Context, s *elliptics.Session, key elliptics.Key, w io.Writer, first *elliptics.Record, offset, size uint64) error {
 	r, done := first, uint64(0)
 	for {

@@ -141,8 +141,8 @@ func (f *exportFlags) load() (*config.Settings, error) {
 			p.Groups = append(p.Groups, uint32(g))
 		}
 	} else if there, err := node.Groups(p.Embedded); f.settings.given("data") && err == nil && len(there) == 1 {
-		// The data directory belongs to one node of an Elliptics cluster, and holds only one of the
-		// registry's groups. Read only that group.
+		// --data names a directory with a single group, such as the directory of one Elliptics
+		// node. Read only that group, because the registry's other groups are not there.
 		p.Groups = there
 	}
 	return settings, checkStore(*p)
@@ -232,9 +232,8 @@ func printExported(w io.Writer, r *backup.ExportReport, quiet bool) {
 	}
 }
 
-// replicaTool is a function that reads the images and tokens of a registry. The argument outdated
-// is true if they come from a cluster member that is stopped or has no quorum, and may therefore be
-// stale.
+// replicaTool is a function that reads the images and tokens of a registry. If outdated is true,
+// the data may be stale, because it comes from a cluster member that is stopped or has no quorum.
 type replicaTool func(store *images.Store, tokens *tokens.Store, outdated bool) error
 
 // withReplicas opens a registry's storage for reading, and passes its images and tokens to tool.

@@ -21,9 +21,12 @@ import (
 type unusedFlags struct {
 	command string // the command's name; the entry also applies to its subcommands
 	flags   []string
-	// These fields give the condition under which the flags are ignored: if the flag named by with
-	// is given, if the flag named by without is missing, or if the command has no arguments. At
-	// most one field is set. If none is set, the flags are always ignored.
+	// The following fields give the condition under which the flags are ignored. At most one of
+	// them is set. If none is set, the flags are always ignored.
+	//
+	// If with is set, the flags are ignored when the flag of that name is given. If without is set,
+	// they are ignored when the flag of that name is missing. If withoutArgs is true, they are
+	// ignored when the command has no arguments.
 	with, without string // each is the name of another flag
 	withoutArgs   bool
 }

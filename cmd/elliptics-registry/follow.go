@@ -32,11 +32,13 @@ type followStatusReport struct {
 type followChangeReport struct {
 	DryRun bool   `json:"dry_run"`
 	Source string `json:"source"`
-	// Names lists what the command has changed. These are tags for "follow confirm", differences
-	// from the source for "follow acknowledge", and repositories for the other commands.
+	// Names lists what the command has changed. "follow confirm" lists tags. "follow acknowledge"
+	// and "follow unacknowledge" list differences between this registry and the source. The other
+	// commands list repositories.
 	Names []string `json:"names"`
-	// LocalOnly lists the repositories that follow failback has left unchanged because the source
-	// does not offer them.
+	// LocalOnly lists the repositories that "follow failback" has left unchanged. That command
+	// makes local repositories follow the source, which is impossible for repositories that the
+	// source does not offer.
 	LocalOnly []string `json:"local_only,omitempty"`
 }
 
@@ -161,10 +163,10 @@ func checkPatterns(patterns []string) error {
 	return nil
 }
 
-// followChangeCommand adds flags and a body to cmd, which is a "follow" subcommand that calls
-// change. The command prints each name that change returns, preceded by the parameter done. If
-// change returns no names, the command fails. The parameter nothing is the format string of that
-// error, and its %q is the name of the source.
+// followChangeCommand adds flags and a RunE to cmd, a "follow" subcommand that does its work by
+// calling change. The command prints each name that change returns, after the word in done, such as
+// "promoted". If change returns no names, the command fails with an error that uses nothing as its
+// format string, where %q stands for the name of the source.
 func followChangeCommand(cmd *cobra.Command, done, nothing string, change func(context.Context, followRequest) ([]string, error)) *cobra.Command {
 	var flags settingsFlags
 	var report cli.ReportFlags

@@ -14,9 +14,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
 )
 
-// rewriteFuture implements "fsck --rewrite-future". It refuses to run while a registry is running.
-// A registry counts as running if its embedded node is in use, or if it has collected garbage in
-// the last 40 minutes.
+// rewriteFuture implements "fsck --rewrite-future", which repairs records whose timestamps are in
+// the future because a clock was ahead. It refuses to run while a registry is running. A registry
+// with an embedded node counts as running if its data directory is in use. A registry on external
+// nodes counts as running if it has collected garbage in the last 40 minutes.
 func (f *repairFlags) rewriteFuture(cmd *cobra.Command, flags *settingsFlags) error {
 	settings, err := flags.loadExisting()
 	if err != nil {
@@ -36,9 +37,9 @@ func (f *repairFlags) rewriteFuture(cmd *cobra.Command, flags *settingsFlags) er
 	})
 }
 
-// requireStoppedRegistries returns an error if a registry on the cluster has recently collected
-// garbage. Such a registry is probably still running, and would continue to write with the wrong
-// clock.
+// requireStoppedRegistries returns an error if any registry that uses these Elliptics nodes has
+// recently collected garbage. Such a registry is probably still running, and would continue to
+// write timestamps from its wrong clock.
 func requireStoppedRegistries(ctx context.Context, s *backend.Storage) error {
 	records := s.Store()
 	store, err := images.New(records, images.Options{})

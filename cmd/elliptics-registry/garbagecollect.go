@@ -27,8 +27,8 @@ type collectReport struct {
 	Ended       time.Time `json:"ended"`
 	Complete    bool      `json:"complete"`
 	Expired     int       `json:"expired"`     // tags and untagged manifests deleted by retention rules
-	Notes       int       `json:"notes"`       // due reviews (scheduled checks of whether an object is still referenced)
-	Memberships int       `json:"memberships"` // blobs removed from a repository
+	Notes       int       `json:"notes"`       // scheduled checks for unreferenced objects that were due in this run
+	Memberships int       `json:"memberships"` // removed links between a repository and a blob
 	Blobs       int       `json:"blobs"`
 	Bytes       int64     `json:"bytes"` // the size of the removed blobs
 	Manifests   int       `json:"manifests"`
@@ -36,22 +36,22 @@ type collectReport struct {
 	Uploads     int       `json:"uploads"`
 	Chunks      int       `json:"chunks"`    // chunks removed from the trash
 	Condemned   int       `json:"condemned"` // unreferenced objects, to be removed after a grace period
-	Young       int       `json:"young"`     // objects that changed too recently, and are checked again later
+	Young       int       `json:"young"`     // objects to be checked again later, because they are still needed or restorable
 
-	// RemovedManifests is the number of manifests that were removed. A manifest counts once, even
-	// if both Manifests and Forgotten include it.
+	// RemovedManifests is the number of distinct manifests that the fields Manifests and Forgotten
+	// count. A manifest that both fields include counts only once here.
 	RemovedManifests int `json:"removed_manifests"`
 
 	// Retention lists the images that retention rules deleted, up to maxExpired of them.
 	Retention []gc.Expired `json:"retention"`
 
-	Waiting int       `json:"waiting"` // scheduled reference checks that are not due yet
+	Waiting int       `json:"waiting"` // scheduled checks for unreferenced objects that are not due yet
 	First   time.Time `json:"first"`   // when the first of the waiting checks is due
 	Last    time.Time `json:"last"`
 	// FreeBy is when the disk space of everything deleted will be free.
 	FreeBy *time.Time `json:"free_by,omitempty"`
-	// Items lists what was decided for each object, up to maxItems entries. LeftOut is the number
-	// of further decisions that are not listed.
+	// Items lists the objects that were removed, scheduled for removal, or kept for now, up to
+	// maxItems of them. LeftOut is the number of further objects that are not listed.
 	Items   []collectItem `json:"items"`
 	LeftOut int           `json:"left_out"`
 
@@ -130,7 +130,7 @@ restorable for their full day, unless you add --include-expired.` + cli.ExitHelp
 	// Accept --offline, although it has no effect. Existing scripts pass it, because other registry
 	// products must be offline during garbage collection.
 	cmd.Flags().Bool("offline", false, "")
-	_ = cmd.Flags().MarkDeprecated("offline", "clients can push and pull meanwhile") // fails for unknown flags only
+	_ = cmd.Flags().MarkDeprecated("offline", "clients can push and pull meanwhile") // This fails only for an undefined flag.
 	cmd.Flags().BoolVarP(&dry, "dry-run", "d", false, "only list what would be removed")
 	cmd.Flags().BoolVar(&now, "now", false, "free the space immediately; deleted images can no longer be restored")
 	cmd.Flags().BoolVar(&includeExpired, "include-expired", false, "with --now, also destroy the images that retention rules deleted")

@@ -85,8 +85,9 @@ func findHealth(ctx context.Context, flags *settingsFlags, settings *config.Sett
 	if listen != "" {
 		return askHealth(ctx, settings)
 	}
-	// If no process has the data directory open, do not send a request. Any registry that answered
-	// at the directory's last address or at the configured address would be an unrelated one.
+	// If --data names a directory that no process has open, the registry is not running, so do not
+	// send a request. A response from its last known address, or from the configured address, could
+	// only come from an unrelated registry.
 	if dir := settings.Storage.Embedded; flags.given("data") && dir != "" && backend.InUse(settings.Storage) == nil {
 		if err := checkStore(settings.Storage); err != nil {
 			return nil, err
@@ -96,7 +97,7 @@ func findHealth(ctx context.Context, flags *settingsFlags, settings *config.Sett
 	if running, ok := withRunningAddress(settings); ok {
 		if condition, err := askHealth(ctx, running); !isRefusedConnection(err) {
 			return condition, err
-		} // Connection refused: the stored address is left over from a killed registry.
+		} // The connection was refused, so the address in the data directory is left over from a killed registry.
 	} else if flags.given("data") {
 		if err := checkStore(settings.Storage); err != nil {
 			return nil, err
@@ -130,8 +131,8 @@ func withRunningAddress(s *config.Settings) (*config.Settings, bool) {
 	return &running, true
 }
 
-// listeningTLS is a placeholder for the path of a certificate. Its only effect is to make the
-// health check use HTTPS.
+// listeningTLS is a placeholder for the certificate path of a running registry that uses TLS. The
+// file is never read. A non-empty path merely makes the function scheme return "https".
 const listeningTLS = "unknown"
 
 func isRefusedConnection(err error) bool {
@@ -185,7 +186,7 @@ func scheme(c *config.HTTP) string {
 }
 
 // selfAddress returns the network and the address at which this machine can reach the registry with
-// the given settings. The result base is the URL of the registry's /readyz endpoint.
+// the given settings. It also returns base, the URL of the registry's /readyz endpoint.
 func selfAddress(s *config.Settings) (network, address, base string, err error) {
 	c := s.Config.HTTP
 	const path = "/readyz" // not affected by http.prefix

@@ -22,7 +22,7 @@ type tagVersion struct {
 	By     string        `json:"by,omitempty"`
 	With   digest.Digest `json:"with,omitempty"` // the manifest whose deletion also deleted the tag
 	State  string        `json:"state,omitempty"`
-	Until  *time.Time    `json:"until,omitempty"` // when this version can no longer be restored
+	Until  *time.Time    `json:"until,omitempty"` // the deadline for restoring the image, if it is deleted
 }
 
 // These are the values of tagVersion.State in JSON.

@@ -153,8 +153,9 @@ func (f *importFlags) run(cmd *cobra.Command, name string, repositories []string
 	if err != nil {
 		return explainPermission(err)
 	}
-	// The names are sorted, and the placeholder importer.Unnamed sorts before any valid name. If
-	// even the last name is a placeholder, the input names none of its repositories.
+	// A source without repository names uses the placeholder name importer.Unnamed, which sorts
+	// before any valid name. The names are sorted, so if the last name is a placeholder, all of
+	// them are, and the user must supply a name.
 	if len(names) > 0 && importer.IsUnnamed(names[len(names)-1]) {
 		if len(repositories) != 1 {
 			return cli.Usagef("%s is a single layout without a name; choose one: import %s team/app", name, name)
@@ -167,8 +168,9 @@ func (f *importFlags) run(cmd *cobra.Command, name string, repositories []string
 // importInto opens the registry's storage, and runs an importer on it.
 func (f *importFlags) importInto(cmd *cobra.Command, newImporter func(*images.Store) *importer.Importer) (err error) {
 	load := f.settings.loadExisting
-	// An import may restore a backup into a new registry, so the store need not exist if a flag
-	// selects it, or in a dry run.
+	// Normally the registry's store must already exist. An import may also fill a new registry from
+	// a backup, so accept a missing store if --data or --config says where to create it. A dry run
+	// needs no existing store either.
 	if f.settings.given("data") || f.settings.given("config") || f.options.DryRun {
 		f.settings.findInstalled()
 		load = f.settings.load
@@ -198,9 +200,9 @@ func (f *importFlags) importInto(cmd *cobra.Command, newImporter func(*images.St
 	})
 }
 
-// explainFullDisk adds advice to the error of an import that has filled the disk, although the
-// setting bucket.local should have made room by evicting layers to the bucket. It returns other
-// errors unchanged.
+// explainFullDisk adds advice to a "disk full" error from an import if bucket.local is set. With
+// that setting, the registry should have made room by evicting layers to the bucket. All other
+// errors are returned unchanged.
 func (f *importFlags) explainFullDisk(ctx context.Context, err error) error {
 	if !kv.IsNoSpace(err) || f.options.Room == nil {
 		return err
@@ -268,7 +270,8 @@ func checkJobs(n int) error {
 	return nil
 }
 
-// transferStage converts the progress of an import or an export for the progress line.
+// transferStage converts the progress of an import or an export to a cli.Stage, which the command
+// shows as its progress line.
 func transferStage(name string, p transfer.Progress) cli.Stage {
 	note := fmt.Sprintf("%d of %d repositories, %s", p.RepositoriesDone, p.Repositories, cli.Plural(int(p.Manifests), "manifest"))
 	if p.Problems > 0 {
@@ -314,8 +317,9 @@ func printImported(w io.Writer, r *importer.Report, quiet bool) {
 	if n := r.ProblemCount - len(r.Problems); n > 0 {
 		fmt.Fprintln(w, "and", cli.Plural(n, "other problem"))
 	}
-	// Print the total unless it would repeat the only line above. Unchanged repositories have no
-	// line of their own, and appear only in the total.
+	// Print the total, unless the import covered a single repository whose line was printed above,
+	// because the total would repeat that line. Unchanged repositories have no line of their own,
+	// and appear only in the total.
 	if !quiet && (listed != 1 || len(r.Repositories) > 1) {
 		line("all", r.Total)
 	}

@@ -21,9 +21,9 @@ import (
 // isOwnStore reports whether the path to import from is the data directory of the registry itself.
 func (f *importFlags) isOwnStore(source string) bool {
 	there, err := os.Stat(source)
-	// If the directory holds registry:2 files, import those files like any others. The directory
-	// can hold both formats, because "serve" may have been started on the data directory of a
-	// registry:2 container.
+	// A directory with images in the file layout of registry:2 counts as an ordinary source, even
+	// if it is also the registry's data directory. One directory can be both, because "serve" may
+	// have been started on the volume of a registry:2 container.
 	if err != nil || server.HasDistributionImages(source) {
 		return false
 	}
@@ -94,7 +94,8 @@ func warnOfConversion(w io.Writer, p config.Parameters) {
 	}
 }
 
-// conversionStage converts the progress of a format conversion for the progress line.
+// conversionStage returns the progress of a format conversion as a cli.Stage, which the command
+// shows as its progress line.
 func conversionStage(p upgrade.Progress) cli.Stage {
 	if p.Removing {
 		return cli.Stage{Name: "removing the old records"}

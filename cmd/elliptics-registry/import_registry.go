@@ -24,8 +24,8 @@ import (
 )
 
 const (
-	// importAttempts is the number of attempts per request. Together, the attempts outlast an
-	// outage of about eight seconds at the registry that is being imported.
+	// importAttempts is the number of attempts for each request to the source registry. With the
+	// pauses between them, the attempts survive an outage of about eight seconds.
 	importAttempts = 6
 )
 

@@ -104,7 +104,7 @@ func (f *importV1Flags) run(cmd *cobra.Command, args []string) (err error) {
 	}
 	limitMemory(memoryLimit)
 	load := f.settings.load
-	if !f.elsewhere() { // the same storage contains the old images
+	if !f.elsewhere() { // The old images are in the new registry's storage, so that storage must exist.
 		load = f.settings.loadExisting
 	}
 	settings, err := load()

@@ -9,8 +9,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
-// importStage converts the progress of an import for the progress line. It counts the bytes of
-// layers, or counts tags if no layers need conversion.
+// importStage converts the progress of an import to a cli.Stage, which the command shows as its
+// progress line. The stage counts the bytes of layers, or counts tags if no layers need conversion.
 func importStage(p importv1.Progress) cli.Stage {
 	tags := fmt.Sprintf("%d of %d tags", p.TagsDone, p.Tags)
 	if p.Failed > 0 {

@@ -128,7 +128,7 @@ func (s *setup) complete(address string) error {
 	s.Program = os.Args[0]
 	path, _ := os.Executable()
 	s.Executable = cmp.Or(path, s.Program)
-	port, _ := strconv.Atoi(s.Port) // setAddress has checked it.
+	port, _ := strconv.Atoi(s.Port) // setAddress has validated the port.
 	s.NeedsCapability = runtime.GOOS == "linux" && s.TLS != tlsProxy && port < 1024 && os.Geteuid() != 0
 	return s.setCertificate()
 }

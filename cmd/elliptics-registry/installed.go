@@ -22,8 +22,8 @@ const (
 )
 
 // defaultConfigs lists the SHA-256 digests of the default configuration files of all released
-// packages and container images. Never remove an entry, because an upgrade keeps the file that an
-// earlier version has installed.
+// packages and container images. "init" may overwrite these files, because they are unedited. Never
+// remove an entry, because an upgrade keeps the file that an earlier version has installed.
 var defaultConfigs = []string{
 	"46cfcafddd14b47b311552ff886f09b7d572beda49692daea932496b57dbda57", // the deb and RPM packages of commit b4c51f11
 	"141a975a6b962599e0653d70317ec46c6ac3db1c22474ba7cfd7bb6c8f1cf220", // later deb and RPM packages

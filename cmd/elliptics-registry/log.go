@@ -50,8 +50,8 @@ func startLog(cmd *cobra.Command, section server.LogSection) (*slog.Logger, erro
 	return log, nil
 }
 
-// startToolLog is like startLog, but omits informational messages. It is for commands other than
-// servers.
+// startToolLog is like startLog, but omits informational messages. It is for all commands except
+// the servers, "serve" and "node".
 func startToolLog(cmd *cobra.Command, section server.LogSection) (*slog.Logger, error) {
 	if section.Level == "info" {
 		section.Level = "warn"

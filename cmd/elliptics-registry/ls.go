@@ -82,8 +82,9 @@ use.` + cli.ExitHelp,
 	return cmd
 }
 
-// listImages lists the repositories below a prefix, or the tags of a repository. If onlyTag is set,
-// it lists no other tag.
+// listImages lists the tags of the repository named within, or only the tag onlyTag if that is set.
+// If no repository has that name, it treats within as a prefix, and lists the repositories below
+// it. If within is empty, it lists all repositories.
 func listImages(ctx context.Context, store *images.Store, within, onlyTag string) (*imageList, error) {
 	list := &imageList{}
 	if within != "" {
@@ -154,7 +155,7 @@ func (l *imageList) rows() (rows [][]string) {
 	return rows
 }
 
-// describeTag returns the row of a tag.
+// describeTag returns the entry that "ls" lists for a tag, including the size of the tag's image.
 func describeTag(ctx context.Context, store *images.Store, repository string, t images.Tag) (listedTag, error) {
 	row := listedTag{Name: t.Name, Digest: t.Digest, Set: t.Set.UTC(), By: t.By}
 	m, err := store.Manifest(ctx, repository, t.Digest)

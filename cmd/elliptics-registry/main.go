@@ -23,8 +23,10 @@ func main() {
 	os.Exit(run(os.Args[1:]))
 }
 
-// setLocalTime applies the TZ variable again. The TOML library initializes the local time zone
-// before time/tzdata is registered, which would leave the zone at UTC in the container image.
+// setLocalTime sets time.Local from the TZ variable. Go normally does that itself on first use.
+// However, an imported TOML library uses the local zone during package initialization, before
+// time/tzdata has registered its zone database. The container image has no other zone database, so
+// the local zone would stay at UTC there.
 func setLocalTime() {
 	if name := os.Getenv("TZ"); name != "" {
 		if zone, err := time.LoadLocation(name); err == nil {
@@ -35,7 +37,8 @@ func setLocalTime() {
 
 // run runs the command that the arguments select, and returns the exit status.
 func run(args []string) int {
-	// The second signal kills the process.
+	// The first signal cancels ctx. That calls stop, which restores the default signal handling, so
+	// a second signal kills the process.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	context.AfterFunc(ctx, stop)

@@ -52,8 +52,8 @@ Only the records of this registry are moved, unless --all-namespaces is given.` 
 				if err != nil {
 					return cli.Usagef("--leave: %w", err)
 				}
-				// Normalize the address to include the address family, as the addresses in the
-				// route table do.
+				// Normalize the address to host:port:family, because it is compared with the
+				// addresses in the Elliptics route table, which have that form.
 				opt.Leaving[i] = r.String()
 			}
 			opt.Rate = int64(rate)

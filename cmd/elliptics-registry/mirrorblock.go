@@ -32,7 +32,7 @@ type blockEntry struct {
 	By      string        `json:"by,omitempty"`
 	Since   *time.Time    `json:"since,omitempty"`
 	Removed bool          `json:"removed,omitempty"`   // true if "mirror block" removed the cached image
-	Needed  string        `json:"needed_by,omitempty"` // the index that still uses the image's content
+	Needed  string        `json:"needed_by,omitempty"` // an index or other manifest that still refers to the blocked content
 }
 
 func entryOfBlock(b *images.Block) blockEntry {
@@ -143,7 +143,7 @@ func blockImage(ctx context.Context, store *images.Store, image mirror.Image, re
 	case image.Tag == "":
 		_, err = store.RemoveRepository(ctx, images.RemoveRepository{Repository: image.Repository, By: "(mirror block)"})
 	default:
-		return done, nil // the tag is not cached
+		return done, nil // The tag is not cached, so there is nothing to remove.
 	}
 	var used *images.InUseError
 	switch {
@@ -191,8 +191,9 @@ a cluster follow within seconds.` + cli.ExitHelp,
 				return err
 			}
 			return withMirror(cmd, settings, func(store *images.Store, cache mirror.Cache) error {
-				// Use the repository's name in the cache if possible. Otherwise keep the given
-				// name, so that a repository that is no longer mirrored can still be unblocked.
+				// Blocks are stored under the full name that the repository has in the cache, so
+				// look that name up. If the lookup fails, keep the given name, so that a repository
+				// that is no longer mirrored can still be unblocked.
 				if name, err := cache.Mirrored(image.Repository); err == nil {
 					image.Repository = name
 				}

@@ -27,9 +27,10 @@ type releaseReport struct {
 	Digest digest.Digest `json:"digest"`
 }
 
-// withDelayedMirror opens the pull-through cache of a registry, which may be running, and passes it
-// to tool. It fails unless at least one upstream has a delay, which makes the cache wait before it
-// serves the new image of a moved tag.
+// withDelayedMirror opens the pull-through cache of a registry, which may be running, and passes
+// the cache to tool. It fails unless at least one upstream is configured with a delay. With a
+// delay, the cache keeps serving a tag's previous image for a while after the tag has moved
+// upstream.
 func withDelayedMirror(cmd *cobra.Command, settings *config.Settings, tool func(*mirror.Registries) error) error {
 	return withMirror(cmd, settings, func(_ *images.Store, cache mirror.Cache) error {
 		registries, ok := cache.(*mirror.Registries)

@@ -24,8 +24,8 @@ import (
 // nodeShutdownTimeout limits how long a stopping node takes to finish the requests in progress.
 const nodeShutdownTimeout = 8 * time.Second
 
-// nodeStartExtension is how much longer systemd waits for a starting node each time that the node
-// reports its progress.
+// nodeStartExtension is the amount by which a starting node asks systemd to extend the start
+// timeout, each time that the node reports its progress.
 const nodeStartExtension = 2 * time.Minute
 
 func nodeCommand() *cobra.Command {
@@ -90,7 +90,8 @@ any one.`,
 			if err := backend.CheckStandalone(data); err != nil {
 				return fmt.Errorf("%w; to read its images, use \"export --data\"", err)
 			}
-			// SIGHUP has nothing to reload here, and must not end the process.
+			// Ignore SIGHUP, which would otherwise end the process. A node has no settings to
+			// reload.
 			defer onHangup(func() {})()
 			n, err := node.OpenDir(data, list, node.Config{
 				Listen:      address,
@@ -139,7 +140,7 @@ any one.`,
 	return cmd
 }
 
-// nodePort is the usual port of nodes.
+// nodePort is the default TCP port of an Elliptics node.
 const nodePort = "1025"
 
 // nodeAddress completes the value of --listen. If the value is only a port, the host is localhost.

@@ -26,13 +26,13 @@ type purgeReport struct {
 	Complete  bool            `json:"complete"`
 	Manifest  bool            `json:"manifest"` // whether the digest identifies a manifest
 	Tags      []string        `json:"tags"`     // tags that were removed with the manifest
-	Children  []digest.Digest `json:"children"` // the manifests that a purged index listed; they are not removed
+	Children  []digest.Digest `json:"children"` // the manifests that a purged index listed, which are not removed
 	Blobs     []digest.Digest `json:"blobs"`    // blobs that were removed from the repository
-	Gone      []digest.Digest `json:"gone"`     // the entries of Blobs whose content was removed
+	Gone      []digest.Digest `json:"gone"`     // the entries of Blobs whose content was also removed from the storage
 	Bytes     int64           `json:"bytes"`    // the total size of the objects in Gone
-	Shared    []sharedBlob    `json:"shared"`   // blobs that are still used
-	// Evicted lists the entries of Gone whose content was only in the bucket. That content remains
-	// in the bucket, unless the field Bucket lists it as deleted.
+	Shared    []sharedBlob    `json:"shared"`   // blobs that were kept, because other images or repositories use them
+	// Evicted lists the blobs in Gone that had been evicted, so that their content was only in the
+	// bucket. The content remains in the bucket, unless the field Bucket lists it as deleted.
 	Evicted []digest.Digest `json:"evicted,omitempty"`
 	// Bucket describes what --backups has deleted from the bucket.
 	Bucket *bucket.Purged `json:"bucket,omitempty"`
@@ -81,7 +81,7 @@ blob fail. A node may keep the bytes on disk until it compacts its files.` + cli
 			if want.Digest == "" {
 				return cli.Usagef("%q names no digest; expected REPOSITORY@DIGEST", args[0])
 			}
-			if err := want.Digest.Validate(); err != nil { // an abbreviated digest
+			if err := want.Digest.Validate(); err != nil { // parseReference accepts an abbreviated digest, but a purge needs the full one.
 				return cli.Usagef("%w: %q; give the full digest", err, want.Digest)
 			}
 			settings, err := flags.loadFor(&report)

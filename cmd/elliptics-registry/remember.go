@@ -12,9 +12,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/node"
 )
 
-// markerFile is the value of --remember. A mount point looks like a new, empty data directory while
-// its disk is not mounted. The marker file is on another disk, and records the path of the data
-// directory as soon as the data directory holds a store.
+// markerFile is the value of --remember: the path of a file that detects an unmounted data disk.
+// Without it, an empty mount point would look like a new data directory, and the program would
+// start with an empty store. The marker file is on another disk, and records the path of the data
+// directory once that directory holds a store.
 type markerFile string
 
 func (m *markerFile) add(flags *pflag.FlagSet) {

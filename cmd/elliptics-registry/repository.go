@@ -23,7 +23,7 @@ type removalReport struct {
 	Complete   bool       `json:"complete"`
 	Manifests  int        `json:"manifests"`
 	Tags       int        `json:"tags"`
-	Until      *time.Time `json:"until,omitempty"` // when the repository can no longer be restored
+	Until      *time.Time `json:"until,omitempty"` // the deadline for restoring the repository
 }
 
 func repositoryCommand() *cobra.Command {

@@ -121,14 +121,16 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 	}
 	limitMemory(memoryLimit)
 	f.options.Erase = t.storage.Erase
-	// Detach the bucket from the image store, which would otherwise check the registry's branch
-	// before it accepts an evicted blob. The new registry has no branch yet, and the restore has
-	// already listed the bucket's objects itself.
+	// Detach the bucket from the image store. With a bucket attached, the store accepts a manifest
+	// with an evicted blob only after the evicted blobs were compared with the bucket on the
+	// registry's current branch. That check would fail here, because the new registry has no branch
+	// yet. It is also unnecessary, because the restore lists the bucket's objects itself.
 	t.store.SetBucket(nil)
 	if t.storage.Node != nil {
 		for _, st := range t.storage.Node.Stores() {
-			// Count the bytes that are already stored as available too, because they are from an
-			// interrupted attempt at this restore.
+			// The room for the restore is the free disk space plus the bytes that are already
+			// stored. Those bytes can only come from an interrupted attempt at this restore, so
+			// they are part of what the restore needs.
 			if st.DiskBytes > 0 {
 				f.options.Room = func() int64 { return st.FreeBytes + st.Bytes }
 			}

@@ -28,8 +28,8 @@ type imageRemovalReport struct {
 	Removed   bool          `json:"removed"`             // whether the image itself was removed, not just a tag
 	NeededBy  string        `json:"needed_by,omitempty"` // the tag or index that still uses the image
 	Tags      []string      `json:"tags"`                // removed tags
-	Until     *time.Time    `json:"until,omitempty"`     // when the image can no longer be restored
-	Running   []string      `json:"running,omitempty"`   // environments that run the removed tag or image
+	Until     *time.Time    `json:"until,omitempty"`     // the deadline for restoring the image
+	Running   []string      `json:"running,omitempty"`   // environments, such as Kubernetes clusters, that still run the removed tag or image
 }
 
 func rmCommand() *cobra.Command {
@@ -78,7 +78,8 @@ Registries can run meanwhile.` + cli.ExitHelp,
 	return cmd
 }
 
-// withDryRun calls f with the store or, in a dry run, with a view that discards its changes.
+// withDryRun calls f with the store. If dry is true, f instead gets a view of the store that
+// discards all changes.
 func withDryRun(store *images.Store, dry bool, f func(*images.Store) error) error {
 	if dry {
 		return store.WithScratch(f)
@@ -86,8 +87,9 @@ func withDryRun(store *images.Store, dry bool, f func(*images.Store) error) erro
 	return f(store)
 }
 
-// removeImages removes several images. It continues after a problem with one image, but stops at a
-// failure that would affect all remaining images.
+// removeImages removes several images. It continues after an error that concerns only one image,
+// such as an unknown or immutable tag (a cli.ProblemsError). It stops at any other error, such as
+// unreachable storage, because that would affect the remaining images too.
 func removeImages(cmd *cobra.Command, settings *config.Settings, store *images.Store, wanted []images.ImageRef, dry bool, flags *cli.ReportFlags) error {
 	var reports []any
 	var failed []error
@@ -144,8 +146,8 @@ func removeImage(cmd *cobra.Command, store *images.Store, request images.RemoveI
 	return report, asProblem(explainFull(err))
 }
 
-// warnIfRunning prints a warning if the removed image or tags are still running in any environment,
-// and stores these environments in r.Running.
+// warnIfRunning prints a warning if an environment, such as a Kubernetes cluster, has reported that
+// it runs the removed image or tags. It stores the names of these environments in r.Running.
 func warnIfRunning(cmd *cobra.Command, store *images.Store, repository string, r *imageRemovalReport) {
 	var removed digest.Digest
 	if r.Removed {
@@ -158,8 +160,9 @@ func warnIfRunning(cmd *cobra.Command, store *images.Store, repository string, r
 	warnOfEnvironments(cmd, r.Reference, r.Running, err)
 }
 
-// warnOfEnvironments prints a warning that lists the environments in which a removed image or
-// repository is still running. If err is not nil, it warns instead that this could not be checked.
+// warnOfEnvironments prints a warning that lists the environments, such as Kubernetes clusters,
+// that still run a removed image or repository. If err is not nil, it warns instead that the
+// environments could not be determined.
 func warnOfEnvironments(cmd *cobra.Command, name string, environments []string, err error) {
 	if err != nil {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: cannot check whether %s runs: %v\n", name, err)
@@ -207,7 +210,7 @@ func eachTag(ctx context.Context, store *images.Store, repository string, f func
 			after = name
 			t, err := store.Tag(ctx, repository, name)
 			if errors.Is(err, images.ErrTagUnknown) {
-				continue // deleted meanwhile
+				continue // The tag was deleted after it was listed.
 			}
 			if err != nil {
 				return err

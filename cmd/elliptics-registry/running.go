@@ -215,10 +215,11 @@ can use its name again. The login needs the admin permission.` + cli.ExitHelp,
 	return withRelease(cmd, (*apiclient.Client).RemoveEnvironment, "removed %s, which protected %s\n")
 }
 
-// withRelease completes cmd, a "running" subcommand that stops protecting some or all of an
-// environment's images from deletion. It adds the flags, and makes cmd call release and then print
-// the format string message. The arguments of message are the environment's name and a count such
-// as "3 references".
+// withRelease adds flags and a RunE to cmd, which is "running confirm" or "running rm". The
+// registry protects the images that an environment, such as a Kubernetes cluster, has reported as
+// running. These two commands end that protection for some or all of the images, by calling
+// release. They then print the format string message, with the environment's name and a count such
+// as "3 references" as its arguments.
 func withRelease(cmd *cobra.Command, release func(*apiclient.Client, context.Context, string) (*running.Release, error), message string) *cobra.Command {
 	var flags runningFlags
 	flags.add(cmd)

@@ -69,11 +69,13 @@ cannot be evaluated, 3 the search failed, or the registry has not finished index
 	return cmd
 }
 
-// maxSearchPages limits a search to a million hits.
+// maxSearchPages limits the number of result pages that a search requests. That many pages hold a
+// million hits.
 const maxSearchPages = 2000
 
 // searchAllPages requests the pages of a search result, and combines their hits. It stops early if
-// the registry is still indexing repositories, because hits can move between pages meanwhile.
+// the registry is still adding repositories to its search index, because hits can then move from
+// one page to another between requests.
 func searchAllPages(ctx context.Context, client *apiclient.Client, query string) (*search.Results, error) {
 	hits := []search.Hit{}
 	for n := 1; n <= maxSearchPages; n++ {

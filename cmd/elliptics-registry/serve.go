@@ -67,15 +67,16 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 			if len(args) > 0 && len(cluster) > 0 {
 				return cli.Usagef("unexpected %q; separate the machines of --cluster with commas only, as in reg1,reg2,reg3", args[0])
 			}
-			if len(args) > 0 { // registry:3 takes its configuration as an argument
+			if len(args) > 0 { // Users of registry:3 are used to passing the configuration file as an argument.
 				flag := "--config"
 				if _, err := listenAddress(args[0]); err == nil {
 					flag = "--listen"
 				}
 				return cli.Usagef("unexpected %q; did you mean %s %s? %s", args[0], flag, args[0], cli.SeeHelp(cmd))
 			}
-			// Note the version of a Kubernetes volume before reading the configuration from it, so
-			// that an update in between still causes a reload.
+			// If the configuration is in a Kubernetes volume, record the volume's version before
+			// reading the file. In the opposite order, an update between the two steps would never
+			// cause a reload.
 			volume := newProjectedVolume(flags.config)
 			settings, err := flags.load()
 			if err != nil {

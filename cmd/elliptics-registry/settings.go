@@ -45,9 +45,9 @@ func (f *settingsFlags) add(flags *pflag.FlagSet) {
 // their service. Tests change it.
 var installedConfig = "/etc/elliptics-registry/config.yml"
 
-// findInstalled selects the configuration of the installed package (installedConfig), if that file
-// exists. It does so only if no flag or environment variable selects a store, and the default data
-// directory holds no store.
+// findInstalled falls back to the configuration of the installed package (installedConfig), if that
+// file exists. It does nothing if a flag or an environment variable already selects a store, or if
+// the default data directory holds a store.
 func (f *settingsFlags) findInstalled() {
 	if f.given("config") || f.given("data") || os.Getenv(directoryVariable) != "" {
 		return
@@ -173,9 +173,10 @@ func explainPermission(err error) error {
 	return err
 }
 
-// explainFull adds advice to the error of a removal that failed on a full disk. Removing images can
-// fill the disk, because only a little space is reserved for recording deletions, and the images
-// keep their space until garbage collection.
+// explainFull adds advice to the error of a removal that failed because the disk is full. A removal
+// needs disk space, because it writes records about the deletion, and only a little space is
+// reserved for such records. It frees no space until garbage collection has removed the images'
+// data.
 func explainFull(err error) error {
 	if errors.Is(err, elliptics.ErrNoSpace) {
 		return fmt.Errorf("the disk is full: make room with \"garbage-collect --now\", and run the same command again: %w", err)
@@ -215,7 +216,8 @@ func openImages(ctx context.Context, settings *config.Settings, records *store.R
 	}
 	all, err := images.New(records, opt)
 	if err == nil {
-		// Ignore the error, because only reads of evicted blobs need the bucket.
+		// Ignore a failure to attach the bucket, because the store needs the bucket only to read
+		// evicted blobs.
 		_, _ = attachBucket(settings, all)
 	}
 	return all, err

@@ -134,14 +134,15 @@ func statusKey(settings *config.Settings) (string, error) {
 	case backend.InUse(settings.Storage) == nil: // The directory is not in use by any registry.
 		return "", fmt.Errorf("no registry is running on %s; start it, or give its URL, --config, or --data", dir)
 	}
-	// The key is empty if the registry is still starting, or runs an earlier version.
+	// Ignore other errors from ReadStatusKey. The key is missing if the registry is still starting
+	// or runs an earlier version, and the caller then uses a login instead.
 	return key, nil
 }
 
-// completeStatus turns the outcome of a status request into the status to print. If the registry
-// answered with an HTTP error, completeStatus queries the public health check, which may explain
-// the error, and builds a status from that answer. If the health check says that the registry is
-// unavailable, the status recommends remedy.
+// completeStatus turns the outcome of a status request into the status to print. If the request
+// failed with an HTTP error, completeStatus queries the health check /readyz, which needs no login
+// and may explain the error. It then builds a status from that answer. If the answer says that the
+// registry is unavailable, the status shows the text in remedy as advice.
 func completeStatus(ctx context.Context, client *apiclient.Client, status problem.Status, err error, remedy string) (problem.Status, error) {
 	switch code := apiclient.Status(err); {
 	case err == nil && status.Verdict == "":

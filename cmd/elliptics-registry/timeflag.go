@@ -34,8 +34,9 @@ func (t *localTime) Set(s string) error {
 }
 
 var (
-	// absoluteTime matches a date, a time of day, and a zone. The name of a zone is accepted only
-	// after an offset, or if it is UTC or GMT, because other names are ambiguous.
+	// absoluteTime matches a date, an optional time of day, and an optional zone. The zone is Z,
+	// UTC, GMT, or a numeric offset. Other zone names, such as CST, are ambiguous, so they are
+	// accepted only after an offset.
 	absoluteTime = regexp.MustCompile(`^([0-9-]{10})(?:[T ]([0-9:.,]+) ?(?:(Z|UTC|GMT)|([+-][0-9]{2}):?([0-9]{2})?(?: [A-Z]+)?)?)?$`)
 	spelledUnit  = regexp.MustCompile(`(s)ec(?:ond)?s?|(m)in(?:ute)?s?|(h)ours?|(d)ays?|(w)eeks?`)
 )
@@ -71,7 +72,7 @@ func parseTime(s string, now time.Time) (time.Time, bool) {
 	}
 	t, err := time.ParseInLocation(layout, text, now.Location())
 	if hasSeconds && t.Nanosecond() == 0 {
-		t = t.Add(time.Second - 1) // Include snapshots taken within that second.
+		t = t.Add(time.Second - 1) // Use the end of the second, so that --at includes snapshots taken within it.
 	}
 	return t, err == nil
 }

@@ -39,7 +39,7 @@ type tokenEntry struct {
 	Used         string          `json:"used,omitempty"` // the day of the last use, in UTC
 	Ended        bool            `json:"ended,omitempty"`
 	ExpiresSoon  bool            `json:"expires_soon,omitempty"` // within 14 days
-	Warnings     []string        `json:"warnings,omitempty"`     // mismatches between the token and the access rules
+	Warnings     []string        `json:"warnings,omitempty"`     // mismatches between the token and the rules, such as an action that its owner lacks
 }
 
 // newToken is the JSON output of "token create".
@@ -125,9 +125,10 @@ func checkTokenOwner(name string) error {
 	return cli.Usagef("--for: %q: users of an issuer get a token by signing in; expected robot:NAME, or a user of auth.htpasswd", name)
 }
 
-// ownerCredential returns the value that binds a token to the current password of a user in the
-// htpasswd file. It returns "" for robots and for users who are managed elsewhere. It fails for an
-// unknown user, whose token would not work.
+// ownerCredential returns a value derived from the current password of a user in the htpasswd file.
+// A token stores this value, so that the token becomes invalid when the password changes. The
+// result is "" for robots, and for users of an OIDC issuer or a token server. ownerCredential fails
+// for an unknown user, whose token would not work.
 func ownerCredential(settings *config.Settings, name string) (string, error) {
 	passwords := settings.Config.Auth.HTPasswd
 	if strings.Contains(name, ":") || settings.Config.Auth.Token != nil { // the token server manages its own users

@@ -24,8 +24,8 @@ type undeleteReport struct {
 	Reference string          `json:"reference"`
 	Manifests []digest.Digest `json:"manifests"`        // restored manifests, including children and referrers
 	Tags      []string        `json:"tags"`             // restored tags
-	Digest    digest.Digest   `json:"digest,omitempty"` // where the requested tag points now
-	Until     *time.Time      `json:"until"`            // the earliest end of a restore period among Manifests
+	Digest    digest.Digest   `json:"digest,omitempty"` // the manifest that the requested tag now points to
+	Until     *time.Time      `json:"until"`            // the earliest deadline for restoring any of Manifests
 }
 
 func undeleteCommand() *cobra.Command {
@@ -157,8 +157,9 @@ func undelete(cmd *cobra.Command, store *images.Store, want images.Undelete, dry
 	return errors.Join(asProblem(err), flags.Write(cmd.OutOrStdout(), report))
 }
 
-// asProblem marks errors about missing or protected images as problems (exit status 1). Such errors
-// are definite answers, unlike a failure to read the storage.
+// asProblem wraps an error about a missing or protected image in a cli.ProblemsError, which gives
+// exit status 1. Such an error is a definite answer from the registry. Other errors, such as a
+// failure to read the storage, mean that the command did not finish, and are returned unchanged.
 func asProblem(err error) error {
 	for _, e := range []error{
 		images.ErrTooLate, images.ErrNotDeleted, images.ErrManifestUnknown, images.ErrBlobUnknown, images.ErrTagUnknown,

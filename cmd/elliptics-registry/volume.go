@@ -14,8 +14,8 @@ const volumePollInterval = 2 * time.Second
 
 // projectedVolume is a directory in which Kubernetes mounts ConfigMaps and Secrets. Kubernetes
 // sends no signal after an update, so the directory must be polled. An update replaces all files
-// atomically by changing the symbolic link "..data". Unlike with ordinary files, which someone may
-// still be editing, it is therefore safe to reload the files as soon as they change.
+// atomically by changing the symbolic link "..data", so it is safe to reload the files as soon as
+// the link changes. That would not be safe for an ordinary file, which may be half edited.
 type projectedVolume struct {
 	link    string
 	version string // the link's target; empty if the directory is not such a volume

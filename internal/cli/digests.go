@@ -27,7 +27,7 @@ func (t *DigestTable) AddFlags(flags *pflag.FlagSet) {
 
 var fullDigest = regexp.MustCompile(`^[a-z0-9]+:[0-9a-f]{32,}$`)
 
-// Print writes rows below a header.
+// Print writes the rows as a table with aligned columns. The first row is the header.
 func (t *DigestTable) Print(out io.Writer, rows [][]string) error {
 	for _, row := range rows {
 		for i := range row {
@@ -86,9 +86,9 @@ func terminalWidth(out io.Writer) int {
 // shortDigest matches an abbreviated digest.
 var shortDigest = regexp.MustCompile(`^[a-z0-9]+:[0-9a-f]{7,31}$`)
 
-// ExpandDigest completes an abbreviated digest, and returns a full digest unchanged. The function
-// each must call found for every candidate digest. ExpandDigest returns a UsageError unless exactly
-// one candidate matches.
+// ExpandDigest completes an abbreviated digest, and returns a full digest unchanged. The callback
+// named each lists the known digests, by calling found for every one of them. ExpandDigest returns
+// a UsageError unless exactly one known digest begins with the abbreviation.
 func ExpandDigest(d digest.Digest, each func(found func(digest.Digest)) error) (digest.Digest, error) {
 	if !shortDigest.MatchString(string(d)) {
 		return d, nil

@@ -97,8 +97,8 @@ func newProgress(name string, out, errOut io.Writer, quiet bool, every time.Dura
 			stat.Current = min(at.Done, at.Total)
 			return bar.Fill(w, stat)
 		})
-		// The bar and the numbers each begin with their own space, because mpb omits its spaces on
-		// a narrow terminal.
+		// The bar and the numbers after it each print their own leading space. The spaces that
+		// package mpb would add are turned off, because mpb omits them on a narrow terminal.
 		p.bar = p.bars.New(0, drawn{filler}, mpb.BarFillerTrim(),
 			mpb.PrependDecorators(decor.Any(func(decor.Statistics) string {
 				at, _ := p.at()
@@ -114,8 +114,9 @@ func newProgress(name string, out, errOut io.Writer, quiet bool, every time.Dura
 	return p
 }
 
-// fromFirstColumn begins each redraw with a carriage return. The terminal's echo of a key, such as
-// "^C", moves the cursor, and the start of the status line would otherwise not be erased.
+// fromFirstColumn is a writer that begins each redraw of the status line with a carriage return.
+// When the terminal echoes a key, such as "^C", the cursor moves to the right. Without the carriage
+// return, the next redraw would leave the start of the old line on the screen.
 type fromFirstColumn struct{ terminal io.Writer }
 
 func (f fromFirstColumn) Write(b []byte) (int, error) {
@@ -246,7 +247,7 @@ func (a above) Write(b []byte) (int, error) {
 	if n, err := a.p.bars.Write(b); err == nil {
 		return n, nil
 	}
-	return a.w.Write(b) // progress has ended
+	return a.w.Write(b) // The status line has been removed, so write directly.
 }
 
 func (p *Progress) title(s Stage) string {
@@ -256,7 +257,8 @@ func (p *Progress) title(s Stage) string {
 	return p.name + ": " + s.Name
 }
 
-// numbers returns the progress, the rate, and the remaining time.
+// numbers returns the text that follows the stage's name: the amount done, the rate, the remaining
+// time, and the note.
 func (s Stage) numbers(rate float64) string {
 	if s.Name == "" {
 		return ""

@@ -14,16 +14,17 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
 )
 
-// These are the exit statuses. Commands that use WithExitStatus distinguish all of them. Other
-// commands fail with StatusUsage or StatusProblems.
+// These are the exit statuses of a failed command. Only commands that use WithExitStatus
+// distinguish all three. Other commands exit with StatusUsage for a UsageError, and with
+// StatusProblems for any other failure.
 const (
 	StatusProblems   = 1 // problems were found
 	StatusUsage      = 2 // the command line or the configuration is wrong
-	StatusIncomplete = 3 // not everything could be checked
+	StatusIncomplete = 3 // the command did not finish its work
 )
 
-// ExitHelp explains the exit statuses. It is part of the help text of commands that check
-// something.
+// ExitHelp explains the exit statuses. It is appended to the help text of commands that use
+// WithExitStatus.
 const ExitHelp = `
 
 Exit status: 0 success, 1 the command finished but reported problems, 2 wrong usage
@@ -45,7 +46,8 @@ type ProblemsError struct{ Err error }
 func (e ProblemsError) Error() string { return e.Err.Error() }
 func (e ProblemsError) Unwrap() error { return e.Err }
 
-// IncompleteError means that not everything could be checked.
+// IncompleteError means that a command did not finish its work, for example because it was
+// interrupted or the storage was unreachable.
 type IncompleteError struct{ Err error }
 
 func (e IncompleteError) Error() string { return e.Err.Error() }
@@ -66,9 +68,9 @@ func ExitStatus(err error) int {
 	return StatusProblems
 }
 
-// WithExitStatus wraps the RunE of a command that checks something. It turns every error other than
-// a UsageError or a ProblemsError into an IncompleteError. It also prefixes every error except a
-// UsageError with the command's name.
+// WithExitStatus wraps the RunE of a command whose exit status distinguishes "found problems" from
+// "did not finish". It turns every error other than a UsageError or a ProblemsError into an
+// IncompleteError. It also prefixes every error except a UsageError with the command's name.
 func WithExitStatus(run func(cmd *cobra.Command, args []string) error) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, args []string) error {
 		err := run(cmd, args)
@@ -123,8 +125,9 @@ func CheckUsage(root *cobra.Command) {
 	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error { return noEmptyValues(cmd.Flags()) }
 }
 
-// strayArgument rejects two common mistakes: a flag with a typographic dash, and a configuration
-// file that is given as an argument, as for registry:2, rather than with --config.
+// strayArgument rejects two common mistakes. The first is a flag that begins with a typographic
+// dash. The second is a configuration file that is given as an argument, as registry:2 expects it,
+// rather than with --config.
 func strayArgument(cmd *cobra.Command, args []string) error {
 	for _, arg := range args {
 		if dash, size := utf8.DecodeRuneInString(arg); cmd.ArgsLenAtDash() < 0 && size > 1 && unicode.Is(unicode.Pd, dash) {
@@ -191,7 +194,8 @@ func flagError(cmd *cobra.Command, err error) error {
 	return Usagef("%w %s", err, SeeHelp(cmd))
 }
 
-// otherNames maps the flag names of other programs to the corresponding flags of this program.
+// otherNames maps flag names that users know from other programs to the corresponding flags of this
+// program, so that the error about an unknown flag can suggest the right one.
 var otherNames = map[string]string{
 	"port": "listen", "addr": "listen", "address": "listen", "bind": "listen", "host": "listen",
 	"dir": "data", "directory": "data", "storage": "data", "root": "data",

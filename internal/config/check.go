@@ -208,7 +208,8 @@ func (d *decoder) checkTLS(t *TLS) {
 // checkAuth checks that at most one of auth.htpasswd and auth.token is configured. It also checks
 // that the configured section has its required keys, and that the files that it names exist.
 func (d *decoder) checkAuth(a *Auth) {
-	// A section whose keys are all commented out must not disable authentication.
+	// A section whose keys are all commented out decodes to nil, which would silently disable
+	// authentication. Create an empty section instead, so that its missing keys are reported below.
 	if d.has("auth.htpasswd") && a.HTPasswd == nil {
 		a.HTPasswd = new(HTPasswd)
 	}
@@ -338,7 +339,9 @@ func (d *decoder) checkMirror(c *Config) {
 }
 
 // checkUpstreamNames rejects repository patterns that begin with the name of their upstream
-// registry. Commands accept repository names in that form, but such a pattern would match nothing.
+// registry, such as docker.io/library/*. Commands accept names with that prefix, so the mistake is
+// likely. The patterns are compared with names without the prefix, so such a pattern would match
+// nothing.
 func (d *decoder) checkUpstreamNames(key, registry string, repositories []string) {
 	for _, name := range repositories {
 		if rest, ok := strings.CutPrefix(name, registry+"/"); ok {
@@ -361,8 +364,9 @@ func (d *decoder) checkLogin(section string, l *Login) {
 	}
 }
 
-// isOwnAddress reports whether a URL points to this registry itself, either through http.host or
-// through the port on which it listens on loopback.
+// isOwnAddress reports whether a URL points to this registry itself. That is the case if the URL
+// has the same host as http.host, or if it names a loopback address and port on which this registry
+// listens.
 func isOwnAddress(address string, h *HTTP) bool {
 	u, err := url.Parse(address)
 	if err != nil {
@@ -377,8 +381,8 @@ func isOwnAddress(address string, h *HTTP) bool {
 	return err == nil && port == u.Port() && (loopback || to.IsLoopback()) && (host == "" || host == "localhost" || at.IsUnspecified() || at.IsLoopback())
 }
 
-// checkHealthNames refuses two health checks of the same file, URI, or address. That value serves
-// as the name of the check, and the names must be unique.
+// checkHealthNames refuses two health checks of the same file, URI, or address. A health check is
+// registered with its file, URI, or address as its name, and the names must be unique.
 func (d *decoder) checkHealthNames(h *Health) {
 	var names []string
 	add := func(format string, i int, name string) {

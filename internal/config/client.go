@@ -14,8 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/suggest"
 )
 
-// These are the node flags of the Elliptics C++ library that apply to a client. They keep their
-// original names.
+// These are the values of storage.elliptics.nodeflags. They are the flags of the Elliptics C++
+// library that apply to a client, and keep the names that they have in that library.
 const (
 	// FlagMixStates makes the client prefer the faster groups when it reads content.
 	FlagMixStates = "mix_states"
@@ -78,7 +78,7 @@ func (p *Parameters) clientLogger() (*slog.Logger, error) {
 	}
 	var out io.Writer
 	switch p.LogFile {
-	case "", "/dev/stderr", "dev/stderr": // The old driver's guide omitted the leading slash.
+	case "", "/dev/stderr", "dev/stderr": // The guide of docker-registry's Elliptics driver omitted the leading slash.
 		out = os.Stderr
 	case "/dev/stdout", "dev/stdout":
 		out = os.Stdout
@@ -106,8 +106,8 @@ func nameLevel(_ []string, a slog.Attr) slog.Attr {
 	return a
 }
 
-// CheckLogFile returns the error that ClientConfig would return for the log file. It does not leave
-// a new file behind.
+// CheckLogFile returns an error if the Elliptics client's log file cannot be written, as
+// ClientConfig would. If the check creates the file, CheckLogFile removes it again.
 func (p *Parameters) CheckLogFile() error {
 	if p.LogFile == "" {
 		return nil
@@ -118,7 +118,7 @@ func (p *Parameters) CheckLogFile() error {
 		return err
 	}
 	if isNew {
-		_ = os.Remove(p.LogFile) // fails for /dev/stderr and the like
+		_ = os.Remove(p.LogFile) // Ignore the error, because a name such as dev/stderr creates no file.
 	}
 	return nil
 }

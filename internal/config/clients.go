@@ -34,8 +34,9 @@ func newClients(c *Config) *clients {
 	return k
 }
 
-// everybody matches names that are meant to stand for all clients, such as "everyone". Operators
-// guess such names, or know them from other registries.
+// everybody matches names such as "everyone", which operators write in access rules to mean all
+// clients, by guessing or from experience with other registries. The check uses it to suggest the
+// correct keywords, "anonymous" and "users".
 var everybody = regexp.MustCompile(`(?i)^(anonymous|users|everyone|everybody|anyone|anybody|all|public|world|authenticated|logged-?in)$`)
 
 var robotName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._/-]{0,99}$`)
@@ -132,10 +133,11 @@ func (k *rulesChecker) mayBeLocal(entry string) bool {
 }
 
 // checkUserPatterns checks an access rule whose repository patterns contain the placeholder {user}.
-// The placeholder works only for local users, because the name of a robot or an OIDC user has a
-// colon, which a repository name cannot contain. checkUserPatterns warns if the rule names no local
-// user. It also warns if every pattern contains {user}, but the rule names a client that is not
-// local.
+// The placeholder works only for local users, which are those of auth.htpasswd or auth.token. The
+// names of robots and OIDC users have a colon, which a repository name cannot contain.
+//
+// checkUserPatterns warns if the rule names no local user. If every pattern contains {user}, it
+// also warns about a client that is not local, because the rule gives that client nothing.
 func (k *rulesChecker) checkUserPatterns(repositories []string, clients map[string][]string) {
 	const why = "{user} matches only users of auth.htpasswd or auth.token"
 	hasUser := func(pattern string) bool { return strings.Contains(pattern, "{user}") }

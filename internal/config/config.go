@@ -50,8 +50,8 @@ type Settings struct {
 	Commit  string // the commit that the program was built from; "" if unknown
 	File    string // the configuration file; "" if there is none
 
-	// Ignored lists the keys of an old configuration file that have no effect here, with the
-	// reason.
+	// Ignored lists the keys of a docker-registry 0.9 configuration file that have no effect in
+	// this registry, each with the reason.
 	Ignored []string
 	// Unsupported lists the keys that are accepted only for compatibility with Distribution.
 	Unsupported []string
@@ -64,7 +64,7 @@ type Settings struct {
 	Warnings []string
 
 	root      *yaml.Node // the YAML document, after environment variables have been applied
-	places    places     // where each key was set; nil if the file was converted from the old format
+	places    places     // where each key was set; nil if the file was converted from docker-registry 0.9
 	tolerated mistakes
 	warnings  mistakes
 }
@@ -198,8 +198,8 @@ func inFile(path string, err error) error {
 }
 
 // read applies the environment variables to a YAML document, and then decodes and validates the
-// document. If the caller passes a function, read calls that function before decoding, so that it
-// can add defaults.
+// document. If complete is not nil, read calls it just before decoding, so that it can add defaults
+// to the document.
 func read(root *yaml.Node, environ []string, complete func(*yaml.Node)) (*Settings, mistakes) {
 	switch {
 	case root == nil:

@@ -26,8 +26,8 @@ type ellipticsKeys struct{}
 // field describes a key of a section.
 type field struct {
 	typ   reflect.Type
-	is    string // the "is" struct tag; see the variable kinds
-	want  string // describes valid values; empty if the fields above imply them
+	is    string // the "is" struct tag, which names the kind of value, such as "path"; see kindOf
+	want  string // describes valid values for error messages; if empty, the text is derived from typ and is
 	index []int  // the field's position; see reflect.Value.FieldByIndex
 }
 
@@ -86,9 +86,9 @@ type decoder struct {
 	storage     Parameters
 	item        int // line of the list entry being checked; 0 to use the key's line
 
-	// decoded is the number of mistakes in the field "wrong" that were found while decoding, before
-	// the consistency checks began. It lets these checks skip the keys that already have such a
-	// mistake.
+	// decoded is the length that the list "wrong" had when decoding ended and the consistency
+	// checks began. The method refuse uses it to avoid a second error about a key that could not be
+	// decoded.
 	decoded int
 }
 
@@ -133,11 +133,11 @@ func (d *decoder) bad(key string, value any, want string) {
 	d.refuse(key, "bad value"+shown(key, value)+"; expected "+want)
 }
 
-// missing reports that a required key is absent. The text in why is appended directly to the word
-// "missing" in the message.
+// missing reports that a required key is absent. The message is the word "missing" followed
+// directly by why, so a non-empty why must begin with its own separator, such as "; ".
 func (d *decoder) missing(key, why string) { d.refuse(key, "missing"+why) }
 
-// has reports whether a key exists, with or without a value.
+// has reports whether the configuration contains a key, even if the key has no value.
 func (d *decoder) has(key string) bool { _, ok := d.places[key]; return ok }
 
 // given reports whether a key has a value.
@@ -158,13 +158,13 @@ func shown(key string, value any) string {
 	}
 	s := fmt.Sprint(value)
 	if strings.HasSuffix(key, "].headers") || isBelow(key, "notifications") && (strings.HasSuffix(key, ".url") || strings.Contains(s, "://")) {
-		return "" // Receivers expect their secret in a header, or in the URL's path.
+		return "" // Webhooks and health checks often have a secret in a header or in the URL's path.
 	}
 	if strings.HasSuffix(key, "secret") || strings.HasSuffix(key, "password") || key == "auth" || strings.HasPrefix(key, "auth.") && strings.Count(key, ".") == 1 {
 		return ""
 	}
-	// Hide the entire URL. It may be malformed, and then it cannot be parsed to remove only its
-	// password or its query.
+	// Hide a URL that may contain a password or a query. Removing only these parts is not possible,
+	// because the URL may be too malformed to parse.
 	if loginPrefix.MatchString(s) && !isBelow(key, "policy") || strings.ContainsAny(s, "@?") && (strings.Contains(s, "://") || strings.HasSuffix(key, "url") || strings.HasSuffix(key, "uri")) {
 		return ""
 	}
@@ -228,7 +228,7 @@ func (d *decoder) decode(n *yaml.Node, to reflect.Value, f field, key string) {
 			d.places[at] = place{item.Line, d.variables[item], item}
 			d.decode(item, to.Index(i), field{typ: to.Type().Elem()}, at)
 		}
-	case reflect.Map: // log.fields
+	case reflect.Map: // The only other map is log.fields, whose values can have any type.
 		m, ok := yamldoc.Native(n).(map[string]any)
 		if !ok {
 			d.bad(key, n, expected(f))
@@ -382,7 +382,7 @@ func (d *decoder) headers(n *yaml.Node, key string) http.Header {
 	for i := 0; i < len(n.Content); i += 2 {
 		name, value := n.Content[i].Value, n.Content[i+1]
 		if yamldoc.IsNull(value) {
-			if !headerName.MatchString(name) { // The name may be a whole header with its secret.
+			if !headerName.MatchString(name) { // Do not show the name, which may be a whole quoted header with a secret value.
 				d.warn(key, "a header has no value, so it is not sent; write X-Name: [value], without quotes around the name")
 			}
 			continue
@@ -404,7 +404,7 @@ func (d *decoder) headers(n *yaml.Node, key string) http.Header {
 	return h
 }
 
-// groups decodes a mapping from names to lists.
+// groups decodes a mapping from names to lists of strings, such as policy.groups.
 func (d *decoder) groups(n *yaml.Node, f field, key string) map[string][]string {
 	if n.Kind != yaml.MappingNode {
 		d.bad(key, n, expected(f))
@@ -432,9 +432,9 @@ const minBareSize = 1_000_000
 // Distribution. A smaller number almost certainly lacks its unit.
 const nanosecondsFrom = 100_000_000
 
-// duration decodes a duration such as 30s. A large number without a unit is accepted as
-// nanoseconds, with a warning, unless the field's "is" struct tag is "age". If that tag is "age" or
-// "days", error messages suggest days as the unit.
+// duration decodes a duration such as 30s. "is" holds the field's struct tag of that name. A large
+// number without a unit is accepted as nanoseconds, with a warning, unless the tag is "age". If the
+// tag is "age" or "days", error messages suggest days as the unit.
 func (d *decoder) duration(n *yaml.Node, is, key string) time.Duration {
 	s, ok := yamldoc.Text(n)
 	if bare, isNumber := parseNumber(s); ok && isNumber {
@@ -460,7 +460,8 @@ func (d *decoder) duration(n *yaml.Node, is, key string) time.Duration {
 	return value
 }
 
-// withLikelyUnit returns a bare number with the unit that was probably meant.
+// withLikelyUnit appends the unit that was probably meant to a duration that was written without
+// one, for use in an error message. For example, it turns 30 into "30s".
 func withLikelyUnit(n int64, is, key string) string {
 	name := key[strings.LastIndexByte(key, '.')+1:]
 	unit := "s"
@@ -475,7 +476,7 @@ func withLikelyUnit(n int64, is, key string) string {
 	return fmt.Sprint(n, unit)
 }
 
-// section reads the keys of a section.
+// section decodes the YAML mapping n into the struct "to", and reports unknown keys.
 func (d *decoder) section(n *yaml.Node, to reflect.Value, f field, key string) {
 	fields := fieldsOf(to.Type())
 	if n.Kind != yaml.MappingNode {

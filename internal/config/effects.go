@@ -28,9 +28,9 @@ func (d *decoder) isSet(key string) bool {
 	return n.Value != "" && (on || !isBool)
 }
 
-// noEffect, if condition is true, warns that the given keys of a section have no effect. It does
-// not warn about keys that are empty or false. Each warning consists of the words "no effect",
-// followed by the text in why.
+// noEffect warns that the given keys of a section have no effect. It does nothing if condition is
+// false, and skips keys that are missing, empty, or false. Each warning consists of the words "no
+// effect", followed by the text in why.
 func (d *decoder) noEffect(condition bool, why, section string, keys ...string) {
 	for _, key := range keys {
 		if condition && d.isSet(section+key) {

@@ -20,9 +20,9 @@ import (
 // follows in upper case with underscores, as in Distribution.
 const variablePrefix = "REGISTRY_"
 
-// foreignVariable matches REGISTRY_ variables that are not meant for this program: those of podman
-// and skopeo, and those that Kubernetes sets in every pod for a service whose name begins with
-// "registry".
+// foreignVariable matches REGISTRY_ variables that are not meant for this program. Podman and
+// skopeo use REGISTRY_AUTH_FILE. Kubernetes sets variables such as REGISTRY_SERVICE_HOST and
+// REGISTRY_PORT in every pod if the name of a service begins with "registry".
 var foreignVariable = regexp.MustCompile(`^REGISTRY_(AUTH_FILE=|(.*_)?(SERVICE_HOST=|SERVICE_PORT(_[A-Z0-9_]+)?=|PORT=[a-z]+://|PORT_[0-9]+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?=))`)
 
 // override applies the REGISTRY_ environment variables to a YAML document. An unknown variable
@@ -76,8 +76,9 @@ func s3Variables(environ []string) *yaml.Node {
 	return section
 }
 
-// misspelledPrefix returns the corrected name of a variable that names a key but misspells the
-// REGISTRY_ prefix. It returns "" for other variables.
+// misspelledPrefix detects an environment variable that is meant to set a configuration key, but
+// has a typo in its REGISTRY_ prefix, such as REGISTY_HTTP_ADDR. It returns the corrected name, or
+// "" for any other variable.
 func misspelledPrefix(name string) string {
 	prefix, rest, _ := strings.Cut(name, "_")
 	key, _, _ := strings.Cut(rest, "_")
@@ -100,8 +101,8 @@ type overrider struct {
 }
 
 // set applies the environment variable to the YAML node "current", and returns the updated node.
-// The slice "rest" holds the remaining parts of the variable's name, which form the path from that
-// node to the key to set.
+// rest holds the remaining underscore-separated parts of the variable's name, which form the path
+// from that node to the key to set.
 func (o *overrider) set(f field, current *yaml.Node, rest []string, currentKey string) (*yaml.Node, error) {
 	for f.typ.Kind() == reflect.Pointer {
 		f.typ = f.typ.Elem()
@@ -116,7 +117,7 @@ func (o *overrider) set(f field, current *yaml.Node, rest []string, currentKey s
 	switch f.typ.Kind() {
 	case reflect.Slice:
 		if f.want != "" {
-			break // Lists in storage.elliptics can only be set as a whole.
+			break // Only the keys of storage.elliptics have f.want, and their lists can only be set as a whole.
 		}
 		return o.item(f, current, rest, currentKey)
 	case reflect.Map:
@@ -180,7 +181,7 @@ func (o *overrider) unknown(section reflect.Type, path []string, where string) e
 	}
 	rest := strings.Join(path, "_")
 	begin := strings.TrimSuffix(o.name, rest)
-	index := "0" // the index of a list entry
+	index := "0" // the list index to use in suggested names
 	if i := slices.IndexFunc(path, func(s string) bool { return number.MatchString(s) }); i >= 0 {
 		index = path[i]
 	}

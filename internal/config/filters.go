@@ -35,8 +35,9 @@ func (d *decoder) checkMediaTypes(key string, types []string) {
 	}
 }
 
-// begins is applied to the source text of a regular expression that starts with ^. It captures the
-// literal characters after the ^, and the quantifier that follows them, if any.
+// begins matches the source text of a regular expression that starts with ^. Its first group
+// captures the literal characters after the ^. Its second group captures the quantifier that
+// follows them, if any.
 var begins = regexp.MustCompile(`^\^([A-Za-z0-9:/]+)([?*{+]?)`)
 
 // checkValidation reports filters in the validation section that cannot match any layer URL or

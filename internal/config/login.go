@@ -12,7 +12,7 @@ type Login struct {
 	PasswordFile string `is:"path"`
 	Exec         *struct {
 		Command  string
-		Lifetime *time.Duration // how long the password is reused; nil: until the registry refuses it
+		Lifetime *time.Duration // how long the password from Command is reused; nil means until it is refused
 	}
 }
 

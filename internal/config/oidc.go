@@ -28,8 +28,9 @@ type OIDC struct {
 	Scopes       []string `is:"words"`
 }
 
-// publicIssuers lists issuers that give tokens to anyone, for any audience. Each entry names the
-// claim that identifies a token's owner, and the configuration must restrict that claim.
+// publicIssuers lists OIDC issuers that give tokens to anyone, for any audience. Checking the
+// audience therefore does not keep strangers out. Each entry names the claim that identifies a
+// token's owner, and the configuration must list the accepted values of that claim.
 var publicIssuers = map[string]struct{ claim, example string }{
 	"token.actions.githubusercontent.com": {"repository_owner_id", `the number of your organization, which https://api.github.com/users/NAME has as "id"`},
 	"gitlab.com":                          {"namespace_id", "the number of your group"},
@@ -85,7 +86,7 @@ func (d *decoder) checkOIDC(c *Config) {
 				if strings.ContainsAny(value, "*?") || strings.HasPrefix(value, "^") {
 					d.warn(at+"claims."+claim, fmt.Sprintf("%q is compared exactly, not as a pattern; list each accepted value", value))
 				}
-				if b, ok := yamldoc.ParseBool(value); ok { // Accept both the literal spelling and the canonical true or false.
+				if b, ok := yamldoc.ParseBool(value); ok { // For a YAML boolean such as "yes", also accept the claim's JSON spelling, true or false.
 					o.Claims[claim] = append(o.Claims[claim], strconv.FormatBool(b))
 				}
 			}

@@ -49,7 +49,8 @@ type Parameters struct {
 	// Listen is a loopback address for TCP connections to the embedded node; if it is "", the node
 	// listens only on its Unix socket.
 	Listen string
-	// Sync is the sync mode of the embedded node: always (default), interval or none.
+	// Sync selects when the embedded node flushes writes to the disk: "always" (the default),
+	// "interval", or "none".
 	Sync string
 	// Cluster lists the members of a Raft cluster, including this one, as host or host:port. The
 	// embedded node then holds this member's replica. The list is empty if the registry is not part
@@ -67,11 +68,12 @@ type Parameters struct {
 	// from a command-line flag and applies to one start; it is not a configuration key.
 	AcceptLoss bool
 	// Progress, if not nil, is called about once a second while the embedded node reads its data at
-	// startup. Its parameters done and total are in bytes.
+	// startup. done and total are in bytes.
 	Progress func(group uint32, done, total int64)
 	// Waits, if not nil, is called periodically while startup is blocked on other cluster members.
 	Waits func()
-	// CheckTimeout is how often connections are checked and routes refreshed. Default 20 s.
+	// CheckTimeout is how often the Elliptics client checks its connections and refreshes its route
+	// table. The default is 20 seconds.
 	CheckTimeout time.Duration
 	// NetThreads is the number of connections to each node. Default 2.
 	NetThreads int
@@ -81,8 +83,9 @@ type Parameters struct {
 	// WriteMemory limits the memory for pushed data that is not stored yet, and ReadMemory limits
 	// the read-ahead of all pulls. Both are in bytes, and default to 128 MiB.
 	WriteMemory, ReadMemory int64
-	// Hosts lists the host names, besides localhost and IP addresses, by which clients may address
-	// a registry that listens on loopback and has no authentication. "*" allows any name.
+	// Hosts lists additional host names by which clients may address the registry. To prevent DNS
+	// rebinding, a registry that listens on loopback without authentication or TLS refuses requests
+	// for unknown host names. It always accepts localhost and IP addresses. "*" allows any name.
 	Hosts []string
 	// KeepDeleted is how long deleted images can be restored; at least 3 h, default 24 h.
 	KeepDeleted time.Duration
@@ -92,8 +95,8 @@ type Parameters struct {
 	// ReviewRate limits how many objects per second garbage collection checks for references. Zero
 	// means no limit.
 	ReviewRate int
-	// LogLevel is the minimum level of the Elliptics client's messages. If it is nil, the level is
-	// that of the process, or warning if LogFile is set.
+	// LogLevel is the minimum level of the Elliptics client's messages. If it is nil, the client
+	// uses the log level of the process, or the level "warning" if LogFile is set.
 	LogLevel *slog.Level
 	// LogFile is the log file of the Elliptics client. "" means the log of the process.
 	LogFile string
@@ -161,8 +164,9 @@ var (
 	listForm = reflect.TypeFor[[]string]()
 )
 
-// parameters defines the keys of storage.elliptics. They are lowercase, as Distribution's
-// environment variables (REGISTRY_STORAGE_ELLIPTICS_NODES) require.
+// parameters defines the keys of storage.elliptics. The keys are in lower case without underscores,
+// because an environment variable such as REGISTRY_STORAGE_ELLIPTICS_NODES could not address them
+// otherwise.
 var parameters = map[string]parameter{
 	"nodes": {listForm, "a list of host:port:family, such as [db1:1025:2, db2:1025:2] or separated by spaces", func(p *Parameters, n *yaml.Node) error {
 		list, ok := yamldoc.Words(n)
@@ -286,7 +290,7 @@ func checkNode(node string) error {
 	return err
 }
 
-// nodePort is the usual port of nodes.
+// nodePort is the default TCP port of an Elliptics node.
 const nodePort = "1025"
 
 func setNumber(to *int, n *yaml.Node, maximum int64) error {
@@ -296,8 +300,8 @@ func setNumber(to *int, n *yaml.Node, maximum int64) error {
 	return unexpectedIf(!ok || i < 1 || i > maximum)
 }
 
-// setSeconds parses a duration with a unit. As in the old Python driver, a whole number without a
-// unit means seconds.
+// setSeconds parses a duration such as 90s. A whole number without a unit means seconds, as it did
+// in docker-registry's Elliptics driver.
 func setSeconds(to *time.Duration, n *yaml.Node, minimum time.Duration) error {
 	s, _ := yamldoc.Text(n)
 	d, ok := ParseDuration(s)
@@ -382,8 +386,8 @@ func (d *decoder) parameters(n *yaml.Node, prefix string) Parameters {
 		n = &yaml.Node{Kind: yaml.MappingNode}
 	}
 	before := len(d.wrong)
-	given := make(map[string]string)       // the key that set a parameter
-	values := make(map[string]*Parameters) // each parameter parsed in isolation, to detect conflicts
+	given := make(map[string]string)       // for each parameter, the key that set it, which may be its old name
+	values := make(map[string]*Parameters) // each parameter parsed in isolation, to detect conflicts between its old and new names
 	for i := 0; i < len(n.Content); i += 2 {
 		key, value := n.Content[i].Value, n.Content[i+1]
 		if d.places != nil {
@@ -422,8 +426,8 @@ func (d *decoder) parameters(n *yaml.Node, prefix string) Parameters {
 		given[name], values[name] = key, alone
 		_ = param.set(&p, value) // The same call succeeded above.
 	}
-	// If both verbosity and loglevel are set, verbosity wins. The Python driver's sample file sets
-	// both keys, and that driver reads only elliptics_verbosity.
+	// If both verbosity and loglevel are set, verbosity wins. That matches docker-registry's
+	// Elliptics driver, whose sample file sets both keys, but which reads only elliptics_verbosity.
 	if verbosity, loglevel := values["verbosity"], values["loglevel"]; verbosity != nil && loglevel != nil {
 		p.LogLevel = verbosity.LogLevel
 		if *verbosity.LogLevel != *loglevel.LogLevel {

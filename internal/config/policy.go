@@ -15,7 +15,8 @@ import (
 // defaultMirrorTTL is the default of proxy.ttl, the same as Distribution's.
 const defaultMirrorTTL = 7 * 24 * time.Hour
 
-// MirrorTTL returns how long a mirror keeps images after their last pull. Zero means forever.
+// MirrorTTL returns how long the pull-through cache of the proxy section keeps an image after its
+// last pull. Zero means forever.
 func MirrorTTL(c *Config) time.Duration {
 	if c.Proxy.TTL == nil {
 		return defaultMirrorTTL
@@ -106,9 +107,10 @@ func (d *decoder) rules(c *Config) *policy.Rules {
 }
 
 // NeedsHost reports whether this configuration must set http.host before it can use access rules.
-// With access rules, the registry sends clients an authentication challenge that contains its own
-// absolute URL. If it had to guess between http and https for that URL, a wrong guess could make
-// clients send their passwords unencrypted.
+// With access rules, the registry sends clients an authentication challenge that contains the
+// registry's own absolute URL. A registry that serves plain HTTP to other machines cannot tell
+// whether a proxy adds TLS, so it would have to guess between http and https for that URL. A wrong
+// guess could make clients send their passwords unencrypted.
 func NeedsHost(c *Config) bool {
 	if c.HTTP.Host != "" || c.Auth.Token != nil || c.HTTP.TLS.Certificate != "" || c.HTTP.TLS.LetsEncrypt.CacheFile != "" {
 		return false
@@ -117,8 +119,8 @@ func NeedsHost(c *Config) bool {
 	return c.HTTP.Net == "unix" || err == nil && host != "localhost" && !net.ParseIP(host).IsLoopback()
 }
 
-// checkLocalUsers warns if the access rules name a local user, although there is no auth section
-// through which such a user could log in. It warns only about the first such rule.
+// checkLocalUsers warns if the configuration has no auth section, but an access rule names a user
+// who would need a password to log in. It warns only about the first such rule.
 func (k *rulesChecker) checkLocalUsers(c *Config) {
 	if c.Auth.Type() != "" {
 		return

@@ -88,8 +88,9 @@ func (k *rulesChecker) checkSigners(c *Config, t *PullRule) {
 	}
 }
 
-// minScanAge is the smallest allowed PullRule.MaxScanAge. Images are scanned only once a day, and
-// this minimum leaves one more day for the next scan to finish.
+// minScanAge is the smallest allowed PullRule.MaxScanAge. Images are scanned only once a day, so a
+// scan result is normally up to a day old. The minimum leaves one more day for the next scan to
+// finish.
 const minScanAge = 48 * time.Hour
 
 func (k *rulesChecker) checkSeverity(access *policy.Access, t *PullRule) {
@@ -110,9 +111,9 @@ func (k *rulesChecker) checkSeverity(access *policy.Access, t *PullRule) {
 }
 
 // namesMirror reports whether any of the repository patterns clearly selects repositories of a
-// pull-through cache. If the proxy section makes the whole registry a cache, every pattern does. If
-// the mirror section lists upstream registries, a pattern does if it is ** or begins with the name
-// of one of them.
+// pull-through cache. With the proxy section, the whole registry is a cache, so the result is
+// always true. With the mirror section, the result is true if a pattern is **, or begins with the
+// name of an upstream registry.
 func namesMirror(c *Config, patterns []string) bool {
 	return c.Proxy.RemoteURL != "" || slices.ContainsFunc(c.Mirror.Registries, func(r MirroredRegistry) bool {
 		return slices.ContainsFunc(patterns, func(p string) bool { return p == "**" || strings.HasPrefix(p, r.Name+"/") })

@@ -9,9 +9,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
-// robots validates and converts policy.robots. Mistakes in this section prevent the registry from
-// starting. Unlike older sections, it need not tolerate mistakes for compatibility, because no
-// earlier version accepted them.
+// robots validates and converts policy.robots. Its checks refuse mistakes, which prevents the
+// registry from starting. Older sections only log some mistakes, so that existing files keep
+// working after an upgrade. That is not needed here, because no earlier version accepted these
+// mistakes.
 func (k *rulesChecker) robots(p *Policy) (rules []policy.RobotRule) {
 	for i, t := range p.Robots {
 		k.rule("robots", i, t.Name, nil)

@@ -30,7 +30,7 @@ func Schema() []byte {
 	}
 	out, err := json.MarshalIndent(root, "", "  ")
 	if err != nil {
-		panic(err) // cannot happen: maps of strings
+		panic(err) // This cannot happen, because the schema holds only plain JSON values.
 	}
 	return append(out, '\n')
 }

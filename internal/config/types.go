@@ -17,7 +17,7 @@ type Config struct {
 	Storage       Storage
 	Bucket        Bucket
 	Auth          Auth
-	Middleware    Ignored // ignored, except for what checkMiddleware rejects
+	Middleware    Ignored // ignored, except that checkMiddleware rejects registry and repository middleware
 	HTTP          HTTP
 	Notifications Notifications
 	Redis         Ignored
@@ -32,8 +32,8 @@ type Config struct {
 	Validation    Validation
 	Policy        Policy
 	Metrics       Metrics
-	// Signatures lists the trusted keys and CAs. The web pages show their signatures as verified,
-	// and pull rules can require them.
+	// Signatures lists the keys and CAs that are trusted to sign images. The web pages show a
+	// signature by one of them as verified, and pull rules can require such a signature.
 	Signatures []Authority
 }
 
@@ -68,7 +68,7 @@ type Storage struct {
 // it.
 type UploadPurging struct {
 	Enabled          bool          // default true
-	Age              time.Duration // 0: the default
+	Age              time.Duration // how long an idle upload is kept; 0 selects the default
 	Interval, DryRun Ignored
 }
 
@@ -254,8 +254,8 @@ type Proxy struct {
 	CA                string         `is:"path" json:",omitzero"` // PEM file with additional CA certificates
 	TTL               *time.Duration // nil selects the default, and 0 means forever
 	CacheWriteTimeout Ignored
-	// Aliases lists other names that clients may use for the upstream registry in the ns query
-	// parameter.
+	// Aliases lists other host names of the upstream registry. Clients such as containerd name the
+	// upstream in the query parameter "ns", and may use any of these names there.
 	Aliases []string `is:"words"`
 	// CheckInterval is how long a cached tag is served before it is compared with the upstream
 	// registry again. Nil means one minute, and zero means on every request.
@@ -296,8 +296,8 @@ type MirroredRegistry struct {
 	// registry requires a login for them.
 	Private         []string       `is:"repositories"`
 	Check           *time.Duration // how often tags are revalidated; default: one minute
-	Keep            time.Duration  `is:"age"`                  // retention after the last pull; 0 means as long as there is space
-	Delay           time.Duration  `is:"age" json:",omitzero"` // how long a moved tag keeps its previous image
+	Keep            time.Duration  `is:"age"`                  // how long an image stays cached after its last pull; 0 means as long as there is space
+	Delay           time.Duration  `is:"age" json:",omitzero"` // how long the previous image is still served after a tag has moved upstream
 	FollowDeletions bool
 }
 
@@ -307,7 +307,7 @@ func (m *Mirror) HasDelay() bool {
 	return slices.ContainsFunc(m.Registries, func(r MirroredRegistry) bool { return r.Delay > 0 })
 }
 
-// Address returns URL or its default.
+// Address returns the URL of the upstream registry, which defaults to https:// followed by Name.
 func (r *MirroredRegistry) Address() string { return cmp.Or(r.URL, "https://"+r.Name) }
 
 // CheckEvery returns how long a cached tag is served before it is compared with the upstream
@@ -357,8 +357,9 @@ type Authority struct {
 // and new versions would compute different hashes for the same settings.
 type Policy struct {
 	Repository Ignored
-	// Access contains the access rules. An empty list denies everything, whereas a missing list
-	// means that no access rules apply; see Settings.Policy.
+	// Access contains the access rules. An empty list denies everything, whereas a missing key
+	// means that no access rules apply. To tell the two cases apart, use Settings.Policy.Access,
+	// which is nil only if the key is missing.
 	Access []struct {
 		Name         string
 		Repositories []string `is:"userrepositories"`

@@ -19,8 +19,9 @@ func slip(name string, fields map[string]field) bool {
 	return ok || slices.Contains(sortedKeys(fields), name+"s")
 }
 
-// placeOf returns the correct path of a key that is in the wrong section. It returns "" if no
-// section has the key, or if the answer is ambiguous.
+// placeOf returns the correct path of a key that is in the wrong section. It searches the sections
+// breadth-first for a key with the given name. It returns "" if no section has the key, or if
+// several sections at the same depth have it.
 func (d *decoder) placeOf(name string) (found string) {
 	type section struct {
 		path string
@@ -50,9 +51,9 @@ func (d *decoder) placeOf(name string) (found string) {
 	return found
 }
 
-// belongsBelow reports whether the unknown key "name" was meant to be inside the section that
-// precedes it, but is not indented enough. That is the case if the section's value is empty, and
-// the section has a key of that name.
+// belongsBelow reports whether an unknown key was meant to be inside the section that precedes it
+// in the file, but is not indented enough. That is the case if the preceding section is empty, and
+// accepts a key with that name.
 func belongsBelow(section field, value *yaml.Node, name string) bool {
 	if section.typ == nil || section.typ.Kind() != reflect.Struct || !yamldoc.IsNull(value) {
 		return false

@@ -108,8 +108,9 @@ var kinds = map[string]kind{
 }
 
 // readPattern returns a parser for repository patterns. The parser removes the spaces around
-// alternatives in braces, and validates the pattern with the given function. It also returns a
-// warning (policy.Caveat) for a misplaced ** or a misplaced separator.
+// alternatives in braces, and validates the pattern with check. It also returns a warning
+// (policy.Caveat) for a misplaced **, as in prod**, or a misplaced dot, underscore, or hyphen, as
+// in a..b.
 func readPattern(check func(string) error) func(string) (string, error) {
 	return func(s string) (string, error) {
 		s = policy.Unspaced(s)
@@ -163,10 +164,10 @@ func WithoutLogin(address string) string {
 	return u.String()
 }
 
-// ExpandHome replaces ~ at the beginning of a path with the home directory, like a shell. Earlier
-// versions did not expand ~, and created a directory with that literal name, so a path that exists
-// as written is returned unchanged. ExpandHome fails for the form ~user, and if the home directory
-// is unknown.
+// ExpandHome replaces ~ at the beginning of a path with the home directory, like a shell. A path
+// that exists as written is returned unchanged, because earlier versions did not expand ~, and may
+// have stored data in a directory that is literally named "~". ExpandHome fails for the form ~user,
+// and if the home directory is unknown.
 func ExpandHome(path string) (string, error) {
 	if path != "~" && !strings.HasPrefix(path, "~/") {
 		if strings.HasPrefix(path, "~") {

@@ -7,7 +7,8 @@ import (
 )
 
 // maxEntries limits the number of entries in a Map. Each entry takes a few hundred bytes. The limit
-// is needed because tools that check for image updates can request thousands of tags per minute.
+// is needed because the keys can come from client requests: for example, tools that check for image
+// updates can ask the pull-through cache for thousands of tags per minute.
 const maxEntries = 10_000
 
 // Map is a map whose entries expire. The zero value is ready to use.
@@ -21,7 +22,8 @@ type entry[T any] struct {
 	until time.Time
 }
 
-// Put stores a value for the given time. If the map is full, it evicts an arbitrary entry.
+// Put stores a value that expires after ttl. If the map is full, Put evicts an arbitrary entry and
+// all expired entries.
 func (n *Map[T]) Put(key string, value T, ttl time.Duration) {
 	if ttl <= 0 {
 		return

@@ -6,7 +6,8 @@ import "sync"
 // Cache maps keys to values, and is cleared completely when it is full. It is safe for concurrent
 // use, and allocates nothing until the first Put.
 type Cache[K comparable, V any] struct {
-	// Capacity limits the total weight of the values. It must be set before the first Put.
+	// Capacity limits the sum of the weights that are passed to Put. The caller chooses the unit of
+	// the weights, such as bytes. Capacity must be set before the first Put.
 	Capacity int
 
 	mu     sync.RWMutex

@@ -17,9 +17,9 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// Edit replaces a text that occurs exactly once in a source file, whose path is relative to the
-// package under test. In the replacement, the placeholder OLD stands for the replaced text, and the
-// placeholder BUG stands for a condition that is true while the bug is enabled.
+// Edit replaces the text Old, which must occur exactly once in File, with the text New. The path
+// File is relative to the package under test. In New, the placeholder OLD stands for the replaced
+// text, and the placeholder BUG stands for a condition that is true while the bug is enabled.
 type Edit struct{ File, Old, New string }
 
 // Sources holds the changed source files, by their paths.

@@ -14,8 +14,8 @@ type Source struct {
 	// Check returns the current problems, or an error if it cannot tell. It is never called
 	// concurrently, and must return when its context ends.
 	Check func(context.Context) ([]Problem, error)
-	// Interval is how long Monitor.Recent reuses a result. Leave it at 0 if Check only reads
-	// memory.
+	// Interval is how long Monitor.Recent reuses a result of Check. Leave it at 0 if Check is cheap
+	// because it does no I/O.
 	Interval time.Duration
 	// Shared is true if the problems concern the whole registry rather than one machine. In a
 	// cluster, only one member then needs to run the check. Otherwise every member runs it.
@@ -26,7 +26,8 @@ type Source struct {
 // if the Monitor's caller stops waiting for it.
 const checkTimeout = 5 * time.Minute
 
-// Incomplete is reported when some checks could not run, so the status may omit problems.
+// Incomplete is the kind of problem that a Monitor reports if the check of a Source has failed or
+// has not finished. It warns that the list may omit other problems.
 var Incomplete = Define("status-incomplete", Warning)
 
 // Monitor runs sources on demand, and caches their results. It does no work between calls, and is
@@ -70,8 +71,9 @@ func (m *Monitor) Close() {
 }
 
 // Check runs all sources concurrently, waits for them until ctx ends, and returns their problems.
-// It adds an Incomplete problem for each source that fails. It also adds such a problem for each
-// source that is still running when ctx ends, unless that source has a recent result.
+// It adds an Incomplete problem for each source that fails. It also adds one for each source that
+// is still running when ctx ends, unless that source's previous result is younger than its
+// Interval.
 func (m *Monitor) Check(ctx context.Context) []Problem {
 	m.refresh(ctx, func(*check) bool { return true })
 	return m.results(ctx.Err() != nil)
@@ -87,8 +89,8 @@ func (m *Monitor) Recent(ctx context.Context) []Problem {
 // retryInterval is the longest time that Recent waits before it runs a failed check again.
 const retryInterval = 15 * time.Second
 
-// refresh runs the selected checks, and waits until they or ctx have ended. Concurrent callers
-// share a run.
+// refresh runs the selected checks, and waits until they have finished or ctx has ended. If a check
+// is already running for another caller, refresh waits for that run instead of starting a new one.
 func (m *Monitor) refresh(ctx context.Context, selected func(*check) bool) {
 	var runs []chan struct{}
 	m.mu.Lock()

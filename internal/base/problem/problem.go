@@ -22,7 +22,7 @@ const (
 	Warning  Severity = "warning"  // the registry works, but needs an operator
 )
 
-// Kind is a class of problems with one code.
+// Kind is a class of problems that share a code and a severity.
 type Kind struct {
 	// Code begins with the feature's name, as in "backup-failing". Scripts and alerts rely on it.
 	Code     string
@@ -48,9 +48,9 @@ func Kinds() []Kind { return slices.Clone(kinds) }
 // a long response from another server.
 const maxText = 1000
 
-// New returns a problem of this kind. The cause says what is wrong, and the remedy says what to do.
-// Both are complete sentences without secrets; New adds a missing capital letter and full stop.
-// Only administrators see them.
+// New returns a problem of this kind. cause says what is wrong, and remedy says what to do. Both
+// texts are shown only to administrators, but must still contain no secrets. They should be
+// complete sentences; New adds a missing capital letter and full stop.
 func (k Kind) New(cause, remedy string) Problem {
 	return Problem{Code: k.Code, Severity: k.Severity, Cause: sentence(cause), Remedy: sentence(remedy)}
 }
@@ -91,7 +91,7 @@ type Status struct {
 	Machines []Machine `json:"machines"`
 }
 
-// OK is the verdict of a registry without problems.
+// OK is the Status.Verdict of a registry without problems.
 const OK = "ok"
 
 // NewStatus returns a Status with the critical problems first. It merges identical problems from
@@ -122,7 +122,7 @@ func compare(a, b Problem) int {
 	return cmp.Or(cmp.Compare(a.Severity, b.Severity), cmp.Compare(a.Code, b.Code), cmp.Compare(a.Cause, b.Cause), cmp.Compare(a.Remedy, b.Remedy))
 }
 
-// Summary returns the verdict in words, such as "1 problem in 3 machines".
+// Summary returns a short description of the status, such as "1 problem in 3 machines".
 func (s Status) Summary() string {
 	text := fmt.Sprintf("%d problems", len(s.Problems))
 	switch len(s.Problems) {

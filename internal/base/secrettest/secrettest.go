@@ -27,7 +27,8 @@ var generated = regexp.MustCompile(`ellreg_[A-Z2-7]{33}|ellcluster_\w{20}|eyJ[\w
 	`\$2[aby]\$\d\d\$[./\w]{53}|PRIVATE KEY-----\s*[\w+/]{20}|(?i:authorization)\W+(Basic|Bearer) [\w+/]{8}`)
 
 // CheckOutput fails the test if a page, a response, or the standard output of a command contains
-// Marker. It allows generated secrets, because such output delivers them to their owner.
+// Marker. It allows secrets that the program generates, such as tokens, because such output is how
+// their owner receives them.
 func CheckOutput(t testing.TB, name, text string) {
 	t.Helper()
 	check(t, marked, name, text)

@@ -97,12 +97,13 @@ type Task struct {
 	mu          *sync.Mutex // the Runner's mutex; guards the fields below
 	status      Status
 	warned      time.Time // the time of the last warning
-	warnedError string    // the error in that warning; "" after a recovery
+	warnedError string    // the error in the last warning; "" once the task has recovered
 }
 
 // Report records the result of one attempt, where a nil error is a success. Operators see the text
 // of the error, so it must contain no secret. An error is ignored if ctx has ended, because a
-// shutdown is not a failure. Pass the context of the loop, not one with the attempt's deadline.
+// shutdown is not a failure. ctx must therefore be the context of the task's loop. With a context
+// that has the attempt's deadline, timeouts would be ignored too.
 func (t *Task) Report(ctx context.Context, err error) {
 	switch {
 	case err == nil:

@@ -43,8 +43,9 @@ type Converted struct {
 }
 
 // Detect reports whether a YAML document is a configuration of docker-registry. Such a file has no
-// "version" key. It also has a "storage" key whose value is a string rather than a section, either
-// at the top level or in one of its flavors (named variants of the configuration).
+// "version" key, and has a "storage" key whose value is a string rather than a section. The
+// "storage" key is either at the top level, or in one of the flavors (named variants of the
+// configuration).
 func Detect(root *yaml.Node) bool {
 	namesStorage := func(n *yaml.Node) bool {
 		storage, ok := yamldoc.Native(yamldoc.Get(n, "storage")).(string)
@@ -60,9 +61,8 @@ func Detect(root *yaml.Node) bool {
 }
 
 // Convert converts a configuration of docker-registry. It resolves environment variables as the old
-// registry would, and does not validate the values of options. The parameter "sections" lists the
-// top-level sections of the current format, such as auth. Convert fails if the old file contains
-// one of them.
+// registry would, and does not validate the values of options. sections lists the top-level
+// sections of the current format, such as auth. Convert fails if the old file contains one of them.
 func Convert(root *yaml.Node, sections []string) (_ *Converted, err error) {
 	o := &oldFile{env: os.LookupEnv, variables: make(map[string]string)}
 	o.file, _ = yamldoc.Native(root).(map[string]any)
@@ -143,7 +143,8 @@ func isFlavor(v any) bool {
 	return false
 }
 
-// choose returns the settings of the chosen flavor.
+// choose returns the settings of the flavor (named variant) that SETTINGS_FLAVOR selects, or of the
+// default flavor. For a file without flavors, it returns the top-level settings.
 func (o *oldFile) choose() (map[string]any, error) {
 	name, set := o.env(flavorVariable)
 	if !set {
@@ -357,7 +358,7 @@ func (o *oldFile) nodes(v any) (any, error) {
 			list = append(list, fmt.Sprint(host, ":", m[host]))
 		}
 	} else if list, ok = yamldoc.Words(yamldoc.ToNode(v)); !ok && v != nil {
-		return v, nil // The caller of Convert rejects it.
+		return v, nil // Keep the malformed value, which the caller of Convert rejects during validation.
 	}
 	for i, n := range list {
 		if strings.Count(n, ":") == 1 {
@@ -378,8 +379,8 @@ func (o *oldFile) inFlavor() string {
 }
 
 // known maps each key of docker-registry 0.9, except the storage drivers' options, to the reason
-// why the key has no effect in this registry. The reason is empty if the key is converted, or if it
-// enables something that this registry always does.
+// why the key has no effect in this registry. The reason is empty for keys that need no notice:
+// those that are converted, and those that enable something that this registry always does.
 var known = map[string]string{
 	"storage": "", "flavor": "", "loglevel": "", "secret_key": "", familyOption: "", "issue": "",
 	"debug":                     "see log.level",
@@ -402,7 +403,8 @@ var known = map[string]string{
 	"oauth2":                    "for another storage",
 }
 
-// switches maps each optional section of docker-registry to the key that enabled it.
+// switches maps each optional section of docker-registry to the key within it that turns the
+// feature on. For example, the section "cache" has no effect unless its key "host" is set.
 var switches = map[string]string{
 	"cache": "host", "cache_lru": "host", "cors": "origins", "email_exceptions": "smtp_host", "mirroring": "source",
 }
@@ -429,7 +431,8 @@ func (o *oldFile) ignored() (list []string) {
 }
 
 // hadEffect reports whether a key had any effect in docker-registry. The mere presence of the key
-// does not show that, because the sample files contain every key.
+// does not show that, because docker-registry's sample files, which operators copy, contain every
+// key.
 func (o *oldFile) hadEffect(key string) bool {
 	v := o.settings[key]
 	switch key {

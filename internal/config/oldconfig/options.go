@@ -8,8 +8,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/yamldoc"
 )
 
-// OptionKeys maps the option names of the Python driver, which are also accepted, to the current
-// keys.
+// OptionKeys maps the option names of docker-registry's Elliptics driver to the corresponding keys
+// of storage.elliptics. That section accepts the old names too.
 var OptionKeys = map[string]string{
 	"elliptics_nodes":                     "nodes",
 	"elliptics_groups":                    "groups",
@@ -25,7 +25,8 @@ var OptionKeys = map[string]string{
 	"elliptics_node_flags":                "nodeflags",
 }
 
-// IsUnset reports whether the Python driver treated this value as unset, and used its default.
+// IsUnset reports whether docker-registry's Elliptics driver would have treated the value n as
+// unset, and used its default instead. name is the current key of the option, such as "loglevel".
 func IsUnset(name string, n *yaml.Node) bool {
 	if yamldoc.IsNull(n) {
 		return true

@@ -14,9 +14,10 @@ import (
 // Action is what a rule permits.
 type Action string
 
-// These are the actions that rules can permit. Push includes Pull. Admin applies to the registry as
-// a whole, and permits neither pulls nor pushes. Scan permits writing scan results, and Report
-// permits reporting running images. Both include Pull.
+// These are the actions that rules can permit. Scan permits storing the results of vulnerability
+// scans. Report permits telling the registry which images are running, so that it keeps them. Push,
+// Scan, and Report each include Pull. Admin applies to the registry as a whole, and permits neither
+// pulls nor pushes.
 const (
 	Pull   Action = "pull"
 	Push   Action = "push"
@@ -39,10 +40,10 @@ type User struct {
 	Name string
 	// Groups lists the user's groups at the OIDC issuer, such as "keycloak:staff".
 	Groups []string
-	// Delegated is true if the client uses a robot token that was created by a team's manager (see
-	// RobotRule.Managers) rather than by an administrator. Such a client never gets the admin or
-	// scan permission, or an exemption from pull rules, because a manager may not grant these
-	// rights.
+	// Delegated is true if the client uses a robot token that a team's manager (see
+	// RobotRule.Managers) has created, rather than an administrator. Such a client never gets the
+	// admin permission, the scan permission, or an exemption from pull rules, because only
+	// administrators may grant these rights.
 	Delegated bool
 }
 
@@ -112,7 +113,7 @@ func (a *Access) Allows(u User, repository string, action Action) (rule string, 
 	return "", false
 }
 
-// HasScanners reports whether any rule permits Scan.
+// HasScanners reports whether any rule permits the action Scan.
 func (a *Access) HasScanners() bool {
 	return a != nil && slices.ContainsFunc(a.Rules, func(r AccessRule) bool { return len(r.Scan) > 0 })
 }
@@ -122,7 +123,7 @@ func (r *AccessRule) Clients() []string {
 	return slices.Concat(r.Pull, r.Push, r.Delete, r.Admin, r.Scan, r.Report)
 }
 
-// HasReporters reports whether any rule permits Report.
+// HasReporters reports whether any rule permits the action Report.
 func (a *Access) HasReporters() bool {
 	return a != nil && slices.ContainsFunc(a.Rules, func(r AccessRule) bool { return len(r.Report) > 0 })
 }
@@ -134,8 +135,8 @@ func (a *Access) permits(r *AccessRule, u User, repository string, action Action
 	case Pull:
 		return (a.names(r.Pull, u) || a.names(r.Push, u)) && r.covers(repository, u.Name) || a.permits(r, u, repository, Scan) || a.permits(r, u, repository, Report)
 	case Report:
-		// Anonymous clients never report running images, because each list of running images is
-		// owned by the user who reports it.
+		// Anonymous clients never get this permission, because the registry records the reporting
+		// user as the owner of each list of running images.
 		return u.Name != "" && a.names(r.Report, u) && r.covers(repository, u.Name)
 	case Scan: // Anonymous clients never write scan results, even through a group.
 		return u.Name != "" && !u.Delegated && a.names(r.Scan, u) && r.covers(repository, u.Name)
@@ -175,7 +176,9 @@ func (a *Access) names(list []string, u User) bool {
 	})
 }
 
-// LocalGroup returns the group's name if an entry is a local group.
+// LocalGroup returns the group's name if an entry of an access rule names a group from
+// policy.groups, as "group:leads" does. It returns false for other entries, including the groups of
+// OIDC issuers.
 func LocalGroup(entry string) (name string, ok bool) {
 	name, ok = strings.CutPrefix(entry, groupPrefix)
 	return name, ok && !strings.Contains(name, ":")
@@ -199,8 +202,9 @@ func Named(entry string, u User) bool {
 	return matchesName(entry, u.Name)
 }
 
-// matchesName matches a name against a pattern. Wildcards do not apply to the issuer before the
-// colon, which must match exactly.
+// matchesName matches the name of a user or a group against a glob pattern. If the name has a
+// prefix, such as "keycloak:" or "robot:", the pattern must have exactly the same prefix, and
+// wildcards apply only to the rest.
 func matchesName(pattern, name string) bool {
 	patternIssuer, patternRest, patternHasIssuer := strings.Cut(pattern, ":")
 	nameIssuer, nameRest, nameHasIssuer := strings.Cut(name, ":")
@@ -231,7 +235,8 @@ func CheckAccessRepositories(pattern string) error {
 var escaped = regexp.MustCompile(`\\.`)
 
 // ParseClient normalizes and validates an entry of AccessRule.Pull or one of the other client
-// lists. A backslash before a letter is literal, because Active Directory has names such as
+// lists. Entries are glob patterns, in which a backslash escapes the next character. However,
+// ParseClient makes a backslash before a letter literal, because Active Directory has names such as
 // ACME\ann.
 func ParseClient(entry string) (string, error) {
 	entry = escaped.ReplaceAllStringFunc(Unspaced(entry), func(pair string) string {
@@ -246,7 +251,7 @@ func ParseClient(entry string) (string, error) {
 // Excludes reports whether an entry looks like an exclusion ("!name"), which rules do not support.
 func Excludes(entry string) bool { return strings.HasPrefix(entry, "!") }
 
-// CheckClients checks an entry of AccessRule.Pull and the other lists.
+// CheckClients validates an entry of AccessRule.Pull or one of the other client lists.
 func CheckClients(entry string) error {
 	if entry == anonymous || entry == users {
 		return nil
@@ -283,7 +288,7 @@ func CheckGroup(name string) error {
 	return nil
 }
 
-// issuer matches the name of an issuer.
+// issuer matches a valid name for an OIDC issuer, such as "keycloak".
 var issuer = regexp.MustCompile(`^[a-z0-9][a-z0-9-]{0,31}$`)
 
 // CheckIssuer returns an error if a name is not valid for an OIDC issuer. Access rules use the name

@@ -83,9 +83,9 @@ func CheckRepositories(pattern string) error {
 	return checkCharacters(pattern, "repository", digits+letters+"._-/")
 }
 
-// CheckDoubleStar returns a Caveat if ** is only a part of a path component, as in prod**. It then
-// means the same as *, so the pattern covers less than it appears to. Such a pattern is valid, and
-// does match names.
+// CheckDoubleStar returns a Caveat (a warning) if ** is only a part of a path component, as in
+// prod**. In that position, ** means the same as * and does not match slashes, so the pattern
+// matches fewer names than it appears to. Such a pattern is still valid.
 func CheckDoubleStar(pattern string) error { return checkDoubleStar("", pattern) }
 
 // checkDoubleStar returns a Caveat if ** is only a part of a path component, as in prod**. The
@@ -203,11 +203,13 @@ func checkCharacters(pattern, noun, characters string) error {
 }
 
 var (
-	// anyAfterText finds ".*" in places where names rarely have a dot, which suggests a regular
-	// expression. It skips the common globs v1.* and *-rc.*.
+	// anyAfterText finds ".*" in places where names rarely have a dot, as in app.* or app-.*, which
+	// suggests that the author meant a regular expression. It does not match the common globs v1.*
+	// and *-rc.*.
 	anyAfterText = regexp.MustCompile(`(?:(?:^|/)[A-Za-z]+|[_-])\.\*`)
-	// regularExpression finds escapes such as \d, which in a glob match the letter itself, and
-	// repetition counts such as [0-9]{2}.
+	// regularExpression finds two kinds of regular expression syntax in a glob pattern: escapes
+	// such as \d, which in a glob matches only the letter d, and repetition counts such as
+	// [0-9]{2}.
 	regularExpression = regexp.MustCompile(`\\[A-Za-z0-9]|\]\{[0-9]+(?:,[0-9]*)?\}`)
 	singleAlternative = regexp.MustCompile(`\{[^{},]*\}`)
 )
@@ -228,9 +230,10 @@ func whyUnmatched(pattern, part, noun string) string {
 	return fmt.Sprintf("no %s name contains %q", noun, part)
 }
 
-// unmatched finds a character or character class in a valid pattern that matches none of the given
-// characters. Alternatives in braces, as in {a,b}, are reported only if all of them are unable to
-// match. If anyAlternative is true, a single such alternative is reported too.
+// unmatched finds a part of a valid pattern that no name can match. Such a part is a literal
+// character or a character class that matches none of the given characters. Within braces, as in
+// {a,b}, a part is normally reported only if no alternative can match. If anyAlternative is true,
+// one alternative that cannot match is enough.
 func unmatched(pattern, characters string, anyAlternative bool) (part string, found bool) {
 	for pattern != "" {
 		size := 1
@@ -315,9 +318,9 @@ func anyMatches(class, characters string) bool {
 	})
 }
 
-// MayOverlap reports whether some name could match both one of the patterns in p and the pattern
-// "other". If two patterns both have wildcards, it compares only their literal prefixes. A result
-// of false is therefore certain, but true may be a false positive.
+// MayOverlap reports whether some name could match both p and the pattern "other". If two patterns
+// both have wildcards, it compares only their literal prefixes. A result of false is therefore
+// certain, but true may be a false positive.
 func (p Patterns) MayOverlap(other string) bool {
 	otherStart, otherIsName := literalStart(other)
 	if otherIsName {
@@ -332,8 +335,8 @@ func (p Patterns) MayOverlap(other string) bool {
 	})
 }
 
-// literalStart returns the literal prefix of a pattern, with which every matching name begins. The
-// result isName is true if the pattern has no wildcards at all.
+// literalStart returns the literal prefix of a pattern, with which every matching name begins.
+// isName is true if the pattern has no wildcards at all.
 func literalStart(pattern string) (start string, isName bool) {
 	i := strings.IndexAny(pattern, `*?[{\`)
 	if i < 0 {

@@ -16,19 +16,20 @@ type PullRule struct {
 	// Signers are names of trusted keys and CAs, one of which must have signed the image. If it is
 	// empty, no signature is required.
 	Signers []string
-	// Severity is the lowest severity at which a fixable vulnerability violates the rule. The
-	// violation begins when Grace has passed since the registry first saw a fix. If Severity is
-	// scan.Unknown, the rule ignores vulnerabilities.
+	// Severity is the lowest severity at which a vulnerability violates the rule. Only
+	// vulnerabilities that have a fix count, and only once the period Grace has passed since the
+	// registry first saw that fix. If Severity is scan.Unknown, the rule ignores vulnerabilities.
 	Severity scan.Severity
 	Grace    time.Duration
 	// MaxScanAge is the age after which a scan result no longer satisfies the rule. Zero means no
 	// limit.
 	MaxScanAge time.Duration
-	// RequireScan makes the rule apply to images that were pushed before the registry stored its
-	// first scan result. By default, the rule accepts these old images without a scan. With
-	// RequireScan, they are treated like newly pushed images.
+	// RequireScan concerns the images that were pushed before scanning was introduced, that is,
+	// before the registry stored its first scan result. By default, the rule accepts these old
+	// images without a scan. If RequireScan is true, they are treated like newly pushed images.
 	RequireScan bool
-	// Enforce is false if violations are only reported.
+	// Enforce makes the registry refuse pulls that violate the rule. If it is false, violations are
+	// only reported.
 	Enforce bool
 	// Exempt lists the clients that the rule does not apply to, in the syntax of AccessRule.Pull.
 	Exempt     []string
@@ -53,7 +54,8 @@ type Exception struct {
 // tells them apart by the hyphen that every vulnerability ID has and that no digest has.
 func (e *Exception) IsForImage() bool { return !strings.Contains(e.ID, "-") }
 
-// AppliesTo reports whether the exception covers a repository of its rule.
+// AppliesTo reports whether the exception covers a repository. It assumes that the exception's pull
+// rule covers that repository.
 func (e *Exception) AppliesTo(repository string) bool {
 	return len(e.Repositories) == 0 || e.Repositories.Match(repository)
 }

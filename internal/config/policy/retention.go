@@ -33,7 +33,7 @@ func Expire(rules []*Retention, tags []Tag, now time.Time) (expired []Expired) {
 	slices.SortFunc(newest, func(a, b Tag) int {
 		return cmp.Or(b.Pushed.Compare(a.Pushed), strings.Compare(b.Name, a.Name))
 	})
-	seen := make([]int, len(rules)) // tags that matched each rule so far
+	seen := make([]int, len(rules)) // for each rule, the number of tags so far to which it applies
 	// imageRanks[i] ranks the images that have a tag to which rule i applies. The newest image has
 	// rank 1, the second newest has rank 2, and so on.
 	imageRanks := make([]map[string]int, len(rules))
@@ -64,8 +64,8 @@ func Expire(rules []*Retention, tags []Tag, now time.Time) (expired []Expired) {
 	return expired
 }
 
-// reason explains why the rule does not keep a tag. The newest tag and the newest image have
-// rank 1.
+// reason explains why the rule does not keep a tag. tagRank and imageRank are the positions of the
+// tag and of its image among those that the rule applies to, where 1 is the newest.
 func (r *Retention) reason(tagRank, imageRank int, age time.Duration) string {
 	var why []string
 	if r.Newest > 0 {

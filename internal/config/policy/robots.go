@@ -60,8 +60,9 @@ func (a *Access) LifetimeRule(name string) (rule *RobotRule) {
 
 // Privilege reports whether a user has a special right in any repository. It returns the name of
 // the configuration key that grants the right: "admin", "scan", or "exempt" (from a pull rule). It
-// returns "" if the user has no such right. Only an administrator may create tokens for a
-// privileged user, because a team could use such tokens to evade the rules that apply to the team.
+// returns "" if the user has no such right. Only an administrator may create tokens for a user with
+// such a right. Otherwise, a team that manages a robot's tokens could use them to evade the rules
+// that apply to the team.
 func (r *Rules) Privilege(u User) string {
 	if r == nil || r.Access == nil {
 		return ""
@@ -106,8 +107,8 @@ func (a *Access) MayPermit(u User, pattern string, action Action) bool {
 // mayOverlap reports whether one name might match both patterns.
 func mayOverlap(a, b string) bool {
 	// literal returns the text before a pattern's first wildcard. A pattern without wildcards is
-	// returned with a slash appended. The name "a" then becomes "a/", which is also the result for
-	// a/**, a pattern that matches this name.
+	// returned with a slash appended, so that it is compared by whole path components. For example,
+	// the name "a" becomes "a/", which overlaps with a/** but not with ab*.
 	literal := func(pattern string) string {
 		if i := strings.IndexAny(pattern, `*?[{\`); i >= 0 {
 			return pattern[:i]

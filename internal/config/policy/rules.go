@@ -44,10 +44,9 @@ type Retention struct {
 	Repositories Patterns
 	Tags         Patterns
 	Except       Patterns
-	// Newest is the number of newest matching tags to keep in each repository. Pushed and Pulled
-	// are periods that end at the present. Pushed keeps the tags that were pushed in its period,
-	// and Pulled keeps the tags that were pushed or pulled in its period. A field that is zero
-	// keeps no tags.
+	// Newest is the number of newest matching tags to keep in each repository. Pushed keeps the
+	// tags that were pushed less than that long ago. Pulled keeps the tags that were pushed or
+	// pulled less than that long ago. A field that is zero keeps no tags.
 	Newest         int
 	Pushed, Pulled time.Duration
 	// NewestImages is the number of newest images to keep in each repository, counting only images

@@ -21,9 +21,9 @@ import (
 
 var update = flag.Bool("stable.update", false, "add new names to testdata/stable")
 
-// Check compares the given lines, which describe the current program, with the stored list of the
-// given name. The test always fails if a line of the stored list is missing from the given lines.
-// It also fails for a given line that is not stored yet, unless -stable.update is set.
+// Check compares lines, which describe the current program, with the file testdata/stable/NAME.txt.
+// The test always fails if a line of the file is missing from lines. It also fails if lines has an
+// entry that the file lacks, unless -stable.update is set, which adds that entry to the file.
 func Check(t *testing.T, name string, lines []string) {
 	t.Helper()
 	file := filepath.Join(moduleRoot(t), "testdata", "stable", name+".txt")

@@ -66,8 +66,9 @@ func explain(text []byte, err error) error {
 // section begin.
 type level struct{ column, line int }
 
-// misplaced finds the first line whose indentation matches none of the lines above it, or whose
-// bracket or quote is never closed. It returns line 0 if there is no such line.
+// misplaced finds the first line with a structural mistake, and describes the mistake. It detects
+// indentation that matches none of the lines above, a missing key, and a bracket or quote that is
+// never closed. It returns line 0 if there is no such line.
 func misplaced(lines []string) (line int, why string) {
 	var levels []level
 	opens := true // the line above may start a section
@@ -80,7 +81,7 @@ func misplaced(lines []string) (line int, why string) {
 			continue
 		}
 		top := level{column: -1}
-		var left level // outermost level that ends here
+		var left level // the outermost indentation level that this line closes
 		for len(levels) > 0 {
 			top = levels[len(levels)-1]
 			if top.column <= column {

@@ -10,8 +10,8 @@ import (
 )
 
 // In a configuration, a list is written either as a YAML sequence, or as text with spaces or commas
-// between the items, optionally in brackets. This holds for every key except headers and claims,
-// whose values are free text.
+// between the items, optionally in brackets. HTTP headers and OIDC claims are exceptions, because a
+// single value of theirs can contain spaces and commas.
 
 var number = regexp.MustCompile(`^[0-9]+$`)
 
@@ -23,14 +23,15 @@ const (
 	Word     ItemSyntax = iota // contains no spaces, commas, or quotes
 	Pattern                    // may contain separators in braces, as in {a,b}/*
 	FreeText                   // may contain separators anywhere: paths, regular expressions
-	Client                     // like FreeText, because the groups of an OIDC issuer can have any name
+	Client                     // a user or group; like FreeText, because an OIDC issuer's groups can have any name
 	Claim                      // the value of an OIDC claim; a single string is split only if it is a list of numbers
 )
 
 // Words reads a list of words.
 func Words(n *yaml.Node) ([]string, bool) { return List(n, Word) }
 
-// List reads a list from a YAML sequence or a scalar. Only free-text items may be empty.
+// List reads a list from a YAML sequence or a scalar. It returns false if an item is not a scalar,
+// or if a sequence of Word or Pattern items has an empty item.
 func List(n *yaml.Node, item ItemSyntax) (list []string, ok bool) {
 	if n.Kind != yaml.SequenceNode {
 		s, ok := Text(n)

@@ -24,8 +24,8 @@ func Text(n *yaml.Node) (string, bool) {
 	return s, true
 }
 
-// Texts reads the values of a header, which may contain spaces and commas. It accepts either a YAML
-// sequence or a single scalar, and never splits a value.
+// Texts reads the values of an HTTP header, which may contain spaces and commas. It accepts either
+// a YAML sequence or a single scalar, and never splits a value.
 func Texts(n *yaml.Node) (list []string, ok bool) {
 	if n.Kind != yaml.SequenceNode {
 		s, ok := Text(n)
@@ -116,8 +116,8 @@ func ToNode(v any) *yaml.Node {
 	return list
 }
 
-// Unquote removes the quotes around an entire value. That is needed because "docker run
-// --env-file" passes such quotes on literally.
+// Unquote removes the quotes around the entire value of an environment variable. That is needed
+// because "docker run --env-file" passes such quotes on literally.
 func Unquote(s string) string {
 	if len(s) < 2 || s[0] != s[len(s)-1] || s[0] != '"' && s[0] != '\'' {
 		return s
