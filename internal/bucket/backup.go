@@ -31,14 +31,14 @@ type Options struct {
 	// KeepInPlace leaves every blob where it is: no blob is evicted, and no evicted blob is copied
 	// back to the disk.
 	KeepInPlace bool
-	// Shortage returns how many bytes eviction must free on the disk, even if the blobs are within
-	// the limit Local. Default: 0.
+	// Shortage returns how many bytes eviction must free because the disk is nearly full. These
+	// bytes are freed even if the blobs on the disk are within the limit Local. Default: 0.
 	Shortage func(context.Context) int64
 	// Free returns how many more bytes the disk can hold. Default: any number.
 	Free func() int64
-	// MayEvict returns an error if eviction must be postponed. Its argument begun is true if the
-	// registry has already recorded that it evicts blobs, and false if eviction is about to be
-	// enabled. Default: eviction is never postponed.
+	// MayEvict returns an error if eviction must be postponed, for example because a member of the
+	// cluster is too old to read evicted blobs. begun is false when the registry is about to enable
+	// eviction, and true once it has done so. Default: eviction is never postponed.
 	MayEvict func(begun bool) error
 	// Tokens calls f with the stored form of each token. If it is nil, tokens are left out.
 	Tokens func(ctx context.Context, f func(stored []byte) error) error
@@ -68,9 +68,9 @@ type Backup struct {
 	stopping chan struct{} // closed by Finish
 	status   atomic.Pointer[Status]
 
-	// These sizes are fields so that tests can lower them. partSize is the size of a part of a
-	// multipart upload, and maxResident is the size up to which a blob is never evicted, both in
-	// bytes. catalogPart is the number of entries in a part of the catalog.
+	// These sizes are fields so that tests can lower them. partSize is the number of bytes in each
+	// request of a multipart upload. maxResident is the size in bytes up to which a blob is never
+	// evicted. catalogPart is the number of catalog entries that are stored together in one object.
 	partSize    int64
 	maxResident int64
 	catalogPart int
@@ -117,7 +117,8 @@ func (b *Backup) Refresh(ctx context.Context) error {
 
 // Run backs up the registry whenever this process holds the lease, until ctx ends.
 func (b *Backup) Run(ctx context.Context) {
-	// Ignore the error, because a stale list of stopped members can only delay the next shutdown.
+	// In a cluster, remove the members that have finished stopping from the shared list of stopping
+	// members. Ignore a failure, because the leftover entries can only delay the next shutdown.
 	_ = b.forgetStopped(ctx)
 	for ctx.Err() == nil {
 		held, err := b.acquireLease(ctx)
@@ -149,8 +150,9 @@ func (b *Backup) Watch(ctx context.Context) {
 	}
 }
 
-// fingerprint returns a hash that changes with each push, deletion, and change of a token. The
-// leader polls it to back up such changes early.
+// fingerprint returns a hash that changes with each push, each deletion, and each change of a
+// token. The leader computes the hash about once a second, so that it can back up such a change
+// without waiting for the next regular round.
 func (b *Backup) fingerprint(ctx context.Context) (string, error) {
 	return catalog.Fingerprint(ctx, b.store, b.opt.Tokens)
 }

@@ -43,7 +43,7 @@ type blobWriter struct {
 	bucket       *layout.Bucket
 	partSize     int64
 	small, large *semaphore.Weighted
-	buffers      sync.Pool // of *[]byte, for parts
+	buffers      sync.Pool // of *[]byte, each for one part of a multipart upload
 }
 
 func newBlobWriter(store *images.Store, bucket *layout.Bucket, partSize int64) *blobWriter {
@@ -92,12 +92,12 @@ func (w *blobWriter) writeLarge(ctx context.Context, d digest.Digest, r io.Reade
 			return err
 		}
 	case errors.Is(err, errMismatch), images.IsLost(err), errors.Is(err, images.ErrBlobUnknown):
-		_ = w.bucket.AbortUpload(ctx, u) // If this fails, a sweep aborts the upload.
+		_ = w.bucket.AbortUpload(ctx, u) // If this fails, the daily cleanup aborts the upload.
 	default:
 		return err
 	}
-	// Ignore the error, because a stale entry in the list of uploads only costs one extra request
-	// later.
+	// The upload is finished or aborted, so remove it from the stored list of unfinished uploads.
+	// Ignore a failure, because a leftover entry only costs one extra request later.
 	_ = w.remember(ctx, d, nil)
 	return err
 }

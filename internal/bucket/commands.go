@@ -15,7 +15,7 @@ var ErrStopped = errors.New("no process is backing up this registry")
 
 // Sync asks the process that runs the backup to compare the whole registry with a new listing of
 // the bucket. It returns when every write that was acknowledged before the call can be restored,
-// except for the items in Status.Problems. It fails as soon as the backup fails, and returns
+// except for the data listed in Status.Problems. It fails as soon as the backup fails, and returns
 // ErrStopped if no process runs the backup. It calls progress several times a second.
 func Sync(ctx context.Context, store *images.Store, progress func(Status)) (Status, error) {
 	request, err := state.RequestSync(ctx, store)
@@ -44,8 +44,9 @@ func Sync(ctx context.Context, store *images.Store, progress func(Status)) (Stat
 	}
 }
 
-// answers reports whether the sync or stop request with the given number has finished, and returns
-// its error if it has failed. The argument p is the backup's progress on that kind of request.
+// answers reports whether the backup has finished the request with the given number, and returns
+// the error if the request has failed. Requests for a sync and requests for a final backup are
+// numbered separately, so p must be the progress of the matching kind: s.sync or s.stop.
 func (s Status) answers(p progress, request uint64) (done bool, err error) {
 	switch {
 	case s.ReadOnly != "":

@@ -137,9 +137,10 @@ func (b *Backup) ownHistory(ctx context.Context) (*state.State, *layout.History,
 	if err != nil {
 		return nil, nil, err
 	}
-	// Load the state again after the listing. The registry records the name of a snapshot before it
-	// writes the snapshot, so the new state includes every listed snapshot that this registry
-	// wrote.
+	// Load the state again, because the running backup may have written a snapshot since the first
+	// load, and that snapshot would look like another registry's. The backup stores each snapshot's
+	// name in the state before it writes the snapshot, so a state that is loaded after the listing
+	// names all listed snapshots of this registry.
 	saved, err = state.Load(kv.AsOf(ctx, time.Now()), b.store)
 	s := &saved.Value
 	isOther := func(branch string) bool { return branch != s.Branch }

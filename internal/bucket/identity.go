@@ -31,15 +31,17 @@ func identify(ctx context.Context, b *layout.Bucket, s *state.State) (id string,
 		return id, true, fmt.Errorf(`%s %w; choose another prefix, or run "restore %[1]s" with an empty data directory. `+
 			`To replace that registry with this one, run "import %[1]s" if you need its images, and then "bucket claim --take-over"`, b, ErrForeign)
 	case id == "" && len(h.Of(s.Branch)) > 0:
-		return s.ID, false, nil // Only registry.json was deleted.
+		return s.ID, false, nil
+		// The bucket has this registry's snapshots, so only registry.json was deleted.
 	case s.Evicts && len(h.Entries) == 0:
 		// The registry has evicted blobs, but this bucket is empty. Refuse the bucket, because the
 		// registry would not find the blobs there, and would quarantine them all.
 		return cmp.Or(id, s.ID), id != "", fmt.Errorf(`%s %w, which are in %s; correct bucket.url, or copy all objects to the new location. `+
 			`To give up those layers, run "bucket claim --take-over"`, b, ErrEvictedMissing, s.URL)
 	case id != "":
-		// registry.json exists without any snapshot, because a registry was interrupted during its
-		// first start.
+		// The bucket has a registry.json with another ID, but no snapshot. The registry that wrote
+		// the file was interrupted during its first start, so there is no backup to protect, and
+		// this registry adopts the ID.
 		return id, true, nil
 	case len(h.Entries) > 0:
 		return b.NewID(), false, fmt.Errorf(`%s %w, without its registry.json; choose another prefix. `+

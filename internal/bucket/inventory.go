@@ -18,10 +18,13 @@ import (
 type inventory struct {
 	sweeps    layout.Sweeps
 	condemned map[string]bool
-	parts     map[string]int64 // the size of each part at the time of the listing, by key
+	// parts maps the key of each catalog part (an object that holds catalog entries) to the size in
+	// bytes that the bucket's listing showed. The publisher uses it to decide which parts of the
+	// previous snapshot are still there and can be reused.
+	parts map[string]int64
 
 	// The uploader's mutex guards the remaining fields.
-	blobs map[string]blobObject // the newest object of each blob, by db.PackDigest
+	blobs map[string]blobObject // each blob's newest object, keyed by db.PackDigest(digest)
 	bytes int64                 // the total size of those objects
 }
 
@@ -30,10 +33,10 @@ type blobObject struct {
 	uploaded int64 // the upload time, in Unix milliseconds
 }
 
-// listInventory builds an inventory from the bucket. It reads the sweeps, which list the keys that
-// are marked for deletion, before it lists the objects. The order matters, because a key leaves the
-// sweeps only after its object was deleted. Every marked object in the listing is therefore known
-// to be marked.
+// listInventory builds an inventory from the bucket. It reads the keys that sweeps have marked for
+// deletion first, and lists the objects afterwards. A mark is removed only after its object was
+// deleted. In the opposite order, an object could be listed, then deleted and unmarked, and would
+// appear to be usable.
 func listInventory(ctx context.Context, b *layout.Bucket) (_ *inventory, err error) {
 	inv := &inventory{parts: make(map[string]int64), blobs: make(map[string]blobObject)}
 	if inv.sweeps, inv.condemned, err = b.Condemned(ctx); err != nil {
@@ -70,8 +73,8 @@ func (inv *inventory) has(d digest.Digest, size int64) bool {
 	return ok && o.size == size
 }
 
-// knows reports whether all of the given sweeps were already known when the inventory was last
-// checked. An unknown sweep may have marked objects of the inventory for deletion.
+// knows reports whether inv.sweeps contains all of the given sweeps. If it does not, a new sweep
+// has begun, and may have marked objects of the inventory for deletion.
 func (inv *inventory) knows(sweeps layout.Sweeps) bool {
 	return !slices.ContainsFunc(sweeps, func(a s3.Object) bool {
 		return !slices.ContainsFunc(inv.sweeps, func(b s3.Object) bool { return a.Key == b.Key })

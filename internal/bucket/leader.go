@@ -23,7 +23,7 @@ const (
 	leaseDuration = 20 * time.Second
 	// sweepRetry is the minimum time between two sweeps of one process.
 	sweepRetry = time.Hour
-	// evictInterval is the time between two passes of the evictor.
+	// evictInterval is the time between two checks for blobs to evict (evict.Evictor.Pass).
 	evictInterval = time.Second
 
 	smallUploads = 32
@@ -44,8 +44,9 @@ func (b *Backup) acquireLease(ctx context.Context) (bool, error) {
 	return err == nil, err
 }
 
-// renewLease renews the lease by storing the given report. If another process has taken the lease,
-// it stores nothing, and returns true for lost.
+// renewLease stores next, the leader's part of the backup's status. The same record holds the
+// lease, so this write also renews the lease. If another process has taken the lease, renewLease
+// stores nothing, and returns true for lost.
 func (b *Backup) renewLease(ctx context.Context, next report) (lost bool, err error) {
 	// Try twice. On Elliptics groups, an earlier renewal that reported a failure can still take
 	// effect, and then makes this compare-and-swap fail.
@@ -131,7 +132,8 @@ func (l *leader) run(ctx context.Context) {
 
 func (l *leader) renewLoop(ctx context.Context) {
 	for {
-		lost, _ := l.renew(ctx) // The status shows a failure of the storage.
+		// Ignore both errors, because Refresh puts a failure of the storage into the status.
+		lost, _ := l.renew(ctx)
 		_ = l.Refresh(ctx)
 		if lost {
 			return
@@ -145,7 +147,7 @@ func (l *leader) renewLoop(ctx context.Context) {
 	}
 }
 
-// renew renews the lease with the current report.
+// renew stores the leader's latest progress and errors for the status, which also renews the lease.
 func (l *leader) renew(ctx context.Context) (lost bool, err error) {
 	l.mu.Lock()
 	r := l.report
@@ -201,9 +203,9 @@ func (l *leader) sweepLoop(ctx context.Context) {
 		l.mu.Lock()
 		l.sweepErr = err
 		l.mu.Unlock()
-		// Pause for a little more than an hour. The publisher requests sweeps, and learns that this
-		// sweep has run only when it writes its next snapshot, which it does at least once an hour.
-		// A shorter pause could therefore start a needless second sweep.
+		// Pause for a little more than an hour. The publisher keeps requesting a sweep until it
+		// notices this one, and it looks for new sweeps only when it writes a snapshot. It writes a
+		// snapshot at least once an hour, so a shorter pause could start a needless second sweep.
 		_ = sleep.For(ctx, sweepRetry+5*interval)
 	}
 }

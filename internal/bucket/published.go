@@ -10,7 +10,8 @@ import (
 // refers to a blob before it evicts the blob. The snapshot protects the blob's object from deletion
 // by another copy of this registry, which may have no record of the blob.
 
-// setPublished records that the result of the given scan is in a snapshot on the given branch.
+// setPublished records that the registry scan with the given number has been written to a snapshot
+// on the given branch. The blobs that this scan has found can be evicted once they are uploaded.
 func (u *uploader) setPublished(branch string, scan uint64) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

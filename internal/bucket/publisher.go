@@ -25,9 +25,9 @@ type publisher struct {
 	// state is the backup's stored state, as loaded at the start of the round and changed by the
 	// round.
 	state *state.Record[state.State]
-	// serving holds the latest request for a sync and the latest request for a final backup that
-	// the publisher is working on. They count as fulfilled once the next snapshot and its blobs are
-	// in the bucket.
+	// serving holds the numbers of the requests that the publisher is working on: one request for a
+	// sync, and one for a stopping process's final backup. Both requests count as fulfilled once
+	// the next snapshot and its blobs are in the bucket.
 	serving requests
 
 	inventory *inventory // nil if the bucket must be listed again
@@ -37,22 +37,23 @@ type publisher struct {
 	// hour, such as pull times and scan findings.
 	hourlyDue  bool
 	hourlyRead time.Time              // when a scan last read the hourly data
-	parts      map[string]layout.Part // the reusable parts, by fingerprint
+	parts      map[string]layout.Part // the catalog parts that a new snapshot can reuse, by fingerprint
 	// head is the last published snapshot. It is set only after a listing has confirmed that no new
 	// sweep appeared while the snapshot was written, and is zero otherwise.
 	head      layout.Name
 	headParts []layout.Part
-	problems  int       // the number of problems that the snapshot head records
+	problems  int       // the Snapshot.Problems count of the snapshot in head
 	waiting   []pending // the snapshots whose uploads have not finished, oldest first
 
-	history    *layout.History // the last listing
+	history    *layout.History // the last listing of the snapshots
 	sweepDue   bool
-	cleanupErr error // the failure of the last expiry
+	cleanupErr error // the error of the last attempt to delete expired snapshots
 }
 
-// pending is a snapshot that has been written, but cannot be reported as backed up yet. Its
-// Checkpoint is stored once all blobs that were queued by the scan with the number scan have been
-// uploaded.
+// pending is a snapshot that has been written, but cannot be reported as backed up yet, because
+// some of its blobs may still wait for their upload. scan is the number of the registry scan that
+// produced the snapshot. The Checkpoint is stored once the blobs of that scan and of all earlier
+// scans have been uploaded.
 type pending struct {
 	state.Checkpoint
 	scan uint64
@@ -62,7 +63,8 @@ const (
 	// maxWaiting limits how many snapshots the publisher tracks while they wait for their uploads.
 	// The limit is rarely reached, because expired snapshots are removed from that list.
 	maxWaiting = 1000
-	// maxProblems limits how many problems a checkpoint lists.
+	// maxProblems limits how many entries the stored state keeps in a list of data that could not
+	// be backed up or recovered.
 	maxProblems = 20
 	// relistAfter is the age at which the bucket's objects are listed again even if no sweep has
 	// run. The new listing detects objects that were deleted from outside the registry.
@@ -218,8 +220,9 @@ func (p *publisher) connect(ctx context.Context) error {
 		return err
 	}
 	if s.ID != id || s.URL != p.bucket.String() || s.Branch == "" {
-		// The registry is new to this bucket. The bucket may be an incomplete copy of the previous
-		// one, so discard the checkpoint that says what is already backed up.
+		// The registry has not used this bucket before. If bucket.url has changed, the new bucket
+		// may be an incomplete copy of the old one, so discard the checkpoint that says what is
+		// already backed up.
 		s.ID = id
 		s.URL = p.bucket.String()
 		s.Synced = state.Checkpoint{}
@@ -339,10 +342,10 @@ func (p *publisher) capture(ctx context.Context) error {
 		p.catalog = catalog.New(p.store, catalog.Options{Salt: p.state.Value.ID, Need: p.uploads.need, Tokens: p.opt.Tokens, PartSize: p.catalogPart})
 	}
 	began, scan := p.opt.Now(), p.uploads.beginScan()
-	// Some data, such as pull times, is backed up only once an hour. Read that data if this scan's
-	// snapshot will begin a new hour of sequence numbers. Also read it if the last read is more
-	// than an hour old. This happens if an hour ended between the previous scan and its snapshot,
-	// so that this snapshot began the new hour without the hourly data.
+	// Some data, such as pull times, is backed up only once an hour, with the first snapshot of
+	// each hour of running time. Read that data if such a snapshot is due. Also read it if the last
+	// read is more than an hour old. That happens if the hour ended just after the previous scan
+	// had begun: the resulting snapshot was the first of the new hour, but lacked the hourly data.
 	if p.hourlyDue || p.state.Value.IsHourOver(began) || began.Sub(p.hourlyRead) > time.Hour {
 		p.catalog.RefreshHourly()
 		p.hourlyRead = began
@@ -384,9 +387,9 @@ func (p *publisher) publish(ctx context.Context, parts []catalog.Part) (err erro
 	} else if err != nil {
 		return err
 	}
-	// Reserve the snapshot's name in the stored state. Saving the state fails if another process
-	// has reserved a name since this round began, so a higher sequence number always belongs to a
-	// later scan.
+	// Choose the snapshot's name, and save it in the state before writing the snapshot. The save
+	// fails if another process has reserved a name since this round began. This guarantees that a
+	// snapshot with a higher sequence number comes from a later scan of the registry.
 	name := s.Reserve(p.bucket.NewID(), p.opt.Now(), p.history)
 	if err := p.save(ctx); err != nil {
 		return err

@@ -102,9 +102,9 @@ func (b *Backup) destroy(ctx context.Context, keys []string) error {
 	if err := b.bucket.Condemn(ctx, sweeps, keys); err != nil {
 		return err
 	}
-	// Request a sync, which compares the registry with a new listing of the bucket. If the same
-	// content was pushed again a moment ago, the backup relies on an object that is now marked for
-	// deletion. The sync detects this, and uploads the content again.
+	// Request a sync, which compares the registry with a new listing of the bucket. If a client has
+	// just pushed the same content again, the backup may already rely on one of the objects that
+	// were marked for deletion above. The sync detects this, and uploads the content again.
 	if _, err := state.RequestSync(ctx, b.store); err != nil {
 		return err
 	}

@@ -23,7 +23,8 @@ type Loaded struct {
 	Sweeps  layout.Sweeps
 	// Evicted counts the blobs that the load has left in the bucket.
 	Evicted evict.Counts
-	// Problems lists the items of the snapshot that could not be loaded.
+	// Problems lists the snapshot's images and tags that could not be loaded, and any unreadable
+	// objects.
 	Problems []images.Problem
 }
 
@@ -88,10 +89,10 @@ func (b *Backup) FinishRecovery(ctx context.Context, loaded Loaded) (superseded 
 }
 
 // saveFirstSurvey records that every evicted blob has an object in the bucket, which the recovery
-// has just verified. Pushes can then reuse these blobs without waiting for the survey, which is the
-// evictor's own check. If a cleanup of the bucket (a sweep) has begun during the recovery, it may
-// be deleting some of the objects. In that case, only the number and size of the evicted blobs are
-// recorded.
+// has just verified. Pushes can then reuse these blobs at once, instead of waiting until the
+// evictor has made the same check (its "survey"). If a sweep has begun during the recovery, it may
+// be deleting some of the objects. In that case, saveFirstSurvey records only the number and the
+// size of the evicted blobs.
 func (b *Backup) saveFirstSurvey(ctx context.Context, branch string, loaded Loaded) error {
 	sweeps, err := b.bucket.Sweeps(ctx)
 	if err != nil {

@@ -100,7 +100,8 @@ func (b *Backup) Restoring(ctx context.Context) (*state.Restore, error) {
 // caller must set evicts if the restore may leave blobs in the bucket instead of copying them.
 func (b *Backup) BeginRestore(ctx context.Context, mark state.Restore, evicts bool) error {
 	// Update the state instead of replacing it. An earlier attempt to restore may have started a
-	// branch, and the state must keep its name, so that this restore can supersede it.
+	// branch. The state must keep that branch's name, so that this restore can supersede the
+	// branch.
 	_, err := state.Update(ctx, b.store, func(s *state.State) error {
 		s.URL = b.bucket.String()
 		s.Restore = &mark
@@ -111,7 +112,8 @@ func (b *Backup) BeginRestore(ctx context.Context, mark state.Restore, evicts bo
 }
 
 // EraseRestore discards everything that an unfinished restore has written. The function erase must
-// remove all records of the store, except for the named one.
+// remove all records of the store other than the record named except, which marks the restore as
+// unfinished.
 func (b *Backup) EraseRestore(ctx context.Context, erase func(ctx context.Context, except string) error) error {
 	if err := b.BeginRestore(ctx, state.Restore{MustErase: true}, false); err != nil {
 		return err
@@ -138,8 +140,8 @@ func (b *Backup) FinishRestore(ctx context.Context, claim bool) (superseded []st
 		if claim {
 			superseded, err = b.claim(ctx, s, true)
 		} else if s.ID, err = b.bucket.ID(ctx); errors.Is(err, layout.ErrDamaged) {
-			// Continue without the ID. A trial restore should not fail because registry.json is
-			// damaged, as it may lack the permission to delete that object.
+			// registry.json is damaged, so continue without the backup's ID. The usual remedy is to
+			// delete that object, but a trial restore may have only read access to the bucket.
 			s.ID, err = "", nil
 		}
 		return err

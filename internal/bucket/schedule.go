@@ -6,16 +6,17 @@ const (
 	// interval is the longest time between two scans of the registry for changes. A round that
 	// finds no changes sends one request to the bucket.
 	interval = 30 * time.Second
-	// minSpacing is the shortest time from one scan to the next round, if that round is triggered
-	// by a change or by the evictor.
+	// minSpacing is the shortest time from one scan of the registry to the next round. It applies
+	// to the rounds that start ahead of schedule, because the registry has changed or because the
+	// evictor is waiting for a snapshot.
 	minSpacing = time.Second
 	// earlyBurst and earlySpacing are the rate limit for the snapshots that changes trigger before
 	// the regular interval is over. After a burst of earlyBurst snapshots, one is allowed per
 	// earlySpacing. This limits the requests to the bucket under constant load.
 	earlyBurst   = 10
 	earlySpacing = 20 * time.Second
-	// evictRetry is the longest pause before a failed round, upload, or eviction pass is retried
-	// when eviction is enabled. It is short, because the disk keeps filling during the pause.
+	// evictRetry is the longest pause before a failed round, upload, or eviction is retried, if
+	// eviction is enabled. It is short, because the disk keeps filling during the pause.
 	evictRetry = 5 * time.Second
 )
 
@@ -38,7 +39,8 @@ type situation struct {
 	// sinceChecked is the time since the last round that both scanned the registry and contacted
 	// the bucket. sinceScan is the time since the last round that scanned the registry.
 	sinceChecked, sinceScan time.Duration
-	// earlyDebt is the time until the token bucket that limits early rounds is full again.
+	// earlyDebt is the state of the rate limit for early rounds: the time until its token bucket is
+	// full again. Each early round that contacts the S3 bucket adds earlySpacing.
 	earlyDebt time.Duration
 
 	failed    bool // the last round has failed
@@ -49,7 +51,7 @@ type situation struct {
 	syncWaits    bool
 	evictorWaits bool // some blobs cannot be evicted until a snapshot refers to them
 	changed      bool // the registry may have changed since the last scan
-	uploaded     bool // uploads that a checkpoint waits for have finished or failed
+	uploaded     bool // uploads that a written snapshot waits for have finished or failed
 }
 
 // nextRound returns the round to start now.

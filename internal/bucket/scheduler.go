@@ -11,13 +11,14 @@ import (
 )
 
 const (
-	// lookInterval is the shortest time between two polls of the registry for changes. If a poll is
-	// slow, as in a large registry, the pause grows so that polling takes at most 1/lookShare of
-	// the time.
+	// lookInterval is the shortest time between two polls for changes, each of which computes
+	// Backup.fingerprint. If a poll is slow, as in a large registry, the pause grows so that
+	// polling takes at most 1/lookShare of the time.
 	lookInterval = time.Second
 	lookShare    = 20
-	// scansPerChange is how many scans follow each change of the registry's fingerprint. A push
-	// changes the fingerprint before it writes its tag, so the first scan may miss the tag.
+	// scansPerChange is how many scans of the registry follow each change of Backup.fingerprint.
+	// One scan is not enough: a push changes the fingerprint before it writes its tag, so the first
+	// scan may miss the tag.
 	scansPerChange = 2
 )
 
@@ -36,12 +37,12 @@ type scheduler struct {
 	// checked is the start of the last round that both scanned the registry and contacted the
 	// bucket. scanned is the start of the last round that scanned the registry.
 	checked, scanned time.Time
-	// earlyDebt is the state of the token bucket that limits the rounds that changes trigger ahead
-	// of schedule. The token bucket is full again at the time checked plus earlyDebt.
+	// earlyDebt is the state of the rate limit for early rounds, which a change of the registry
+	// starts ahead of schedule. The limit's token bucket is full again at checked.Add(earlyDebt).
 	earlyDebt    time.Duration
 	evictorWaits bool
 
-	fingerprint string        // the registry's fingerprint at the last poll
+	fingerprint string        // the result of Backup.fingerprint at the last poll for changes
 	looked      time.Time     // when the last poll ended
 	lookTook    time.Duration // how long the last poll took
 	lookPause   time.Duration // the time from the last poll to the next
@@ -97,13 +98,14 @@ func (s *scheduler) situation(ctx context.Context, requested requests) situation
 	return current
 }
 
-// look polls the registry's fingerprint, which is much cheaper than a scan, and schedules scans if
-// the fingerprint has changed.
+// look checks whether the registry has changed, and schedules scans if it has. It compares
+// Backup.fingerprint with its previous value, which is much cheaper than a scan.
 func (s *scheduler) look(ctx context.Context) {
 	p := s.publisher
 	began := p.opt.Now()
 	fingerprint, err := p.fingerprint(ctx)
-	// Ignore an error, because the next full round reports it.
+	// Ignore an error, because the next regular round reads the same storage, and reports the
+	// failure.
 	if err == nil && fingerprint != s.fingerprint {
 		s.fingerprint = fingerprint
 		s.scansOwed = scansPerChange

@@ -21,7 +21,7 @@ const (
 	// StateInSync means that everything up to a recent time can be restored.
 	StateInSync     State = "in sync"
 	StateCatchingUp State = "catching up"
-	// StateAttention means that the backup is running, but that some items cannot be backed up,
+	// StateAttention means that the backup is running, but that some data cannot be backed up,
 	// another registry also writes to the bucket, or the cleanup or the eviction is failing.
 	StateAttention State = "needs attention"
 	StateFailing   State = "failing"
@@ -36,7 +36,7 @@ const (
 // States lists all states.
 var States = []State{StateInSync, StateCatchingUp, StateAttention, StateFailing, StateStopped, StateSuperseded, StateDrill}
 
-// maxLag is the lag up to which a backup is in sync.
+// maxLag is the greatest age of Status.Synced at which the backup still counts as in sync.
 const maxLag = 2 * time.Minute
 
 // Status describes a backup.
@@ -91,9 +91,10 @@ type Status struct {
 	sync, stop progress
 }
 
-// progress tracks one kind of numbered request, sync or stop. The field attempted is the number of
-// the last request for which a round has run, and served is the number of the last request whose
-// data is completely backed up.
+// progress tells how far the backup has come with one kind of request: either requests for a sync,
+// or the requests of stopping processes for a final backup. Requests are numbered. attempted is the
+// number of the last request for which a round has run, and served is the number of the last
+// request whose data is completely backed up.
 type progress struct{ attempted, served uint64 }
 
 const reportRecord state.Key[report] = "bucket:report"
@@ -155,8 +156,9 @@ func ReadStatus(ctx context.Context, store *images.Store) (Status, error) {
 }
 
 func readStatus(ctx context.Context, store *images.Store, now time.Time) (Status, error) {
-	// Read the report before the state. A round saves them in the opposite order, so the result
-	// never combines the report of a finished round with the state from before that round.
+	// Read the leader's report before the backup's state. A round saves the state first and the
+	// report afterwards, so this order never combines the report of a finished round with the state
+	// from before that round.
 	last, err := reportRecord.Load(ctx, store)
 	if err != nil {
 		return Status{}, err

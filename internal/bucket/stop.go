@@ -74,18 +74,19 @@ func (b *Backup) forgetStopped(ctx context.Context) error {
 func isDone(m stopper) bool { return m.Done }
 
 // Finish requests a final backup round. It returns when every write that was acknowledged before
-// the call can be restored, except for the items in Status.Problems. Unlike Sync, it does not list
-// the bucket's objects again. Run must still be running, and ctx must have a deadline. After a
+// the call can be restored, except for the data listed in Status.Problems. Unlike Sync, it does not
+// list the bucket's objects again. Run must still be running, and ctx must have a deadline. After a
 // failure, Finish returns the last known status. It must be called only once.
 //
 // While other members of a cluster are stopping too, Finish also waits for them, because they need
 // this member for their quorum.
 func (b *Backup) Finish(ctx context.Context) (Status, error) {
 	close(b.stopping)
-	// Ignore the errors of both calls. If the pull times cannot be stored, the garbage collector
-	// tries again when it stops, and logs a failure. The fingerprint serves only to detect later
-	// changes, so a missing fingerprint at worst causes one more backup round.
+	// Store the pull times that are still in memory, so that the final backup includes them. Ignore
+	// a failure, because the garbage collector tries again when it stops, and logs the error.
 	_ = b.store.StorePulls(ctx)
+	// The fingerprint serves only to detect later changes, so a failure to compute it at worst
+	// causes one more backup round.
 	fingerprint, _ := b.fingerprint(ctx)
 	s, err := b.lastRound(ctx)
 	if b.opt.Member && b.setStopper(ctx, true) == nil && err == nil {
@@ -113,8 +114,8 @@ func (b *Backup) linger(ctx context.Context, fingerprint string) {
 			err = sleep.For(ctx, pollInterval)
 		}
 		if err != nil {
-			// The error is not logged here, because each of the other members logs the changes that
-			// it could not back up.
+			// The error is not logged here, because this member's own final backup has succeeded.
+			// Each of the other members logs the changes that it could not back up.
 			return
 		}
 	}
@@ -145,7 +146,8 @@ func (b *Backup) lastRound(ctx context.Context) (s Status, err error) {
 }
 
 // awaitLastRound requests a final backup round, and waits until it has finished or failed. It
-// returns the last status that it could read, or the argument known if it could read none.
+// returns the last status that it could read, or known, the caller's previous status, if it could
+// read none.
 func (b *Backup) awaitLastRound(ctx context.Context, known Status) (Status, error) {
 	request, err := requestLastRound(ctx, b.store)
 	for err == nil {

@@ -15,10 +15,10 @@ import (
 
 const (
 	sweepInterval = 24 * time.Hour
-	// minAge is the minimum age of an object that a sweep may delete. A duplicate of a younger
-	// object's PUT could still be in flight, and could recreate the object after its deletion. No
-	// sweep would list the key by then, which would break the rule that a key that was marked for
-	// deletion stays marked for as long as its object exists.
+	// minAge is the minimum age of an object that a sweep may delete. For a younger object, a
+	// duplicate of its PUT request could still be in flight, and could recreate the object after
+	// the deletion. By then, the key might no longer be marked for deletion. That would break the
+	// rule that a marked key stays marked for as long as its object exists.
 	minAge = 24 * time.Hour
 )
 
@@ -99,10 +99,11 @@ func (b *Backup) sweep(ctx context.Context) error {
 	return s.abortUploads(ctx, cutoff)
 }
 
-// selectObjects collects the candidates for deletion in s.garbage: the objects older than cutoff,
-// except for those of blobs that still have a record in the registry. The argument condemned holds
-// the keys that earlier sweeps have marked for deletion. The result is the subset of these keys
-// whose objects still exist.
+// selectObjects collects the candidates for deletion in s.garbage. An object is a candidate if it
+// is older than cutoff, unless it holds a blob that still has a record in the registry.
+//
+// condemned holds the keys that earlier sweeps have marked for deletion. selectObjects returns
+// those of them whose objects still exist, because these keys must stay marked.
 func (s *sweep) selectObjects(ctx context.Context, cutoff time.Time, condemned map[string]bool) (map[string]bool, error) {
 	remaining := make(map[string]bool)
 	isOld := func(o s3.Object) bool {

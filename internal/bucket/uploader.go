@@ -21,8 +21,9 @@ const (
 	largeQueue
 )
 
-// uploader uploads the blobs that scans have found missing in the bucket. Its queues hold at most
-// one entry for each blob of the registry, and the first scan after a restart fills them again.
+// uploader uploads the blobs that scans of the registry have found missing in the bucket. Its
+// queues hold at most one entry for each blob. They exist only in memory, so the first scan after a
+// restart fills them again.
 type uploader struct {
 	*blobWriter
 	// finished is signaled when all uploads of a scan have finished, or when an upload has failed.
@@ -34,11 +35,11 @@ type uploader struct {
 
 	mu        sync.Mutex
 	inventory *inventory // nil while uploads are suspended
-	// These fields tell whether a snapshot refers to a blob, which is required for its eviction.
-	// The scans of the registry are numbered. For each blob that is large enough for eviction,
-	// named holds the number of the first scan that found the blob since the bucket was last
-	// listed. The field published is the number of the last scan whose snapshot has been written,
-	// and branch is the branch of that snapshot.
+	// The next three fields tell whether a snapshot refers to a blob, which is required before the
+	// blob is evicted. The scans of the registry are numbered. named maps each blob that is large
+	// enough for eviction to the first scan that has found it since the bucket was last listed.
+	// published is the last scan whose snapshot has been written, and branch is that snapshot's
+	// branch. A snapshot therefore refers to a blob if the blob's scan is at most published.
 	named     map[string]uint64
 	published uint64
 	branch    string
@@ -105,7 +106,8 @@ func (u *uploader) retryNow() {
 	broadcast(&u.retry)
 }
 
-// use replaces the inventory, and retries failed uploads immediately.
+// use gives the uploader a new listing of the bucket's objects, and retries failed uploads
+// immediately. If inv is nil, uploads are suspended until the next call.
 func (u *uploader) use(inv *inventory) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -126,7 +128,7 @@ func (u *uploader) forgetCorrupt() {
 	clear(u.corrupt)
 }
 
-// beginScan returns the number of a new scan.
+// beginScan is called before each scan of the registry, and returns that scan's number.
 func (u *uploader) beginScan() uint64 {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -154,7 +156,9 @@ func (u *uploader) need(ctx context.Context, d digest.Digest, statedSize int64) 
 	if version, ok := u.corrupt[d]; ok && version == rec.Timestamp {
 		return catalog.ErrLost
 	}
-	if size := rec.Size(); !u.inventory.has(d, size) { // An imported manifest can state a wrong size.
+	// Look up the blob again with its real size, because an imported manifest can state a wrong
+	// one.
+	if size := rec.Size(); !u.inventory.has(d, size) {
 		up := &upload{digest: d, size: size, scan: u.scan}
 		u.pending[d] = up
 		u.byScan[up.scan]++
@@ -261,7 +265,7 @@ func (u *uploader) uploadNext(ctx context.Context, queue int) (found bool, err e
 		u.lost, err = true, nil
 	case err != nil || inv != u.inventory:
 		// Queue the blob again after an error, and also if the inventory was replaced during the
-		// upload, because a new sweep may have marked the object for deletion.
+		// upload, because a new sweep may have marked the uploaded object for deletion.
 		up.tried = true
 		up.err = err
 		if err != nil && inv == u.inventory {

@@ -154,7 +154,7 @@ func (c *client) List(ctx context.Context, prefix string, f func(Object) error) 
 		if o.Err != nil {
 			return c.explain(ctx, "s3:ListBucket", prefix, o.Err)
 		}
-		if strings.HasSuffix(o.Key, "/") { // Consoles create such objects to represent folders.
+		if strings.HasSuffix(o.Key, "/") { // Web consoles create such objects to represent folders.
 			continue
 		}
 		dog.pause()

@@ -123,7 +123,7 @@ func (f *credentialsFile) readProfile(cc *credentials.CredContext) (v credential
 func findProfile(text []byte, name string) map[string]string {
 	options := ini.LoadOptions{InsensitiveKeys: true, SpaceBeforeInlineComment: true, IgnoreContinuation: true, SkipUnrecognizableLines: true}
 	file, err := ini.LoadSources(options, bytes.ReplaceAll(text, []byte("\r"), []byte("\n")))
-	if err != nil { // The parser's error would quote the secret.
+	if err != nil { // Discard the parser's error, because it could quote the secret key.
 		return nil
 	}
 	for _, title := range []string{name, "profile " + name} {

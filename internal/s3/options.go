@@ -21,7 +21,8 @@ import (
 type Options struct {
 	// URL is s3://BUCKET or s3://BUCKET/PREFIX.
 	URL string
-	// Endpoint is the URL of the server. Default: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, or AWS.
+	// Endpoint is the URL of the server. Default: AWS_ENDPOINT_URL_S3, AWS_ENDPOINT_URL, or
+	// Amazon's own S3 service.
 	Endpoint string
 	// Region is the bucket's region. Default: AWS_REGION, AWS_DEFAULT_REGION, or the region that
 	// the server reports.
@@ -109,15 +110,16 @@ var (
 
 // chooseAWSHost makes minio-go use the same host as the AWS SDKs. By default, minio-go prefers
 // dual-stack hosts, which bypass a VPC's interface endpoints. It also sends requests to us-east-1
-// if it does not know the region.
+// if the region is missing from its built-in table.
 func chooseAWSHost(c *minio.Client, endpoint *url.URL, bucket, region string) {
 	dualStack := strings.Contains(endpoint.Host, ".dualstack.") || strings.EqualFold(getenv("AWS_USE_DUALSTACK_ENDPOINT"), "true")
 	c.SetS3EnableDualstack(dualStack)
 
 	region = cmp.Or(region, s3utils.GetRegionFromURL(*endpoint))
 	isOrdinary := awsHost.MatchString(endpoint.Host) && awsRegion.MatchString(region) && !strings.HasPrefix(region, "cn-")
-	// SetS3TransferAccelerate, which is used below, does not work with bucket names that contain
-	// dots.
+	// Leave the choice of the host to minio-go unless this is an ordinary AWS endpoint and region.
+	// Also leave it if the bucket's name contains a dot, because SetS3TransferAccelerate, which
+	// sets the host below, does not work with such names.
 	if !isOrdinary || strings.Contains(bucket, ".") {
 		return
 	}
@@ -133,9 +135,8 @@ func chooseAWSHost(c *minio.Client, endpoint *url.URL, bucket, region string) {
 	c.SetS3TransferAccelerate(service + "." + region + "." + domain)
 }
 
-// newTransport returns an HTTP transport that trusts the system's CAs. If AWS_CA_BUNDLE names a
-// file, newTransport adds the file's certificates to the pool roots, and the transport trusts only
-// that pool.
+// newTransport returns an HTTP transport. By default, the transport trusts the system's CAs. If
+// AWS_CA_BUNDLE names a file, it instead trusts only the certificates in that file and in roots.
 func newTransport(roots *x509.CertPool) (*http.Transport, error) {
 	t, err := minio.DefaultTransport(true)
 	if err != nil {

@@ -105,8 +105,8 @@ func (c *Client) StoreScan(ctx context.Context, repository string, d digest.Dige
 }
 
 // call sends a GET request, or a POST request if there is a body, and decodes the response into
-// result. If the registry refuses the credentials, call reads them again and retries once, because
-// a token may have been replaced.
+// result. If the registry refuses the credentials, call reloads them and retries once, because the
+// user's token may have been replaced since they were last read.
 func (c *Client) call(ctx context.Context, path string, query url.Values, body []byte, result any) error {
 	target := c.base.JoinPath("ui", path)
 	target.RawQuery = query.Encode()

@@ -9,8 +9,8 @@ import (
 )
 
 // ReportRunning replaces the registry's list of the images that are running in an environment, such
-// as a Kubernetes cluster. The parameter "hosts" lists additional host names under which the image
-// references may name this registry.
+// as a Kubernetes cluster. hosts lists other host names of this registry that may appear in the
+// image references.
 func (c *Client) ReportRunning(ctx context.Context, environment string, references, hosts []string) (*running.Receipt, error) {
 	result := new(running.Receipt)
 	// Send the host of the base URL too. The registry cannot rely on the Host header, because a
@@ -19,21 +19,24 @@ func (c *Client) ReportRunning(ctx context.Context, environment string, referenc
 	return result, c.callRunning(ctx, "running/report", request, result)
 }
 
-// Environments lists the environments that report running images, as far as the user may see them.
+// Environments lists the environments, such as Kubernetes clusters, that report their running
+// images. It includes only those that the user may see.
 func (c *Client) Environments(ctx context.Context) (*running.EnvironmentList, error) {
 	result := new(running.EnvironmentList)
 	return result, c.callRunning(ctx, "running", nil, result)
 }
 
-// ConfirmEnvironment confirms that images which are missing from an environment's reports really
-// have stopped running. The registry needs this confirmation if a report is much shorter than the
-// previous report. Until then, it keeps the omitted images on the environment's list.
+// ConfirmEnvironment confirms that the images which an environment, such as a Kubernetes cluster,
+// no longer reports have really stopped running. If a report is much shorter than the previous one,
+// the registry suspects a mistake, and counts the omitted images as running until it gets this
+// confirmation.
 func (c *Client) ConfirmEnvironment(ctx context.Context, environment string) (*running.Release, error) {
 	result := new(running.Release)
 	return result, c.callRunning(ctx, "running/confirm", map[string]any{"environment": environment}, result)
 }
 
-// RemoveEnvironment removes an environment together with its list of running images.
+// RemoveEnvironment makes the registry forget an environment, such as a Kubernetes cluster,
+// together with the list of the images that are running there.
 func (c *Client) RemoveEnvironment(ctx context.Context, environment string) (*running.Release, error) {
 	result := new(running.Release)
 	return result, c.callRunning(ctx, "running/remove", map[string]any{"environment": environment}, result)

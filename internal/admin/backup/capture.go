@@ -136,7 +136,7 @@ func (ex *Exporter) captureOnce(ctx context.Context, dir string, earlier []strin
 	return c, nil
 }
 
-// repositoryCapture is the state of capturing one repository.
+// repositoryCapture holds the state of the export of one repository's manifests and tags.
 type repositoryCapture struct {
 	*capture
 	at   *images.RepositorySnapshot
@@ -163,7 +163,7 @@ func (c *capture) repository(ctx context.Context, name string) error {
 	type tag struct {
 		name string
 		images.TagChange
-		pushed time.Time // also counts a push that did not change the tag
+		pushed time.Time // the time of the last push, even if that push did not change the tag
 	}
 	var tags []tag
 	err := r.at.Tags(ctx, func(t images.TagSnapshot) error {
@@ -209,8 +209,8 @@ func (c *capture) repository(ctx context.Context, name string) error {
 	}
 	var entries []ocilayout.Entry
 	manifests := 0
-	// List the children of indexes too, because zot serves only the manifests that index.json
-	// lists.
+	// Add each manifest without a tag to index.json. Include the children of indexes, because the
+	// zot registry, which can serve these layouts, serves only the manifests that index.json lists.
 	for _, d := range slices.Sorted(maps.Keys(r.found)) {
 		if e := r.found[d]; e != nil {
 			manifests++
@@ -340,11 +340,14 @@ func (c *capture) blobs(ctx context.Context, name string, f func(ctx context.Con
 		if err != nil {
 			return errors.Join(err, g.Wait())
 		}
-		_, references, err := c.store.References(content, v1.MediaTypeImageManifest) // the default if the manifest has no mediaType field
+		// The media type that is passed here applies only if the manifest has no mediaType field.
+		_, references, err := c.store.References(content, v1.MediaTypeImageManifest)
 		if err != nil {
 			return errors.Join(fmt.Errorf("%s@%s: %w", name, d, err), g.Wait())
 		}
-		partial := c.mirrored[name+"@"+string(d)] // no lock is needed, because the map is no longer modified
+		// A mirrored manifest may lack layers that no client has pulled. Reading c.mirrored needs
+		// no lock, because the map no longer changes once the manifests have been written.
+		partial := c.mirrored[name+"@"+string(d)]
 		for _, ref := range references {
 			if ref.Manifest || seen[ref.Digest] {
 				continue

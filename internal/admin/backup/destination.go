@@ -197,7 +197,9 @@ func (d *destination) finish(moment time.Time, maxSnapshots int) (at string, rem
 			return at, removed, err
 		}
 	}
-	if err := d.sync(); err != nil { // the new export must be durable before old exports are deleted
+	// Sync again, because the new export's final name must be durable before clear deletes the old
+	// exports.
+	if err := d.sync(); err != nil {
 		return at, removed, err
 	}
 	return at, removed, errors.Join(d.clear(), d.close())
@@ -215,7 +217,7 @@ func (d *destination) clear() error {
 	}
 	if err == nil {
 		_ = os.Remove(d.lock.Name())
-		_ = os.Remove(unfinished) // fails if another export begins at this moment
+		_ = os.Remove(unfinished) // This fails harmlessly if another export has just begun.
 	}
 	return err
 }

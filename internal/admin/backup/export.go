@@ -61,7 +61,7 @@ type Exporter struct {
 	limit *throttle.Limiter
 
 	progress transfer.Counters
-	warned   sync.Once // logs why the progress has stalled
+	warned   sync.Once // limits the warning about unavailable storage to one per export
 
 	mu        sync.Mutex
 	report    ExportReport
@@ -129,8 +129,8 @@ func (ex *Exporter) toDirectory(ctx context.Context, name string) (err error) {
 	}
 	keep := ex.opt.Keep
 	if ex.opt.Outdated || ex.report.ProblemCount > 0 || ex.report.Manifests == 0 {
-		// Keep all older exports, because this export may lack data. Even an empty export may only
-		// mean that the registry's data was unreachable.
+		// Keep all older exports, because this export may lack data. That includes an empty export,
+		// which may only mean that the registry's data was unreachable.
 		keep = 0
 	}
 	done = true

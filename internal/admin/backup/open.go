@@ -1,5 +1,6 @@
 // Package backup exports a registry to OCI image layouts. Registries may keep serving during an
-// export.
+// export. Next to the layouts, an export has a state file (package statefile) with the data that
+// they cannot represent, such as tag histories and tokens.
 //
 // The package also opens the local sources that package importer reads: exports, other OCI image
 // layouts, and the storage directory of CNCF Distribution.
@@ -70,7 +71,8 @@ func Open(ctx context.Context, name string) (importer.Source, error) {
 		}
 		return nil, errors.Join(fmt.Errorf("%s: %w", given, ErrNoSource), r.Close())
 	}
-	return r, state.Close() // the source is the export of an empty registry
+	// The source has a state file but no repositories, so it is the export of an empty registry.
+	return r, state.Close()
 }
 
 // nestedExport detects that a user wants to import a parent directory of an export instead of the

@@ -7,7 +7,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 )
 
-// Problem describes an item that was skipped, and the reason.
+// Problem describes a repository, tag, or manifest that could not be exported, and the reason.
 type Problem = images.Problem
 
 // ExportCounts counts the contents of an export.
@@ -36,7 +36,7 @@ type ExportReport struct {
 	// Partial is the number of mirrored manifests with layers that were never pulled.
 	Partial int      `json:"partial,omitempty"`
 	Removed []string `json:"removed,omitempty"` // older dated exports that were removed because of ExportOptions.Keep
-	// Problems lists the items that are missing from the export, with the reasons.
+	// Problems lists what is missing from the export, with the reasons.
 	Problems []Problem `json:"problems"`
 	// ProblemCount is the total number of problems. It exceeds the length of Problems if there are
 	// too many to list.

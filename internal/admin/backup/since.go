@@ -29,10 +29,10 @@ type baseBlob struct {
 // file for the blob because a still older export contains it.
 const unknownSize = -1
 
-// isWhole reports whether the blob's file in the earlier export is complete. It compares the file's
-// size with the size that a manifest gives for the blob in ref. Old clients may omit that size, so
-// a truncated, empty file could match a size of 0. An empty file therefore counts as complete only
-// if the blob's digest is the digest of empty content.
+// isWhole reports whether the blob's file in the earlier export is complete, by comparing the
+// file's size with ref.Size, the size that a manifest states. Old clients may omit the size, which
+// makes ref.Size 0, so a file that was truncated to nothing would match. An empty file therefore
+// counts as complete only if the blob's digest is the digest of empty content.
 func (b baseBlob) isWhole(ref images.Reference) bool {
 	if b.size == 0 {
 		return ref.Digest == ref.Digest.Algorithm().FromBytes(nil)

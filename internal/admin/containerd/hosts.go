@@ -112,8 +112,8 @@ type host struct {
 // readHosts returns the entries of a hosts.toml in the order in which containerd queries them. The
 // last entry represents the file's top-level "server" key.
 func readHosts(file string, version2 bool) ([]host, error) {
-	// If the file has an error, containerd only logs the error and pulls from the image's own
-	// registry.
+	// ignored words an error for the user. If the file has an error, containerd only logs it,
+	// ignores the file, and pulls from the image's own registry.
 	ignored := func(err error) error { return fmt.Errorf("containerd ignores %s: %w", file, err) }
 	text, err := os.ReadFile(file)
 	if err != nil {
@@ -153,7 +153,8 @@ func readHosts(file string, version2 bool) ([]host, error) {
 			return nil, ignored(err)
 		}
 	}
-	// containerd loads the certificates of all entries before it sends a request.
+	// containerd loads the certificates of all entries before it sends any request, so a bad
+	// certificate file in one entry makes every pull fail.
 	for i := range hosts {
 		if hosts[i].tls, err = settings[i].tlsConfig(filepath.Dir(file)); err != nil {
 			return nil, fmt.Errorf("containerd cannot pull at all with %s: %w", file, err)
@@ -200,7 +201,7 @@ func (s *hostSettings) host(address string, version2 bool) (h host, err error) {
 
 // tlsConfig loads the CA and client certificates that an entry of hosts.toml names. Relative paths
 // are resolved against dir. The files must be plain PEM, because containerd accepts nothing else.
-// This registry is more tolerant with its own certificate files.
+// That is why tlsConfig does not use package credentials, which tolerates other text encodings.
 func (s *hostSettings) tlsConfig(dir string) (config *tls.Config, err error) {
 	resolve := func(name string) string {
 		if filepath.IsAbs(name) {

@@ -80,7 +80,9 @@ func Resolve(ctx context.Context, config Config, image reference.Named) (r Resol
 		}
 		err := m.resolve(ctx, image)
 		r.Attempts = append(r.Attempts, Attempt{strings.TrimSuffix(m.url.String(), "/v2"), err})
-		if err == nil || errors.Is(err, errNotManifest) { // containerd accepts any response with status 200.
+		// containerd accepts any response with status 200, even one that is not a manifest, so it
+		// queries no further host in either case.
+		if err == nil || errors.Is(err, errNotManifest) {
 			r.FallsBack = false
 			break
 		}

@@ -47,9 +47,10 @@ func (r *run) checkImages(ctx context.Context) error {
 	})
 }
 
-// eachRecord calls f for every list, and for every record outside the directory tree of the storage
-// driver. A run may call eachRecord several times. The first call also reports records whose
-// timestamps are in the future, because that check needs the same reads.
+// eachRecord calls f for every list, and for every record except the files and directories of the
+// Distribution storage driver. A run may call eachRecord several times. The first call also reports
+// the records whose timestamps are in the future, which saves reading all records again for that
+// check.
 func (r *run) eachRecord(ctx context.Context, f func(name string, rec *format.Record) error) error {
 	for slice := range r.state.Slices {
 		list, err := r.checker.Slice(ctx, slice, r.state.Slices)
@@ -104,7 +105,7 @@ func (r *run) eachRecord(ctx context.Context, f func(name string, rec *format.Re
 func (r *run) checkDigest(ctx context.Context, s *check.Copies) ([]check.Finding, error) {
 	name, rec, err := r.checker.ReadNewest(ctx, s)
 	if errors.Is(err, format.ErrDamaged) {
-		return nil, nil // scrub reports this problem
+		return nil, nil // The record itself is damaged, which Scrub reports.
 	}
 	if err != nil || rec == nil {
 		return nil, err

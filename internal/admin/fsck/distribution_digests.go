@@ -12,7 +12,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 )
 
-// checkDistributionDigests compares every blob with its digest.
+// checkDistributionDigests verifies the digest of every blob that CNCF Distribution has stored
+// through the storage driver.
 func (r *run) checkDistributionDigests(ctx context.Context) error {
 	err := r.files.Walk(ctx, distpath.Blobs, r.state.Path, func(p string, e driverfs.Entry) error {
 		if !distpath.Parse(p).File {
@@ -38,7 +39,9 @@ func (r *run) checkDistributionDigest(ctx context.Context, p string) error {
 	}
 	f, err := r.files.Open(ctx, p)
 	if isMissing(err) {
-		return nil // quarantined or deleted; other steps report it
+		// The blob was quarantined or deleted. If an image needs it, checkDistributionImages
+		// reports the loss.
+		return nil
 	}
 	if err != nil {
 		return err

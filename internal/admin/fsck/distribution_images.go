@@ -159,7 +159,9 @@ func (r *run) checkDistributionManifest(ctx context.Context, repository string, 
 	}
 	m, err := db.ParseDocument(b, "application/json") // Distribution does not store the media type
 	if errors.Is(err, db.ErrSchema1) {
-		return nil // Distribution 2 may have stored it; its layers have no descriptors to check
+		// A schema 1 manifest is not an error, because Distribution 2 accepted that format. It has
+		// no descriptors for its layers, so there is nothing to check.
+		return nil
 	}
 	if err != nil {
 		return report(check.Finding{Problem: "unreadable manifest", Path: name, Detail: err.Error(), Remedy: "push the image again, or delete the manifest"})
@@ -177,7 +179,9 @@ func (r *run) checkDistributionManifest(ctx context.Context, repository string, 
 	}
 	for _, d := range m.Manifests {
 		child, ok := distpath.ParseDigest(string(d.Digest))
-		if platforms := r.opt.Images.Validation.Platforms; !ok || platforms == "none" || platforms == "list" { // validation allows children to be missing
+		// Skip a child with an invalid digest. Also skip the check if the registry's validation
+		// settings allow an index to lack some of its platforms.
+		if platforms := r.opt.Images.Validation.Platforms; !ok || platforms == "none" || platforms == "list" {
 			continue
 		}
 		_, there, err := r.exists(ctx, distpath.ManifestLink(repository, child))

@@ -49,7 +49,9 @@ type evictedCheck struct {
 
 func (r *run) evictedStep() step {
 	c := &evictedCheck{run: r}
-	resumed := r.state.Step != "" // The interrupted run may have seen evicted blobs.
+	// The step is skipped if the earlier steps have seen no evicted blob. A resumed run never skips
+	// it, because the run does not know what those steps saw before the interruption.
+	resumed := r.state.Step != ""
 	s := step{
 		name: "evicted blobs", unit: "records", skip: func() bool { return !resumed && !r.checker.SawEvicted() },
 		before: c.list, checkRecord: c.checkRecord, reads: []format.RecordKind{format.RecordUnlisted},

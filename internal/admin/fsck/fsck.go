@@ -20,8 +20,9 @@ import (
 // lose no data. After an error, the report contains the findings so far.
 //
 // The order of the steps matters. Missing back-references, which mark objects as in use, are added
-// before anything is removed. Missing directory entries are added before records are compared with
-// their directories. All records are read before any content is declared unreferenced.
+// before anything is removed. The storage driver's directories get their missing entries before any
+// file's record is compared with its directory. All records are read before any chunk is declared
+// unreferenced.
 func Fsck(ctx context.Context, s *backend.Storage, opt Options) (*Report, error) {
 	r, err := newRun(ctx, s, "fsck", opt)
 	if err != nil {
@@ -59,8 +60,8 @@ func Fsck(ctx context.Context, s *backend.Storage, opt Options) (*Report, error)
 	return r.runSteps(ctx, append(steps, r.evictedStep()))
 }
 
-// smallKinds lists all kinds of records except content chunks. The order matters, because the step
-// "records" of Fsck uses only the first three kinds.
+// smallKinds lists all kinds of records except content chunks. Do not reorder it, because the step
+// "records" of Fsck selects its kinds as smallKinds[:3].
 var smallKinds = []format.RecordKind{
 	format.RecordFile, format.RecordUnlisted, format.RecordOwner,
 	format.RecordDir, format.RecordList, format.RecordTrash, format.RecordCursor, format.RecordBallot,
@@ -83,7 +84,8 @@ func (r *run) checkChunk(ctx context.Context, s *check.Copies) ([]check.Finding,
 	return []check.Finding{*f}, err
 }
 
-// checkDirectories checks all directories in the order of their paths.
+// checkDirectories checks all directories of the Distribution storage driver, in the order of their
+// paths.
 func (r *run) checkDirectories(ctx context.Context) error { return r.checkDirectory(ctx, "/") }
 
 func (r *run) checkDirectory(ctx context.Context, p string) error {

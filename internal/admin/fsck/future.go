@@ -10,11 +10,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/check"
 )
 
-// RewriteFuture rewrites the records that have future timestamps in all groups, to recover from a
-// clock that was ahead. No registry may be running. If a run is interrupted, the next run completes
-// the work.
+// RewriteFuture recovers from a clock that was ahead: in every group, it rewrites the records whose
+// timestamps are in the future. No registry may be running. If a run is interrupted, the next run
+// completes the work.
 func RewriteFuture(ctx context.Context, s *backend.Storage, opt Options) (*Report, error) {
-	opt.Offline, opt.State = true, "" // the rewriter keeps its state in the storage
+	// No checkpoint file is needed, because the rewriter keeps its progress in the storage.
+	opt.Offline, opt.State = true, ""
 	r, err := newRun(ctx, s, "fsck --rewrite-future", opt)
 	if err != nil {
 		return nil, err

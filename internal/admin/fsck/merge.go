@@ -24,9 +24,9 @@ type MergeReport struct {
 	Report
 	Moved     int64    `json:"moved"`
 	Bytes     int64    `json:"moved_bytes"`
-	Misplaced int64    `json:"misplaced"`         // misplaced records found
+	Misplaced int64    `json:"misplaced"`         // records found on a node that does not own their key
 	Others    int64    `json:"of_others"`         // misplaced records of other namespaces, not moved
-	Removed   int      `json:"emptied_removed"`   // empty records that were removed because they have been empty for hours
+	Removed   int      `json:"emptied_removed"`   // records that were removed after being empty for hours
 	Gone      []string `json:"gone,omitempty"`    // nodes that now count as permanently removed
 	Leaving   []string `json:"leaving,omitempty"` // nodes without records, which can be stopped
 }
@@ -127,7 +127,9 @@ func (m *merger) releaseNode(ctx context.Context, p kv.Placer, remote string) er
 		if len(late) == 0 || pass == maxPasses || !m.opt.AllNamespaces && m.others.Load() > 0 {
 			break
 		}
-		for _, h := range late { // move records from requests that were still in flight
+		// The node has received more records from requests that were still in flight during the
+		// move, so move those too.
+		for _, h := range late {
 			if err := m.mergeGroup(ctx, p, h.Group); err != nil {
 				return fmt.Errorf("group %d: %w", h.Group, err)
 			}
@@ -181,9 +183,9 @@ func (m *merger) updateNodes(ctx context.Context, p kv.Placer, g uint32) error {
 }
 
 // maxPasses limits how many times a group is scanned for misplaced records, which are records on a
-// node that does not own their key. Another pass is needed if registries with an outdated routing
-// table wrote to the wrong nodes during the scan, or if records could not be moved because clients
-// kept writing them.
+// node that does not own their key. The scan must be repeated if registries with an outdated
+// routing table wrote to the wrong nodes meanwhile, or if records could not be moved because
+// clients kept writing them.
 const maxPasses = 3
 
 func (m *merger) mergeGroup(ctx context.Context, p kv.Placer, g uint32) error {
@@ -195,7 +197,7 @@ func (m *merger) mergeGroup(ctx context.Context, p kv.Placer, g uint32) error {
 		return err
 	}
 	if len(p.Nodes(g)) < 2 && p.CheckBalanced(ctx, g) == nil {
-		return nil // nothing can be misplaced
+		return nil // With fewer than two nodes, no record can be on the wrong one.
 	}
 	for n := range maxPasses {
 		last := n == maxPasses-1
@@ -257,8 +259,8 @@ const maxMisplaced = 20_000
 var errBatchFull = errors.New("batch is full")
 
 // moveMisplaced moves each record of group g that is on the wrong node to the node that owns its
-// key. Its first result describes the records that could not be moved. If last is true, no further
-// pass follows, so each of these records is also reported as a finding.
+// key. Its first result describes the records that could not be moved. If last is true, the caller
+// will not try again, so each of these records is also reported as a finding.
 func (m *merger) moveMisplaced(ctx context.Context, p kv.Placer, g uint32, last bool) (left, err error) {
 	failed := make(map[string]bool)
 	for {
@@ -316,7 +318,9 @@ func (m *merger) moveMisplaced(ctx context.Context, p kv.Placer, g uint32, last 
 			return left, err
 		}
 		if !more {
-			if !last { // subtract the failed records, because the next pass counts them again
+			if !last {
+				// Subtract the records that could not be moved, because the caller's next attempt
+				// finds and counts them again.
 				m.misplaced.Add(-int64(len(failed)))
 				m.countProblem("misplaced record", -len(failed))
 			}

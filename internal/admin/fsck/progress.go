@@ -52,14 +52,14 @@ func (r *run) showProgress(now bool) {
 // work estimates how long a run will take. Its unit is the time to read one record.
 type work struct {
 	all       float64 // the total work; 0 if unknown
-	from, now float64 // from: the work before the current phase; now: the work of that phase
+	from, now float64 // the work of all earlier phases, and of the current phase
 
 	begun time.Time // when this process began; it may be resuming an earlier run
 	first float64   // the work that was already done when this process began
 }
 
-// begin notes that a new phase of the run starts. The parameter "from" is the estimated work of all
-// earlier phases, and the parameter "now" is the estimated work of the new phase.
+// begin notes that a new phase of the run starts. from is the estimated work of all earlier phases,
+// and now is the estimated work of the new phase.
 func (w *work) begin(from, now float64) {
 	w.from, w.now = from, now
 	if w.begun.IsZero() {

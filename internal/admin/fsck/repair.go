@@ -52,14 +52,14 @@ type Options struct {
 	// AcceptLoss makes Scrub discard data of which no group has a readable copy. Scrub does so only
 	// if every node is reachable.
 	AcceptLoss bool
-	// Parallel is the number of concurrent checks; default 4. Each uses the memory of up to two
-	// chunks.
+	// Parallel is the number of concurrent checks; default 4. Each check holds up to two chunks in
+	// memory.
 	Parallel int
 	// Rate is the maximum read rate in bytes per second; 0: unlimited.
 	Rate int64
-	// Rename gives RewriteFuture the new name for a list whose name contains a time in the future,
-	// such as a list of the garbage collection checks that are due at that time. If Rename is nil,
-	// lists keep their names.
+	// Rename returns the new name for a list whose name contains a time in the future.
+	// RewriteFuture needs it because garbage collection names its lists of pending work after the
+	// time at which that work is due. If Rename is nil, lists keep their names.
 	Rename func(list string) string
 	// State is the path of a checkpoint file for resuming an interrupted run, or "" for none.
 	State string

@@ -14,7 +14,9 @@ import (
 // group, and restores missing and damaged replicas. After an error, the report contains the
 // findings so far.
 func Scrub(ctx context.Context, s *backend.Storage, opt Options) (*Report, error) {
-	opt.Offline = true // the age of a copy does not matter
+	// Scrub repairs a replica regardless of how recently it was written, so it needs no grace
+	// period.
+	opt.Offline = true
 	r, err := newRun(ctx, s, "scrub", opt)
 	if err != nil {
 		return nil, err

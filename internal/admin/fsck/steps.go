@@ -32,8 +32,9 @@ type step struct {
 	// readsContent is true if checkRecord reads not only each record, but also the content, such as
 	// a blob, that the record stands for.
 	readsContent bool
-	// walk performs the whole step, for steps that find their own items to check. After an
-	// interruption, it must resume from the position that is saved in state.Path.
+	// walk performs the whole step. It is for steps that traverse the data in their own order, such
+	// as a directory tree. After an interruption, it must resume from the position that is saved in
+	// state.Path.
 	walk func(ctx context.Context) error
 	// before, if not nil, is called before the step starts, and again when an interrupted step
 	// resumes.
@@ -156,16 +157,17 @@ func (r *run) runSlices(ctx context.Context, s step) error {
 }
 
 // eachConcurrently calls f for each record in the list. Options.Parallel is the number of slots for
-// concurrent calls. Small records whose kind is in prefetchKinds are read in batches, and each
-// batch takes one slot. Any other small record takes an eighth of a slot, because its check mostly
-// waits for the network, unless readsContent is true. All remaining records take a full slot.
+// concurrent work. Small records whose kind is in prefetchKinds are read in batches, and each batch
+// takes one slot. Any other small record takes an eighth of a slot, because its check mostly waits
+// for the network. A large record takes a full slot. So does a small record outside a batch if
+// readsContent is true, because f then also reads the content that the record refers to.
 func (r *run) eachConcurrently(ctx context.Context, list []*check.Copies, prefetchKinds []format.RecordKind, readsContent bool, f func(ctx context.Context, s *check.Copies) error) error {
 	const large = 8
 	slots := semaphore.NewWeighted(int64(r.opt.Parallel) * large)
 	g, gctx := errgroup.WithContext(ctx)
 	start := func(weight int64, do func() error) bool {
 		if slots.Acquire(gctx, weight) != nil {
-			return false // Wait returns the error
+			return false // The context has ended, which is reported after the loop.
 		}
 		g.Go(func() error {
 			defer slots.Release(weight)

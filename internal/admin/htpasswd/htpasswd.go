@@ -37,7 +37,8 @@ var (
 // userName matches a valid name for a new user. It excludes the characters that have a special
 // meaning in access rules or in an htpasswd file.
 //
-// The length is checked separately, because a counted repetition of \pL takes megabytes.
+// CheckName checks the length separately, because a pattern with a repetition count, such as
+// \pL{1,64}, compiles to megabytes.
 var userName = regexp.MustCompile(`^[\pL\pN][\pL\pN._@+-]*$`)
 
 // CheckName returns an error unless a new user can have this name.

@@ -34,7 +34,8 @@ func verifyChecksum(stored []string, h hash.Hash) (verified bool, warnings []str
 		case strings.HasPrefix(s, payloadPrefix) && len(s) == len(computed):
 			wrong = append(wrong, s)
 		case strings.HasPrefix(s, "tarsum"):
-			// Skip tarsums, because they do not cover all parts of the archive.
+			// Skip a tarsum, which is an old Docker checksum over the files in a layer, because it
+			// does not cover all parts of the archive.
 			warnings = append(warnings, "its tarsum was not checked")
 		default:
 			warnings = append(warnings, fmt.Sprintf("a checksum with an unknown algorithm was not checked: %.100q", s))

@@ -29,7 +29,8 @@ const (
 	defaultArchitecture = "amd64"
 )
 
-// notInConfig lists the keys of an old image that do not belong in a configuration.
+// notInConfig lists the keys in an old image's json file that are not copied to the new image's
+// configuration.
 var notInConfig = []string{"id", "parent", "Size", "parent_id", "layer_id", "throwaway"}
 
 // history is a build step of an image.
@@ -47,7 +48,8 @@ type rootFS struct {
 	DiffIDs []digest.Digest `json:"diff_ids"`
 }
 
-// step returns the history entry for an old image.
+// step returns the entry that an image of the old registry contributes to the history in the new
+// configuration. empty is true if the image's layer has no files.
 func step(img *v1.Image, empty bool) history {
 	var v struct {
 		Created         json.RawMessage `json:"created"`

@@ -24,7 +24,8 @@ import (
 type Options struct {
 	Format  Format       // default Docker
 	Library LibraryNames // default LibraryBoth
-	// Rename maps namespace/name in the old registry to a repository.
+	// Rename maps a repository of the old registry, as namespace/name, to its name in this
+	// registry.
 	Rename map[string]string
 	// Overwrite allows the import to replace tags that clients have pushed to the target.
 	Overwrite bool
@@ -110,7 +111,7 @@ func (im *Importer) Run(ctx context.Context, p *Plan) (*Report, error) {
 			return nil
 		})
 	}
-	_ = g.Wait() // errors are in the report
+	_ = g.Wait() // runTag records each error in the report.
 	r.Layers = LayerCount{Known: r.Layers.Known, Read: im.progress.bytesDone.Load(), Written: im.progress.written.Load()}
 	var damage *v1.DamageError
 	for _, l := range p.layers {
@@ -122,7 +123,7 @@ func (im *Importer) Run(ctx context.Context, p *Plan) (*Report, error) {
 		default:
 			r.Layers.Remaining += max(l.source.Size, 0)
 			if l.fail == nil && ctx.Err() == nil {
-				// No conversion of this layer was attempted, because another part of its image had
+				// No conversion of this layer was attempted, because another layer of its image had
 				// already failed. Count its bytes as skipped in the progress.
 				im.progress.skipped.Add(max(l.source.Size, 0))
 			}

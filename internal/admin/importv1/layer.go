@@ -15,9 +15,9 @@ import (
 	"github.com/ulikunitz/xz"
 )
 
-// gzipLevel is for layers that were stored without gzip. Higher levels reduce the size of a typical
-// layer by up to 10%, but take up to three times as long, and compression limits the speed of an
-// import.
+// gzipLevel is the compression level for layers that were stored without gzip. Higher levels reduce
+// the size of a typical layer by up to 10%, but take up to three times as long, and compression
+// limits the speed of an import.
 const gzipLevel = gzip.BestSpeed
 
 // copyBuffer is the buffer size between the steps of a conversion, in bytes.
@@ -29,8 +29,9 @@ type contents struct {
 	diffID  digest.Digest // digest of the uncompressed tar
 	tarSize int64
 	entries int // number of entries in the tar
-	// files is the total size of the layer's files in bytes. most is the largest size that any
-	// image builder could have recorded for these files, which also counts the targets of links.
+	// files is the total size of the layer's files in bytes. most is the largest total that an
+	// image builder could have recorded for the same files. It is higher if the layer has links,
+	// because some builders counted those too; see sizeFits.
 	files, most int64
 }
 
@@ -111,8 +112,8 @@ func compressionOf(magic []byte) string {
 	return ""
 }
 
-// maxXZWindow bounds the memory for an xz stream. `xz -9` needs 64 MiB; old Docker versions used an
-// eighth of that.
+// maxXZWindow bounds the memory for an xz stream. `xz -9` needs 64 MiB, and the layers of old
+// Docker versions need only 8 MiB.
 const maxXZWindow = 64 << 20
 
 // checkXZ rejects an xz stream whose first block needs more memory than maxXZWindow.
@@ -120,7 +121,7 @@ func checkXZ(r *bufio.Reader) error {
 	// The stream header has 12 bytes. The block header that follows holds its own size, flags,
 	// optional sizes, and the filters. The LZMA2 filter has the ID 0x21 and one byte of properties.
 	head, _ := r.Peek(12 + 64)
-	if len(head) < 16 || head[13]&0x03 != 0 { // another filter comes first
+	if len(head) < 16 || head[13]&0x03 != 0 { // The header is truncated, or has several filters.
 		return errors.New("xz: the layer uses filters that are not supported")
 	}
 	at := 14

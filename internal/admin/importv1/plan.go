@@ -38,16 +38,16 @@ type layer struct {
 	inspectMu    sync.Mutex
 	inspected    bool
 	parent       string
-	declaredSize int64 // size that the builder recorded
+	declaredSize int64 // the Size in the image's json file
 	empty        bool  // the image's metadata declares the layer empty
 	source       sourceState
-	state        *blobState // the layer's blob; nil if the layer is not converted yet
+	state        *blobState // the blob from an earlier import; nil if the layer must be converted
 	err          error      // why the layer cannot be imported
 
 	convertOnce sync.Once
 	made        *blobState
 	fail        error
-	moved       int64 // bytes counted in Progress
+	moved       int64 // the bytes of this layer that Progress.BytesDone includes
 }
 
 // Plan determines the work for the selected tags, or for all tags if none is selected. It reads no

@@ -16,7 +16,7 @@ type blobState struct {
 	// Source holds the size and the checksums that the layer had in the old registry when it was
 	// converted. The blob can be reused as long as they have not changed.
 	Source sourceState `json:"source"`
-	// Empty layers have no blob.
+	// Empty is true if the layer has no files. Such a layer has no blob.
 	Empty    bool          `json:"empty,omitempty"`
 	Digest   digest.Digest `json:"digest,omitempty"`
 	Size     int64         `json:"size,omitempty"` // size of the blob in bytes

@@ -80,8 +80,8 @@ type component struct {
 
 // readPackages returns the packages in Grype's CycloneDX output. Before it parses the output as an
 // SBOM, it removes the components without a package URL, which describe files and the operating
-// system. The parser could reject these components: the files can exceed its size limit, and the
-// operating system can lack a name.
+// system. The SBOM parser could fail on these components, because the list of files can exceed its
+// size limit, and because the component for the operating system can lack a name.
 func readPackages(r *run, name string) ([]scan.Package, error) {
 	var list struct {
 		Format      string      `json:"bomFormat,omitempty"`

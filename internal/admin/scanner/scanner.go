@@ -63,12 +63,12 @@ var ErrNoRepositories = errors.New("this login may scan no repository; give it t
 
 const (
 	// listAge is how long the scanner works through one list of images before it requests a new
-	// list. A new list may begin with images that were just pushed, and that a pull rule blocks
-	// until they are scanned.
+	// list. The time is short because the new list may begin with images that were just pushed, and
+	// a pull rule may block these images until they are scanned.
 	listAge = 30 * time.Second
-	// maxIdleLists limits how many empty lists of images Run accepts in a row while the registry is
-	// still building its search index. Before each response, the registry waits up to 10 seconds
-	// for the index.
+	// maxIdleLists limits how many times in a row Run accepts an empty list of images while the
+	// registry is still building its search index, from which it computes that list. Before each
+	// response, the registry waits up to 10 seconds for the search index.
 	maxIdleLists = 90
 )
 

@@ -52,7 +52,7 @@ type run struct {
 	// temp is the tool's working directory and its TMPDIR. The scanner removes the directory,
 	// because a tool that is killed cannot delete its own temporary files.
 	temp      string
-	maxOutput int64 // the limit for the files in output and the log together, in bytes
+	maxOutput int64 // limits the files in output plus the tool's standard error, in bytes
 }
 
 func (r *run) file(name string) string { return filepath.Join(r.output, name) }
@@ -130,7 +130,7 @@ func environment() []string {
 }
 
 func (r *run) outputSize() (bytes int64) {
-	entries, _ := os.ReadDir(r.output) // Reading the output later reports an error.
+	entries, _ := os.ReadDir(r.output) // If this fails, decode reports the failure later.
 	for _, e := range entries {
 		if info, err := e.Info(); err == nil {
 			bytes += info.Size()

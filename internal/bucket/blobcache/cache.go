@@ -51,18 +51,20 @@ type Cache struct {
 	limit    int64
 	requests *semaphore.Weighted
 	fetches  sync.WaitGroup
-	streams  *semaphore.Weighted // limits the streams that read ahead
-	partSize int64               // the size of a stream's ranges, which tests lower
+	streams  *semaphore.Weighted // limits the uncached reads that buffer ahead in memory
+	partSize int64               // the size of a stream's ranged requests; tests lower it
 	maxFiles int
 
 	mu      sync.Mutex
 	entries map[digest.Digest]*entry
-	idle    list.List // the complete entries without readers, least recently used first
+	idle    list.List // the downloaded entries without readers, least recently used first
 	bytes   int64     // the total size of the files, including those that are still growing
 	// idleBytes is the total size of the entries in the list idle.
 	idleBytes int64
-	promised  int64      // the total size of the entries still awaiting their first block
-	removed   []*os.File // the files that unlock must delete
+	// promised is the total size of the entries whose download has started, but whose first block
+	// has not arrived. They are not counted in bytes yet; see admit.
+	promised int64
+	removed  []*os.File // the files of removed entries, which the method unlock deletes
 }
 
 // New returns a cache that keeps at most limit bytes in a directory, and deletes the directory's

@@ -39,7 +39,7 @@ type entry struct {
 	mu       sync.Mutex
 	arrived  []bool   // whether each block has been written to the file
 	sums     []uint32 // the CRC of each block that has arrived
-	hashed   int      // the number of leading blocks that may be served
+	hashed   int      // the number of leading blocks that were hashed, and so may be served
 	err      error
 	progress chan struct{} // closed when one of the fields above changes
 }

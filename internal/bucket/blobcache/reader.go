@@ -21,13 +21,13 @@ type Reader struct {
 
 	offset, end int64
 	buffer      *[blockSize]byte
-	rest        []byte // the bytes at offset that have been read from the entry or the body
+	rest        []byte // the bytes at offset that were fetched, but not yet returned
 	err         error
 
 	entry *entry // nil if the reader bypasses the cache
 
 	body     io.ReadCloser
-	verifier digest.Verifier // set if the body is the whole blob
+	verifier digest.Verifier // set if the whole blob is read directly from the bucket
 }
 
 // Read implements io.Reader.
@@ -106,7 +106,9 @@ func (r *Reader) readBody(served []uint32) (_ []byte, err error) {
 		if r.whole {
 			r.verifier = r.digest.Verifier()
 			r.body, err = r.cache.openStream(r.ctx, r.source, r.size)
-		} else { // Clients often close a range early, so reading ahead would waste traffic.
+		} else {
+			// Request a partial range without reading ahead. Clients often stop before the end of a
+			// range, so reading ahead would waste traffic.
 			r.body, err = r.source.Open(r.ctx, r.offset, r.end-r.offset)
 		}
 		if err != nil {

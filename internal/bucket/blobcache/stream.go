@@ -5,8 +5,8 @@ import (
 	"io"
 )
 
-// Each stream buffers parallelRanges parts of defaultPartSize bytes, so maxStreams streams need at
-// most 96 MiB.
+// A stream reads a blob that bypasses the cache. It buffers parallelRanges ranges of
+// defaultPartSize bytes, so maxStreams streams need at most 96 MiB.
 const (
 	defaultPartSize = 4 << 20
 	maxStreams      = 3
@@ -23,7 +23,7 @@ type stream struct {
 	parts           []*part // the part that is being read, and its successors
 }
 
-// part is one range of a stream. Its other fields are valid once done is closed.
+// part is one ranged request of a stream. The fields other than done are valid once done is closed.
 type part struct {
 	done         chan struct{}
 	buffer, rest []byte

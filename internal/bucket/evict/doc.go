@@ -1,10 +1,15 @@
 // Package evict keeps the least recently used blobs only in the bucket, and reads them from there.
 //
 // If Options.Local is set, the process that runs the backup evicts a blob by replacing its record
-// with a record that names an object in the bucket (evictor.go). The evictor first reads the blob's
-// record, and then checks that no sweep (a cleanup of the bucket) has marked the object for
-// deletion. A sweep first marks objects, and then reads the records. Either the sweep sees the
-// record and keeps the object, or the evictor sees the mark. A daily survey (survey.go) compares
-// the records of evicted blobs with a listing of the bucket. If Options.Local is 0, evicted blobs
-// are copied back to the disk (reload.go). Every process reads evicted blobs through Objects.
+// with a record that names an object in the bucket (evictor.go). If Options.Local is 0, evicted
+// blobs are copied back to the disk (reload.go). Every process reads evicted blobs through Objects.
+//
+// A sweep, the daily cleanup of the bucket, must never delete an evicted blob's object. The evictor
+// first reads the blob's record, and then checks that no sweep has condemned the object, that is,
+// marked it for deletion. A sweep first marks objects, and then reads the records. Either the sweep
+// sees the record and keeps the object, or the evictor sees the mark.
+//
+// A survey (survey.go) is a daily comparison of the records of all evicted blobs with a listing of
+// the bucket. A round is one cycle of the backup, which writes a snapshot if the registry has
+// changed. Package bucket defines the other terms.
 package evict

@@ -18,11 +18,11 @@ import (
 )
 
 const (
-	// evictBatch is how many blobs are evicted after one check for objects that are marked for
-	// deletion.
+	// evictBatch is how many blobs are evicted together. The keys that are marked for deletion are
+	// read from the bucket once for each batch.
 	evictBatch = 64
-	// recentlyUsed is the period after a push or pull during which the evictor waits for a blob
-	// that is not backed up yet, because the next backup round will probably upload it.
+	// recentlyUsed is how long after a push or pull the evictor expects that a blob will soon be
+	// backed up. During that time, it waits for the backup instead of evicting another blob.
 	recentlyUsed = time.Minute
 	// The pause between the evictor's requests for a backup round doubles from minRoundPause to
 	// maxRoundPause.
@@ -37,14 +37,14 @@ type Options struct {
 	Local int64
 	// MaxResident is the size in bytes up to which a blob is never evicted.
 	MaxResident int64
-	// Shortage returns how many bytes eviction must free on the disk, even if the blobs are within
-	// the limit Local.
+	// Shortage returns how many bytes eviction must free because the disk is nearly full. These
+	// bytes are freed even if the blobs on the disk are within the limit Local.
 	Shortage func(context.Context) int64
 	// Free returns how many more bytes the disk can hold.
 	Free func() int64
-	// MayEvict returns an error if eviction must be postponed. Its argument begun is true if the
-	// registry has already recorded that it evicts blobs, and false if eviction is about to be
-	// enabled.
+	// MayEvict returns an error if eviction must be postponed, for example because a member of the
+	// cluster is too old to read evicted blobs. begun is false when the registry is about to enable
+	// eviction, and true once it has done so.
 	MayEvict func(begun bool) error
 	Now      func() time.Time
 }
@@ -82,7 +82,7 @@ type Evictor struct {
 	surveyed  time.Time // the start of this process's last successful survey
 	tooLarge  bool      // the last survey found that the evicted blobs do not fit on the disk
 	sweeps    layout.Sweeps
-	condemned map[string]bool // the keys that those sweeps have marked for deletion
+	condemned map[string]bool // the keys that the listed sweeps have marked for deletion
 }
 
 // New returns an Evictor. It does no I/O.
@@ -102,8 +102,8 @@ func (e *Evictor) WantsRound() bool {
 	}
 }
 
-// Pass checks the evicted blobs against the bucket if that survey is due, and then evicts as many
-// blobs as necessary.
+// Pass does the evictor's periodic work once. If a survey is due, it compares the evicted blobs
+// with the bucket. It then evicts as many blobs as necessary.
 func (e *Evictor) Pass(ctx context.Context) error {
 	s, err := state.Load(ctx, e.store)
 	if err == nil && !s.Value.Evicts && e.opt.Local > 0 {
@@ -187,9 +187,9 @@ func (e *Evictor) evictExcess(ctx context.Context, shortage int64) error {
 		case e.backup.IsPending(d):
 			excess -= size
 		case e.opt.Now().Sub(entry.Timestamp.Time()).Abs() < recentlyUsed:
-			// The blob was pushed or pulled a moment ago, so the next round will probably back it
-			// up. Do not wait for older blobs: if they are still not backed up, no backed-up
-			// manifest refers to them.
+			// The blob was pushed or pulled a moment ago, so the next backup round will probably
+			// upload it. Waiting for an older blob would be pointless: if it is still not backed
+			// up, no manifest in the backup refers to it.
 			excess -= size
 			needsRound = true
 		}

@@ -28,8 +28,9 @@ func Inspect(store *images.Store, b *layout.Bucket) Inspector {
 	return i
 }
 
-// Used implements images.Bucket. It ignores reads, because an export would otherwise make every
-// blob look recently pulled.
+// Used implements images.Bucket. It records a push as a use of the blob, but ignores a read.
+// Otherwise, an export would make every blob look recently pulled, which would distort the choice
+// of the blobs to evict.
 func (i Inspector) Used(d digest.Digest, size int64, pushed bool) {
 	if pushed {
 		i.Objects.Used(d, size, pushed)
@@ -42,7 +43,7 @@ func (i Inspector) Open(ctx context.Context, d digest.Digest, rec *format.Record
 }
 
 // List lists the bucket once. The returned function reports whether a blob had an object of the
-// given size that was not condemned. List fails if the bucket is not the registry's.
+// given size that was not marked for deletion. List fails if the bucket is not the registry's.
 func (i Inspector) List(ctx context.Context) (has func(d digest.Digest, size int64) bool, err error) {
 	if _, err := i.ownState(ctx); err != nil {
 		return nil, err
@@ -70,9 +71,9 @@ func (i Inspector) List(ctx context.Context) (has func(d digest.Digest, size int
 }
 
 // Quarantine handles a missing or damaged object, as a pull would: it points the blob's record to
-// another object with the same content, or quarantines the blob if there is none. The argument loss
-// is the error of the failed read. The result is true if the blob was quarantined, and false if
-// another object was found or the record has changed in the meantime.
+// another object with the same content, or quarantines the blob if there is none. loss is the error
+// of the failed read. The result is true if the blob was quarantined, and false if another object
+// was found or the record has changed in the meantime.
 func (i Inspector) Quarantine(ctx context.Context, d digest.Digest, rec *format.Record, loss error) (bool, error) {
 	i.loss.Lock()
 	defer i.loss.Unlock()

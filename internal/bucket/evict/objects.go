@@ -57,10 +57,10 @@ func (o *Objects) Open(ctx context.Context, d digest.Digest, rec *format.Record,
 	return o.cache.Open(ctx, d, rec.Size(), object{o, d, rec}, offset, length)
 }
 
-// Check returns nil only if the bucket is known to hold the objects of the evicted blobs. It
-// implements images.Bucket. The evicted blobs must have been compared with the bucket while the
-// registry was on its current branch, and no other registry may have written to or superseded that
-// branch.
+// Check implements images.Bucket. It returns nil only if the bucket is known to hold the objects of
+// the evicted blobs, which requires two conditions. First, the evicted blobs must have been
+// compared with the bucket since the registry started its current branch. Second, no other registry
+// may have written to that branch, or superseded it.
 //
 // The second condition detects a disk that was rolled back, whose records may name objects that
 // have since been deleted. The snapshots that were written after the disk's state was saved are
@@ -88,9 +88,10 @@ func (o *Objects) Check(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", images.ErrBucketUnavailable, err)
 	}
-	// Load the state again after the listing. The registry records the name of a snapshot before it
-	// writes the snapshot, so the new state includes every listed snapshot that this registry
-	// wrote.
+	// Load the state again, because the running backup may have written a snapshot since the first
+	// load, and that snapshot would look like another registry's. The backup stores each snapshot's
+	// name in the state before it writes the snapshot, so a state that is loaded after the listing
+	// names all listed snapshots of this registry.
 	s, err = state.Load(kv.AsOf(ctx, time.Now()), o.store)
 	if err != nil {
 		return err
@@ -186,8 +187,8 @@ func (o object) replaceOrQuarantine(ctx context.Context, damaged bool) (quaranti
 }
 
 // findReplacement returns the ID of another usable object with the blob's content, or "" if there
-// is none. If the argument damaged is true, findReplacement first confirms that this object is
-// damaged, and marks it for deletion.
+// is none. If damaged is true, findReplacement first confirms that this object is damaged, and
+// marks it for deletion.
 func (o object) findReplacement(ctx context.Context, damaged bool) (string, error) {
 	s, err := o.ownState(ctx)
 	if err != nil {
@@ -238,8 +239,9 @@ type suspect struct{ object }
 
 func (suspect) Failed(_ context.Context, cause error) error { return cause }
 
-// usableObject returns the ID of the newest object of a blob that has the right size and is not
-// condemned, or "" if there is none.
+// usableObject returns the ID of a blob's newest usable object, or "" if there is none. An object
+// is usable if it has the right size, and its key is not in condemned, the set of keys that are
+// marked for deletion.
 func usableObject(ctx context.Context, b *layout.Bucket, d digest.Digest, size int64, condemned map[string]bool) (id string, err error) {
 	objects, err := b.ObjectsOf(ctx, d)
 	var newest time.Time

@@ -18,7 +18,7 @@ func (o *Objects) PruneCache(ctx context.Context) {
 		for _, d := range o.cache.Digests() {
 			rec, err := o.store.BlobRecord(ctx, d)
 			if err != nil && !images.IsLost(err) {
-				break // The storage is unavailable, and the next pass tries again.
+				break // The storage is unavailable, so try again after pruneInterval.
 			}
 			if !rec.Exists() || rec.Evicted == nil {
 				o.cache.Remove(d)

@@ -11,9 +11,9 @@ import (
 )
 
 // LiftQuarantines makes quarantined blobs readable again if their objects have reappeared in the
-// bucket. The argument has is a function that reports whether a listing of the bucket contains a
-// blob with the given size in bytes. If any blob is quarantined, LiftQuarantines reads the records
-// of all blobs. It must not run during a Pass of the same Evictor.
+// bucket. The function has reports whether a listing of the bucket contains a blob with the given
+// size in bytes. If any blob is quarantined, LiftQuarantines reads the records of all blobs. It
+// must not run during a Pass of the same Evictor.
 func (e *Evictor) LiftQuarantines(ctx context.Context, has func(d digest.Digest, size int64) bool) error {
 	last, err := surveyRecord.Load(ctx, e.store)
 	if err != nil || last.Value.Lost == 0 {

@@ -9,7 +9,8 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// reloadBatch is how many blobs return to the disk between two updates of the counts.
+// reloadBatch is how many blobs are copied back to the disk between two updates of the stored
+// Counts, which the status shows.
 const reloadBatch = 64
 
 var errTooLarge = errors.New("the evicted layers do not fit on the disk; set bucket.local again, or enlarge the disk")

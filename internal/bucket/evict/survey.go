@@ -44,8 +44,9 @@ func (s *survey) add(rec *format.Record) {
 }
 
 // survey checks that each evicted blob has an object in the bucket, according to the function has.
-// It also corrects the list of the evictable blobs on the disk. Finally, it copies evicted blobs
-// back to the disk if eviction is off, or if they are too small to be evicted.
+// It also corrects the stored list of the large blobs that are on the disk (package resident), from
+// which the evictor chooses. Finally, it copies evicted blobs back to the disk if eviction is off,
+// or if they are too small to be evicted.
 func (e *Evictor) survey(ctx context.Context, branch string, has func(d digest.Digest, size int64) bool) error {
 	onDisk, err := resident.List(ctx, e.store)
 	if err != nil {

@@ -8,32 +8,32 @@ import (
 const (
 	// recentSnapshots is how many of the open branch's newest snapshots never expire.
 	recentSnapshots = 20
-	// recentOfOthers is how many snapshots outside the open branch are kept for a day: the newest
-	// ones, counted across all other branches together. Each restore that takes over the bucket
-	// starts a new branch. The number is high, so that a series of such restores does not expire
-	// the snapshot that an operator wants to try next.
+	// recentOfOthers is how many snapshots of superseded branches are protected from expiry for a
+	// day. The newest ones are chosen, across all such branches. Each restore that takes over the
+	// bucket starts a new branch. The number is high, so that an operator who tries several
+	// restores in a row does not lose the snapshot that is to be tried next.
 	recentOfOthers = 3 * recentSnapshots
 
 	day = 24 * time.Hour
 )
 
-// Expired returns the snapshots that can be deleted. The argument branch must be the only branch
-// that is not superseded. Its snapshots, and the snapshots of earlier branches that it continues
-// from, are thinned out as one history. Expired keeps:
+// Expired returns the snapshots that can be deleted. branch must be the only branch that is not
+// superseded. Its snapshots, and the snapshots of earlier branches that it continues from, are
+// thinned out as one history. Expired keeps:
 //
 //   - the most recent snapshots,
 //   - the last snapshot of each minute for an hour,
 //   - the first snapshot of each hour for a day, and
 //   - the first snapshot of each day for the duration keep.
 //
-// A snapshot has reached an age only if both its upload time and its sequence number, which counts
-// the registry's hours of running time, show that age.
+// A snapshot's age is measured in two ways: by its upload time, and by its sequence number, which
+// counts the registry's hours of running time. The smaller of the two ages applies.
 //
 // The remaining snapshots of each other branch are thinned out in the same way, except that the
 // branch's last complete snapshot and all of its later snapshots are kept.
 //
-// The argument synced names the last snapshot whose blobs have all been uploaded, and the argument
-// complete names the last such snapshot that also had no unreadable items. These two snapshots
+// synced names the last snapshot whose blobs have all been uploaded. complete names the last such
+// snapshot from which the registry also had to omit nothing as unreadable. These two snapshots
 // never expire. If complete is zero, no snapshot of another branch expires.
 func (h *History) Expired(branch string, keep time.Duration, synced, complete Name) (expired []Name) {
 	own := h.Of(branch)

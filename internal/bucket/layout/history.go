@@ -22,8 +22,9 @@ type head struct {
 	complete Name
 }
 
-// History lists the snapshots. It also reads the newest snapshot of each branch, unless that
-// snapshot is cached, or a later branch has continued from it.
+// History lists the snapshots. To learn how the branches are related, it also reads the newest
+// snapshot of each branch. It skips that read if the snapshot is cached, or if a later branch
+// already provides the information (see inheritedHead).
 func (b *Bucket) History(ctx context.Context) (*History, error) {
 	entries, err := b.Entries(ctx)
 	if err != nil {
@@ -54,11 +55,11 @@ func (b *Bucket) History(ctx context.Context) (*History, error) {
 	return h, nil
 }
 
-// inheritedHead describes the branch whose newest snapshot is name, without the request that
-// reading this snapshot would cost. It needs a branch in later that both continues from this branch
-// and supersedes it, and takes the ancestors from there. It returns nil if there is no such branch.
-// The result's Supersedes list is left empty, because the later branch's list already includes all
-// of its entries.
+// inheritedHead returns the head of the branch whose newest snapshot is name, without reading that
+// snapshot from the bucket. It searches later, the heads of newer branches, for a branch that both
+// continues from this branch and supersedes it, because such a branch lists this branch's ancestors
+// too. It returns nil if there is none. The result's Supersedes list is empty, because the newer
+// branch's list already includes all of its entries.
 func inheritedHead(later []*head, name Name) *head {
 	for _, l := range later {
 		i := slices.IndexFunc(l.Ancestors, name.leadsTo)
@@ -155,14 +156,14 @@ func (h *History) Abandoned(branch string) []Entry {
 	return slices.DeleteFunc(slices.Clone(h.Entries), func(e Entry) bool { return e.Branch == branch || chain.inherits(e.Name) })
 }
 
-// maxVanished limits how many branches that have no snapshots in the bucket are included in a new
-// branch's Supersedes list. Such branches are included at all because their registries may still
-// write: a registry may only be stopped, or its first snapshot may still be in flight.
+// maxVanished limits how many branches without any snapshot in the bucket a new branch lists as
+// superseded. Such branches must be listed because their registries may still write: a registry may
+// be stopped only temporarily, or its first snapshot may still be in flight.
 const maxVanished = 100
 
 // ToSupersede returns the branches that a registry must list as superseded when it takes over the
-// bucket, oldest first. The argument own adds branches that the registry knows from its own
-// records, and that the listing may not show.
+// bucket, oldest first. The result includes the branches in own, which the registry knows from its
+// own records, and which the listing may not show.
 func (h *History) ToSupersede(own ...string) []string {
 	var known []string
 	for _, branch := range h.Branches() {
@@ -201,8 +202,9 @@ func (h *History) WithTruncatedList() string {
 	return ""
 }
 
-// HourBegan returns the upload time, by the bucket's clock, of the first snapshot that has the same
-// Name.Hour as the newest snapshot. It returns the zero time if there are no snapshots.
+// HourBegan returns when the latest hour of running time began (see PerHour), according to the
+// bucket's clock. That is the upload time of the first snapshot whose Name.Hour equals that of the
+// newest snapshot. It returns the zero time if there are no snapshots.
 func (h *History) HourBegan() time.Time {
 	for _, e := range h.Entries {
 		if e.Hour() == h.LastSequence()/PerHour {
@@ -220,10 +222,10 @@ func (h *History) LastSequence() uint64 {
 	return h.Entries[len(h.Entries)-1].Sequence
 }
 
-// EachLine reads the given snapshots, and calls f for each line of their parts. It skips the parts
-// whose keys are in seen, and adds the keys of all other parts to seen. It returns the parts of
-// each snapshot, and ignores snapshots that no longer exist. If f is nil, it does not read the
-// parts. Calls of f are concurrent.
+// EachLine calls f concurrently for each catalog entry in the given snapshots, and returns the
+// parts (the objects that hold these entries) of each snapshot. Snapshots share parts, so it skips
+// the parts whose keys are in seen, and adds the keys of all other parts to seen. It ignores
+// snapshots that no longer exist. If f is nil, it does not read the parts.
 func (b *Bucket) EachLine(ctx context.Context, entries []Entry, seen map[string]bool, f func(part string, l *Line)) (map[Name][]Part, error) {
 	parts := make(map[Name][]Part)
 	for _, e := range entries {

@@ -7,6 +7,10 @@
 //	snapshots/BRANCH/SEQUENCE-RANDOM-ID   the parts that make up the registry at one time
 //	sweeps/SEQUENCE-RANDOM-ID.jsonl.zst   the keys of objects that may be deleted at any moment
 //
+// The catalog describes the registry's contents other than blobs, with one line of JSON for each
+// manifest, tag, or token. It is split into objects called parts, which snapshots share. A sweep is
+// a cleanup of the bucket. Package bucket explains the protocol, and its other terms.
+//
 // No key is used for a second object, so a delayed DELETE cannot remove newer content. Readers
 // ignore unknown keys, fields, and lines. Data that must not be ignored needs a new Version.
 package layout
@@ -170,8 +174,8 @@ func (b *Bucket) CheckEmpty(ctx context.Context) error {
 // million parts.
 const maxJSON = 64 << 20
 
-// readJSON decodes an object into v, and checks its format version. The argument version must point
-// to the version field of v.
+// readJSON decodes an object into v, and checks its format version. version must point to the
+// version field of v.
 func (b *Bucket) readJSON(ctx context.Context, key string, v any, version *int) error {
 	content, err := s3.Read(ctx, b, key, maxJSON)
 	if err != nil {

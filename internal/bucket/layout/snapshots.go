@@ -97,16 +97,18 @@ type Snapshot struct {
 	// Time is when the writer finished reading the registry, according to the writer's clock.
 	Time time.Time `json:"time"`
 	Lineage
-	// Complete is the newest earlier snapshot in this snapshot's history whose blobs had all been
-	// uploaded when this snapshot was written.
+	// Complete names an earlier snapshot that can be restored in full. It is the newest snapshot in
+	// this snapshot's history that had no Problems, and whose blobs had all been uploaded when this
+	// snapshot was written.
 	Complete  Name `json:"complete,omitzero"`
 	Manifests int  `json:"manifests"`
 	Tags      int  `json:"tags"`
-	// Problems counts the items that the registry could not read, and that may be missing here.
+	// Problems counts the manifests, tags, and other data that the registry could not read, and
+	// that may therefore be missing from the snapshot.
 	Problems int `json:"problems,omitempty"`
-	// Kinds lists the types of data besides images that the snapshot covers, such as "tokens", even
-	// if a type has no entries. Package kinds defines the names. Kinds is nil in snapshots that
-	// were written by older versions of the program.
+	// Kinds lists the types of data other than images that the snapshot covers, such as "tokens". A
+	// type is listed even if it has no entries. Package kinds defines the names. Kinds is nil in
+	// snapshots that were written by older versions of the program.
 	Kinds []string `json:"kinds,omitempty"`
 	Parts []Part   `json:"parts"`
 }

@@ -68,8 +68,8 @@ func (b *Bucket) readSweeps(ctx context.Context, sweeps Sweeps) (map[string]bool
 }
 
 // Condemn marks keys for deletion by writing a list of them, called a sweep object, to the bucket.
-// The argument earlier holds the existing sweep objects, which the caller may delete afterwards.
-// The new object's key sorts after their keys. Listings proceed in key order, so a concurrent
+// earlier holds the existing sweep objects, which the caller may delete afterwards. Condemn gives
+// the new object a key that sorts after theirs. S3 lists objects in key order, so a concurrent
 // listing that misses a deleted sweep object is certain to see the new one.
 func (b *Bucket) Condemn(ctx context.Context, earlier Sweeps, keys []string) error {
 	var sequence uint64

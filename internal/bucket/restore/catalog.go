@@ -144,8 +144,8 @@ func (s *Source) readPart(ctx context.Context, key string, f func(*layout.Line) 
 	if err == nil {
 		s.rememberMixed(key, facts)
 	}
-	// Do not record this part as damaged if the read was canceled. When another part is damaged,
-	// this read is canceled and fails with the other part's error.
+	// Do not record this part as damaged if its read was canceled. Parts are read concurrently, and
+	// damage in another part cancels this read, which then fails with the other part's error.
 	if isUnreadable(err) && ctx.Err() == nil {
 		s.mu.Lock()
 		defer s.mu.Unlock()

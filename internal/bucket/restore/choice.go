@@ -14,10 +14,10 @@ import (
 
 // Choice selects a snapshot. The zero value selects the newest snapshot of the only open branch.
 type Choice struct {
-	// Snapshot is the name of a snapshot, or a branch.
+	// Snapshot is the name of a snapshot, or the name of a branch to select its newest snapshot.
 	Snapshot string
-	// At, unless it is zero, excludes the snapshots that were taken after that time. Without
-	// Snapshot, it also selects the branch that was open at that time.
+	// At, unless it is zero, excludes the snapshots that were taken after that time. If Snapshot is
+	// empty, At also selects the branch that was open at that time.
 	At time.Time
 }
 

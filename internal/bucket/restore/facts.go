@@ -25,8 +25,8 @@ type factReader struct {
 	snapshots map[layout.Name]*layout.Snapshot // the snapshots that were read; nil if unreadable
 }
 
-// holder is the snapshot that holds the data of one kind, such as the tokens, together with the
-// snapshot's name. It can differ from the snapshot whose images are restored.
+// holder is the snapshot from which one kind of facts, such as the tokens, is read, together with
+// its name. It can differ from the snapshot whose images are restored; see factReader.find.
 type holder struct {
 	layout.Name
 	*layout.Snapshot
@@ -77,8 +77,8 @@ func (r *factReader) readSnapshot(ctx context.Context, name layout.Name) (*layou
 	return snapshot, nil
 }
 
-// each calls f for each line of the kind k, such as each token, in the snapshot h. It skips damaged
-// parts of the snapshot, and reports whether all parts were intact. Calls of f are concurrent.
+// each calls f concurrently for each fact of the kind k, such as each token, in the snapshot h. It
+// skips damaged parts of the snapshot, and reports whether all parts were intact.
 func (r *factReader) each(ctx context.Context, h *holder, k *kinds.Kind, f func(context.Context, *layout.Line) error) (intact bool, err error) {
 	isMixed := h.Kinds == nil
 	parts := slices.DeleteFunc(slices.Clone(h.Parts), func(p layout.Part) bool { return !isMixed && p.Kind != k.Name })
@@ -134,10 +134,10 @@ func (s *Source) rememberMixed(key string, facts []*layout.Line) {
 	s.mixed[key] = facts
 }
 
-// PrepareImport builds the state file that the method File returns. The file holds the tag
-// histories, the blocked images, and the tokens. The blocks and tokens come from the newest
-// snapshot of the chosen branch. They do not come from a later branch, because the registry of that
-// branch may have been restored without its tokens.
+// PrepareImport builds the _registry.jsonl file that an import then reads through the method File.
+// The file holds the tag histories, the list of blocked images, and the tokens. The last two come
+// from the newest snapshot of the chosen branch. They do not come from a later branch, because the
+// registry of that branch may have been restored without its tokens.
 func (s *Source) PrepareImport(ctx context.Context) error {
 	start := s.spool.size
 	if _, err := s.spool.appendLine(statefile.Header(s.Time)); err != nil {

@@ -59,9 +59,10 @@ func newLoader(source *Source, store *images.Store, opt loadOptions) *loader {
 		source: source, records: store.NewLoader(), opt: opt, slots: semaphore.NewWeighted(int64(opt.Jobs)),
 		purged: make(map[string]bool), report: importer.Report{Repositories: []importer.RepositoryReport{}},
 	}
-	// Make the Copier copy content even if the store marks it as purged. An interrupted earlier run
-	// may already have loaded the snapshot's purge markers, but not all of them apply to the
-	// restored images. The loader itself decides which content to leave out as purged.
+	// Make the Copier copy content even if the store has a purge marker for it, which normally
+	// keeps erased content from returning. An interrupted earlier run may already have loaded
+	// markers, and a marker can be outdated (see readPurges). The loader therefore decides by
+	// itself, from l.purged, which content to leave out.
 	copying := transfer.Options{By: importer.Actor, Jobs: opt.Jobs, Rate: opt.Rate, Purged: transfer.CopyPurged}
 	l.copier = transfer.NewCopier(importer.Content(source), store, copying)
 	l.facts = factReader{Source: source, newest: source.newest(), report: l.problem}
@@ -79,7 +80,7 @@ func (l *loader) Progress() transfer.Progress {
 }
 
 // run loads the snapshot. It fails if the store or the bucket is unavailable, and another run then
-// completes the load. The report lists the items that were left out.
+// completes the load. The report lists the data that was left out.
 func (l *loader) run(ctx context.Context) (_ *importer.Report, err error) {
 	defer func() {
 		l.report.Complete = err == nil
@@ -317,8 +318,9 @@ func (r *repositoryLoad) loadTags(ctx context.Context) error {
 		case len(line.Deleted) > 0 && line.Deleted[0].Digest == "":
 			err = r.target.AddTag(ctx, t.name, line.Deleted, line.TagTimes, isLoaded)
 		case pins[t.name] != "":
-			// The tag is deleted, but is still pinned to a digest. Add its name to the tag list,
-			// because the next backup finds pins only through that list.
+			// The tag is deleted, but it is immutable, so the registry still remembers its digest.
+			// Add the tag's name to the repository's list of tags, because the next backup finds
+			// such digests only through that list.
 			err = r.records.AddDeletedTagName(ctx, r.name, t.name)
 		}
 		if err != nil {

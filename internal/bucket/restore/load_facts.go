@@ -26,9 +26,9 @@ func (s *Source) newest() layout.Name {
 	return cmp.Or(s.history.Newest(), s.newestOf(s.Snapshot.Branch))
 }
 
-// checkNewest reports a problem if the newest snapshot is unreadable. A restore takes the purge
-// markers, the blocked images, and the tokens from the newest snapshot, and must otherwise use an
-// older snapshot, in which they may be outdated.
+// checkNewest reports a problem if the newest snapshot is unreadable. Every restore takes the purge
+// markers, the list of blocked images, and the tokens from the newest snapshot. If that snapshot is
+// unreadable, they come from an older one, and may be outdated.
 func (l *loader) checkNewest(ctx context.Context) error {
 	snapshot, err := l.facts.readSnapshot(ctx, l.facts.newest)
 	if err == nil && snapshot == nil {
@@ -44,9 +44,10 @@ func (s *Source) follows(other layout.Name) bool {
 	return other != s.Snapshot && slices.ContainsFunc(s.history.Chain(s.Snapshot), func(e layout.Entry) bool { return e.Name == other })
 }
 
-// readPurges reads the snapshot's purge markers, which name the content that was permanently erased
-// and must not be restored, into l.purged. It ignores markers that come from an earlier snapshot
-// than the restored one, because the content may have been pushed again on purpose since then.
+// readPurges fills l.purged from the backup's purge markers, which name content that was
+// permanently erased and must not be restored. The markers normally come from the newest snapshot.
+// If they are found only in a snapshot that precedes the restored one, readPurges ignores them,
+// because the content may have been pushed again on purpose since then.
 func (l *loader) readPurges(ctx context.Context) error {
 	h, err := l.facts.find(ctx, kinds.Purges)
 	if err != nil || h == nil || l.source.follows(h.Name) {
@@ -76,8 +77,8 @@ func (l *loader) loadFacts(ctx context.Context) error {
 	var lacking []string
 	knowsPulls := false
 	for _, k := range kinds.Facts() {
-		// Flush the pending writes first, because loading a kind may read the images and the kinds
-		// that were loaded before it.
+		// Flush the pending writes first, because loading one kind of facts may need to read the
+		// images, or the facts that were loaded earlier.
 		if err := l.records.Flush(ctx); err != nil {
 			return err
 		}
@@ -146,7 +147,7 @@ func (l *loader) markAllPulled(ctx context.Context) error {
 	for name, r := range l.source.repositories {
 		for _, m := range r.manifests {
 			if images.CheckRepository(name) != nil || images.CheckDigest(m.digest) != nil {
-				continue // The manifest was refused.
+				continue // The load has refused this manifest for its invalid name or digest.
 			}
 			if err := l.records.AddPull(ctx, name, m.digest, now); err != nil {
 				return err

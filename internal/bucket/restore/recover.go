@@ -89,8 +89,8 @@ func (r *Restore) needsOperator(cause error) error {
 }
 
 // leaveAll returns a selector that restores every blob as an evicted blob, instead of copying it to
-// the disk. The exceptions are blobs whose objects have the wrong size, or are in condemned, the
-// set of keys that are marked for deletion.
+// the disk. The selector does not choose a blob whose object has the wrong size, or whose object's
+// key is in condemned, the set of keys that are marked for deletion.
 func (s *Source) leaveAll(condemned map[string]bool) selector {
 	return func(d digest.Digest, size int64) *format.Evicted {
 		e := s.evicted(d, size, 0)
@@ -141,8 +141,8 @@ func (r *Restore) checkIntact(ctx context.Context, source *Source) error {
 	return err
 }
 
-// checkLoaded fails if the load has refused anything that the snapshot provides. It ignores the
-// problems in source.Skipped, which were known before the load began.
+// checkLoaded fails if any manifest, tag, or other data in the snapshot could not be loaded. It
+// ignores the problems in source.Skipped, which were known before the load began.
 func (r *Restore) checkLoaded(source *Source, report *Report) error {
 	refused := report.ProblemCount - len(source.Skipped)
 	if refused <= 0 {

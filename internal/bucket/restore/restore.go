@@ -1,5 +1,9 @@
 // Package restore reads the backup in a bucket, either to fill an empty registry or as the source
 // of an import.
+//
+// A snapshot consists of parts: objects in the bucket that hold one line of JSON for each manifest,
+// tag, or fact. Facts are all other backed-up data, such as tokens and pull times. They are divided
+// into kinds, which package kinds defines. Package bucket defines the other terms.
 package restore
 
 import (
@@ -43,8 +47,8 @@ type Options struct {
 	// Room returns how many bytes of blobs the disk can hold. It is used only if CopyUpTo is 0.
 	// Default: any number.
 	Room func() int64
-	// Erase removes all records of the store, except for the named one. It is needed if the store
-	// holds an unfinished restore that cannot be continued.
+	// Erase removes all records of the store, other than the record named except. It is needed if
+	// the store holds an unfinished restore that cannot be continued.
 	Erase func(ctx context.Context, except string) error
 	// Jobs limits the concurrent transfers, and Rate limits the bytes per second. Tokens restores
 	// one token; if it is nil, tokens are skipped.
@@ -62,11 +66,11 @@ type Report struct {
 	*importer.Report
 	// BackupTokens counts the tokens in the snapshot, whether or not they were restored.
 	BackupTokens int `json:"backup_tokens"`
-	// EvictedBlobs and EvictedBytes count the blobs that stayed in the bucket, and were not
-	// verified.
+	// EvictedBlobs and EvictedBytes count the blobs that the restore has left in the bucket. Their
+	// content was not downloaded, and so was not verified.
 	EvictedBlobs int   `json:"evicted_blobs,omitempty"`
 	EvictedBytes int64 `json:"evicted_bytes,omitempty"`
-	// Superseded lists the branches that were open before the claim.
+	// Superseded lists the branches that were open until this restore claimed the bucket.
 	Superseded []string `json:"superseded,omitempty"`
 }
 
@@ -146,9 +150,9 @@ func (r *Restore) leaveLarge(source *Source) selector {
 	return func(d digest.Digest, size int64) *format.Evicted { return source.evicted(d, size, r.opt.CopyUpTo) }
 }
 
-// load stores mark, which flags the store as an unfinished restore, and then copies the snapshot
-// that source presents into the store. The function leave selects the blobs that stay in the
-// bucket.
+// load copies the snapshot of source into the store. It first saves mark in the backup's state,
+// which keeps the store from being served until the restore has finished. The function leave
+// selects the blobs that stay in the bucket.
 func (r *Restore) load(ctx context.Context, source *Source, mark state.Restore, leave selector) (_ *Report, err error) {
 	gc.New(r.store, gc.Options{}).InitCursors(ctx)
 	if err := r.backup.BeginRestore(ctx, mark, leave != nil); err != nil {

@@ -31,8 +31,9 @@ import (
 type Source struct {
 	Snapshot layout.Name
 	Time     time.Time // when the snapshot was taken
-	// Skipped lists each tag that falls back to an earlier state, each image that is left out, and
-	// each newer snapshot or part that is unreadable.
+	// Skipped lists what the Source cannot offer: each tag that points to an earlier image instead
+	// of its latest one, each image that is left out, and each unreadable snapshot or part that was
+	// passed over.
 	Skipped []images.Problem
 	// Bytes is the total size of the snapshot's blobs.
 	Bytes int64
@@ -47,13 +48,13 @@ type Source struct {
 	// several missing blobs, only one of them is included.
 	absent map[digest.Digest]bool
 
-	mu      sync.Mutex       // guards Bytes, damaged, and the catalogs while parts are read
+	mu      sync.Mutex       // guards Bytes, damaged, and the catalogs during concurrent reads
 	damaged map[string]error // the parts that were found to be unreadable, by key
 	// mixed caches the tokens and other non-image lines that older versions of the program stored
 	// in the same parts as manifests and tags. It is indexed by the part's key.
 	mixed map[string][]*layout.Line
 	*catalog
-	state section // the file _registry.jsonl that PrepareImport builds, in the spool
+	state section // where the temporary file holds the _registry.jsonl that PrepareImport builds
 }
 
 type object struct {

@@ -12,7 +12,8 @@ import (
 )
 
 // Key is the name of a record that holds a value of type T. The record is stored as an
-// images.ToolState, which versions of the program without bucket support ignore.
+// images.ToolState, a general-purpose named value, so that versions of the program without bucket
+// support ignore it.
 type Key[T any] string
 
 // Record is a small value in JSON that changes only by compare-and-swap.

@@ -1,4 +1,5 @@
 // Package state stores what a registry knows about its backup, in the registry's own records.
+// Package bucket defines the terms, such as checkpoint, sync, claim, and fork.
 package state
 
 import (
@@ -48,8 +49,8 @@ type State struct {
 	// writing that snapshot again after an operator has dropped it.
 	EvictedProtected bool `json:"evicted_protected,omitempty"`
 	// Reserved holds the names of the latest snapshots that this registry has written or tried to
-	// write on its branch, oldest first. A recent snapshot with any other name comes from another
-	// copy of the registry.
+	// write on its branch, oldest first. If the branch has a recent snapshot with any other name,
+	// that snapshot comes from another copy of the registry.
 	Reserved []layout.Name `json:"reserved,omitempty"`
 	Sequence uint64        `json:"sequence,omitempty"`
 	// HourBegan is when the current hour of running time began. Each such hour has its own range of
@@ -57,7 +58,8 @@ type State struct {
 	HourBegan time.Time `json:"hour_began,omitzero"`
 
 	// Synced describes the last snapshot whose blobs have all been uploaded. Complete is the last
-	// such snapshot that also had no unreadable items. These two snapshots never expire.
+	// such snapshot from which the registry also had to omit nothing as unreadable. These two
+	// snapshots never expire.
 	Synced   Checkpoint  `json:"synced,omitzero"`
 	Complete layout.Name `json:"complete,omitzero"`
 
@@ -95,13 +97,14 @@ type Recovery struct {
 type Checkpoint struct {
 	Snapshot layout.Name `json:"snapshot"`
 	Time     time.Time   `json:"time"`
-	// Request identifies the last call of Sync before Time. These calls are numbered consecutively.
+	// Request is the number of the last request for a sync (see RequestSync) that was made before
+	// Time. The checkpoint fulfills that request and all earlier ones.
 	Request uint64 `json:"request,omitempty"`
-	// Stop identifies the last request for a final backup that a stopping process made before Time.
-	// These requests are numbered consecutively.
+	// Stop is the number of the last request for a final backup that a stopping process made before
+	// Time. The checkpoint fulfills that request and all earlier ones.
 	Stop uint64 `json:"stop,omitempty"`
-	// Problems lists the first items that the snapshot may lack, and ProblemCount counts all of
-	// them.
+	// Problems lists the first few manifests, tags, or other data that were unreadable, and that
+	// the snapshot may therefore lack. ProblemCount is the total number of such problems.
 	Problems     []images.Problem `json:"problems,omitempty"`
 	ProblemCount int              `json:"problem_count,omitempty"`
 }
@@ -114,9 +117,9 @@ const maxReserved = 32
 func (s *State) StartBranch(branch string, h *layout.History) {
 	s.Ancestors = slices.DeleteFunc(s.forks(h), func(fork layout.Name) bool { return len(h.Of(fork.Branch)) == 0 })
 	s.Origin = layout.Name{}
-	// Snapshots age by hours of running time. A restored registry continues the hour in which the
-	// backup's newest snapshot was written, because starting a new hour would make all snapshots
-	// count as one hour older.
+	// The age of a snapshot is counted in hours of the registry's running time (layout.PerHour). A
+	// restored registry has no current hour yet. It continues the hour of the backup's newest
+	// snapshot, because starting a new hour would make all snapshots count as one hour older.
 	if s.HourBegan.IsZero() {
 		s.HourBegan = h.HourBegan()
 	}
@@ -152,9 +155,9 @@ func (s *State) Successor(h *layout.History) string {
 	if by := h.SupersededBy(s.Branch); by != "" {
 		return by
 	}
-	// No branch lists this branch as superseded, but such a list has a limited length, and may have
-	// dropped this branch after very many takeovers. Assume that this has happened if this branch
-	// once had a snapshot, now has none, and the current branch's list is full.
+	// No branch lists this branch as superseded. However, a Supersedes list has a limited length,
+	// so it may omit this branch after very many takeovers. Assume so if this branch's snapshots
+	// have all disappeared, and the open branch's list is full.
 	if !s.Synced.Snapshot.IsZero() && len(h.Of(s.Branch)) == 0 {
 		return h.WithTruncatedList()
 	}
@@ -164,9 +167,9 @@ func (s *State) Successor(h *layout.History) string {
 // MayWrite reports whether the registry may change the bucket.
 func (s *State) MayWrite() bool { return s.Restore == nil && !s.Drill && s.SupersededBy == "" }
 
-// IsHourOver reports whether the next snapshot begins a new hour of sequence numbers. It is also
-// true if the clock was set back by an hour or more, because the current hour would otherwise last
-// until the clock had caught up.
+// IsHourOver reports whether the current hour of running time has ended, so that the next snapshot
+// starts a new range of sequence numbers (see Reserve). It is also true if the clock was set back
+// by an hour or more, because the current hour would otherwise last until the clock had caught up.
 func (s *State) IsHourOver(now time.Time) bool { return now.Sub(s.HourBegan).Abs() >= time.Hour }
 
 // Reserve chooses the name of the next snapshot, and adds it to s.Reserved.

@@ -46,7 +46,8 @@ func LoadKeyPair(certFile, keyFile string) (tls.Certificate, error) {
 		}
 	}
 	if _, cerr := ReadCertificates(certFile); cerr != nil {
-		return tls.Certificate{}, cerr // This error names the file.
+		// Prefer this error, which says what is wrong with the certificate file.
+		return tls.Certificate{}, cerr
 	}
 	return tls.Certificate{}, fmt.Errorf("%s and %s: %w", certFile, keyFile, err)
 }

@@ -13,7 +13,7 @@ import (
 type Passwords map[string][]byte
 
 // ReadPasswords reads an htpasswd file. It skips invalid lines, so that a mistake locks out only
-// one user, and describes the first 20 mistakes in the result problems.
+// one user, and returns descriptions of the first 20 mistakes as problems.
 func ReadPasswords(path string) (users Passwords, problems []string, err error) {
 	text, err := ReadText(path)
 	if err != nil {

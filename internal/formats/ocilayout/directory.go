@@ -32,7 +32,7 @@ func (d directory) layouts(ctx context.Context) (found []string, err error) {
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case errors.Is(err, fs.ErrNotExist) && p != top: // a running registry may have removed it
+		case errors.Is(err, fs.ErrNotExist) && p != top: // A registry that serves these layouts may have removed the entry.
 			return nil
 		case err != nil:
 			return err

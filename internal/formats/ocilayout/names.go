@@ -8,9 +8,9 @@ import (
 	"github.com/distribution/reference"
 )
 
-// reserved contains the file names that a layout uses. A nested repository may have one of these
-// names. The directory of such a repository gets a trailing underscore, which no valid repository
-// name has.
+// reserved contains the file names that a layout uses. The directory of a nested repository, such
+// as app/blobs, would collide with such a file in its parent's layout. That directory therefore
+// gets a trailing underscore, which no valid repository name has.
 var reserved = []string{indexFile, layoutFile, blobsDir}
 
 // Dir returns the directory of a repository's layout, with slashes.

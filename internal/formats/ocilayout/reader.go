@@ -79,9 +79,10 @@ func Open(ctx context.Context, name string) (*Reader, error) {
 	return r, nil
 }
 
-// Unnamed is the repository name of a layout that is directly in the root. docker save can write
-// several images with the same tag into such a layout. Each repository name in the images'
-// annotations then becomes a repository below Unnamed.
+// Unnamed is the repository name of a layout that is directly in the root, and so has no directory
+// to take its name from. "docker save" can write images of several repositories into such a layout.
+// If their tags collide, the Reader presents each repository NAME from the images' annotations as
+// Unnamed + "/" + NAME.
 const Unnamed = "."
 
 // split replaces the repository Unnamed with separate repositories below it, one for each

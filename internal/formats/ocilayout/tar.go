@@ -67,7 +67,9 @@ func openTar(ctx context.Context, name string) (_ *tarFile, err error) {
 		if err != nil {
 			return nil, fmt.Errorf("not a complete tar archive: %w", err)
 		}
-		at, err := f.Seek(0, io.SeekCurrent) // tar.Reader does not read past the header
+		// The file's position is now the start of the entry's data, because tar.Reader does not
+		// read past the header.
+		at, err := f.Seek(0, io.SeekCurrent)
 		if err != nil {
 			return nil, err
 		}

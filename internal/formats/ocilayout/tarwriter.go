@@ -45,7 +45,8 @@ func (t *TarWriter) Layouts(w *Writer) error {
 			return err
 		case e.IsDir() && name == poolDir:
 			return fs.SkipDir
-		case e.IsDir() || filepath.Dir(name) == ".": // Skip files in the root, which File adds last.
+		// Skip the files in the root too, because the caller adds them last, with File.
+		case e.IsDir() || filepath.Dir(name) == ".":
 			return nil
 		}
 		name = filepath.ToSlash(name)

@@ -118,11 +118,13 @@ func hasSize(name string, size int64) (bool, error) {
 	return err == nil && info.Mode().IsRegular() && info.Size() == size, err
 }
 
-// place links a blob of the pool into a layout.
+// place adds a blob from poolDir to the layout of a repository, as a hard link if possible.
 func (w *Writer) place(repository string, d digest.Digest) error {
 	pooled, name := blobIn(filepath.Join(w.dir, poolDir), d), w.blob(repository, d)
 	err := link(pooled, name)
-	if errors.Is(err, errCopied) { // the pooled file may have reached its link limit, so pool the copy instead
+	if errors.Is(err, errCopied) {
+		// The file in poolDir may have reached the file system's limit on hard links. Replace it
+		// with a link to the new copy, so that further repositories can link to the blob again.
 		return replaceByLink(name, pooled)
 	}
 	return err
@@ -168,8 +170,8 @@ func link(oldPath, newPath string) error {
 	return errCopied
 }
 
-// replaceByLink replaces the file in the pool with a hard link to srcPath, if the file system
-// supports links.
+// replaceByLink replaces poolPath, a file in poolDir, with a hard link to srcPath, if the file
+// system supports links.
 func replaceByLink(srcPath, poolPath string) error {
 	next := poolPath + ".next"
 	if err := os.Link(srcPath, next); err != nil {

@@ -74,8 +74,9 @@ func (d *decoder) fields(into map[string]*string) error {
 }
 
 // clip returns a copy of text that is valid UTF-8 and has at most maxText bytes. Like
-// scan.CleanText, it replaces control characters with spaces, so that pages, scan results, and
-// search show the same names. The copy shares no memory with the original.
+// scan.CleanText, it replaces control characters with spaces, so that a package has the same name
+// on web pages, in scan results, and in search results. The copy shares no memory with the
+// original.
 func clip(text string) string {
 	const ellipsis = "…"
 	if len(text) > maxText {

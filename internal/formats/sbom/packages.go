@@ -61,7 +61,8 @@ func asserted(license string) string {
 	return license
 }
 
-// nested reads a package that may contain other packages.
+// nested reads the JSON object of a package, and calls member for each of its members. Packages can
+// contain other packages, so it skips an object that is nested more than maxDepth levels deep.
 func (d *decoder) nested(member func(name string) error) error {
 	if d.depth >= maxDepth {
 		d.incomplete("packages that are nested more than %d levels deep were not read", maxDepth)
@@ -111,8 +112,9 @@ func (d *decoder) onePackage() error {
 	return err
 }
 
-// packageURL reads a list of references to find the package URL. It uses the first reference whose
-// member named typeKey has the value purlType.
+// packageURL reads a list of external references, and stores the package URL in *purl unless that
+// is already set. It looks for the first reference whose member typeKey has the value purlType, and
+// takes the URL from that reference's member valueKey.
 func (d *decoder) packageURL(purl *string, typeKey, purlType, valueKey string) error {
 	return d.each(func() error {
 		var kind, value string
@@ -160,7 +162,9 @@ func (d *decoder) licenses(joined *string) error {
 func (b *builder) finish() *Document {
 	doc := b.doc
 	b.graph.resolveLicenses(doc.Packages)
-	if doc.Format == "" { // Other JSON files have members named "packages", too.
+	if doc.Format == "" {
+		// The document is not an SBOM. Discard what was read as packages, because other JSON files
+		// have members named "packages" too.
 		doc.Packages, doc.Incomplete = nil, ""
 	}
 	slices.SortFunc(doc.Packages, func(a, b Package) int {

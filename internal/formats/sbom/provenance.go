@@ -51,7 +51,9 @@ var parentPaths = func() map[string]bool {
 // provenance reads the JSON value at the given path, if that value is a field of Provenance or
 // contains such a field.
 func (d *decoder) provenance(path string) error {
-	if path == "metadata/component/components" { // CycloneDX lists the parts of the subject here.
+	if path == "metadata/component/components" {
+		// CycloneDX can also list packages here, as children of the component that the SBOM
+		// describes.
 		return d.each(d.onePackage)
 	}
 	if field := provenanceFields[path]; field != nil {

@@ -37,13 +37,13 @@ const (
 	// maxWrappers bounds the nesting of statements, envelopes, and other wrappers.
 	maxWrappers = 8
 	// maxEmbeddedBytes limits the total size of the documents that are embedded as strings, because
-	// these documents are kept in memory. The limit is large enough for a string predicate inside
-	// an envelope.
+	// these documents are kept in memory. It is twice MaxBytes because a document can be embedded
+	// twice: as a string in an in-toto statement, which is itself the payload of a DSSE envelope.
 	maxEmbeddedBytes = 2 * MaxBytes
 )
 
-// Read wraps one of these errors if the document is at fault. The caller prints them after naming
-// the document, which "it" refers to.
+// Read wraps one of these errors if the fault lies with the document rather than with the reader.
+// Each message begins with "it" or "its", because the caller prints the document's name first.
 var (
 	ErrTooLarge    = fmt.Errorf("it is larger than %d MiB", MaxBytes>>20)
 	ErrInvalid     = errors.New("it is malformed")

@@ -36,7 +36,7 @@ func (d *decoder) spdxContext(format *string) error {
 
 // spdxElement reads an element of an SPDX 3 graph.
 func (d *decoder) spdxElement() error {
-	if d.PeekKind() != '{' { // a reference to an element
+	if d.PeekKind() != '{' { // The value is only the ID of an element that is defined elsewhere.
 		return d.SkipValue()
 	}
 	var e entry

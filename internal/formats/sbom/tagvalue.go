@@ -12,7 +12,7 @@ import (
 // readTagValue reads SPDX 2 in its tag-value syntax.
 func (b *builder) readTagValue(r io.Reader) error {
 	lines := bufio.NewScanner(r)
-	lines.Buffer(nil, 2*MaxBytes) // UTF-16 can grow when it is decoded.
+	lines.Buffer(nil, 2*MaxBytes) // A line can exceed MaxBytes after its conversion from UTF-16 to UTF-8.
 	lines.Split(splitLines)
 	var version string
 	var e *entry // the current package, or nil outside a package

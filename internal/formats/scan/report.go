@@ -10,7 +10,7 @@ import (
 	"unicode"
 )
 
-// Report is the result of a successful scan of one platform image.
+// Report is the result of a successful scan of one single-platform image.
 type Report struct {
 	Scanner string `json:"scanner"` // the scanner's name and version, such as "grype 0.110.0"
 	// Database is the time at which the scanner's database was built, or zero if that is unknown.

@@ -28,13 +28,13 @@ type Source struct {
 	// Timestamps is an optional PEM file with the certificates of timestamp authorities.
 	Timestamps string
 	// Issuer is the required OIDC issuer of signing certificates, and Identities are glob patterns
-	// for their subjects. Empty values allow any. A trusted root requires both, because anyone can
-	// get a certificate from Sigstore.
+	// for their subjects. Empty values allow any. If File is a Sigstore trusted root, both fields
+	// are required, because anyone can get a certificate from Sigstore.
 	Issuer     string
 	Identities []string
 }
 
-// authority is the trust material of one Source.
+// authority holds the keys, certificates, and transparency logs that were loaded from one Source.
 type authority struct {
 	Source
 	fileName string          // the base name of the file
@@ -89,7 +89,8 @@ func (a *authority) mistake(field, format string, args ...any) {
 }
 
 // regexpSyntax matches the parts of a regular expression that make no sense in a glob pattern. It
-// does not match "v1.*", which is a common glob.
+// detects an identity that was written in the wrong syntax. It does not match "v1.*", which is a
+// common glob.
 var regexpSyntax = regexp.MustCompile(`^\^|\$$|(^|[/@])\.[*+]|\(.*\|.*\)|\][+]|\\[dws]`)
 
 func load(source Source) (*authority, error) {

@@ -18,7 +18,8 @@ import (
 )
 
 const (
-	// PlainPredicate is the predicate type with which cosign marks a plain signature.
+	// PlainPredicate is the in-toto predicate type with which cosign marks a plain image signature,
+	// as opposed to an attestation.
 	PlainPredicate    = "https://sigstore.dev/cosign/sign/v1"
 	inTotoPayloadType = "application/vnd.in-toto+json"
 	// maxEntries limits the number of JSON values in a signature. The payload is not included in
@@ -140,8 +141,8 @@ func (s *TrustStore) Bundle(now time.Time, content []byte) *Signature {
 	return s.verify(now, e, result)
 }
 
-// validate checks the structural rules of the bundle specification. Its errors follow "the bundle
-// is invalid: ".
+// validate checks the structural rules of the bundle specification. The caller prints its errors
+// after the prefix "the bundle is invalid: ".
 func (b *bundle) validate() error {
 	m := &b.Material
 	hasProof := func(e bundleLogEntry) bool { return e.Proof != nil }
@@ -185,7 +186,7 @@ func (s *Signature) readStatement(payload []byte) bool {
 		Digest map[digest.Algorithm]string `json:"digest"`
 	}
 	if jsonlimit.Unmarshal(statement.Subject, &subjects, maxEntries) != nil {
-		return true // It is a signature, but it does not name any image.
+		return true // The payload is a statement, but no image can be read from its subjects.
 	}
 	for _, subject := range subjects {
 		for algorithm, sum := range subject.Digest {

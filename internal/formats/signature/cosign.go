@@ -37,8 +37,9 @@ func (s *TrustStore) Cosign(now time.Time, payload []byte, annotations map[strin
 	}
 	result := &Signature{Format: FormatCosign, Images: []digest.Digest{doc.Critical.Image.Digest}}
 	if annotations[annotationCertificate] == "" {
-		// Try the other hashes too, because cosign's --signature-digest-algorithm allows them when
-		// signing with a key.
+		// There is no certificate, so the signature was made with a plain key. Try SHA-384 and
+		// SHA-512 besides SHA-256, because cosign's --signature-digest-algorithm allows them in
+		// that case.
 		return s.verify(now, &evidence{signedBy: func(key crypto.PublicKey) bool {
 			return verifySignature(key, payload, signature, crypto.SHA256, crypto.SHA384, crypto.SHA512)
 		}}, result)
@@ -86,8 +87,8 @@ func sigstoreEvidence(c *x509.Certificate, intermediates []*x509.Certificate, me
 	case len(c.URIs) == 0 && len(c.EmailAddresses) == 0:
 		return nil, errors.New("the signer's certificate has no URI or email address as its subject alternative name")
 	case c.IsCA || c.KeyUsage != 0 && c.KeyUsage&x509.KeyUsageDigitalSignature == 0:
-		// Reject the key although cosign does not check this, because RFC 5280 does not allow such
-		// a key to sign data.
+		// The certificate belongs to a CA, or its key usage excludes digital signatures. cosign
+		// does not check this, but RFC 5280 does not allow such a key to sign data.
 		return nil, errors.New("the signer's certificate is not allowed to sign code")
 	}
 	return &evidence{certificate: c, chainTo: func(ca *certificateAuthority, at time.Time) []*x509.Certificate {

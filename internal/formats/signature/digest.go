@@ -6,8 +6,9 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// Digest identifies what the store trusts. It covers the content that the files had when they were
-// read, but not their paths.
+// Digest returns a hash of everything that the store trusts, so that callers can detect a change.
+// The hash covers the content that the key and certificate files had when they were read, but not
+// their paths.
 func (s *TrustStore) Digest() digest.Digest {
 	sum := digest.SHA256.Digester()
 	if s != nil {

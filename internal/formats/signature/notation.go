@@ -46,8 +46,9 @@ func (s *TrustStore) Notation(now time.Time, mediaType string, content []byte) *
 		certificate: chain[0],
 		times:       []timeSource{notationTimestamp(signer.UnsignedAttributes.TimestampSignature, signer.Signature)},
 		chainTo: func(ca *certificateAuthority, _ time.Time) []*x509.Certificate {
-			// The library has already validated the chain up to its root. A notation trust store
-			// can contain CAs and self-signed certificates, but no other leaf certificates.
+			// notation's library has already validated the chain up to its root, so only check that
+			// the chain contains a trusted certificate. As in notation, that certificate must be a
+			// CA, or a self-signed certificate that is the whole chain.
 			trusted, err := notary.VerifyAuthenticity(signer, ca.roots)
 			if err != nil || !trusted.IsCA && len(chain) > 1 {
 				return nil
@@ -96,8 +97,9 @@ func (s *Signature) openEnvelope(mediaType string, content []byte) (*notary.Sign
 	return &opened.SignerInfo, nil
 }
 
-// peekCertificates returns the unverified chain of an envelope. notation's library accepts keys of
-// any size, however slow they are to verify, so the chain must pass parseCertificates first.
+// peekCertificates returns the unverified chain of an envelope. The caller checks the chain with
+// parseCertificates before it gives the envelope to notation's library, because that library
+// accepts keys of any size, however slow they are to verify.
 func peekCertificates(mediaType string, content []byte) (chain []rawBytes, isEnvelope bool) {
 	switch mediaType {
 	case notaryjws.MediaTypeEnvelope:

@@ -59,7 +59,8 @@ func sigstoreTimestamp(der, signature []byte) timeSource {
 			return period{}, false
 		}
 		for _, tsa := range a.tsas {
-			// Pass the trusted root's certificates, because Sigstore's timestamps may omit them.
+			// Supply the timestamp authority's certificates from the trust store, because a
+			// Sigstore timestamp may not include the certificates that are needed to verify it.
 			if stamp, _ := tsa.verifyTimestamp(*token, signature, slices.Concat(tsa.roots, tsa.intermediates)); stamp != nil {
 				return period{stamp.Value, stamp.Value}, true
 			}

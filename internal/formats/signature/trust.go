@@ -40,11 +40,13 @@ type Signature struct {
 	Statement string
 	// Verified is the name of the file whose key or CA verified the signature, or "".
 	Verified string
-	// Signer is the Source.Name of that file. It has no meaning unless Verified is set.
+	// Signer is the Source.Name of the trust store entry that verified the signature. It has no
+	// meaning unless Verified is set.
 	Signer string
 	// Expires is the time after which the signature is no longer valid, or zero.
 	Expires time.Time
-	// Problem is the reason why the signature is not verified, or will not be after Expires.
+	// Problem is the reason why the signature is not verified. If the signature is verified but
+	// expires, Problem is the reason that will apply after Expires.
 	Problem string
 }
 
@@ -102,8 +104,10 @@ func (s *TrustStore) With(other *TrustStore) *TrustStore {
 	return &TrustStore{slices.Concat(s.authorities, other.authorities)}
 }
 
-// Only returns a store with the entries that have one of the given names. Several entries can
-// accept the same signature, so the name in Signature.Verified cannot replace this selection.
+// Only returns a store with just the entries that have one of the given names. A caller that
+// requires particular signers must verify with this store. Checking the result of the full store is
+// not enough, because several entries can accept the same signature, and the result names only the
+// first.
 func (s *TrustStore) Only(names []string) *TrustStore {
 	if s == nil {
 		return nil
@@ -198,8 +202,9 @@ func (ca *certificateAuthority) verify(now time.Time, e *evidence, trustedTimes 
 		at = trustedTimes[0].start
 	}
 	var chain []*x509.Certificate
-	// Also try the start and the end of the certificate's validity period. These times can find a
-	// chain that has expired, for which there is a more helpful message than errUntrusted.
+	// Also look for a chain at the start and at the end of the certificate's validity period. This
+	// finds a chain that is trusted but has expired, so that the error can say so instead of being
+	// errUntrusted.
 	for _, t := range []time.Time{at, e.certificate.NotBefore, e.certificate.NotAfter} {
 		chain = e.chainTo(ca, t)
 		if chain != nil {

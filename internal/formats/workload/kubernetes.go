@@ -9,8 +9,8 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-// maxValue is the maximum size in bytes of a skipped JSON value, and of an object's containers.
-// Kubernetes has a lower limit for an entire object.
+// maxValue limits the input that the parser reads for one Kubernetes object, in bytes. Kubernetes
+// itself has a lower limit for an object.
 const maxValue = 8 << 20
 
 // parser finds containers at any depth of an object, so it needs no knowledge of the kinds of
@@ -62,8 +62,9 @@ func (p *parser) item() error {
 	if err != nil {
 		return err
 	}
-	// If a node has pulled an image under several names, the status may show any of them. So the
-	// digest also belongs to the repository in the specification.
+	// If a node has pulled an image under several names, a container's status may show the digest
+	// with any of these names. Therefore, also record that digest under the repository that the
+	// container's specification names.
 	for container, resolved := range p.resolved {
 		if r := p.specified[container]; r.Path != "" && !r.hasDigest() && resolved.hasDigest() {
 			r.Version = resolved.Version
@@ -82,9 +83,9 @@ func (p *parser) member(name string) error {
 		return p.array(func() error { return p.container("image", p.specified) })
 	case "containerStatuses", "initContainerStatuses", "ephemeralContainerStatuses":
 		return p.array(func() error { return p.container("imageID", p.resolved) })
-	case "image": // an image volume
+	case "image": // a Kubernetes volume that mounts an image
 		return p.container("reference", nil)
-	case "metadata", "conditions", "tolerations", "projected": // large, and without images
+	case "metadata", "conditions", "tolerations", "projected": // These members are large, and never name an image.
 		return p.skip()
 	}
 	if p.decoder.PeekKind() == '[' {
@@ -93,8 +94,9 @@ func (p *parser) member(name string) error {
 	return p.object(p.member)
 }
 
-// container reads an object whose member "key" is an image. It adds the image to byName unless that
-// is nil.
+// container reads a JSON object that describes a container, and collects the image in its member
+// named key. If byName is not nil, container also stores the image there, under the container's
+// name.
 func (p *parser) container(key string, byName map[string]Reference) error {
 	var container, image string
 	err := p.object(func(name string) (err error) {

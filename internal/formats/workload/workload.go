@@ -32,7 +32,8 @@ const (
 // Reference is a normalized reference to an image.
 type Reference struct {
 	Host, Path string // such as docker.io and library/alpine
-	// Version is a digest or a tag. If a text has both, runtimes ignore the tag.
+	// Version is a digest or a tag. If the parsed reference has both, Version is the digest,
+	// because container runtimes ignore the tag in that case.
 	Version string
 }
 
@@ -69,18 +70,21 @@ type List struct {
 	References []string // formatted by Reference.String
 	// IDs are local image IDs, which name neither a repository nor a manifest.
 	IDs []string
-	// Invalid are the images of Kubernetes objects that no runtime accepts. They do not invalidate
-	// the input, because one user's typo must not stop the reports of a whole cluster.
+	// Invalid lists the malformed image references in Kubernetes objects. They do not make Read
+	// fail, because one user's typo must not stop a whole cluster from reporting its running
+	// images.
 	Invalid []string
 }
 
 // Read reads Kubernetes objects in JSON, or one reference on each line. The input may be in UTF-16
 // with a byte order mark. Read fails if the input is malformed, exceeds a limit, or has no valid
-// reference. Its memory does not depend on the length of the input.
+// reference. Its memory use does not depend on the length of the input.
 func Read(r io.Reader) (*List, error) {
 	limited := &io.LimitedReader{R: r, N: maxInput + 1}
 	in := bufio.NewReaderSize(limited, 64<<10)
-	if first, _ := in.Peek(1); len(first) > 0 && first[0] >= 0xef { // Decoding is slow, so do it only after a byte order mark.
+	// Converting the text encoding is slow, so do it only if the first byte can begin a byte order
+	// mark.
+	if first, _ := in.Peek(1); len(first) > 0 && first[0] >= 0xef {
 		in = bufio.NewReaderSize(transform.NewReader(in, unicode.BOMOverride(transform.Nop)), 64<<10)
 	}
 	c := &collector{parsed: make(map[string]Reference), references: make(map[Reference]bool), ids: make(map[string]bool), invalid: make(map[string]bool)}
@@ -147,7 +151,8 @@ func (c *collector) count() error {
 	return nil
 }
 
-// readLines refuses any line that is not an image, because it may be an error message.
+// readLines reads one image reference or ID from each line. It fails on any other nonempty line,
+// because that line may be an error message of the command that produced the input.
 func (c *collector) readLines(in io.Reader) error {
 	lines := bufio.NewScanner(in)
 	lines.Buffer(nil, maxText)

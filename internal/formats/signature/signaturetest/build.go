@@ -116,7 +116,8 @@ func (c Case) Sign(t testing.TB, target v1.Descriptor) Signed {
 
 func (r *recipe) newPKI() *pki { return newPKI(r.t, r.now.AddDate(-5, 0, 0), r.now.AddDate(5, 0, 0)) }
 
-// dated returns the signature that the log entry or the timestamp should refer to.
+// dated returns the signature that the log entry or the timestamp should refer to: the given
+// signature, or an unrelated one if r.datesOther is set.
 func (r *recipe) dated(signature []byte) []byte {
 	if r.datesOther {
 		return sign(r.t, r.key, []byte("something else"), r.opts)
