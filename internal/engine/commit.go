@@ -7,8 +7,9 @@ import (
 	"time"
 )
 
-// append allocates space in the log for a frame, and writes the frame. The record with that frame
-// applied becomes the newest state of the key. The caller must hold the lock of the key.
+// append allocates space in the log for a frame, and writes the frame. The result of applying the
+// frame to the record "old" becomes the newest state of the key. The caller must hold the lock of
+// the key.
 func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (*Commit, error) {
 	size := frameSize(f.dataLen)
 	cost := min(int64(size), s.opt.MaxUnsynced)
@@ -44,7 +45,7 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 	f.seq = s.seq
 	f.durable = s.durable
 	c.seq = s.seq
-	if f.version == 0 { // compaction sets the version itself, and that version must be kept
+	if f.version == 0 { // a frame from compaction already has a version, which must be kept
 		f.version = f.seq
 	}
 	c.segment = g
@@ -83,8 +84,8 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 	default:
 		c.record = old
 	}
-	// A later change without Change.Lazy may be waiting for this change to become durable. In that
-	// case, the syncer must run now.
+	// Wake the syncer now if this change or a later one was made without Change.Lazy. A later
+	// change becomes durable only after this one, so it may be waiting for this change.
 	awaited := s.awaited >= c.seq
 	s.mu.Unlock()
 	if awaited || s.syncRequests.Load() > 0 {
@@ -104,9 +105,9 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 // lazySync is the longest delay before a change with Change.Lazy is synced.
 const lazySync = time.Second
 
-// requestSync makes the syncer sync continuously, without its usual delay, until the caller calls
-// the returned function. A single sync would not be enough, because some writes may still be in
-// progress during that sync.
+// requestSync makes the syncer goroutine sync continuously, without its usual delay, until the
+// caller calls the returned function. A single sync would not be enough, because it does not cover
+// frames that are still being written.
 func (s *DB) requestSync() (done func()) {
 	s.syncRequests.Add(1)
 	s.wakeSyncer()
@@ -269,8 +270,8 @@ func (s *DB) publish(batch []*Commit) error {
 	return b.commit(position{last.segment.id, last.end, last.seq})
 }
 
-// updateCounters updates the live bytes of segments and the number of records. DB.mu must be held,
-// except during Open.
+// updateCounters updates the live bytes of segments and the number of records, after a record has
+// changed from "old" to "now". DB.mu must be held, except during Open.
 func (s *DB) updateCounters(old, now *record) {
 	old.addLiveBytes(s.live, -1)
 	now.addLiveBytes(s.live, 1)

@@ -14,8 +14,9 @@ import (
 const (
 	// compactInterval is how often the engine looks for segments to compact.
 	compactInterval = 10 * time.Second
-	// garbageInterval is how often the engine checks whether new garbage is too large to wait for
-	// compactInterval. That is the case if it exceeds 1/urgentShare of the free space.
+	// garbageInterval is how often the engine checks whether so much new garbage has accumulated
+	// that compaction must start before compactInterval has passed. That is the case if the new
+	// garbage exceeds both 1/urgentShare of the free space and the size of a segment.
 	garbageInterval = 500 * time.Millisecond
 	urgentShare     = 8
 	// compactBelow is the percentage of live bytes below which a segment is compacted.
@@ -60,8 +61,9 @@ func (s *DB) compactor() {
 	}
 }
 
-// awaitGarbage waits until a compaction is due. Without its early return, a store could not write
-// and delete more than its free space in each compactInterval.
+// awaitGarbage waits for compactInterval, but returns early if much new garbage accumulates.
+// Without the early return, a client that quickly writes and deletes data could fill the disk with
+// garbage before the next compaction.
 func (s *DB) awaitGarbage(ctx context.Context) error {
 	before := s.Stats().garbage()
 	for range compactInterval / garbageInterval {
@@ -113,17 +115,17 @@ const ignoredDead = 4 << 10
 var errNoRoomToCompact = fmt.Errorf("%w: compacting a segment needs more room; delete more data, or free disk space", ErrNoSpace)
 
 const (
-	// roomTimeout is how long makeRoom waits for the compaction lock. roomPollInterval is how often
-	// makeRoom checks during that wait whether another compaction has already released enough
-	// space.
+	// roomTimeout is how long makeRoom waits for a running compaction to finish (DB.compacting).
+	// roomPollInterval is how often makeRoom checks during that wait whether another compaction has
+	// already released enough space.
 	roomTimeout      = 10 * time.Second
 	roomPollInterval = 10 * time.Millisecond
 	// minDeadShare sets a threshold for makeRoom, which compacts a segment only if the segment's
 	// garbage is at least Options.SegmentSize/minDeadShare bytes.
 	minDeadShare = 64
 	// maxIdleMoves is how many consecutive compactions may release no space before makeRoom gives
-	// up. A few such compactions are allowed, because merging the extents of a record may release
-	// space only when later segments are compacted.
+	// up. A few such compactions are allowed, because a record may be spread over several segments.
+	// Merging its pieces may release space only when the other segments are compacted too.
 	maxIdleMoves = 16
 )
 
@@ -134,7 +136,8 @@ type spaceRequest struct {
 	freed int64  // the value of DB.freed before the change was attempted
 }
 
-// hasRoomFor reports whether the disk now has enough space for the request n.
+// hasRoomFor reports whether the change described by n is worth retrying. That is the case if space
+// was released since the change failed, and the disk now has room for the change.
 func (s *DB) hasRoomFor(n spaceRequest) bool {
 	spare, ok := s.diskReserve.available(n.files)
 	return s.freed.Load() != n.freed && ok && spare >= int64(n.size)
@@ -232,7 +235,7 @@ func (s *DB) fits(g *segment) bool {
 	live := s.live[g.id]
 	s.mu.Unlock()
 	spare, ok := s.diskReserve.available(reserveForStore)
-	// Leave as much free space for the index as one diskReserve file holds.
+	// Besides the live data, leave room for the index to grow by the size of one diskReserve file.
 	return !ok || live == 0 || spare > live+s.diskReserve.fileSize
 }
 
@@ -320,8 +323,8 @@ func (s *DB) compactSegment(ctx context.Context, g *segment, rate int64) error {
 	})
 	if err == nil {
 		// Append an empty void frame, whose header confirms that all earlier frames are durable.
-		// Without that frame, a rebuild of the index would see the gap that the removed segment
-		// leaves, and would blame the gap on a crash.
+		// Removing the segment leaves a gap in the sequence numbers. Without the confirmation, a
+		// rebuild of the index would blame that gap on a crash, and would drop the frames after it.
 		_, err = s.append(ctx, nil, &frame{kind: kindVoid, version: markVersion, reserve: reserveForStore}, nil)
 	}
 	s.copied.Add(moved)
@@ -393,7 +396,8 @@ func (s *DB) move(ctx context.Context, g *segment, f *frame, needed bool) (moved
 		if f.kind != kindDelete || !needed {
 			return 0, nil
 		}
-		// Copy the tombstone, because the deletion must survive a loss of the index.
+		// Copy the tombstone, because a rebuild of the index would otherwise bring the record back
+		// from an older segment.
 		d := frame{key: f.key, kind: kindDelete, version: f.version, reserve: reserveForStore}
 		_, err := s.append(ctx, nil, &d, nil)
 		return headerSize, err
@@ -419,8 +423,9 @@ func (s *DB) move(ctx context.Context, g *segment, f *frame, needed bool) (moved
 		p := parts[i]
 		piece := make([]byte, min(copyPiece, p.to-p.from))
 		if err := snap.ReadAt(piece, int64(p.from)); err != nil {
-			// The damage may be in an adjacent extent from another segment. Retry with only the
-			// extents that are in this segment.
+			// The range may include small adjacent extents from other segments (see runsIn), and
+			// the damage may be in one of those. Retry with only the extents that are in this
+			// segment.
 			if alone := snap.rec.partsIn(g.id, p); len(alone) > 0 && alone[0] != p {
 				parts = append(parts, alone...)
 				continue

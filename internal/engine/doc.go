@@ -1,10 +1,11 @@
 // Package engine is a log-structured key-value store that keeps values apart from its index, like
-// Bitcask and WiscKey. It stores the records of one backend of the node, and is independent of the
-// Elliptics protocol. A record is a value of any length with a timestamp and some flags. Each
-// Change of a record is atomic.
+// Bitcask and WiscKey. It stores the records of one backend (one data directory) of an Elliptics
+// node, and is independent of the Elliptics protocol. A record is a value of any length with a
+// timestamp and some flags. Each Change of a record is atomic.
 //
-// Each change is appended to a segment file as an entry called a frame. An index, kept in a pebble
-// database, has the locations of the records. The directory of a store contains:
+// Each change is appended to a log as an entry called a frame. The log is divided into files called
+// segments. An index, kept in a pebble database, has the locations of the records. The directory of
+// a store contains:
 //
 //	00000001-c0ffee00.seg …   segments: frames in a row
 //	segments                  the names of all segments
@@ -66,27 +67,28 @@
 // or retry forever; see indexFS.
 //
 // After a failed sync, Linux serves data from memory that the disk does not have, and later syncs
-// succeed without writing that data. Open therefore trusts a frame only if a later frame, or the
-// index, confirms the frame as durable. Open verifies, rewrites and syncs the unconfirmed frames,
-// which amount to at most Options.MaxUnsynced bytes. If that fails, reads of the affected records
-// fail.
+// succeed without writing that data. Open therefore trusts a frame only if the frame is confirmed
+// as durable. A frame is confirmed if the index covers it, or if the header of a later frame says
+// that it had been synced. Open verifies, rewrites and syncs the unconfirmed frames, which amount
+// to at most Options.MaxUnsynced bytes. If that fails, reads of the affected records fail.
 //
 // Open never silently continues with less data. If a segment is missing or truncated and the index
 // knows its contents, reads of those records fail with ErrCorrupt. If the contents are unknown,
 // because the end of the log or the index is also lost, Open fails with ErrLoss unless
 // Options.AcceptLoss is set. A read error is not mistaken for the end of the log.
 //
-// Compaction moves the live data of a segment to the end of the log. Tombstones are live as long as
-// an older segment may contain their key.
+// Live data is data that the current version of a record needs; all other data is dead, or garbage.
+// Compaction moves the live data of a segment to the end of the log, and removes the segment.
+// Tombstones are live as long as an older segment may contain their key.
 //
 // On a full disk, the store can still be opened, read and closed, records can be deleted, and
 // compaction releases space. These operations use the reserve, a set of preallocated files that are
 // removed one at a time. Writes that belong to an operation that releases space may use the reserve
-// too. Each kind of change leaves a part of the reserve for the kinds that release more space. Half
-// of the reserve is left for compaction and the index, which never need more than that at once,
-// whatever the size of the store. No change can therefore use up the room that is needed to release
-// space. A change that finds no room waits for compaction. Close takes at most ten seconds,
-// whatever the disk does.
+// too. Each kind of change may use only a part of the reserve, and leaves the rest for the kinds of
+// changes that release space sooner. Half of the reserve is left for compaction and the index,
+// which never need more than that at once, whatever the size of the store. No change can therefore
+// use up the room that is needed to release space. A change that finds no room waits for
+// compaction. Close takes at most ten seconds, whatever the disk does.
 //
 // A change is acknowledged when its frame and all earlier frames are on stable storage. After a
 // crash, an unacknowledged change is either entirely present or entirely absent. If a frame is

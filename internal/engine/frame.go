@@ -37,10 +37,11 @@ type frame struct {
 	dataLen uint64
 	offset  uint64
 	info    Info
-	keep    uint64 // put only: the number of bytes of the previous version that are kept
-	prev    uint64 // for a put with keep > 0, tagOf(the version that the put changes); 0 if unknown
-	// version is the sequence number of the change that a delete frame or a copy frame refers to.
-	// In a put frame, this field equals frame.seq.
+	keep    uint64 // put only: how many bytes at the start of the previous version are kept
+	prev    uint64 // put with keep > 0: identifies the previous version (see tagOf); 0 if unknown
+	// version orders the changes of a record. In a put frame, it equals frame.seq. In a delete,
+	// copy, or map frame, it is the sequence number of the original change, which stays the same
+	// when compaction writes the data again.
 	version  uint64
 	durable  uint64 // frames up to this sequence number were durable when this frame was written
 	tableSum uint32
@@ -55,7 +56,8 @@ type frame struct {
 // another frame, and keeps the version of that frame.
 const markVersion = 1
 
-// isMark reports whether the frame is a marker: a void frame that does not replace another frame.
+// isMark reports whether the frame is a marker: a void frame that compaction has appended only to
+// confirm that the earlier frames are durable (see markVersion).
 func (f *frame) isMark() bool {
 	return f.kind == kindVoid && f.key == Key{} && f.dataLen == 0 && f.version == markVersion && f.seq != markVersion
 }
@@ -102,8 +104,9 @@ const maxBehind = 1<<24 - 1
 // The remaining bits of that field contain frame.prev.
 const lengthBits = 40
 
-// tagOf returns the 24-bit tag of a version. A put frame uses this tag to identify the version that
-// the put changes.
+// tagOf reduces the version number of a record to a nonzero tag of 24 bits. A put frame stores the
+// tag of the version that it changes, so that a replay can detect that this version is missing from
+// the log.
 func tagOf(version uint64) uint64 { return version%(1<<24-1) + 1 }
 
 // seal encodes the frame's header into h, using the salt of the segment that the frame is written

@@ -34,7 +34,7 @@ const (
 	keySegment  = 's' // followed by a big-endian segment number; the value is the segment's live bytes
 	keyPosition = 'p' // the value is the log position up to which the index is complete
 	keyRecords  = 'n' // the value is the number of records
-	keySources  = 'b' // the value lists the source segments of a rebuild in progress
+	keySources  = 'b' // the value lists the segments from which an unfinished rebuild reads; see DB.sources
 )
 
 // The directories of the index. A rebuilt index replaces the old index only when it is complete.
@@ -62,11 +62,14 @@ func (s *DB) openIndex(name string, create bool) (x *index, err error) {
 		Cache:                       cache,
 		DisableWAL:                  true, // the segments serve as the write-ahead log
 		MemTableStopWritesThreshold: 4,
-		// Never stall writes to the index. An index compaction may itself be waiting for disk space
-		// that only these writes can release.
-		L0StopWritesThreshold:      1 << 20,
-		MaxOpenFiles:               200,
-		L0CompactionThreshold:      4, // keys are random, so each compaction rewrites the next level of the LSM tree
+		// Never let pebble stall writes until its compactions catch up. On a full disk, a
+		// compaction of the index may be waiting for space. That space can be released only by
+		// deleting records, which needs writes to the index, so a stall would deadlock.
+		L0StopWritesThreshold: 1 << 20,
+		MaxOpenFiles:          200,
+		// Let several tables accumulate in level 0. Keys are random, so each compaction rewrites
+		// the whole next level of the LSM tree.
+		L0CompactionThreshold:      4,
 		Logger:                     pebbleLogger{log, h},
 		FormatMajorVersion:         pebble.FormatNewest,
 		CompactionConcurrencyRange: func() (int, int) { return 1, 1 },
@@ -154,16 +157,16 @@ func (s *DB) markDamaged(path string, why error) {
 	}
 }
 
-// reportDamage calls Options.OnDamage if the index is damaged. During Open it does nothing; that
-// damage is reported when Open ends.
+// reportDamage calls Options.OnDamage if the index is damaged. During Open it does nothing, because
+// Open calls it again when it has finished.
 func (s *DB) reportDamage(x *index) {
 	if s.opened.Load() && x.damaged.Load() {
 		s.reportOnce.Do(func() { go s.opt.OnDamage() })
 	}
 }
 
-// shrinks reports whether the index is about to release disk space. That is not the case if its
-// compaction is itself waiting for disk space.
+// shrinks reports whether the index is about to release disk space, because pebble is compacting or
+// has obsolete tables to delete. A compaction that is itself waiting for disk space does not count.
 func (x *index) shrinks() bool {
 	blocked := x.fsys.delayed.Load() > 0 && !x.fsys.hasCompactionRoom()
 	return !blocked && x.db.compacting() || x.db.hasObsoleteTables()

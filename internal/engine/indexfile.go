@@ -16,7 +16,9 @@ type indexFile struct {
 	disk int64        // bytes written to the disk
 	rest *partialFile // the part of the file that is in memory; nil if everything is on disk
 	at   int64        // the offset at which the next Read continues
-	// compacts is set for output files of a compaction, whose writes are allowed to fail.
+	// compacts is set for the output files of a pebble compaction. Unlike other writes of the
+	// index, a write to such a file returns an error on a full disk, and pebble then retries the
+	// compaction.
 	compacts bool
 }
 

@@ -19,14 +19,14 @@ import (
 // necessary, since the index can be rebuilt from the segments. Instead, indexFS handles write
 // errors as follows:
 //
-//   - On a full disk, a write uses the reserve, and then waits until there is room. While the write
-//     waits, the store refuses changes. Compactions of the index never block the store in this way,
-//     because they either wait for room before they start, or fail.
+//   - On a full disk, a write uses the reserved space (diskReserve), and then waits until there is
+//     room. While the write waits, the store refuses changes. Compactions of the index never block
+//     the store in this way, because they either wait for room before they start, or fail.
 //   - After any other error, or if the store is closing and cannot wait, the index is detached from
 //     the disk. The index files then stay unchanged, as after a crash, and pebble's further writes
 //     are kept in memory. The store becomes read-only.
 //
-// Read errors are returned.
+// Read errors are passed on to pebble unchanged.
 type indexFS struct {
 	vfs.FS
 	log     *slog.Logger
@@ -280,7 +280,7 @@ func (fsys *indexFS) Remove(name string) error {
 	}
 	fsys.mu.Unlock()
 	if detached {
-		return nil // keep the file on disk, because the detached on-disk index may still need it
+		return nil // keep the file, because the index on disk is no longer updated and may still refer to it
 	}
 	if err := fsys.FS.Remove(name); err != nil {
 		if isNotExist(err) {

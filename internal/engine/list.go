@@ -11,8 +11,8 @@ import (
 	"strings"
 )
 
-// listFile is the manifest of all segments. It lets Open detect missing or truncated segments even
-// without the index. Each line has the form
+// listFile is the name of the file that lists all segments. It lets Open detect missing or
+// truncated segments even without the index. Each line has the form
 //
 //	number salt size
 //

@@ -6,10 +6,12 @@ import (
 )
 
 // An iterator over the index already has the entry of each key, but that entry may have become
-// stale since the iterator was opened. This file lets Iterate use the entries that are still
-// current, because looking each key up again would take most of its time.
+// stale since the iterator was opened. The code below lets Iterate recognize and use the entries
+// that are still current, because looking each key up again would take most of the iteration's
+// time.
 
-// lastChanges holds, for each stripe of keys, the sequence number of the last change since Open.
+// lastChanges holds the sequence number of the most recent change to each key since Open. To save
+// memory, many keys share one element, so the number may belong to a later change of another key.
 type lastChanges [1 << 10]uint64
 
 func (c *lastChanges) of(key *Key) *uint64 { return &c[int(binary.LittleEndian.Uint16(key[:]))%len(c)] }
@@ -27,8 +29,8 @@ func (s *DB) flushToIndex(ctx context.Context) (indexed uint64, err error) {
 	return indexed, err
 }
 
-// getListed is like Get, for a key whose index entry was read when the index had all changes up to
-// the sequence number indexed.
+// getListed is like Get, but saves the lookup if the given index entry of the key is still current.
+// "indexed" is the sequence number up to which the index had all changes when the entry was read.
 func (s *DB) getListed(ctx context.Context, key Key, entry []byte, indexed uint64) (*Snapshot, error) {
 	s.mu.Lock()
 	current := !s.closed && *s.lastChanges.of(&key) <= indexed

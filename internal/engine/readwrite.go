@@ -17,8 +17,9 @@ type Change struct {
 	UserFlags uint64
 	Flags     uint64
 	Index     uint64
-	// Lazy means that the change is already durable elsewhere, so readers do not wait for its sync.
-	// A lazy change is synced together with the next change that is not lazy, or after a second.
+	// Lazy means that the change is already durable elsewhere, such as in a Raft log, so readers do
+	// not wait for its sync. A lazy change is synced together with the next change that is not
+	// lazy, or after a second.
 	Lazy bool
 	// Cold marks data that is unlikely to be read soon. Such data is dropped from the page cache
 	// after its sync, so that it does not evict data that is in use.
@@ -43,7 +44,7 @@ type Commit struct {
 	end     uint64 // end offset of the frame
 	cost    int64
 	seq     uint64
-	void    bool // the frame changes no record
+	void    bool // the frame is a void frame, which changes no record
 	written bool // the write of the frame has finished; guarded by DB.mu
 	done    chan struct{}
 	err     error
@@ -174,8 +175,9 @@ func (s *DB) Recent(key Key) (snap *Snapshot, known bool) {
 	return snap, known
 }
 
-// maxMoves is the maximum number of attempts to read a record that compaction keeps moving.
-// Compaction moves a record at most once in the time that it takes to write a segment.
+// maxMoves is the maximum number of attempts to read a record that compaction keeps moving. The
+// limit is generous, because compaction moves a record at most once in the time that it takes to
+// write a segment.
 const maxMoves = 100
 
 var errMoved = fmt.Errorf("%w: an entry refers to a removed segment", errIndex)
@@ -234,7 +236,7 @@ func (s *DB) update(ctx context.Context, key Key, fn func(old *Snapshot) (*Chang
 		return nil, n, err
 	}
 	if change == nil || change.Delete && old == nil {
-		// There is nothing to write, but the state that fn has seen is not durable yet. Return the
+		// There is nothing to write. If the state that fn has seen is not durable yet, return the
 		// pending change that produced this state, so that the caller waits for that change.
 		if last != nil {
 			return last, n, nil
@@ -262,7 +264,7 @@ func (s *DB) update(ctx context.Context, key Key, fn func(old *Snapshot) (*Chang
 				at := old.extents[from].at
 				if more := old.info.Size - at; !change.UseReserve || more <= maxReserveMerge || s.diskReserve.missing() == 0 {
 					tail := make([]byte, more)
-					if err := snap.ReadAt(tail, int64(at)); err == nil { // merge only if the existing bytes are readable
+					if err := snap.ReadAt(tail, int64(at)); err == nil { // merge the extents only if they are readable
 						data = append([][]byte{tail}, data...)
 						f.offset, f.dataLen = at, f.dataLen+more
 					}

@@ -12,7 +12,7 @@ type recentRecords [4096]atomic.Pointer[recentRecord]
 type recentRecord struct {
 	key    Key
 	record *record // immutable; nil if the key does not exist
-	void   bool    // the slot was invalidated
+	void   bool    // the cache slot was invalidated, and holds no entry
 }
 
 // maxRecentExtents is the maximum number of extents that a cached record may have. Each extent

@@ -23,9 +23,10 @@ type record struct {
 	segment uint64 // segment with the frame of the last change
 	pos     uint64
 	extents []extent // sorted by offset, without overlaps; gaps between extents read as zeros
-	// base lists the segments that store the last frame that wrote the entire record, and the
-	// frames of all later changes. A rebuild of the index needs all of these frames, even a frame
-	// whose bytes have all been overwritten since.
+	// base lists the segments that a rebuild of the index needs for this record. They contain the
+	// most recent frame that replaced the entire record, and the frames of all later changes. A
+	// rebuild replays all of these frames, even a frame whose bytes have all been overwritten
+	// since.
 	base []uint64
 }
 
@@ -119,8 +120,10 @@ func (r *record) apply(f *frame, segment, pos uint64) (*record, bool) {
 			next.extents = overlay(nil, data)
 			break
 		}
-		// This frame copies a part of a version that is missing from the log, so mark the record's
-		// other bytes as lost for now. A map frame or a newer change follows later in the log.
+		// This frame copies only a part of the record. If the copied version is newer than the
+		// known version, the frame that created it is missing from the log, so mark the record's
+		// other bytes as lost for now. A map frame or a newer change later in the log supplies
+		// those bytes.
 		if f.version > have.version {
 			next.extents = []extent{{n: f.info.Size}}
 		} else {
@@ -284,8 +287,8 @@ const (
 // be merged.
 func mergeFrom(extents []extent, size, n uint64) int {
 	count := len(extents)
-	// Consider only the extents in the last mergeSize bytes of the record. The earlier extents are
-	// already large enough.
+	// Consider only the extents in the last mergeSize bytes of the record. One append never
+	// rewrites more than that.
 	first, tail := count, n
 	for first > 0 && extents[first-1].segment != 0 && tail+extents[first-1].n <= mergeSize {
 		first--

@@ -46,9 +46,9 @@ func (s *DB) recover() error {
 	}
 	s.durable = s.seq
 	if n := len(ids); n > 0 && !unread {
-		// Continue appending to the newest segment, unless that segment was truncated. The index
-		// may still refer to the missing part of a truncated segment, so new frames must not go
-		// there.
+		// Continue appending to the newest segment, unless that segment was truncated or a later
+		// segment is missing. The index may still refer to the missing part of a truncated segment,
+		// so new frames must not go there.
 		if g := s.segments[ids[n-1]]; !g.truncated && g.id+1 == s.nextID() {
 			s.active = g
 		}

@@ -22,8 +22,9 @@ func (s *DB) replay(ids []uint64, from position) (unread bool, err error) {
 	for _, id := range ids {
 		log.total += s.segments[id].end - start(id)
 	}
-	// Find the highest sequence number that any frame confirms as durable. Scan backward, and stop
-	// at the first segment whose first frame is at or before that sequence number.
+	// Each frame header says up to which sequence number the log was durable when the frame was
+	// written. Find the highest such number. Scan the segments backward, and stop once all frames
+	// of the earlier segments are known to be durable.
 	for _, id := range slices.Backward(ids) {
 		first := uint64(0)
 		_, failed, err := s.eachFrame(s.segments[id], start(id), s.unconfirmed(s.segments[id]), func(f *frame, _ uint64) error {
@@ -53,9 +54,10 @@ func (s *DB) replay(ids []uint64, from position) (unread bool, err error) {
 // yet.
 //
 // The frames at the end of the log, up to Options.MaxUnsynced bytes, have no later frame that
-// confirms them as durable. After a failed sync, Linux keeps the unwritten data in the page cache,
-// marks it as clean, and eventually drops it; another sync would succeed without writing it. The
-// replay therefore rewrites and syncs these frames before it trusts them.
+// confirms them as durable, so their sync may have failed. After a failed sync, Linux keeps the
+// unwritten data in the page cache, marks it as clean, and eventually drops it; another sync would
+// succeed without writing it. The replay therefore rewrites and syncs these frames before it trusts
+// them.
 type replay struct {
 	store     *DB
 	last      uint64 // sequence number of the most recently replayed frame
@@ -79,7 +81,7 @@ func (l *replay) segment(g *segment, pos uint64) error {
 	s := l.store
 	b := s.index.begin()
 	states := make(map[Key]*record)
-	var unconfirmed []Key // the keys that the rewritten frames change
+	var unconfirmed []Key // the keys whose frames were not confirmed as durable, and were therefore rewritten
 	n := 0
 	dropped := 0
 	written := false
@@ -97,7 +99,9 @@ func (l *replay) segment(g *segment, pos uint64) error {
 			b.touched[id] = s.live[id]
 		}
 		b.records = s.records
-		if s.skipped { // the rebuild skipped unreadable data, so the next start must not resume it
+		if s.skipped {
+			// The rebuild has skipped unreadable data, so the next start must not resume it.
+			// Deleting keySources makes that start begin a new rebuild.
 			_ = b.b.Delete([]byte{keySources}, nil)
 		}
 		if err := b.commit(position{g.id, end, s.seq}); err != nil {
@@ -120,9 +124,10 @@ func (l *replay) segment(g *segment, pos uint64) error {
 		if f.seq > l.last+1 && l.durable <= l.last && !l.unread {
 			l.truncated = true
 		}
-		// With Options.NoGaps, a gap in the sequence numbers is an error, except in two harmless
-		// cases. If an earlier crash caused the gap, void frames follow it. If compaction caused
-		// the gap, it consists of whole segments.
+		// With Options.NoGaps, a gap in the sequence numbers is an error, unless it has a harmless
+		// cause. A gap from an earlier crash is followed by void frames, because the replay after
+		// that crash has voided the later frames. A gap from compaction consists of whole segments
+		// that were removed.
 		if s.opt.NoGaps && f.seq > l.last+1 && !l.truncated && f.kind != kindVoid && (g.id <= l.lastIn+1 || at > pos) {
 			return fmt.Errorf("%w: changes before byte %d of %s are damaged, and it is unknown which records they affect", ErrLoss, at, g.path)
 		}

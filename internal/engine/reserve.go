@@ -35,12 +35,13 @@ const (
 	ReservePrefix = "reserve-"
 
 	// These constants give the number of diskReserve files that each kind of change may use on a
-	// full disk. Each kind leaves some files for the kinds that are listed after it. A change whose
-	// effect on disk space is delayed therefore cannot starve a change that releases space
-	// immediately. Compaction may use all files, because no space is released without compaction.
-	reserveForRemoval = 2            // deletions that can be undone
-	reserveForReclaim = 3            // final deletions
-	reserveForDelete  = 4            // removal of records
+	// full disk. Each kind leaves some files for the kinds that are listed after it. A change that
+	// releases space only later, such as a deletion that can be undone, therefore cannot starve a
+	// change that releases space immediately. Compaction may use all files, because no space is
+	// released without compaction.
+	reserveForRemoval = 2            // Change.UseReserve: steps of deletions that can be undone
+	reserveForReclaim = 3            // Change.Reclaim: steps of final deletions
+	reserveForDelete  = 4            // Change.Delete: removal of records
 	reserveForTables  = 5            // start of an index compaction
 	reserveForStore   = reserveFiles // compaction, the index, and the list of segments
 
@@ -115,7 +116,7 @@ func newDiskReserve(fs vfs.FS, dir string, want int64, log *slog.Logger) *diskRe
 		return a
 	}
 	empty := 0
-	for i := range a.allocated { // adopt the files of an earlier run
+	for i := range a.allocated { // take over the reserve files that an earlier run has created
 		if !slices.Contains(names, filepath.Base(a.path(i))) {
 			continue
 		}
@@ -176,8 +177,8 @@ func (r *diskReserve) available(files int) (n int64, ok bool) {
 // releaseFile removes one reserve file. It returns false if none is left.
 func (r *diskReserve) releaseFile() bool { return r.releaseUpTo(reserveFiles) }
 
-// releaseUpTo removes one reserve file and returns true. It returns false instead if the given
-// number of reserve files are already gone.
+// releaseUpTo removes one reserve file and returns true. It removes nothing and returns false if
+// the given number of reserve files, or more, have already been removed.
 func (r *diskReserve) releaseUpTo(files int) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -204,8 +205,8 @@ func (r *diskReserve) releaseUpTo(files int) bool {
 // space, this method removes one reserve file and calls the function again.
 func (r *diskReserve) use(do func() error) error { return r.useUpTo(reserveFiles, do) }
 
-// useUpTo is like diskReserve.use, but it stops removing reserve files once the given number of
-// them are gone in total.
+// useUpTo is like diskReserve.use, but removes a reserve file only while fewer than "files" reserve
+// files are missing. Files that earlier calls have removed count toward that limit.
 func (r *diskReserve) useUpTo(files int, do func() error) error {
 	for {
 		err := do()

@@ -5,8 +5,8 @@ import (
 	"sync/atomic"
 )
 
-// revisions holds one revision for each stripe of keys. A change of a key resets its stripe to 0,
-// and the next call of DB.Revision assigns a new number.
+// revisions holds the results of DB.Revision. To save memory, many keys share one element. A change
+// of a key resets its element to 0, and the next call of DB.Revision assigns a new number.
 type revisions [1 << 14]uint64
 
 // lastRevision is shared by all stores of the process, so that a reopened store repeats no
@@ -16,8 +16,8 @@ var lastRevision atomic.Uint64
 func (r *revisions) of(key *Key) *uint64 { return &r[int(binary.LittleEndian.Uint16(key[:]))%len(r)] }
 
 // Revision returns a nonzero number that changes whenever the record with the given key is written
-// or removed. It can also change with other records. It does no I/O, and is meaningful only within
-// this process.
+// or removed. The number can also change when another record is written. It does no I/O, and is
+// meaningful only within this process.
 func (s *DB) Revision(key Key) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -99,9 +99,10 @@ func (s *DB) eachFrame(g *segment, pos uint64, verify func(f *frame, at uint64) 
 // function selects the frames that a crash may have torn, which are the frames that no later frame
 // confirms as durable.
 //
-// A confirmation counts only if it comes from the same run of the program, because the next run
-// drops torn frames and then declares everything durable. A gap in the sequence numbers, or a void
-// frame, shows where the program was restarted.
+// A confirmation counts only if it comes from the same run of the program. The next run ignores
+// torn frames, and its own frames then confirm all earlier sequence numbers, including those of the
+// torn frames. A gap in the sequence numbers, or a void frame, shows where the program was
+// restarted.
 func (s *DB) unconfirmed(g *segment) func(f *frame, at uint64) bool {
 	// Frames before the offset "confirmed" are known to be durable. Frames before the offset
 	// "looked" have already been examined.

@@ -105,8 +105,8 @@ func syncDir(fs vfs.FS, dir string) error {
 }
 
 // reserve assigns a position in the log to a frame of the given size. If the disk is full, the
-// method may make room by deleting some of the placeholder files that diskReserve keeps for this
-// purpose. DB.mu must be held.
+// method makes room by deleting files of the reserved space (diskReserve), until at most
+// maxPlaceholders of these files are gone. DB.mu must be held.
 func (s *DB) reserve(size uint64, maxPlaceholders int) (*segment, uint64, error) {
 	if err := s.checkIndexRoom(maxPlaceholders > 0); err != nil {
 		return nil, 0, err
@@ -139,8 +139,8 @@ func (s *DB) reserve(size uint64, maxPlaceholders int) (*segment, uint64, error)
 }
 
 // allocate preallocates space for a frame and, if the disk has enough room, for later frames too.
-// On an almost full disk, it allocates no more than the frame needs, since the next frame may not
-// be allowed to use the remaining space.
+// On an almost full disk, it allocates no more than the frame needs, because the remaining space
+// may be reserved for deletions (see diskReserve), and the next frame may be an ordinary write.
 func (s *DB) allocate(g *segment, size uint64, files int) error {
 	left := uint64(s.opt.SegmentSize) - min(g.end, uint64(s.opt.SegmentSize))
 	step := max(size, min(allocateStep, uint64(s.opt.SegmentSize/allocateShare), left))
@@ -160,8 +160,8 @@ func (s *DB) allocate(g *segment, size uint64, files int) error {
 	if isNoSpace(err) { // fail now, because the frame could be written only in part
 		return diskError(err)
 	}
-	// Preallocation is not supported. Continue without it; if the disk is full, the write itself
-	// will fail.
+	// Any other error means that preallocation is not supported. Continue without it; if the disk
+	// is full, the write itself will fail.
 	if err != nil {
 		step = size
 	}
@@ -203,9 +203,9 @@ var scratch = sync.Pool{New: func() any { b := make([]byte, 0, 128<<10); return 
 
 // writePiece is the maximum size of a single write to a segment, in bytes. For larger writes, Linux
 // allocates huge pages in the page cache, and a virtual machine may first have to get that memory
-// back from its host. In measurements, writes of 4 MiB were half as fast, and delayed other writers
-// of the file. Writes are aligned to multiples of writePiece, because a write that ends within a
-// page takes twice the CPU time.
+// back from its host, which is slow. In measurements, writes of 4 MiB were half as fast, and
+// delayed other writers of the file. Writes are aligned to multiples of writePiece, because a write
+// that ends within a page takes twice the CPU time.
 const writePiece = 128 << 10
 
 // write writes a frame to the segment. A large frame is written in pieces, and each piece is
@@ -263,7 +263,7 @@ func (g *segment) write(pos uint64, f *frame, data [][]byte) error {
 	return err
 }
 
-// writeEach writes parts one after the other.
+// writeEach writes the given buffers consecutively, starting at pos, with one call for each buffer.
 func writeEach(f vfs.File, parts [][]byte, pos int64) error {
 	for _, p := range parts {
 		if _, err := f.WriteAt(p, pos); err != nil {

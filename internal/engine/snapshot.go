@@ -86,8 +86,8 @@ func (p *Snapshot) ReadCached(b []byte, off int64) error {
 	return p.Read(b, off, true)
 }
 
-// Read is like ReadAt. With salvage, Read does not verify checksums, and returns zeros in place of
-// lost bytes.
+// Read is like ReadAt. If salvage is true, Read does not verify checksums, and returns zeros in
+// place of lost bytes.
 func (p *Snapshot) Read(b []byte, off int64, salvage bool) error {
 	readExtent := p.readExtent
 	if salvage {

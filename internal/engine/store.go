@@ -25,11 +25,11 @@ type Time = wire.Time
 // Info describes a record.
 type Info struct {
 	Size      uint64 // the size of the record, in bytes
-	Reserved  uint64 // opaque to the engine
+	Reserved  uint64 // stored for the caller; the engine does not interpret it
 	Timestamp Time
 	UserFlags uint64
-	Flags     uint64 // opaque to the engine; less than 1<<16
-	Index     uint64 // opaque to the engine; less than 1<<48
+	Flags     uint64 // stored for the caller; must be less than 1<<16
+	Index     uint64 // stored for the caller; must be less than 1<<48
 }
 
 // flagsAndIndex packs Flags and Index into their stored form.
@@ -98,8 +98,8 @@ type Options struct {
 	// unknown. Without AcceptLoss, Open returns ErrLoss in that case.
 	AcceptLoss bool
 	// NoGaps makes Open return ErrLoss if durable frames are so corrupted that their keys are
-	// unknown. Without NoGaps, such frames are logged and skipped, which leaves their records
-	// missing or stale.
+	// unknown, which leaves a gap in the log. Without NoGaps, such frames are logged and skipped,
+	// which leaves their records missing or stale.
 	NoGaps bool
 	// Used tells Open that the directory has contained a store before. Open then treats an empty
 	// directory as data loss.
@@ -192,7 +192,7 @@ type DB struct {
 	segments map[uint64]*segment
 	missing  map[uint64]listEntry // segments whose files are missing
 	removed  map[uint64]bool      // segments that compaction has removed
-	lastID   uint64               // highest segment number known to be used
+	lastID   uint64               // the highest segment number that is known to have been used
 	waiting  int                  // the number of changes added to the index while it waits for disk space
 	active   *segment
 	live     map[uint64]int64 // live bytes by segment
@@ -203,7 +203,7 @@ type DB struct {
 	overlay  map[Key]*Commit // for each key, its newest change, if that change is not in the index yet
 	wake     chan struct{}   // wakes the syncer
 	closed   bool
-	lost     map[uint64]struct{} // segments with read errors during compaction
+	lost     map[uint64]struct{} // segments whose live data compaction could not move because it is damaged
 	copied   atomic.Int64        // bytes written by compaction
 	freed    atomic.Int64        // the number of segments that compaction has freed
 

@@ -10,8 +10,8 @@ import (
 // A tombstone must stay in the log for as long as older frames of its record do. If the index is
 // lost, only the segments show which records exist, and a missing tombstone would bring the record
 // back. Compaction therefore keeps a tombstone, and treats it as live data, as long as an older
-// segment may contain the tombstone's key. To check that, it reads the keys of the older segment on
-// first use, and caches them in a Bloom filter.
+// segment may contain the tombstone's key. To check that, compaction reads the keys of each older
+// segment once, and caches them in a Bloom filter.
 
 // bloomFilter is a Bloom filter of the keys in a segment. With 12 bits per key and 8 probes, it has
 // 0.3% false positives.
@@ -56,15 +56,15 @@ func (f *bloomFilter) has(h uint64) bool {
 	return f.each(h, func(word *uint64, bit uint64) bool { return *word&bit != 0 })
 }
 
-// tombstones caches what compaction knows about tombstones. Only the holder of DB.compacting may
-// use it.
+// tombstones caches the data from which compaction decides which tombstones are still needed. Only
+// the holder of DB.compacting may use it.
 type tombstones struct {
 	filters map[uint64]*bloomFilter
 	size    int // total size of the filters, in bytes
 	removed int // number of segments removed since Open
-	// counted holds, for each segment, the value of tombstones.removed at the time when
-	// neededTombstones last examined the segment. The cached result is valid only while that value
-	// is unchanged.
+	// The field "needed" caches the result of neededTombstones for each segment. "counted" holds
+	// the value that the field "removed" had when that result was computed. The result is valid
+	// only until another segment is removed, because a removal can make tombstones unnecessary.
 	counted map[uint64]int
 	needed  map[uint64]int64
 }

@@ -37,7 +37,7 @@ func withoutSync(f vfs.File, err error) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if conn, ok := f.(syscall.Conn); ok { // keep the system calls of writeParts and dropCached in use
+	if conn, ok := f.(syscall.Conn); ok { // keep SyscallConn available, because writeParts and dropCached need it
 		return struct {
 			unsyncedFile
 			syscall.Conn

@@ -22,8 +22,8 @@ func writeParts(f vfs.File, parts [][]byte, pos int64) error {
 	if err != nil {
 		return err
 	}
-	// The vectored write was incomplete. Write the remaining bytes with ordinary writes, which also
-	// report any error.
+	// The vectored write may have been incomplete. Write any remaining bytes with ordinary writes,
+	// which also report any error.
 	for len(parts) > 0 && written >= len(parts[0]) {
 		written -= len(parts[0])
 		pos += int64(len(parts[0]))

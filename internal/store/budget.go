@@ -14,7 +14,8 @@ import (
 // using.
 var ErrBusy = errors.New("all upload buffers are in use")
 
-// budget limits the buffer memory that all streams of a store share.
+// budget limits the total buffer memory of a set of streams, which are either all Readers or all
+// ContentWriters of a store.
 type budget struct {
 	limit   int64
 	sem     *semaphore.Weighted

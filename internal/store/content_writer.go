@@ -20,11 +20,12 @@ import (
 // One writer uses at most Options.ChunkSize × (1 + Options.ChunksInFlight) bytes. It is not safe
 // for concurrent use.
 //
-// When a writer has to wait for its client or for memory, it frees all but one segment of its
-// buffer by sending the data early, as a chunk that is shorter than the current chunk size. Only
-// the last chunk of an extent may be short, so this ends the current extent (see format.Extent).
-// The writer then reduces its chunk size, and raises the size again only after many full chunks.
-// This limits both the number of chunks and the number of extents.
+// A writer that has to wait for its client or for memory does not keep its buffer. It sends the
+// buffered data early, as a short chunk, and keeps at most one segment. Only the last chunk of an
+// extent may be short, so this ends the current extent (see format.Extent). The writer then reduces
+// its chunk size, and raises the size again only after many full chunks. The smaller chunks fill
+// before the next wait, which limits the number of extents. Raising the size again limits the
+// number of chunks.
 type ContentWriter struct {
 	// Sum is an optional hash that receives every byte written. It must be set before the first
 	// write. The hash is updated in the background, so the caller must not use it until Start or
@@ -50,7 +51,7 @@ type ContentWriter struct {
 	fullChunks int // number of consecutive full chunks
 	segs       []*segment
 	hashing    hashQueue
-	previous   hashQueue   // a copy of w.hashing, taken when the most recent chunk was sent
+	previous   hashQueue   // a copy of w.hashing from when the last chunk was sent; see awaitHashing
 	lastWrite  time.Time   // when the client last sent data
 	stallTimer *time.Timer // created on first use
 	timerArmed bool
@@ -64,7 +65,7 @@ type ContentWriter struct {
 	err      error
 }
 
-// segment buffers one block of a chunk.
+// segment is a 64 KiB piece of a ContentWriter's buffer. It holds one checksummed block of a chunk.
 type segment struct {
 	b      [format.BlockSize]byte
 	n      int
@@ -96,8 +97,8 @@ const (
 	// growAfter is the number of consecutive full chunks after which the chunk size grows.
 	growAfter = 16
 	// maxExtents is the maximum number of extents that one writer creates. When a writer reaches
-	// its last permitted extent, it sets the chunk size to a single segment. It then never has to
-	// send a chunk early, which would end the extent.
+	// its last permitted extent, it sets the chunk size to a single segment. Every full segment is
+	// then a full chunk, so the writer never has to send a short chunk, which would end the extent.
 	maxExtents = 64
 	// maxWriting is the maximum time for which a writer that has sent chunks may run. Until the
 	// record is written, nothing references these chunks, and garbage collection spares them only
@@ -244,9 +245,11 @@ func (w *ContentWriter) freeSpace() ([]byte, error) {
 }
 
 // awaitMemory waits until the previous chunk has released its buffer, so that the next chunk can
-// reuse the buffer. It waits only if the storage node runs in this process, and all writers
-// together already use enough memory for two chunks. In that case the wait is short, and reusing a
-// buffer that is in the CPU cache is cheaper than the page faults of newly allocated memory.
+// reuse the buffer. Reusing a buffer that is in the CPU cache is cheaper than the page faults of
+// newly allocated memory.
+//
+// awaitMemory waits only if the storage node runs in this process, because the wait is then short.
+// It also does not wait while all writers together use less memory than two chunks take.
 func (w *ContentWriter) awaitMemory() {
 	if s := w.store; s.local.Load() && s.writes.used.Load() >= int64(2*s.maxChunk()) {
 		w.starting.Wait() // cannot block forever: every chunk write has a timeout
@@ -309,7 +312,7 @@ func (w *ContentWriter) send() error {
 	w.pending.Go(func() {
 		started := sync.OnceFunc(w.starting.Done)
 		defer func() {
-			started() // must come after w.err is set, because Start checks for errors once this is called
+			started() // must come after w.err is set, because Start checks w.err as soon as started has run
 			hashing.wait()
 			release()
 			<-w.slot
@@ -486,9 +489,9 @@ func (w *ContentWriter) release() {
 	w.segs = nil
 }
 
-// Abandon gives up the write, and moves the chunks that were already sent to the trash. A write of
-// the record that returned an error may still have taken effect, so EmptyTrash checks for
-// references before it removes the chunks.
+// Abandon gives up the write, and moves the chunks that were already sent to the trash. The caller
+// may have tried to write a record that references the chunks. That write may have taken effect
+// although it returned an error, so EmptyTrash checks for references before it removes the chunks.
 func (w *ContentWriter) Abandon() {
 	w.release()
 	w.pending.Wait()

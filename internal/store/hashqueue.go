@@ -5,13 +5,13 @@ import (
 	"sync/atomic"
 )
 
-// hashBatch is the number of segments that a ContentWriter hashes on one goroutine. The batch is
-// large enough to make the cost of starting the goroutine negligible.
+// hashBatch is the number of 64 KiB buffer segments that a ContentWriter passes to one hashing
+// goroutine. The batch is large enough to make the cost of starting the goroutine negligible.
 const hashBatch = 8
 
-// hashQueue hashes segments in order, in the background. SHA-256 is the slowest step of a push, so
-// the writer receives the next data and syncs the previous data while the hash is computed. The
-// zero value is an empty queue. It is not safe for concurrent use.
+// hashQueue hashes the buffer segments of a ContentWriter in order, in the background. SHA-256 is
+// the slowest step of a push, so the writer receives the next data and syncs the previous data
+// while the hash is computed. The zero value is an empty queue. It is not safe for concurrent use.
 type hashQueue struct {
 	last chan struct{} // closed when all batches are hashed; nil before the first batch
 }
@@ -63,11 +63,11 @@ func (q *hashQueue) finish(sum hash.Hash, segs []*segment) {
 	}
 }
 
-// awaitHashing is called after a chunk was sent, and keeps the writer from getting far ahead of the
-// hash. Normally it waits only until the preceding chunk is hashed, so the writer can fill the next
-// chunk while the chunk that was just sent is hashed. If all writers together use more memory than
-// two chunks take, the processors or the storage are busy anyway. In that case awaitHashing also
-// waits for the chunk that was just sent, which saves memory.
+// awaitHashing is called after a chunk was sent, and limits how much data can be waiting to be
+// hashed. Normally it waits only until the preceding chunk is hashed, so the writer can fill the
+// next chunk while the chunk that was just sent is hashed. If all writers together use more memory
+// than two chunks take, the processors or the storage are busy anyway. In that case awaitHashing
+// also waits for the chunk that was just sent, which saves memory.
 func (w *ContentWriter) awaitHashing() {
 	if s := w.store; s.writes.used.Load() > int64(2*s.maxChunk()) {
 		w.hashing.wait()

@@ -18,7 +18,8 @@ var MaxID = wire.ID(slices.Repeat([]byte{0xff}, wire.IDSize))
 // not modify it.
 var ErrForeign = errors.New("the record belongs to another namespace")
 
-// Name is the identity of a record, as read from its own content.
+// Name says what a stored value is and which key it has. Identify derives the Name from the value's
+// own bytes, because a scan returns only the hash of the key.
 type Name struct {
 	Key  string
 	Path string // path of a file or directory; for a chunk, the record that it was written for
@@ -207,11 +208,12 @@ func (s *Records) searchGroup(ctx context.Context, p kv.Placer, g uint32) error 
 	return p.EndScan(ctx, scan)
 }
 
-// CheckHealthy returns nil if every group is known to be in sync and to have no misplaced records.
-// Unlike VerifyBalanced, it never scans the groups.
+// CheckHealthy returns nil if every group is known to have all its acknowledged writes, each on the
+// node that owns its key. Unlike VerifyBalanced, it never scans the groups.
 func (s *Records) CheckHealthy(ctx context.Context) error { return s.groups.CheckHealthy(ctx) }
 
-// strayReader reads a misplaced record from the node that stores it.
+// strayReader reads a misplaced record (kv.Stray) from the node that stores it, instead of from the
+// node that owns its key.
 type strayReader struct {
 	kv.Placer
 	stray kv.Stray
@@ -221,8 +223,8 @@ func (r strayReader) ReadID(ctx context.Context, _ uint32, _ wire.ID, offset, si
 	return r.ReadStray(ctx, r.stray, offset, size)
 }
 
-// Ours reports whether a misplaced record belongs to this store's namespace. If the record is so
-// corrupted that its namespace cannot be determined, Ours returns true.
+// Ours reports whether a misplaced record (kv.Stray) belongs to this store's namespace. If the
+// record is so corrupted that its namespace cannot be determined, Ours returns true.
 func Ours(ctx context.Context, p kv.Placer, s kv.Stray) (bool, error) {
 	if s.Kind() == format.RecordForeign {
 		return false, nil

@@ -195,9 +195,10 @@ func (j *Journal[S]) fetch(ctx context.Context, want int) error {
 //
 // Without this limit, a deleted name could stay in the cache forever. Suppose that the cache has
 // learned of a name from only one group. The name is then deleted, and later all groups compact its
-// tombstone away. If that one group does not answer the next read, nothing tells the cache that the
-// name is gone. Groups keep tombstones for longer than maxUnread, so with the limit, the cache
-// either sees the tombstone or is rebuilt.
+// tombstone away. The cache would normally notice that this group's replica was rewritten, and read
+// all replicas again. But if this group does not answer, nothing tells the cache that the name is
+// gone. Groups keep tombstones for longer than maxUnread, so with the limit, the cache either sees
+// the tombstone or is rebuilt.
 const maxUnread = 12 * time.Hour
 
 // marks returns the position in each replica at which to continue reading.

@@ -69,8 +69,9 @@ func worthCompacting(before, after int) bool {
 // returns true, Compact replaces the replica with its compacted form.
 //
 // The replacement is a compare-and-swap, so no concurrent append is lost. The remaining entries
-// keep their order and encoding. A reader that still finds its last known entry at the same offset
-// has therefore missed nothing. Any other reader reads the log again from the beginning.
+// keep their order and encoding. A Journal remembers the last entry that it has read, and that
+// entry's offset. If it still finds the entry at that offset, it has missed nothing. Otherwise it
+// reads the log again from the beginning.
 func (j *Journal[S]) Compact(ctx context.Context, isWorthwhile func(before, after int) bool) (length uint64, err error) {
 	gs := j.all.store.groups
 	logs, err := gs.ReadLog(ctx, j.key, len(gs.IDs))

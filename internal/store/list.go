@@ -112,11 +112,12 @@ func (l *List) Len() int {
 	return l.present
 }
 
-// Empty reports whether the list has no names, no tombstones, and no fence (format.ListFence).
+// Empty reports whether the list has no names, no tombstones, and no marker entry of the type
+// format.ListFence.
 func (l *List) Empty() bool { return l == nil || l.names.Len() == 0 && l.fence == 0 }
 
-// Fence returns the timestamp of the newest fence, or 0 if there is none. A fence
-// (format.ListFence) is an entry that tells concurrent writers that a removal has begun.
+// Fence returns the timestamp of the newest fence, or 0 if there is none. A fence is a marker entry
+// whose meaning depends on the list; see format.ListFence.
 func (l *List) Fence() format.Timestamp {
 	if l == nil {
 		return 0
@@ -200,13 +201,15 @@ func (l *List) ByAge() iter.Seq[format.ListEntry] {
 	}
 }
 
-// Entries holds entries to append to one list. No entry may be newer than the first entry.
+// Entries holds entries to append to one list. No entry may be newer than the first entry, whose
+// timestamp becomes the timestamp of the write.
 type Entries struct {
 	List    string
 	Entries []format.ListEntry
 }
 
-// Append adds entries to a list in a majority of the groups. No entry may be newer than the first.
+// Append adds entries to a list in a majority of the groups. No entry may be newer than the first
+// entry, whose timestamp becomes the timestamp of the write.
 func (s *Records) Append(ctx context.Context, name string, entries ...format.ListEntry) error {
 	return s.AppendAll(ctx, Entries{name, entries})
 }

@@ -134,9 +134,10 @@ func (s *Records) eachEntryOf(ctx context.Context, group uint32, name string, pr
 // Renew replaces each corrupted replica of a list with the union of the readable entries of all
 // replicas.
 //
-// While a list is corrupted, garbage collection does not remove any object that the list may have
-// named. That protection ends when the list is intact again. Before calling Renew, the caller must
-// therefore append every entry that may have been lost.
+// While a list is corrupted, garbage collection assumes that the list may have lost any entry, and
+// keeps the objects that such an entry would protect. That protection ends when the list is intact
+// again. Before calling Renew, the caller must therefore append every entry that may have been
+// lost.
 func (s *Records) Renew(ctx context.Context, name string) error {
 	gs := s.groups
 	for range maxAttempts {

@@ -38,8 +38,9 @@ func (s *Records) Own(ctx context.Context, id format.ContentID, ts format.Timest
 }
 
 // Adopt is like Own, but for content that moves from a file of the storage driver to a record of
-// package images. Older versions of this program know only files. Adopt sets format.Owners.Adopted,
-// which keeps those versions from garbage collecting the content.
+// package images. Older versions of this program know only files. Their garbage collection would
+// find no file that references the content, and would remove the content. Adopt sets
+// format.Owners.Adopted to prevent that.
 func (s *Records) Adopt(ctx context.Context, id format.ContentID, ts format.Timestamp, from, to string) error {
 	return s.own(ctx, format.Owners{ID: id, Timestamp: ts, Paths: []string{from, to}, Adopted: true})
 }

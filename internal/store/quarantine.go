@@ -18,8 +18,8 @@ import (
 // quarantine marks a file as quarantined after a read found a part of its content missing or
 // damaged in every group. A node that stores the part may have been unreachable only for a moment.
 // So quarantine first verifies that the groups are healthy (see CheckHealthy), and reads the part
-// again. It reports whether the part is missing only because the record was evicted during the
-// read.
+// again. It returns true, and quarantines nothing, if the part is missing only because the content
+// was evicted to the S3 bucket during the read.
 func (s *Records) quarantine(rec *format.Record, part span, why error) (evicted bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), s.opt.Timeout)
 	defer cancel()

@@ -19,8 +19,9 @@ import (
 // short reads are cheap and the first byte arrives early. Windows then grow, up to the amount that
 // the client reads in half a second. A stalled client keeps only its current window.
 //
-// Windows count against Options.ReadMemory, except for one small window for each stream. Every
-// stream can therefore make progress, no matter how many other clients are stalled.
+// Windows count against the memory budget (Options.ReadMemory), except for one small window for
+// each Reader. Every Reader can therefore make progress, no matter how many other clients are
+// stalled.
 const (
 	smallWindow = format.BlockSize
 	window      = 1 << 20
@@ -28,16 +29,16 @@ const (
 	// A reader fetches at most windowAhead+1 windows per round trip to the storage, so high latency
 	// limits its throughput. If even the reader's fastest fetch took at least farLatency, its
 	// windows may therefore grow to farWindow bytes. With the default chunk size, such a window is
-	// an entire chunk, so no fetch has to wait for another fetch to deliver the chunk's checksum
-	// table.
+	// an entire chunk. That saves a further round trip: if a chunk is split into several windows,
+	// the later windows must wait for the first one, which contains the chunk's checksum table.
 	farWindow  = 4 << 20
 	farLatency = 10 * time.Millisecond
 	// shareParts limits the size of a window to 1/shareParts of the stream's fair share of the
 	// memory budget. A stream whose client has stalled keeps only one window, and so releases most
 	// of its share.
 	shareParts = 8
-	// readStall is how long a client may take to read its current window before the prefetched
-	// windows are discarded.
+	// readStall is how long a client may take to read the data that the Reader has just delivered.
+	// After that time, the Reader discards its prefetched data to free memory.
 	readStall = 2 * time.Second
 )
 
@@ -50,7 +51,8 @@ type span struct {
 	skip     int // bytes at the start that the caller does not want
 }
 
-// fetched holds the pending or completed read of a span.
+// fetched holds the pending or completed read of one range of the content (a span). Such a read is
+// also called a window.
 type fetched struct {
 	at    int64 // offset in the content
 	cost  int64 // bytes charged to the budget
@@ -110,10 +112,10 @@ func newReader(ctx context.Context, s *Records, rec *format.Record, offset, leng
 	return r
 }
 
-// acquire reserves memory for a window, and returns the window's size, which does not exceed the
-// argument. If the budget has no room, acquire falls back to the stream's one small window that
-// does not count against the budget; the result "free" is then true. The caller must hold r.mu, as
-// for all methods from here through Reader.drop.
+// acquire reserves memory for a window, which is one prefetched range of the content. It returns
+// the window's size, which does not exceed the argument. If the budget has no room, acquire falls
+// back to the stream's one small window that does not count against the budget; the result "free"
+// is then true. The caller must hold r.mu, as for all methods from here through Reader.drop.
 func (r *Reader) acquire(most int) (size int, free, ok bool) {
 	share := r.memory.share()
 	size = min(most, max(smallWindow, int(share/shareParts)/format.BlockSize*format.BlockSize))
@@ -130,7 +132,7 @@ func (r *Reader) acquire(most int) (size int, free, ok bool) {
 	return smallWindow, true, true
 }
 
-// release returns the memory of a window to the budget.
+// release returns the memory of the fetched range f to the shared budget.
 func (r *Reader) release(f *fetched) {
 	if f.free {
 		r.exemptInUse = false
@@ -140,7 +142,7 @@ func (r *Reader) release(f *fetched) {
 	f.free, f.cost = false, 0
 }
 
-// trim returns the unused part of a window's memory to the budget.
+// trim returns to the shared budget the memory that was reserved for f beyond the needed bytes.
 func (r *Reader) trim(f *fetched, need int) {
 	if unused := f.cost - int64(need); f.cost > 0 && unused > 0 {
 		f.cost -= unused
@@ -149,7 +151,7 @@ func (r *Reader) trim(f *fetched, need int) {
 	}
 }
 
-// plan returns the next span, of at most size bytes, and advances r.next.
+// plan returns the next range of the content to fetch, of at most size bytes, and advances r.next.
 func (r *Reader) plan(size int) (s span) {
 	rec := r.rec
 	at := r.next
@@ -177,7 +179,8 @@ func (r *Reader) plan(size int) (s span) {
 	return s
 }
 
-// fill starts fetches until n windows are queued or memory runs out.
+// fill starts prefetching further ranges of the content, until n ranges are queued or memory runs
+// out.
 func (r *Reader) fill(n int) {
 	for len(r.queue) < n && r.next < r.end {
 		size, free, ok := r.acquire(r.window)
@@ -205,7 +208,8 @@ func (r *Reader) fill(n int) {
 	}
 }
 
-// grow doubles the window size if the client reads fast enough.
+// grow doubles the size of the next fetches (r.window), up to the amount that the client reads in
+// half a second.
 func (r *Reader) grow() {
 	limit := int64(window)
 	if r.latency >= farLatency {
@@ -237,14 +241,16 @@ func (r *Reader) fetch(f *fetched, s span, firstOfChunk *fetched) {
 	f.value, f.data = v, data[s.skip:]
 }
 
-// drop discards the queued windows. They are fetched again when needed.
+// drop discards the prefetched data in r.queue. The data is fetched again when it is needed.
 func (r *Reader) drop() {
 	if len(r.queue) == 0 {
 		return
 	}
 	r.next, r.first = r.queue[0].at, nil
 	for _, f := range r.queue {
-		if f.free { // release the window outside the budget now, because the next read may need it
+		if f.free {
+			// This fetch uses the Reader's one small window that does not count against the budget.
+			// Make that window available now, because the next read may need it.
 			r.exemptInUse, f.free = false, false
 		}
 		r.dropped.Go(func() {
@@ -258,8 +264,8 @@ func (r *Reader) drop() {
 	r.queue = nil
 }
 
-// stalled is the callback of r.stallTimer. It discards the prefetched windows if the client has not
-// finished reading its current window within readStall.
+// stalled is the callback of r.stallTimer. It discards the prefetched data if the client has not
+// finished reading the current range (r.cur) within readStall.
 func (r *Reader) stalled() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -289,7 +295,7 @@ func (r *Reader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// WriteTo implements io.WriterTo. It passes windows to w without copying them.
+// WriteTo implements io.WriterTo. It passes the fetched buffers to w without copying them.
 func (r *Reader) WriteTo(w io.Writer) (n int64, err error) {
 	for {
 		if len(r.rest) > 0 {
@@ -309,8 +315,8 @@ func (r *Reader) WriteTo(w io.Writer) (n int64, err error) {
 	}
 }
 
-// finishWindow releases the window that the client has read, and updates the estimate of the
-// client's read rate.
+// finishWindow releases the range that the client has finished reading (r.cur), and updates the
+// estimate of the client's read rate.
 func (r *Reader) finishWindow() {
 	if r.cur == nil {
 		return
@@ -323,7 +329,8 @@ func (r *Reader) finishWindow() {
 	r.cur = nil
 }
 
-// advance waits for the next span.
+// advance waits until the next range of the content has been fetched, and makes it available in
+// r.rest.
 func (r *Reader) advance() error {
 	if r.err != nil {
 		return r.err
@@ -341,7 +348,9 @@ func (r *Reader) advance() error {
 		r.mu.Unlock()
 		return nil
 	}
-	r.fill(1) // always succeeds, because the small window that does not count against the budget is available
+	// This call cannot fail for lack of memory, because every Reader may use one small window
+	// beyond the budget, and that window is not in use while nothing is queued.
+	r.fill(1)
 	if len(r.queue) == 0 {
 		r.mu.Unlock()
 		_ = r.Close()
@@ -385,7 +394,7 @@ func (r *Reader) advance() error {
 	return nil
 }
 
-// deliver makes f the client's current window. r.mu must be held.
+// deliver makes f the range that the client reads next. r.mu must be held.
 func (r *Reader) deliver(f *fetched) {
 	r.cur, r.rest = f, f.data
 	if int64(len(r.rest)) > r.left { // the last block extends past the requested range

@@ -72,7 +72,7 @@ func (r *Reader) readLocal() *fetched {
 	return nil
 }
 
-// read reads the span s into p.
+// read reads the part of a chunk that s describes into p.
 func (n *localReader) read(r *Reader, s span, p []byte) (err error) {
 	if n.chunk != nil && n.at.extent == s.extent && n.at.chunk == s.chunk && n.chunk.ReadBlocks(p, s.from) == nil {
 		return nil

@@ -32,8 +32,9 @@ func (s *Records) reap(ctx context.Context, e format.TrashEntry, r *Reaped) erro
 }
 
 // reapContent removes those extents of a trash entry that no record references. If the content's
-// owner log, or a record that may have referenced the content, changed recently, a reader or a move
-// may still be using the extents. In that case they are kept for another grace period.
+// owner log, or a record that may have referenced the content, changed recently, a reader may still
+// be using the extents, or they may be moving to another record. In that case they are kept for
+// another grace period.
 func (s *Records) reapContent(ctx context.Context, e format.TrashEntry, r *Reaped) error {
 	needed, o, err := s.Needed(ctx, e.Content.ID, e.Paths)
 	if kv.IsDamage(err) {
@@ -87,9 +88,10 @@ func (s *Records) reapContent(ctx context.Context, e format.TrashEntry, r *Reape
 // The Timestamp of the returned Owners is the time of the latest change to the log or to any of
 // these records.
 //
-// Needed cannot miss a concurrent move. A move first adds both paths to the owner log, then creates
-// the new record, and finally deletes the old record. Needed reads the records in the order of the
-// log, and starts over if the log has changed in the meantime.
+// Needed cannot miss content that is concurrently moving from one record to another. A move first
+// adds both paths to the owner log, then creates the new record, and finally deletes the old
+// record. Needed reads the records in the order of the log, and starts over if the log has changed
+// in the meantime.
 //
 // Needed queries all groups, because a failed write may have left a version of a record in a single
 // group. A later read could return that version, so its content must stay.

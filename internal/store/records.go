@@ -65,10 +65,11 @@ func (s *Records) Unanimous(ctx context.Context, rec *format.Record) (bool, erro
 	return true, nil
 }
 
-// Hours yields the hours in the interval [from, to] that may have data. An hour is yielded if any
-// of its keys may exist. Hours checks the keys in batches, because an old store has thousands of
-// hours and nearly all are empty. If a check fails, Hours yields the first unchecked hour together
-// with the error, and stops.
+// Hours supports scans of data that is stored under separate keys for each hour, such as the trash.
+// It yields each hour in the interval [from, to] for which any of the keys from keysOfHour may
+// exist. Hours checks the keys in batches, because an old store has thousands of hours and nearly
+// all are empty. If a check fails, Hours yields the first unchecked hour together with the error,
+// and stops.
 func (s *Records) Hours(ctx context.Context, minGroups int, from, to int64, keysOfHour func(hour int64) []string) iter.Seq2[int64, error] {
 	const together = 256 // the number of keys in one batch
 	// If fewer keys than this remain, yield their hours without a check. It is then cheaper for the
@@ -134,9 +135,10 @@ func (s *Records) Replace(ctx context.Context, rec, base *format.Record) error {
 	return s.written(rec, s.groups.Replace(ctx, rec, base))
 }
 
-// Remove completes the deletion of a record whose current version is condemned. Remove replaces
-// that version in all groups with the tombstone rec. It fails with kv.ErrStale if any group has a
-// different version, for example because of a concurrent call of Revive.
+// Remove completes the deletion of a record. "condemned" is the record's current version, which
+// schedules the record for removal (format.StateCondemned). Remove replaces that version in all
+// groups with the tombstone rec. It fails with kv.ErrStale if any group has a different version,
+// for example because of a concurrent call of Revive.
 func (s *Records) Remove(ctx context.Context, rec, condemned *format.Record) error {
 	return s.written(rec, s.groups.Remove(ctx, rec, condemned))
 }

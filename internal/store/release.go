@@ -13,8 +13,9 @@ import (
 // must already be in the trash. If the content's owner log (see format.Owners) names another
 // record, Release removes nothing, and EmptyTrash checks the content later.
 //
-// To be safe from Release, code that takes over the content of another record must first call Own.
-// It must then read that record again, to check that the record was not deleted in the meantime.
+// Code that takes over the content of another record must keep Release from removing that content.
+// It must first call Own, and then read the other record again, to check that the record was not
+// deleted in the meantime.
 func (s *Records) Release(ctx context.Context, c format.Content, name string) error {
 	if c.Empty() {
 		return nil

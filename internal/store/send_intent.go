@@ -12,16 +12,17 @@ import (
 // removed unless a record references it.
 
 const (
-	// firstIntentChunks is the number of chunks that an extent's first intent (see sendIntent)
-	// covers. When the writer has sent that many chunks, it logs a new intent that covers
-	// intentGrowth times as many. An intent that covers more chunks than are sent is harmless: the
-	// trash merely tries to remove keys that do not exist.
+	// firstIntentChunks is the number of chunks that the first trash entry for a new extent covers
+	// (see sendIntent). When the writer has sent that many chunks, it adds another entry that
+	// covers intentGrowth times as many. An entry that covers more chunks than are sent is
+	// harmless, because emptying the trash then merely tries to remove keys that do not exist.
 	firstIntentChunks = 16
 	intentGrowth      = 4
 )
 
-// sendIntent describes the latest trash entry for an extent that is being sent. The entry causes
-// the extent's chunks to be removed if no record ever references them.
+// sendIntent describes the trash entry that a writer adds before it sends the chunks of an extent.
+// The entry causes the chunks to be removed if no record ever references them, for example because
+// the process crashes.
 type sendIntent struct {
 	extent format.ContentID
 	chunks int           // number of chunks that the entry covers

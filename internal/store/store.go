@@ -197,5 +197,5 @@ func (s *Records) Retry(ctx context.Context, operation, name string, f func(ts f
 	return pathError(operation, name, quorum.ErrConcurrent)
 }
 
-// Tasks returns the runner to which all background work on this store reports.
+// Tasks returns Options.Tasks, which receives the results of all background work on this store.
 func (s *Records) Tasks() *task.Runner { return s.opt.Tasks }

@@ -52,10 +52,10 @@ func (s *Records) firstWaitingHour() int64 {
 }
 
 // InitTrash writes the initial trash cursor (see TrashCursor) of a new store, to record that there
-// is no trash from the past. Without a cursor, every reader of the trash would query each hour
-// since timescale.Epoch, until EmptyTrash has run once. The caller must be sure that the store is
-// new, because trash from before the cursor would never be emptied. An existing cursor is left
-// unchanged.
+// is no trash from the past. Without a cursor, every reader of the trash would query the trash log
+// of each hour since timescale.Epoch, until EmptyTrash has run once. The caller must be sure that
+// the store is new, because trash from before the cursor would never be emptied. An existing cursor
+// is left unchanged.
 func (s *Records) InitTrash(ctx context.Context) error {
 	cursor, lost, err := s.TrashCursor(ctx)
 	if err != nil || cursor != 0 || lost {
@@ -68,8 +68,8 @@ func (s *Records) InitTrash(ctx context.Context) error {
 type Reaped struct {
 	Chunks     int
 	Tombstones int
-	Kept       int // discarded objects that a record still refers to
-	Waiting    int // discarded objects whose grace period has not ended
+	Kept       int // trash entries whose content a record still refers to
+	Waiting    int // discarded contents whose grace period has not ended
 }
 
 // EmptyTrash removes discarded content whose grace period has ended. It is safe to run at any time,
@@ -170,7 +170,7 @@ func (s *Records) waitingTrash(ctx context.Context, from int64) (n int, bytes in
 
 // emptyHour removes the trash of one hour. Every group must be reachable, because a group that
 // missed the removal would later bring the content back. If an unreadable record prevents a
-// removal, the entry moves to the current hour, to be retried later.
+// removal, the trash entry moves to the log of the current hour, to be retried later.
 func (s *Records) emptyHour(ctx context.Context, h int64, skips *Skips) (Reaped, error) {
 	logs, err := s.ReadTrash(ctx, h, len(s.groups.IDs))
 	if err != nil {
@@ -213,7 +213,7 @@ func (s *Records) TrashCursor(ctx context.Context) (cursor int64, lost bool, err
 	answers, err := quorum.Ask(ctx, s.groups, func(ctx context.Context, g uint32) (found, error) {
 		v, err := s.groups.Store.Read(ctx, g, format.CursorKey, 0, kv.MaxRecord)
 		if kv.IsNotFound(err) || kv.IsUnreadable(err) {
-			return found{}, nil // without a cursor, all hours are scanned again
+			return found{}, nil // treat the cursor as unknown, so that the trash logs of all hours are scanned
 		}
 		if err != nil {
 			return found{}, err

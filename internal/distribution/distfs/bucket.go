@@ -20,14 +20,16 @@ import (
 // of Reader.
 type Bucket struct{ client s3.Client }
 
-// linksAtOnce limits the concurrent requests for the tags of one repository.
+// linksAtOnce limits how many of a repository's tag files are read from the bucket concurrently.
 const linksAtOnce = 16
 
-// OpenBucket finds the storage below a prefix, which is the driver's rootdirectory. It returns nil
-// if there is no storage. It can fail with ErrDatabase.
+// OpenBucket opens the Distribution storage below the client's key prefix, which must be the
+// "rootdirectory" setting of the s3 driver. It returns nil if the bucket has no such storage. It
+// can fail with ErrDatabase.
 func OpenBucket(ctx context.Context, client s3.Client) (*Bucket, error) {
 	b := &Bucket{client}
-	// Errors are ignored, because the permissions may cover only docker/registry/v2.
+	// Check for GitLab's marker file. Ignore read errors, because the S3 permissions may cover only
+	// docker/registry/v2, and the marker is outside that prefix.
 	if _, err := b.readLink(ctx, databaseLock); err == nil {
 		return nil, ErrDatabase
 	}
@@ -43,7 +45,8 @@ func (b *Bucket) HasTags(ctx context.Context) (bool, error) {
 	return b.has(ctx, func(p distpath.Path) bool { return p.Kind == distpath.Tag && p.File })
 }
 
-// has reports whether any file of the repositories matches.
+// has reports whether match returns true for any file below Distribution's "repositories"
+// directory.
 func (b *Bucket) has(ctx context.Context, match func(distpath.Path) bool) (bool, error) {
 	found := errors.New("found")
 	err := b.list(ctx, distpath.Repositories, func(p distpath.Path, _ s3.Object) error {

@@ -1,5 +1,8 @@
-// Package distfs reads the storage of CNCF Distribution's filesystem and s3 drivers, versions 2
-// and 3. It never writes, so the registry may be running.
+// Package distfs reads the storage of CNCF Distribution's filesystem and s3 drivers, versions 2 and
+// 3. It never writes, so the Distribution registry that owns the storage may keep running.
+//
+// In that storage, a link is a small file that contains a digest. Links record the layers,
+// manifests, and tags of a repository.
 package distfs
 
 import (
@@ -19,18 +22,20 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/distribution/distpath"
 )
 
-// databaseLock is the file by which GitLab marks a storage whose tags are in its database.
+// databaseLock is a marker file that GitLab's registry creates if it keeps its tags in a database
+// instead of in the storage.
 const databaseLock = "/docker/registry/lockfiles/database-in-use"
 
-// ErrDatabase refuses a storage whose files no longer say which images the registry has.
+// ErrDatabase means that the storage belongs to a GitLab registry that keeps its tags in a
+// database. The files of such a storage do not show which images the registry has.
 var ErrDatabase = errors.New("this is the storage of GitLab with a metadata database, so its tags are obsolete or missing; import from the registry's URL instead")
 
 // Reader reads the images in the root directory of a registry.
-type Reader struct{ root string } // storage.filesystem.rootdirectory
+type Reader struct{ root string } // root is Distribution's setting storage.filesystem.rootdirectory
 
-// Open finds the storage in dir. That may be the registry's rootdirectory, or its subdirectory
-// docker, docker/registry, or docker/registry/v2. Open returns nil if there is no storage. It can
-// fail with ErrDatabase.
+// Open opens the Distribution storage in dir. dir may be the registry's "rootdirectory", or its
+// subdirectory docker, docker/registry, or docker/registry/v2. Open returns nil if dir contains no
+// such storage. It can fail with ErrDatabase.
 func Open(dir string) (*Reader, error) {
 	dir, err := filepath.Abs(dir)
 	if err != nil {
@@ -88,8 +93,8 @@ func (s *Reader) Repositories(ctx context.Context) (names []string, err error) {
 }
 
 // Entries calls f for each manifest of a repository, and then for each tag, from the oldest tag to
-// the newest. The media type is always empty. A tag may point to a missing manifest; if its link is
-// corrupted, the digest is the link's raw content.
+// the newest. The media type is always empty. A tag may point to a missing manifest. If a tag's
+// link file is corrupted, f receives the file's raw content in place of a digest.
 func (s *Reader) Entries(ctx context.Context, repository string, f func(d digest.Digest, mediaType, tag string) error) error {
 	algorithms, err := list(s.path(distpath.Revisions(repository)))
 	if err != nil {
@@ -106,7 +111,7 @@ func (s *Reader) Entries(ctx context.Context, repository string, f func(d digest
 			}
 			d := distpath.Digest{Algorithm: algorithm, Hex: hex}
 			_, err := os.Stat(s.path(distpath.ManifestLink(repository, d)))
-			if errors.Is(err, fs.ErrNotExist) { // it was deleted
+			if errors.Is(err, fs.ErrNotExist) { // the manifest was deleted
 				continue
 			}
 			if err == nil {
@@ -123,7 +128,7 @@ func (s *Reader) Entries(ctx context.Context, repository string, f func(d digest
 	}
 	for _, tag := range tags {
 		link, err := s.readLink(distpath.TagLink(repository, tag.name))
-		if errors.Is(err, fs.ErrNotExist) { // it was deleted
+		if errors.Is(err, fs.ErrNotExist) { // the tag was deleted
 			continue
 		}
 		if err == nil {
@@ -185,7 +190,7 @@ func (s *Reader) readLink(p string) (string, error) {
 }
 
 // Open opens a manifest or a blob of a repository, and returns its size. It returns fs.ErrNotExist
-// if the repository has no link to d, which must be a valid digest.
+// if the repository has no link file for d. d must be a valid digest.
 func (s *Reader) Open(_ context.Context, repository string, d digest.Digest) (io.ReadCloser, int64, error) {
 	path, err := resolve(repository, d, s.readLink)
 	if err != nil {
@@ -194,8 +199,9 @@ func (s *Reader) Open(_ context.Context, repository string, d digest.Digest) (io
 	return openFile(s.path(path))
 }
 
-// resolve returns the path of the content that a repository links to. Distribution stores content
-// under its SHA-256, whichever algorithm the client used. The link holds that SHA-256.
+// resolve returns the path of the file with the content of a repository's blob or manifest d.
+// Distribution stores content under its SHA-256 digest, whichever algorithm the client used.
+// resolve therefore reads the repository's link file for d, which contains that SHA-256 digest.
 func resolve(repository string, d digest.Digest, readLink func(path string) (string, error)) (string, error) {
 	of := distpath.Digest{Algorithm: d.Algorithm().String(), Hex: d.Encoded()}
 	link, err := readLink(distpath.LayerLink(repository, of))

@@ -16,7 +16,7 @@ func Handler(logger *logrus.Logger) slog.Handler { return handler{logger: logger
 type handler struct {
 	logger *logrus.Logger
 	fields logrus.Fields
-	prefix string // names of the open groups
+	prefix string // the names passed to WithGroup, each followed by a dot
 }
 
 func logrusLevel(l slog.Level) logrus.Level {
@@ -54,7 +54,7 @@ func (h handler) with(attrs []slog.Attr) logrus.Fields {
 	for _, a := range attrs {
 		v := a.Value.Resolve()
 		if v.Kind() == slog.KindDuration {
-			v = slog.StringValue(v.Duration().String()) // JSON would encode it as nanoseconds
+			v = slog.StringValue(v.Duration().String()) // JSON would encode the duration as nanoseconds
 		}
 		fields[h.prefix+a.Key] = v.Any()
 	}

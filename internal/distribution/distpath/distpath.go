@@ -1,6 +1,7 @@
 // Package distpath builds and parses the paths of blobs, links, tags and uploads in the storage
 // layout of CNCF Distribution. The comment on pathFor in Distribution's package storage documents
-// that layout.
+// that layout. A link is a small file that contains a digest. Links record the layers, manifests,
+// and tags of a repository.
 package distpath
 
 import (
@@ -17,9 +18,9 @@ const (
 // These are the fixed names that appear in paths. They cannot be confused with a repository's name,
 // which may have any number of components, but none that starts with an underscore.
 const (
-	Layers    = "_layers"    // directory of a repository with a link for each layer
-	Manifests = "_manifests" // directory of a repository with revisions and tags
-	Uploads   = "_uploads"   // directory of a repository with uploads in progress
+	Layers    = "_layers"    // a repository's subdirectory with a link file for each layer
+	Manifests = "_manifests" // a repository's subdirectory with its manifests and tags
+	Uploads   = "_uploads"   // a repository's subdirectory with its uploads in progress
 	Link      = "link"       // the file that holds a digest
 	Data      = "data"       // the file that holds content
 
@@ -31,7 +32,8 @@ const (
 // Digest is a digest split into the two components that paths use.
 type Digest struct{ Algorithm, Hex string }
 
-// ParseDigest parses algorithm:hex. It ignores surrounding white space, which links may contain.
+// ParseDigest parses algorithm:hex. It ignores surrounding white space, which link files may
+// contain.
 func ParseDigest(s string) (d Digest, ok bool) {
 	d.Algorithm, d.Hex, ok = strings.Cut(strings.TrimSpace(s), ":")
 	return d, ok && d.Algorithm != "" && len(d.Hex) > 2 && !strings.ContainsAny(s, "/.")
@@ -58,7 +60,8 @@ func TagLink(repository, tag string) string {
 	return path.Join(Tags(repository), tag, current, Link)
 }
 
-// TagIndex returns the directory with a link for each manifest that a tag has pointed to.
+// TagIndex returns the directory that holds a tag's history: a link file for each manifest that the
+// tag has pointed to.
 func TagIndex(repository, tag string) string { return path.Join(Tags(repository), tag, "index") }
 
 // Revisions returns the directory that contains a repository's manifests, in one subdirectory for
@@ -88,9 +91,9 @@ type Path struct {
 	Repository string // set for all kinds except Blob
 	Digest     Digest // set for Blob, Layer, and Manifest
 	Tag        string // set for Tag
-	// File reports whether the path is the main file: the data of a Blob, the link of a Layer or a
-	// Manifest, the current link of a Tag. Otherwise it is the directory of that file or, for a
-	// Tag, any other path in it.
+	// File is true if the path names the object's main file. That is the data file of a Blob, the
+	// link file of a Layer or a Manifest, or the file current/link of a Tag. If File is false, the
+	// path is the directory of that file or, for a Tag, any other path in the tag's directory.
 	File bool
 }
 
@@ -132,8 +135,9 @@ func Parse(p string) Path {
 	return Path{}
 }
 
-// ending returns p if the remaining path components are empty or consist only of the given file
-// name. Otherwise it returns the zero Path.
+// ending completes the parsing of a path; rest holds the components after the object's directory.
+// If rest is empty, ending returns p. If rest is only the given file name, ending returns p with
+// File set. Otherwise it returns the zero Path.
 func ending(p Path, rest []string, file string) Path {
 	switch {
 	case len(rest) == 0:

@@ -15,13 +15,14 @@ const (
 	HashStates = "hashstates"
 )
 
-// Upload is the parsed path of an upload, or of a file in one.
+// Upload is the parsed path of an upload's directory, or of a file in that directory.
 type Upload struct {
 	Session string // …/_uploads/<id>
 	Rest    string // path below Session without leading slash; "" for the upload itself
 }
 
-// ParseUpload parses the path of an upload or of a file in one. For other paths ok is false.
+// ParseUpload parses the path of an upload's directory, or of a file in that directory. For other
+// paths, ok is false.
 func ParseUpload(path string) (u Upload, ok bool) {
 	const sep = "/" + Uploads + "/"
 	i := strings.Index(path, sep)
@@ -38,7 +39,8 @@ func IsUpload(path string) bool {
 	return ok && u.Rest == ""
 }
 
-// HashState splits hashstates/<algorithm>/<offset>.
+// HashState parses u.Rest as hashstates/<algorithm>/<offset>. In such a file, Distribution saves
+// the state of the upload's hash after offset bytes.
 func (u Upload) HashState() (algorithm string, offset int64, ok bool) {
 	rest, found := strings.CutPrefix(u.Rest, HashStates+"/")
 	if !found {

@@ -18,7 +18,8 @@ func (b *buffer) free() []byte { return b.b[b.header+b.n:] }
 
 func (b *buffer) data() []byte { return b.b[b.header : b.header+b.n] }
 
-// seal writes the header and returns the whole chunk, up to the path.
+// seal writes the chunk's header, and returns the header followed by the data. In the store, a
+// chunk also ends with the path of its file, which the result does not include.
 func (b *buffer) seal(id, content format.ContentID, number int, path string) []byte {
 	start := b.header - format.ChunkDataAt(b.n)
 	format.SealChunk(b.b[start:b.header], id, content, number, path, b.data())
@@ -46,7 +47,8 @@ func newBufferPool(chunkSize int) *bufferPool {
 	return p
 }
 
-// get returns an empty buffer for at least n bytes of data, or for a whole chunk.
+// get returns an empty buffer with room for at least n bytes of data, but for no more than one
+// chunk.
 func (p *bufferPool) get(n int) *buffer {
 	class := 0
 	for class < len(p.sizes)-1 && p.sizes[class] < n {
@@ -62,7 +64,7 @@ func (p *bufferPool) get(n int) *buffer {
 	return &buffer{b: make([]byte, p.header+p.sizes[class]), header: p.header}
 }
 
-// put returns a buffer to the pool. It must not be used afterwards.
+// put returns a buffer to the pool. The buffer must not be used afterwards.
 func (p *bufferPool) put(b *buffer) {
 	b.n = 0
 	p.mu.Lock()

@@ -35,15 +35,16 @@ func (c *Checker) CheckDir(ctx context.Context, p string) (entries []Entry, find
 	return entries, findings, nil
 }
 
-// logOf returns the journal of a directory. If no group can read the journal, the journal is
-// recreated empty, and checkFile later adds the directory's files to it again.
+// logOf describes the journal of a directory for the repair functions of package check. If no group
+// can read the journal, a repair recreates it empty, and checkFile later adds the directory's files
+// to it again.
 func logOf(p string) check.Log[*format.LogState] {
 	return check.Log[*format.LogState]{
 		Key: format.DirKey(p), Name: p, What: "directory log", Flags: format.FlagsDirLog, Empty: emptyDir, Lossy: true,
 	}
 }
 
-// checkEntry compares the entry of a file with its record.
+// checkEntry compares a file's entry in the journal of its directory with the file's record.
 func (c *Checker) checkEntry(ctx context.Context, d directory, e Entry) (*check.Finding, error) {
 	p := join(d.path, e.Name)
 	if err := c.Throttle(ctx, 1<<10); err != nil {
@@ -68,7 +69,8 @@ func (c *Checker) checkEntry(ctx context.Context, d directory, e Entry) (*check.
 			if err != nil || rec.Exists() {
 				return err
 			}
-			return c.fs.unlink(ctx, p, e.Mtime) // use the entry's timestamp, so that a newer entry survives
+			// Use the dangling entry's timestamp, so that a newer entry for the name survives.
+			return c.fs.unlink(ctx, p, e.Mtime)
 		})
 	case len(rec.Attrs) == 0 && c.Old(rec.Changed()) && c.Old(e.Mtime) && (rec.Kind() != e.Kind || rec.Size() != e.Size):
 		f = check.Finding{Problem: "outdated entry", Path: p, Detail: fmt.Sprintf("listed with %d bytes, has %d", e.Size, rec.Size()), Remedy: check.RemedyRepair}

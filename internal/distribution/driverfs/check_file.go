@@ -123,8 +123,8 @@ func (c *Checker) checkListed(ctx context.Context, rec *format.Record) (*check.F
 			return err
 		}
 		if err := c.fs.relist(ctx, now, e.Timestamp); err != nil {
-			// This entry cannot undo a concurrent deletion, because the deletion has a newer
-			// timestamp.
+			// The entry that relist appends cannot undo a concurrent deletion, because the deletion
+			// has a newer timestamp.
 			return err
 		}
 		_, err = c.checkLinked(ctx, d.path)
@@ -133,8 +133,8 @@ func (c *Checker) checkListed(ctx context.Context, rec *format.Record) (*check.F
 	return &f, nil
 }
 
-// checkLinked reports a nonempty directory that is missing from the journal of its parent, or of
-// another ancestor.
+// checkLinked checks that the nonempty directory p and each of its ancestors are listed in their
+// parents' journals. It reports the first directory that is not listed.
 func (c *Checker) checkLinked(ctx context.Context, p string) (*check.Finding, error) {
 	for dir := p; dir != "/"; dir = path.Dir(dir) {
 		c.mu.Lock()

@@ -12,7 +12,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// directory is the cached journal of a directory. Call Refresh before relying on it.
+// directory is the cached journal of a directory. Call Refresh before relying on the cached
+// entries.
 type directory struct {
 	path string
 	*store.Journal[*format.LogState]
@@ -88,10 +89,10 @@ func (fs *FS) appendLog(ctx context.Context, dir string, ts format.Timestamp, en
 // link adds a name to its directory's journal, and adds the directory to the journals of its
 // parents.
 //
-// The order keeps listings complete: the entry is written before the record, and the journal is
-// read again after the entry. A deletion of the directory also appends its FENCE before it reads.
-// Both operations append to a majority and read from a majority, so at least one of the two sees
-// the other.
+// The order of the steps keeps listings complete. The caller writes the file's record only after
+// link has returned. link appends its entry and then reads the journal again. A deletion of the
+// directory likewise appends its FENCE entry and then reads the journal. Both operations append to
+// a majority and read from a majority, so at least one of the two sees the other's entry.
 func (fs *FS) link(ctx context.Context, p string, kind format.Kind, size int64, ts format.Timestamp) error {
 	name := path.Base(p)
 	if err := format.CheckName(name); err != nil {
@@ -103,8 +104,9 @@ func (fs *FS) link(ctx context.Context, p string, kind format.Kind, size int64, 
 			return err
 		}
 	}
-	// Before appending anything, refuse a name that already exists with the other kind. Appending a
-	// file's LINK entry over a directory would briefly hide the content of the directory.
+	// Before appending anything, refuse to create a file where a directory exists, or a directory
+	// where a file exists. Appending a file's LINK entry over a directory would briefly hide the
+	// content of the directory.
 	if d.hasOtherKind(name, kind) {
 		if err := d.Refresh(ctx); err != nil {
 			return err
@@ -135,7 +137,8 @@ func (fs *FS) link(ctx context.Context, p string, kind format.Kind, size int64, 
 		if d.isLinked() {
 			break
 		}
-		// A concurrent deletion may unlink the directory, so link the directory again.
+		// A concurrent deletion has appended a FENCE entry, and may remove the directory from its
+		// parent. Repeat the loop to add the directory to its parent again.
 	}
 	now, visible, _ := d.lookup(name)
 	if now.Timestamp > ts && (kind != format.KindDir || now.Kind != format.KindDir || !visible) {
@@ -146,7 +149,8 @@ func (fs *FS) link(ctx context.Context, p string, kind format.Kind, size int64, 
 	if now.Timestamp != ts || now.PrevKind == 0 || (now.PrevKind == format.KindDir) == (kind == format.KindDir) {
 		return nil
 	}
-	// Restore the previous entry.
+	// The new entry has replaced a directory with a file, or a file with a directory. Restore the
+	// previous entry, and fail.
 	back := format.LogEntry{Type: format.EntryLink, Timestamp: fs.clock.Next(), Kind: now.PrevKind, Size: now.PrevSize, Name: name}
 	if err := fs.appendLog(ctx, d.path, back.Timestamp, back); err != nil {
 		return err
@@ -157,7 +161,7 @@ func (fs *FS) link(ctx context.Context, p string, kind format.Kind, size int64, 
 // relist appends a directory entry that matches rec. The new entry supersedes an existing entry
 // with the given timestamp, which an interrupted overwrite may have left behind.
 func (fs *FS) relist(ctx context.Context, rec *format.Record, entry format.Timestamp) error {
-	ts := max(rec.Timestamp, entry+1) // add 1, because an UNLINK with the same timestamp would win
+	ts := max(rec.Timestamp, entry+1) // add 1, because the existing entry may be an UNLINK, which would win a tie
 	return fs.appendLog(ctx, path.Dir(rec.Name), ts, format.LogEntry{Type: format.EntryLink, Timestamp: ts, Kind: rec.Kind(), Size: uint64(rec.Size()), Name: path.Base(rec.Name)})
 }
 

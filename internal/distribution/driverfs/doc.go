@@ -8,6 +8,13 @@
 // and replicas are merged by union. Elliptics has no ordering between groups, no locks, and no
 // transactions. The rules below take their place.
 //
+// A journal has five types of entries (format.EntryType). LINK adds a name, and UNLINK removes it;
+// "to link" a file or directory means to add its name to its parent's journal. FENCE announces that
+// the directory is being deleted, and CLEAR states that its older files are gone. UP records that
+// the directory was linked in its parent.
+//
+// An upload is a file that has attributes (FS.SetAttrs). Its name is never reused.
+//
 // # Link before record
 //
 // Creating X/y appends LINK y to the journal of X, reads the journal again, and writes the record
@@ -19,16 +26,16 @@
 //
 // Only a write of new content gives a file a new timestamp, which is newer than everything that the
 // writer has read. A change that depends on the current version uses the directly following
-// timestamp (format.Timestamp.Next). This applies to the steps of an upload, which is linked only
-// once, and to Renew. Even if such a change reaches only a minority, or arrives late, it cannot
-// override a concurrent deletion or Put.
+// timestamp (format.Timestamp.Next). This applies to Renew, and to the successive writes of an
+// upload, which keep the upload's first journal entry. Even if such a change reaches only a
+// minority, or arrives late, it cannot override a concurrent deletion or Put.
 //
 // # Deleting a directory while files are created in it
 //
-// The deleter appends FENCE and then reads; the creator appends LINK and then reads. Both write to
-// a majority and read from a majority, so at least one sees the other. A creator that is not newer
-// than the fence retries. A newer creator links the directory in its parent again, and records that
-// with an UP entry.
+// The deleter appends FENCE and then reads the journal; the creator appends LINK and then reads the
+// journal. Both write to a majority and read from a majority, so at least one sees the other's
+// entry. A creator whose LINK is not newer than the FENCE retries. A creator with a newer LINK
+// links the directory in its parent again, and records that with an UP entry.
 //
 // The deleter writes tombstones for the files that are older than its fence, and then appends
 // CLEAR. It unlinks the directory from its parent only if nothing newer is in it. CLEAR hides
@@ -38,9 +45,9 @@
 // # Move
 //
 // Move adds both paths to the content's owner log, writes the destination, and then writes the
-// source's tombstone. The tombstone is just newer than the version that follows the moved one. A
-// crash can leave both paths with the same content. That is safe, because emptying the trash reads
-// the record of every path in the owner log.
+// source's tombstone. The tombstone supersedes the moved version and its direct successor, but no
+// later version. A crash can leave both paths with the same content. That is safe, because emptying
+// the trash reads the record of every path in the owner log.
 //
 // # Tests
 //
@@ -56,8 +63,8 @@
 //
 //   - A request is executed within the grace period of the trash, which is one hour.
 //   - No group is restored from a backup that predates the removal of upload tombstones, or the
-//     compaction of a move. fsck finds the uploads and dangling names that such a restore brings
-//     back.
+//     compaction of a journal from which a file was moved away. fsck finds the uploads and dangling
+//     names that such a restore brings back.
 //   - Clocks differ by less than ten minutes. The code checks this.
 //   - If two writers append to one upload at the same time, one may overwrite data that was
 //     acknowledged to the other.

@@ -5,8 +5,8 @@ import (
 	"io/fs"
 )
 
-// Errors of the filesystem. They are wrapped with the path, which is their subject: "PATH: is a
-// directory".
+// Errors of the filesystem. They are returned wrapped in an error that puts the path before their
+// text, as in "PATH: is a directory".
 var (
 	ErrNotExist   = errors.New("does not exist")
 	ErrNotDir     = errors.New("is not a directory")

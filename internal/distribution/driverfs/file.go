@@ -45,8 +45,8 @@ func readable(r *format.Record) error {
 // Info describes the file.
 func (f *File) Info() Info { return infoOf(f.rec) }
 
-// Reader returns a reader of length bytes from offset; a negative length reads to the end. It is
-// empty if offset is at or after the end.
+// Reader returns a reader of length bytes from offset; a negative length reads to the end. The
+// reader returns no data if offset is at or after the end.
 func (f *File) Reader(ctx context.Context, offset, length int64) *store.Reader {
 	return f.fs.store.Reader(ctx, f.rec, offset, length)
 }

@@ -40,7 +40,8 @@ type Info struct {
 	Path string
 	Dir  bool
 	Open bool // the file is still being written, and cannot be read yet
-	// Quarantined files are unreadable: see ErrQuarantined.
+	// Quarantined means that no group has an intact copy of the file, so the file cannot be read;
+	// see ErrQuarantined.
 	Quarantined bool
 	Size        int64
 	Mtime       format.Timestamp // set for files only

@@ -48,9 +48,10 @@ func (fs *FS) Move(ctx context.Context, from, to string) error {
 		if err := fs.writeListed(ctx, dst); err != nil {
 			return err
 		}
-		// Give the tombstone a timestamp that supersedes exactly the moved version and its direct
-		// successor. If it did not supersede the successor, a concurrent update would bring the
-		// file back without a directory entry.
+		// Give the source's tombstone a timestamp that supersedes exactly the moved version and its
+		// direct successor (format.Timestamp.Next). A concurrent update, such as Renew, writes that
+		// successor. If the update won over the tombstone, it would bring the source file back
+		// without a directory entry.
 		return fs.writeTombstone(ctx, src, src.Timestamp.Next().After(), format.Content{})
 	})
 }
@@ -60,7 +61,8 @@ func (fs *FS) Move(ctx context.Context, from, to string) error {
 func (fs *FS) writeTombstone(ctx context.Context, rec *format.Record, ts format.Timestamp, unreferenced format.Content) error {
 	e := format.TrashEntry{Content: unreferenced, Paths: []string{rec.Name}}
 	if len(rec.Attrs) > 0 {
-		// Names of uploads are never reused, so the tombstone can be removed later.
+		// Only uploads have attributes. Their names are never reused, so the tombstone can be
+		// removed later.
 		e.Tombstone = rec.Name
 	}
 	if !unreferenced.Empty() {
@@ -73,9 +75,10 @@ func (fs *FS) writeTombstone(ctx context.Context, rec *format.Record, ts format.
 		return err
 	}
 	if unreferenced.Empty() && e.Tombstone != "" {
-		// This is only cleanup, so it runs in the background.
+		// Schedule the removal of the tombstone. This is only cleanup, so it runs in the
+		// background.
 		fs.groups.Tasks.Start(fs.opt.Timeout, func(ctx context.Context) {
-			ctx, cancel := fs.store.Detach(ctx) // the store's Close waits for this task
+			ctx, cancel := fs.store.Detach(ctx) // let the store's Close wait for this task instead of canceling it
 			defer cancel()
 			if err := fs.store.AddTrash(ctx, e); err != nil {
 				fs.groups.Warn("trash", "cannot schedule the removal of a tombstone", "path", rec.Name, "error", err)
@@ -126,9 +129,10 @@ func (fs *FS) Delete(ctx context.Context, p string) error {
 func (fs *FS) deleteTree(ctx context.Context, p string, ts format.Timestamp) error {
 	remaining, newest, err := fs.deleteDir(ctx, p, ts)
 	if err == nil && newest > ts {
-		// A newer entry may have been written before this call by a process whose clock is ahead,
-		// so try again with a later timestamp. Entries that are newer than the second timestamp
-		// were written concurrently, and are kept.
+		// The directory has an entry that is newer than ts. A process whose clock is ahead may have
+		// written the entry before this deletion began, so delete again with a later timestamp.
+		// Entries that are even newer than that second timestamp were written concurrently, and are
+		// kept.
 		if err := fs.groups.Observe(newest, p); err != nil {
 			return err
 		}
@@ -165,7 +169,9 @@ func (fs *FS) deleteDir(ctx context.Context, p string, ts format.Timestamp) (rem
 	g.SetLimit(maxConcurrentDeletes)
 	for i, e := range entries {
 		if e.Kind == format.KindDir {
-			continue // directories are deleted sequentially below, so that recursion does not multiply the limit
+			// Subdirectories are deleted one at a time below, because each concurrent recursive
+			// call would start maxConcurrentDeletes more deletions.
+			continue
 		}
 		g.Go(func() (err error) {
 			dead[i], err = fs.deleteChild(gctx, join(p, e.Name), e, ts)
@@ -196,7 +202,8 @@ func (fs *FS) deleteDir(ctx context.Context, p string, ts format.Timestamp) (rem
 // deleteChild deletes a file in a directory that is being deleted. If the file was added to the
 // directory after the deletion began, only its earlier version is deleted, its name stays, and
 // deleteChild returns false. If the file's record is newer than the deletion but its directory
-// entry is not, the deletion starts over.
+// entry is not, deleteChild returns kv.ErrStale, so that the deletion starts over with a newer
+// timestamp.
 func (fs *FS) deleteChild(ctx context.Context, p string, e Entry, ts format.Timestamp) (dead bool, err error) {
 	stays := e.Mtime > ts
 	if stays || e.Kind == format.KindOpen || e.Size > format.InlineLimit {

@@ -66,10 +66,11 @@ func (fs *FS) writeListed(ctx context.Context, rec *format.Record) error {
 	if err := fs.groups.WriteRecord(ctx, rec); err != nil || rec.Content.Empty() {
 		return err
 	}
-	// A concurrent overwrite first adds its directory entry, and then reads the file's record. If
-	// that read happened before the write above, the other writer does not know about this content
-	// and cannot discard it. In that case the other writer's newer directory entry is visible by
-	// now, so discard the content here.
+	// Check whether a concurrent writer is overwriting the file. Such a writer first adds its
+	// directory entry, and then reads the file's record to find the content that it must move to
+	// the trash. If that read happened before the write above, the other writer does not know about
+	// this content, which would leak. In that case the other writer's newer directory entry is
+	// visible by now, so move the content to the trash here.
 	d := fs.dir(path.Dir(rec.Name))
 	if err := d.Refresh(ctx); err != nil {
 		return err
@@ -105,7 +106,8 @@ func (fs *FS) SetAttrs(ctx context.Context, p string, attrs map[string][]byte, m
 			if !rec.SetAttrs(attrs) {
 				return nil
 			}
-			rec.Timestamp = rec.Timestamp.Next() // use the smallest increment, so that any concurrent deletion wins
+			// Use the smallest timestamp increment, so that any concurrent deletion wins.
+			rec.Timestamp = rec.Timestamp.Next()
 			return fs.groups.WriteRecord(ctx, rec)
 		}
 		if !mayCreate {

@@ -67,8 +67,8 @@ func (fs *FS) deleteOlder(ctx context.Context, p string, ts format.Timestamp) (g
 		if rec.Changed() >= ts {
 			return false, nil
 		}
-		// The tombstone must win over the next write of an upload, which would otherwise leave an
-		// unlisted record.
+		// For an upload, give the tombstone the timestamp ts, so that it wins over the upload's
+		// next write. That write would otherwise bring the record back without a directory entry.
 		at := ts
 		if rec.State == format.StateLive && len(rec.Attrs) == 0 {
 			at = rec.Timestamp.After() // the tombstone of a finished file must lose to a concurrent Renew
@@ -86,7 +86,7 @@ func (fs *FS) deleteOlder(ctx context.Context, p string, ts format.Timestamp) (g
 		return false, ErrNotExist
 	case e.Timestamp >= ts:
 		return false, nil
-	default: // dangling entry
+	default: // the directory lists a file that has no record
 		return true, fs.writeTombstone(ctx, &format.Record{Name: p}, ts, format.Content{})
 	}
 	d := fs.dir(p)

@@ -23,7 +23,7 @@ func (fs *FS) Walk(ctx context.Context, dir, startAfter string, f func(p string,
 func (fs *FS) walk(ctx context.Context, dir string, entries []Entry, after string, f func(p string, e Entry) error) error {
 	for _, e := range entries {
 		p := join(dir, e.Name)
-		inside := strings.HasPrefix(after, p+"/") // p is an ancestor of after
+		inside := strings.HasPrefix(after, p+"/") // p is an ancestor of the path in the variable "after"
 		if e.Kind == format.KindOpen || !inside && after != "" && ComparePaths(p, after) < 0 {
 			continue
 		}
@@ -41,7 +41,7 @@ func (fs *FS) walk(ctx context.Context, dir string, entries []Entry, after strin
 		}
 		below, err := fs.List(ctx, p)
 		if errors.Is(err, ErrNotExist) {
-			continue // deleted since it was listed
+			continue // the subdirectory was deleted after its parent was listed
 		}
 		if err != nil {
 			return err
@@ -53,7 +53,8 @@ func (fs *FS) walk(ctx context.Context, dir string, entries []Entry, after strin
 	return ctx.Err()
 }
 
-// ComparePaths compares paths in the order of Walk: by component.
+// ComparePaths compares two paths component by component, which is the order in which Walk visits
+// them.
 func ComparePaths(a, b string) int {
 	return strings.Compare(strings.ReplaceAll(a, "/", "\x00"), strings.ReplaceAll(b, "/", "\x00"))
 }

@@ -25,12 +25,12 @@ type Writer struct {
 	mu      sync.Mutex
 	started time.Time
 	base    *format.Record // the record that this writer continues; nil if there is none yet
-	data    format.Content // content of base
+	data    format.Content // the chunks of the record in the field base
 	sent    format.Extent  // the chunks that this writer has sent
 	buf     *buffer
-	tail    int64 // bytes in buf when it was released
+	tail    int64 // the number of bytes that buf held when it was released
 	attrs   map[string][]byte
-	dirty   bool // there are changes that base does not have
+	dirty   bool // the writer has changes that are not in the stored record yet
 	state   writerState
 
 	pending sync.WaitGroup // chunks in flight
@@ -123,7 +123,7 @@ func (fs *FS) StageAttrs(p string, attrs map[string][]byte) (staged bool) {
 	fs.mu.Unlock()
 	for _, w := range writers {
 		w.mu.Lock()
-		if w.state == writerOpen { // it may have been closed meanwhile
+		if w.state == writerOpen { // the writer may have been closed in the meantime
 			r := format.Record{Attrs: w.attrs}
 			r.SetAttrs(attrs)
 			w.attrs = r.Attrs
@@ -271,9 +271,9 @@ func (w *Writer) store(ctx context.Context, op string, state format.State) error
 		case !now.Same(w.base):
 			return quorum.ErrConcurrent
 		case len(w.attrs) > 0:
-			// An upload keeps its directory entry until it ends, so only its record needs to be
-			// written. Use the smallest timestamp increment, so that a concurrent deletion wins
-			// over this write.
+			// The file has attributes, so it is an upload. An upload keeps its first directory
+			// entry until it ends, so only its record needs to be written. Use the smallest
+			// timestamp increment, so that a concurrent deletion wins over this write.
 			rec.Timestamp = now.Timestamp.Next()
 			return w.fs.groups.WriteRecord(ctx, rec)
 		}
@@ -355,7 +355,8 @@ func (w *Writer) Cancel(ctx context.Context) error {
 	return err
 }
 
-// abandon cancels a writer whose file has no record.
+// abandon cancels a writer that has not stored a record, and moves the chunks that it has sent to
+// the trash.
 func (w *Writer) abandon() {
 	ctx, cancel := w.fs.store.Detach(context.Background())
 	defer cancel()
@@ -365,9 +366,9 @@ func (w *Writer) abandon() {
 	w.discardSent(ctx)
 }
 
-// discardSent discards the content that this writer has sent. A record may still refer to the
-// content, if a write succeeded without being acknowledged. That is safe, because emptying the
-// trash checks for such records.
+// discardSent moves the chunks that this writer has sent to the trash. A record may still refer to
+// the chunks, if the write of that record took effect without being acknowledged. That is safe,
+// because emptying the trash checks for such records.
 func (w *Writer) discardSent(ctx context.Context) {
 	if err := w.trashSent(ctx); err != nil {
 		w.fs.groups.Warn("trash", "cannot discard content", "path", w.path, "error", err)
@@ -383,7 +384,7 @@ func (w *Writer) trashSent(ctx context.Context) error {
 	})
 }
 
-// release returns the buffer and removes w from the open writers.
+// release returns the buffer to the pool, and removes w from the open writers.
 func (w *Writer) release(state writerState) {
 	if w.state == writerOpen {
 		w.pending.Wait()

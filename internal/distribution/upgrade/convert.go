@@ -47,12 +47,12 @@ func Check(ctx context.Context, s *store.Records) error {
 type Options struct {
 	// DryRun only counts what would be converted.
 	DryRun bool
-	// Origin is the upstream of a pull-through cache; see images.Options.
+	// Origin is the upstream registry if the store is a pull-through cache; see images.Options.
 	Origin string
-	Logger *slog.Logger // nil: nothing is logged
+	Logger *slog.Logger // if nil, nothing is logged
 }
 
-// Counts contains the number of converted items of each kind.
+// Counts contains the numbers of converted repositories, manifests, tags, blobs, and uploads.
 type Counts struct {
 	Repositories int64 `json:"repositories"`
 	Manifests    int64 `json:"manifests"`
@@ -65,8 +65,8 @@ type Counts struct {
 type Report struct {
 	DryRun bool `json:"dry_run"`
 	Counts
-	// Problems lists the items that could not be converted. Clients could not pull them before the
-	// conversion either.
+	// Problems lists the blobs, manifests, tags, and uploads that could not be converted. Clients
+	// could not pull them before the conversion either.
 	Problems []images.Problem `json:"problems"`
 }
 
@@ -75,7 +75,7 @@ type Converter struct {
 	tree   *tree
 	target *images.Store
 	opt    Options
-	slots  chan struct{} // semaphore for concurrent conversions of items
+	slots  chan struct{} // semaphore that limits the concurrent calls of convertItem
 
 	repositories, done, items atomic.Int64 // counters that Progress reports
 	removing                  atomic.Bool
@@ -85,19 +85,20 @@ type Converter struct {
 	problems  []images.Problem
 }
 
-// converted records the fingerprint and counts of a repository at the time of its conversion.
+// converted describes a repository at the time of its conversion. sum is the hash of its old
+// records (repository.sum), which shows whether the repository has changed since.
 type converted struct {
 	sum uint64
 	Counts
 }
 
-// New returns a Converter; Run runs it.
+// New returns a Converter. Call Run to start the conversion.
 func New(s *store.Records, opt Options) (*Converter, error) {
 	if opt.Logger == nil {
 		opt.Logger = slog.New(slog.DiscardHandler)
 	}
-	// Open the target store without policies. Policies are meant for pushes, and must not reject
-	// existing images.
+	// Open the target store without policies, such as quotas and immutable tags. Policies are meant
+	// for pushes, and must not reject existing images.
 	target, err := images.New(s, images.Options{Origin: opt.Origin, Logger: opt.Logger})
 	return &Converter{
 		tree: newTree(s), target: target, opt: opt, slots: make(chan struct{}, 64), converted: make(map[string]converted),
@@ -119,7 +120,9 @@ func (c *Converter) Progress() Progress {
 // Run converts all images. After an error or a crash, the next run resumes. Every group must be
 // reachable. Other programs may use the store meanwhile.
 func (c *Converter) Run(ctx context.Context) (*Report, error) {
-	err := c.run(kv.UseReserve(ctx)) // safe on a full disk, because as many old records are removed as new ones are written
+	// Let the conversion use the reserved space of a full disk. That is safe, because it removes as
+	// many old records as it writes new ones.
+	err := c.run(kv.UseReserve(ctx))
 	r := &Report{DryRun: c.opt.DryRun, Problems: c.problems}
 	for _, one := range c.converted {
 		if one.Counts == (Counts{}) {
@@ -172,8 +175,9 @@ func (c *Converter) run(ctx context.Context) error {
 	return errors.Join(c.tree.files.Unlist(ctx, "/"+top), c.tree.files.Unlist(ctx, "/"+mirrorState))
 }
 
-// requireAllGroups fails unless every group is reachable and balanced. All groups are needed,
-// because a group that missed the removals would bring the old records back.
+// requireAllGroups fails unless every group is reachable, and has each record on the node that owns
+// its key. All groups are needed, because a group that missed the removals would bring the old
+// records back.
 func (c *Converter) requireAllGroups(ctx context.Context) error {
 	for _, p := range c.tree.store.Probe(ctx) {
 		if p.Err != nil {
@@ -200,7 +204,7 @@ func (c *Converter) checkOrigin(ctx context.Context) error {
 }
 
 // maxAttempts limits how often the conversion of a repository restarts because an old registry has
-// changed it.
+// changed the repository.
 const maxAttempts = 100
 
 // convert converts one repository, as it is at the time of the call.
@@ -227,7 +231,7 @@ func (c *Converter) adopt(ctx context.Context, r *repository) error {
 		return c.convertItem(ctx, r, images.Problem{Digest: l.digest}, &r.done.Blobs, func() error {
 			blob, err := c.tree.blob(ctx, l.target)
 			if err == nil && blob == nil {
-				return errSkipped // Distribution's garbage collection leaves such dangling links
+				return errSkipped // Distribution's garbage collection leaves link files whose blob is gone
 			}
 			if err != nil || c.opt.DryRun {
 				return err
@@ -283,7 +287,7 @@ func (c *Converter) adopt(ctx context.Context, r *repository) error {
 func (c *Converter) tags(ctx context.Context, r *repository) error {
 	tagged := make([]digest.Digest, 0, len(r.tags))
 	for _, t := range r.tags {
-		if d := t.states[0].Digest; d.Validate() == nil { // a corrupted tag is reported below
+		if d := t.states[0].Digest; d.Validate() == nil { // the loop below reports a tag whose digest is invalid
 			tagged = append(tagged, d)
 		}
 	}
@@ -336,7 +340,7 @@ func (c *Converter) convertItem(ctx context.Context, r *repository, p images.Pro
 		p.Repository, p.Reason = r.name, err.Error()
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if !slices.Contains(c.problems, p) { // an earlier attempt may have reported it
+		if !slices.Contains(c.problems, p) { // an earlier attempt may have reported the same problem
 			c.problems = append(c.problems, p)
 			c.opt.Logger.Warn("cannot convert an item", "problem", p.String())
 		}
@@ -364,8 +368,8 @@ func (c *Converter) removeRepositories(ctx context.Context) (more bool, err erro
 }
 
 // removeRepository removes the old records of a repository, after converting the repository again
-// if it has changed. It removes each record before the records that it references, so a crash
-// leaves no dangling references.
+// if it has changed since its conversion. It removes each record before the records that it
+// references, so a crash leaves no dangling references.
 func (c *Converter) removeRepository(ctx context.Context, name string) (some bool, err error) {
 	for {
 		r, err := c.tree.read(ctx, name)
@@ -392,7 +396,7 @@ func (c *Converter) removeRepository(ctx context.Context, name string) (some boo
 }
 
 // discard moves the content of an old record to the trash, unless a converted blob or upload now
-// uses it. Emptying the trash checks for other references.
+// uses that content. Emptying the trash checks for other references.
 func (c *Converter) discard(ctx context.Context, old *format.Record) error {
 	var d digest.Digest
 	if p := distpath.Parse(old.Name); p.Kind == distpath.Blob {

@@ -1,5 +1,7 @@
 // Package upgrade converts images in place from the file layout of CNCF Distribution to the records
-// of package images. The storage driver and the first versions of serve wrote the old layout.
+// of package images. The storage driver and the first versions of the "serve" command wrote the old
+// layout. In that layout, a link is a small file that contains a digest. Links record the layers,
+// manifests, and tags of a repository.
 //
 // Chunks stay where they are, and only records are written. The conversion has two phases, and can
 // be interrupted at any point:
@@ -10,7 +12,8 @@
 //     references. The next run converts any remainder again.
 //
 // An old program may still be running on the same groups. Its garbage collection sees only old
-// records, so adopted content is marked to protect it: see format.Owners. Images that it pushes are
-// converted by this run or the next. Old records are removed without tombstones, which would stay
-// forever. An old registry can therefore bring old names back, so stop old registries first.
+// records, and would remove chunks that only new records use. The conversion prevents that by
+// setting format.Owners.Adopted. Images that the old program stores are converted by this run or
+// the next. Old records are removed without tombstones, which would stay forever. An old registry
+// can therefore bring old names back, so stop old registries first.
 package upgrade

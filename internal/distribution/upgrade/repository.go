@@ -27,12 +27,14 @@ type repository struct {
 	uploads   []*format.Record
 
 	mu   sync.Mutex // guards the fields during concurrent reading and conversion
-	sum  uint64     // fingerprint of all records read, to detect changes
-	done Counts     // items converted so far
+	sum  uint64     // a hash of all records that were read, to detect changes
+	done Counts     // the numbers of blobs, manifests, tags, and uploads converted so far
 }
 
-// link is a file that points to a blob or a manifest. Distribution stores blobs and manifests under
-// their SHA-256, whichever digest algorithm the client used.
+// link describes a file that points to a blob or a manifest. The field "digest" is the digest in
+// the file's path, and "target" is the digest that the file contains. They can differ, because
+// Distribution stores blobs and manifests under their SHA-256, whichever digest algorithm the
+// client used.
 type link struct {
 	digest, target digest.Digest
 	set            format.Timestamp
@@ -109,7 +111,8 @@ func (t *tree) read(ctx context.Context, name string) (*repository, error) {
 	})
 }
 
-// found adds rec to the repository's fingerprint. It then calls register while holding r.mu.
+// found adds rec to the hash that detects changes of the repository (r.sum). It then calls register
+// while holding r.mu.
 func (r *repository) found(rec *format.Record, register func()) {
 	var h maphash.Hash
 	h.SetSeed(seed)
@@ -168,7 +171,7 @@ func (t *tree) tag(ctx context.Context, r *repository, name string) error {
 		return err
 	}
 	slices.SortFunc(earlier, func(a, b link) int { return cmp.Compare(b.set, a.set) })
-	if now.Digest == "" && len(earlier) > 0 { // the current link is corrupted, so use the newest history entry
+	if now.Digest == "" && len(earlier) > 0 { // the tag's link file is corrupted, so use the newest entry of the tag's history
 		now = images.TagChange{Digest: earlier[0].digest, Set: earlier[0].set.Time()}
 	}
 	states := []images.TagChange{now}

@@ -25,7 +25,7 @@ func newTree(s *store.Records) *tree {
 	return &tree{store: s, files: driverfs.New(s), slots: make(chan struct{}, 128)}
 }
 
-// do runs a request once a slot is free.
+// do runs a request. It first waits if too many requests are already running.
 func (t *tree) do(ctx context.Context, request func() error) error {
 	select {
 	case t.slots <- struct{}{}:

@@ -1,6 +1,7 @@
 // Package nodelink connects an embedded node to the storage backends, without adding methods to the
-// public package node. Writes that tools send to the node's socket reach Raft through a Replicator,
-// and Raft applies committed changes through Records.
+// public package node. In a cluster, the connection works in both directions. The node passes the
+// writes that it receives on its socket, such as those of command-line tools, to Raft through a
+// Replicator. Raft applies committed changes to the node's storage through Records.
 package nodelink
 
 import (
@@ -13,14 +14,16 @@ import (
 // Node has the operations of an embedded node that only the storage backends may use.
 type Node interface {
 	// Replicate makes r handle all changes to one group, until the node stops. The result gives
-	// access to the node's records of that group. The group must have exactly one backend.
+	// access to the node's records of that group. The group must have exactly one Elliptics
+	// backend, that is, one engine.DB on the node.
 	Replicate(group uint32, r Replicator) (Records, error)
-	// Revision returns engine.DB.Revision for a record, or 0 if the node has no open backend for
-	// it.
+	// Revision returns engine.DB.Revision for a record, or 0 if the node has no open engine.DB for
+	// the record's group and ID.
 	Revision(group uint32, id wire.ID) uint64
 }
 
-// Link is embedded in node.Node. It exports no field or method, so only Of can reach its Node.
+// Link is embedded in node.Node. It exports no field or method, so other packages can get the Node
+// in it only through the function Of.
 type Link struct{ node Node }
 
 // NewLink returns a Link to n.
@@ -35,9 +38,10 @@ func Of(n interface{ linkedNode() Node }) Node { return n.linkedNode() }
 // Replicator, and calls ReadBarrier before each read. An error that is not a wire.Status is sent to
 // the client as wire.ErrIO.
 type Replicator interface {
-	// Write executes a WRITE command. It does not keep a reference to the data after it returns.
+	// Write executes a WRITE command of the Elliptics protocol. It does not keep a reference to the
+	// data after it returns.
 	Write(ctx context.Context, flags wire.Flags, io wire.IOAttr, data []byte) error
-	// Remove executes a DEL command.
+	// Remove executes a DEL command of the Elliptics protocol.
 	Remove(ctx context.Context, id wire.ID) error
 	// ReadBarrier returns once this node has applied every write that was acknowledged before the
 	// call.

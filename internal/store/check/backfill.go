@@ -42,9 +42,9 @@ func (c *Checker) AcceptLoss(ctx context.Context) error {
 	if err != nil || len(all.OutOfSync()) == 0 {
 		return err
 	}
-	// Copy with a separate Checker that neither discards nor quarantines records, because the
-	// findings of a backfill are never reported to the operator. The background backfill of a
-	// running registry behaves in the same way.
+	// Copy with a separate Checker that neither discards nor quarantines records. A backfill does
+	// not report its findings, so the operator would never learn of such changes. The background
+	// backfill of a running registry behaves in the same way.
 	copier := NewChecker(c.store, Options{Repair: true, Incomplete: true, Throttle: c.opt.Throttle, skipDamaged: true})
 	c.store.Options().Logger.Info("copying the remaining records to the new disks", "groups", all.OutOfSync())
 	_, err = copier.backfill(ctx, all, all.OutOfSync())
@@ -73,9 +73,10 @@ func (c *Checker) Backfill(ctx context.Context) (backfilled []uint32, err error)
 		return nil, c.initSyncState(ctx, all)
 	case len(targets) == 0:
 		// No group needs a backfill, but an earlier MarkInSync may have been interrupted before it
-		// stored the current group count in every group. Complete that call. Otherwise, a reader
-		// that reaches only groups with an older, lower count would accept too small a quorum.
-		// Groups that already have the current count are not written.
+		// stored the current number of groups (kv.SyncState.GroupCount) in every group. Complete
+		// that call, because readers derive the quorum size from this count. A reader that reaches
+		// only groups with an older, lower count would accept too small a quorum. Groups that
+		// already have the current count are not written.
 		return nil, c.groups.MarkInSync(ctx, all, all.GroupCount())
 	}
 	if err = c.awaitPendingWrites(ctx, all); err == nil {
@@ -96,10 +97,10 @@ func (c *Checker) Backfill(ctx context.Context) (backfilled []uint32, err error)
 // text and the cause after it, as in "groups [2] could not be backfilled yet: CAUSE".
 var errIncomplete = errors.New("could not be backfilled yet")
 
-// awaitPendingWrites waits for the timeout of all writes that began before a group last lost its
-// records. Such a write may have reached a disk just before that disk was lost, and may still be on
-// its way to another group. If it arrives there, the write is acknowledged, so the backfill must
-// not miss it.
+// awaitPendingWrites waits until all writes that began before a group last lost its records have
+// finished or timed out. Such a write may have reached a disk just before that disk was lost, and
+// may still be on its way to another group. If it arrives there, the write is acknowledged, so the
+// backfill must not miss it.
 func (c *Checker) awaitPendingWrites(ctx context.Context, all quorum.SyncStates) error {
 	for _, g := range all.OutOfSync() {
 		lostAt, known := c.lostAt[g]
@@ -157,7 +158,7 @@ func (c *Checker) backfill(ctx context.Context, statesBefore quorum.SyncStates, 
 		}
 	}
 	if unreadable != nil && !c.opt.skipDamaged {
-		return nil, unreadable // the record may be an acknowledged write's only copy
+		return nil, unreadable // the unreadable replica may be the only copy of an acknowledged write
 	}
 	c.warnAboutForeignRecords(counts, targets)
 	return targets, c.groups.MarkInSync(ctx, statesBefore, len(c.groups.IDs))
@@ -229,7 +230,7 @@ func (c *Checker) backfillRecord(ctx context.Context, s *Copies, targets []uint3
 	case format.RecordBallot:
 		err := c.revote(ctx, s)
 		if kv.IsRejected(err) && c.othersAgree(s, targets) {
-			return nil // every majority includes a group that has the vote
+			return nil // all other groups have the newest ballot, so every majority includes one of them
 		}
 		return err
 	case format.RecordDir:
@@ -272,8 +273,9 @@ func (c *Checker) allHaveChunk(s *Copies, groups []uint32) bool {
 	return true
 }
 
-// revote repeats the Paxos vote of a ballot among the groups that are in sync. This is necessary
-// because the lost disk may have been part of the majority that accepted the ballot's value.
+// revote runs another Paxos round for a ballot (format.Ballot) among the groups that are in sync,
+// so that a majority accepts the ballot's value again. This is necessary because the lost disk may
+// have been part of the majority that accepted the value.
 func (c *Checker) revote(ctx context.Context, s *Copies) error {
 	n, err := c.name(ctx, s)
 	switch {
@@ -317,8 +319,9 @@ func (c *Checker) backfillLog(ctx context.Context, s *Copies, targets []uint32) 
 	return nil
 }
 
-// initSyncState marks the groups as in sync for the first time. If only some groups started empty,
-// those groups were added to an existing store. They are not marked, so that they get backfilled.
+// initSyncState marks the groups of a store as in sync for the first time. If some groups started
+// empty while others already had data, the empty groups were added to an existing store. Those
+// groups are not marked, so that they get backfilled.
 func (c *Checker) initSyncState(ctx context.Context, all quorum.SyncStates) error {
 	count, older := len(all), maps.Clone(all)
 	maps.DeleteFunc(older, func(_ uint32, state kv.SyncState) bool { return state.LostAt > 0 })

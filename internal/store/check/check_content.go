@@ -66,8 +66,8 @@ func (c *Checker) tombstoneInTrash(p string) bool {
 }
 
 // CheckChunk reports a chunk that neither a record nor the trash refers to. If repairs are enabled,
-// it adds the chunk's extent to the trash, which checks for references again before it removes
-// anything.
+// it adds the chunk's extent (format.Extent) to the trash. That is safe, because emptying the trash
+// checks for references again.
 //
 // CheckChunk finds the referring records through the owner logs (see format.Owners), and
 // CheckRecord repairs those logs. CheckChunk must therefore be called only after CheckRecord has

@@ -10,9 +10,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Overlay is implemented by a package that keeps data in the store in a format of its own, so that
-// the Checker can have that package check the data. The data consists of the records whose names
-// begin with "/", and the logs that list those records. Package driverfs implements Overlay.
+// Overlay lets a package that builds its own format on top of the store take part in the Checker's
+// checks. The Overlay is responsible for the records whose names begin with "/", and for the logs
+// that list those records. Package driverfs implements Overlay for its files and directories.
 type Overlay interface {
 	// CheckRecord checks one of the Overlay's records, but not the record's content. The result
 	// "done" is true if the record needs no further checks.
@@ -20,8 +20,8 @@ type Overlay interface {
 	// Bury writes a tombstone with the timestamp ts over a record whose content was moved to
 	// another path. It does nothing if the record has a newer version.
 	Bury(ctx context.Context, rec *format.Record, ts format.Timestamp) error
-	// Outdated reports whether a log mentions a version of the record that is newer than rec. The
-	// caller passes the newest version that can still be read.
+	// Outdated reports whether the log that lists the record mentions a version of the record that
+	// is newer than rec. The caller passes the newest version that can still be read.
 	Outdated(ctx context.Context, rec *format.Record) (bool, error)
 	// Unique reports whether the given name is of a kind that is never used again after its record
 	// was deleted.
@@ -87,7 +87,8 @@ func (c *Checker) checkNamed(ctx context.Context, name string) (findings []Findi
 			return findings, err
 		}
 	}
-	// A record is written after its chunks, so it needs no grace period for this check.
+	// Check that all chunks exist. Even a new record can be checked without waiting for
+	// Options.Grace, because a record is written only after its chunks.
 	if rec.State == format.StateLive && !c.opt.Incomplete {
 		lost, err := c.syncContent(ctx, rec)
 		findings = append(findings, lost...)
@@ -123,7 +124,9 @@ func (c *Checker) checkOwned(ctx context.Context, rec *format.Record) (findings 
 			})
 		})), nil
 	}
-	if o.Adopted { // blob or manifest records that took over a file's content may share that content
+	if o.Adopted {
+		// Blob or manifest records have taken over the content of a file. Several of them may share
+		// that content, so this is not an interrupted move.
 		return nil, nil
 	}
 	for _, q := range o.Paths[:at] { // the paths from which the content was moved
@@ -152,7 +155,7 @@ func (c *Checker) writeTombstone(ctx context.Context, rec *format.Record, ts for
 		return o.Bury(ctx, rec, ts)
 	}
 	err := c.groups.WriteRecord(ctx, &format.Record{State: format.StateTombstone, Timestamp: ts, Mtime: ts, Name: rec.Name})
-	if err == nil && len(rec.Attrs) > 0 { // the record is an upload, whose name is never reused
+	if err == nil && len(rec.Attrs) > 0 { // only uploads have attributes, and their names are never reused
 		err = c.store.ExpireTombstone(ctx, rec.Name)
 	}
 	return err

@@ -32,7 +32,7 @@ type Options struct {
 	// Overlay checks the records whose names begin with "/". If it is nil, they are checked like
 	// all other records.
 	Overlay Overlay
-	// Incomplete is set if some servers may be unreachable. The data on those servers may then
+	// Incomplete must be set if some servers may be unreachable. The data on those servers may then
 	// appear to be lost, so the checker does not quarantine any files.
 	Incomplete bool
 	// AcceptLoss makes the checker discard records that no group can read. If most replicas of a
@@ -46,8 +46,9 @@ type Options struct {
 
 // Checker finds and repairs inconsistencies in a store, one record at a time. It may run while
 // registries serve requests. To make that safe, it reads the record again before each repair, and
-// writes with the timestamp of the repaired version, so that a concurrent writer wins. All methods
-// except Backfill are safe for concurrent use.
+// writes with the timestamp of the repaired version instead of the current time. A concurrent write
+// therefore has a newer timestamp, and wins. All methods except Backfill are safe for concurrent
+// use.
 type Checker struct {
 	store  *store.Records
 	groups *quorum.Groups
@@ -57,8 +58,9 @@ type Checker struct {
 
 	mu      sync.Mutex
 	trashed map[format.ContentID]bool // the IDs of the contents and extents that are listed in the trash
-	// inFlight holds the IDs from the trash entries of unfinished uploads. The checker skips those
-	// extents, because they are checked when the trash is emptied.
+	// inFlight holds the IDs from the trash entries of unfinished uploads. The checker does not
+	// report the chunks of these uploads as orphaned, because emptying the trash removes them if no
+	// record references them.
 	inFlight   map[format.ContentID]bool
 	tombstones map[string]bool           // tombstones that are listed in the trash
 	needed     map[format.ContentID]bool // whether each checked extent is still needed

@@ -96,8 +96,9 @@ func (c *Checker) eachTimestamp(ctx context.Context, s *Copies, f func(group uin
 // continued with the same plan, so that groups and records stay consistent.
 type Rewriter struct {
 	c *Checker
-	// rename maps the name of a list to its new name. Only names that are derived from a time
-	// change; rename returns all other names unchanged.
+	// rename maps the name of a list to its new name. Some lists are named after a time, such as an
+	// hour, and must be renamed if that time is in the future. rename returns all other names
+	// unchanged.
 	rename func(list string) string
 
 	mu     sync.Mutex
@@ -138,7 +139,7 @@ func (r *Rewriter) Load(ctx context.Context) error {
 		return err
 	}
 	plan, err := decodePlan(rec.Inline)
-	if err == nil && !r.c.groups.FromTheFuture(plan.base) { // ignore a plan that was made while the clock was wrong
+	if err == nil && !r.c.groups.FromTheFuture(plan.base) { // ignore a mapping that was computed while the clock was wrong
 		r.plan = plan
 	}
 	return err
@@ -239,8 +240,8 @@ func (r *Rewriter) rewrite(ctx context.Context, g uint32, n store.Name, at kv.Re
 	store := r.c.groups.Store
 	kind, ts := at.Kind(), r.plan.now(at.Timestamp)
 	if kind == format.RecordCursor {
-		// Remove the trash cursor instead of rewriting it. The cursor only saves scanning hours
-		// that are already empty.
+		// Remove the trash cursor (format.CursorKey) instead of rewriting it. That is safe, because
+		// the cursor only lets a scan of the trash skip the hours that are already empty.
 		return store.Remove(ctx, g, n.Key)
 	}
 	v, err := store.Read(ctx, g, n.Key, 0, 0)
@@ -306,7 +307,7 @@ func (r *Rewriter) Finish(ctx context.Context) error {
 	return r.c.groups.RemoveEverywhere(ctx, planKey)
 }
 
-// now returns the corrected timestamp that the plan assigns to ts.
+// now returns the corrected timestamp for ts, or ts itself if it needs no correction.
 func (p *futurePlan) now(ts format.Timestamp) format.Timestamp {
 	i, ok := slices.BinarySearch(p.versions, ts.Step(0))
 	if !ok {

@@ -7,7 +7,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Ours reports whether a misplaced record belongs to this store.
+// Ours reports whether a misplaced record (kv.Stray) belongs to this store, rather than to another
+// namespace or program on the same servers.
 func (c *Checker) Ours(ctx context.Context, s kv.Stray) (bool, error) {
 	p, ok := c.groups.Store.(kv.Placer)
 	if !ok {

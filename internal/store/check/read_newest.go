@@ -11,10 +11,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// ReadNewest identifies an item that Checker.Slice has listed. For a list, it returns the list's
-// name. For a record outside the directory tree, it returns the record's name and newest readable
-// replica, or format.ErrDamaged if the record is damaged and no replica is readable. The returned
-// name is "" for all other kinds of items.
+// ReadNewest identifies a stored value that Checker.Slice has listed. For a list, it returns the
+// list's name. For a record whose name does not begin with a slash (format.Unlisted), it returns
+// the name and the newest readable replica. If such a record is damaged and no replica is readable,
+// it returns format.ErrDamaged. For all other kinds of values, the returned name is "".
 func (c *Checker) ReadNewest(ctx context.Context, s *Copies) (name string, rec *format.Record, err error) {
 	kind := s.Kind()
 	size := uint64(kv.MaxRecord)
@@ -66,7 +66,7 @@ func (c *Checker) ReadNewest(ctx context.Context, s *Copies) (name string, rec *
 	if damaged && kind == format.RecordUnlisted {
 		return "", nil, format.ErrDamaged
 	}
-	return "", nil, nil // skip an item of another namespace, or a damaged list, which "scrub" reports
+	return "", nil, nil // skip a value of another namespace, or a damaged list, which "scrub" reports
 }
 
 // keyOf returns the key of a record or, if rec is nil, the key of the named list.

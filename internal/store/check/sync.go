@@ -154,8 +154,9 @@ func (c *Checker) syncChunk(ctx context.Context, s *Copies, n store.Name) ([]Fin
 	}
 	if !have {
 		if len(damaged) == 0 || rejected != nil {
-			// If no server has refused to read the chunk, the error is nil: the chunk was simply
-			// removed after the scan had listed it.
+			// No replica is readable. If a server has refused to read the chunk, return its error.
+			// Otherwise "rejected" is nil, and the chunk was simply removed after the scan had
+			// listed it.
 			return nil, rejected
 		}
 		return c.lostChunk(ctx, n)
@@ -271,7 +272,9 @@ func (c *Checker) syncNamed(ctx context.Context, s *Copies, p string) (findings 
 		}
 	}
 	if o := c.overlay(p); !newest.Record.Exists() && len(missing) > 0 && o != nil && o.Unique(p) {
-		missing = nil // the tombstone is being removed, so do not restore it
+		// The name is never reused, so emptying the trash removes its tombstone from one group
+		// after another. Do not restore the tombstone in the groups that have already lost it.
+		missing = nil
 	}
 	write := func(g uint32) error {
 		w := kv.Write{Data: [][]byte{newest.Raw}, Timestamp: newest.Record.Timestamp, Flags: format.RecordFlags(p), IfNotNewer: true}

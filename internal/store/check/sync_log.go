@@ -21,8 +21,8 @@ type Log[S store.State[S]] struct {
 	Empty func(key string) S // returns the state of a log without entries
 	// Lossy permits repairing a log even if no group has an intact replica, although entries may
 	// then be lost. If Lossy is false, such a log is left damaged. The damage tells readers that
-	// the log may be incomplete, so they do not remove an object merely because the log does not
-	// name it.
+	// entries may be missing. Garbage collection, for example, then does not remove an object
+	// merely because the log has no back-reference to it.
 	Lossy bool
 }
 

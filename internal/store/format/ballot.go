@@ -79,8 +79,8 @@ func BallotName(b []byte) (string, error) {
 
 // CompareVersions orders two versions of a record within one group. It returns a negative number if
 // a is older than b. Ballots are ordered by Ballot.Promised, and then by Ballot.Accepted. Other
-// records are ordered by timestamp, and then by their bytes; the same rule orders the replicas of
-// different groups.
+// records are ordered by timestamp, and then by their bytes; package quorum uses the same rule to
+// compare a record's replicas in different groups.
 func CompareVersions(flags uint64, aTime Timestamp, a []byte, bTime Timestamp, b []byte) int {
 	if RecordKindOf(flags) == RecordBallot {
 		x, xErr := decodeBallot(a)
@@ -98,9 +98,10 @@ const successionMagic = "ERv"
 type Succession struct {
 	Version Timestamp // timestamp of Record
 	Record  []byte    // the encoded next version
-	// Winners contains the random IDs of recent winning proposers, newest first. A proposer that
-	// has received no reply looks for its ID here to learn whether it has won. This works even
-	// after later versions were decided.
+	// Winners contains the random IDs of the proposers whose recent versions were chosen, newest
+	// first. A proposer that has received no reply looks for its ID here to learn whether its
+	// version was chosen. Because the list keeps earlier winners, the lookup works even after later
+	// versions were decided.
 	Winners []uint64
 }
 

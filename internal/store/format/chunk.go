@@ -22,8 +22,8 @@ import (
 //	56   -  one CRC-32C for each block
 //
 // The block checksums let a reader verify a range without reading the rest. The path and the
-// content ID lead to the records that may reference the chunk: the record at that path, and those
-// in the content's owner log.
+// content ID let garbage collection find the records that may reference the chunk. These are the
+// record at that path, and the records that the content's owner log names (see Owners).
 const (
 	chunkMagic  = "ERc"
 	ChunkHeader = 56       // length of the fixed part of the header

@@ -13,8 +13,9 @@ type Timestamp uint64
 // Time returns the timestamp as a time, exact to the microsecond.
 func (t Timestamp) Time() time.Time { return time.Unix(0, int64(t)).UTC() }
 
-// MaxAhead is the maximum clock skew. A Clock does not observe timestamps that are further ahead of
-// the local wall clock, because one of the two clocks must be wrong.
+// MaxAhead is the maximum tolerated clock skew. Clock.Observe rejects a timestamp that is more than
+// MaxAhead ahead of the local wall clock, because either the writer's clock or the local clock must
+// be wrong.
 const MaxAhead = 10 * time.Minute
 
 // Tags is the number of distinct Timestamp values within one microsecond. Processes use these
@@ -28,6 +29,8 @@ const Tags = 1000
 const Stamps = 8
 
 // Processes is the number of clocks that can issue distinct timestamps in the same microsecond.
+// Each clock needs a slot of Stamps timestamps, and every second slot is kept free for
+// Timestamp.Next.
 const Processes = Tags / Stamps / 2
 
 // After returns the last of the timestamps that are reserved for t's version of a record (see
@@ -39,12 +42,12 @@ func (t Timestamp) After() Timestamp { return t - t%Stamps + Stamps - 1 }
 // they override the version itself but lose to any new version.
 func (t Timestamp) Step(n Timestamp) Timestamp { return t - t%Stamps + n }
 
-// Next returns the timestamp for the version of a record that directly follows t. Restores and
-// conditional writes use this timestamp, so that they lose to any concurrent write whose timestamp
-// comes from a Clock.
+// Next returns the timestamp for the version of a record that directly follows t. Conditional
+// writes, and writes that undo a deletion, use this timestamp, so that they lose to any concurrent
+// write whose timestamp comes from a Clock.
 //
-// A Clock never issues the returned timestamp. Each microsecond is divided into slots that each
-// hold as many timestamps as the constant Stamps specifies, and clocks use only the even slots.
+// A Clock never issues the returned timestamp. Each microsecond is divided into slots of 8
+// timestamps (see Stamps). Clocks use only the even slots, and Next skips those slots.
 func (t Timestamp) Next() Timestamp {
 	next := t.Step(0) + Stamps
 	for slot := next % Tags / Stamps; slot%2 == 0 && slot < 2*Processes; slot = next % Tags / Stamps {

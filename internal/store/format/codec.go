@@ -7,8 +7,8 @@ import (
 	"hash/crc32"
 )
 
-// All records have the same frame: four bytes for the kind and version, the CRC-32C of the body,
-// and the body.
+// Every encoded record starts with a header of frameHeader bytes: four bytes for the kind and the
+// format version, and the CRC-32C of the body. The header and the body together are called a frame.
 const frameHeader = 8
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)

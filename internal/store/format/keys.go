@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// The prefixes of keys cannot collide with each other, or with the keys of the Python driver, which
-// begin with "images/" or "repositories/".
+// The prefixes of keys cannot collide with each other, or with the keys of the Elliptics driver for
+// the old Python registry (docker-registry 0.9), which begin with "images/" or "repositories/".
 const (
 	chunkPrefix = "chunk:"
 	// CursorKey is the key of the trash cursor. The cursor is a record that stores the first hour

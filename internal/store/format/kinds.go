@@ -13,10 +13,10 @@ const (
 	FlagsUnlisted        = flagsMagic | 7
 	FlagsList            = flagsMagic | 8
 	FlagsBallot          = flagsMagic | 9
-	// FlagsRoutes identifies the topology log, which is the record in which each node keeps the
-	// routing tables that were seen on that node. FlagsMoved identifies the empty tombstone that
-	// remains after a record was discarded or moved to another node of its group. Both kinds of
-	// records are internal to the groups backend, so RecordKindOf returns RecordForeign for them.
+	// FlagsRoutes identifies the topology log, a record in which each Elliptics node stores the
+	// history of its group's routing table. FlagsMoved identifies the empty tombstone that remains
+	// after a record was discarded or moved to another node of its group. Both kinds of records are
+	// internal to the groups backend, so RecordKindOf returns RecordForeign for them.
 	FlagsRoutes = flagsMagic | 0x81
 	FlagsMoved  = flagsMagic | 0x82
 )

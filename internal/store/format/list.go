@@ -30,9 +30,10 @@ const (
 	ListName ListType = 1
 	ListAdd  ListType = 2
 	ListDrop ListType = 3
-	// ListFence is the type of the entry that tells writers that a removal has begun. A writer that
-	// adds a name must retry if its entry is not newer than the fence. The fence itself hides no
-	// entries.
+	// ListFence is the type of an entry that has only a timestamp. A fence hides no entries, and
+	// its meaning depends on the list. In a repository's list of manifests, it announces that the
+	// repository is being removed from the catalog. In some other lists, it records when the list
+	// was last known to be complete.
 	ListFence ListType = 4
 )
 

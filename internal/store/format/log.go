@@ -27,14 +27,15 @@ const (
 	EntryUnlink EntryType = 2 // the name was deleted; appended after the record's tombstone is written
 	// EntryFence begins the deletion of the directory. A writer that concurrently creates a name in
 	// the directory compares the timestamp of its own entry with the fence. If the entry is not
-	// newer, the writer must retry. If the entry is newer, the writer links the directory into its
-	// parent directory again. The fence itself hides no entries.
+	// newer, the writer must retry. If the entry is newer, the writer adds the directory to its
+	// parent's log again, because the deletion may have removed it there. The fence itself hides no
+	// entries.
 	EntryFence EntryType = 3
-	// EntryClear completes the deletion of the directory. It states that every file that is not
-	// newer than this entry has a tombstone.
+	// EntryClear completes the deletion of the directory. It states that all files in the directory
+	// were deleted, except for files that are newer than this entry.
 	EntryClear EntryType = 4
-	// EntryUp records that the directory was linked in its parent directory at the entry's
-	// timestamp. The entry's name is the directory's path, which identifies the log.
+	// EntryUp records that the directory was added to the log of its parent directory at the
+	// entry's timestamp. The entry's name is the directory's path, which identifies the log.
 	EntryUp EntryType = 5
 )
 
@@ -210,7 +211,8 @@ func (e LogEntry) Wins(old NameState) bool {
 	return e.Kind < old.Kind || e.Kind == old.Kind && e.Size > old.Size
 }
 
-// UpEntry returns the entry that records that the directory at path was linked in its parent at ts.
+// UpEntry returns the EntryUp entry for the directory at path. The entry records that the directory
+// was added to its parent's log at ts.
 func UpEntry(path string, ts Timestamp) LogEntry {
 	e := LogEntry{Type: EntryUp, Timestamp: ts}
 	if len(path) <= maxName {

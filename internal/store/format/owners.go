@@ -20,10 +20,11 @@ type Owners struct {
 	ID        ContentID
 	Timestamp Timestamp // timestamp of the newest entry
 	Paths     []string  // in the order of the moves; the source of a move precedes its destination
-	// Adopted is set when a record outside the directory tree has taken over the content of a file.
-	// The flag protects that content from early versions of this program, whose garbage collection
-	// checks only files and would remove the content. Those versions cannot decode an entry with
-	// this flag, so they treat the log as corrupted and keep the content.
+	// Adopted is set when the content of a file has been taken over by a record that is not a file,
+	// such as a blob's record. The flag protects that content from early versions of this program,
+	// whose garbage collection checks only files and would remove the content. Those versions
+	// cannot decode an entry with this flag, so they treat the log as corrupted and keep the
+	// content.
 	Adopted bool
 }
 

@@ -9,9 +9,10 @@ import (
 )
 
 // InlineLimit is the maximum number of bytes of content that are stored in the record itself rather
-// than in chunks. Links, tags, and most manifests and configurations fit within the limit, so
-// reading them takes one request. The limit is part of the format, because readers rely on it: if a
-// directory entry gives a size of at most InlineLimit, readers assume that the file has no chunks.
+// than in chunks. Tags, the records that link blobs to repositories, and most manifests and image
+// configurations fit within the limit, so reading them takes one request. The limit is part of the
+// format, because readers rely on it: if a directory entry gives a size of at most InlineLimit,
+// readers assume that the file has no chunks.
 const InlineLimit = 64 << 10
 
 const fileMagic = "ERf"
@@ -27,10 +28,10 @@ const (
 	// StateQuarantined marks a committed record that has lost part of its content in every group.
 	// The record reads as missing until it is written again.
 	StateQuarantined State = 4
-	// These states are the stages of deleting a record outside the directory tree; see package
-	// images. StateCondemned means that a blob or link is scheduled for removal, but a push can
-	// still revive it. StateDeleting means that the deletion of a manifest has begun. StateDeleted
-	// means that a manifest is deleted, but can still be restored.
+	// These states are the stages in which package images deletes a record. StateCondemned means
+	// that a blob, or the record that links a blob to a repository, is scheduled for removal; a
+	// push can still cancel the removal. StateDeleting means that the deletion of a manifest has
+	// begun. StateDeleted means that a manifest is deleted, but can still be restored.
 	StateCondemned State = 5
 	StateDeleting  State = 6
 	StateDeleted   State = 7
@@ -61,7 +62,7 @@ type Record struct {
 // Evicted describes content that was removed from the store, and is kept only in the S3 bucket.
 type Evicted struct {
 	Size   int64  // in bytes
-	Object string // the ID of the object that had the content at the time of the eviction
+	Object string // the ID of the S3 object that held the content at the time of the eviction
 }
 
 // evictedVersion is the format version of a record whose content is only in the S3 bucket. Older

@@ -20,16 +20,18 @@ type TrashEntry struct {
 	// Tombstone is the name of a deleted record whose tombstone is to be removed as well, or "" if
 	// there is none.
 	Tombstone string
-	// Unneeded is set if the trash already checked this content one grace period ago, and found no
-	// record that references it.
+	// Unneeded is set if an earlier run of store.Records.EmptyTrash has found no record that
+	// references this content, but has put the content back in the trash for one more grace period.
 	Unneeded bool
-	// Removed is set if the content was already removed, without waiting for the grace period. A
-	// delayed write may still store a chunk afterwards, and the entry serves only to remove such
-	// chunks. Earlier versions of this program read Removed as Unneeded.
+	// Removed is set if the content was already removed, without waiting for the grace period. The
+	// entry is still needed, because a delayed write may store one of the chunks again, and
+	// emptying the trash then removes that chunk. Earlier versions of this program read Removed as
+	// Unneeded.
 	Removed bool
-	// Sent is set in an entry that a writer adds before it sends chunks, and is the time at which
-	// the writer added the entry. If the writer crashes before it writes the record, this entry
-	// causes the chunks to be removed. Sent is zero in an entry that records a deletion.
+	// Sent is nonzero in an entry that a writer adds before it sends chunks, and is the time at
+	// which the writer added the entry. If the writer crashes before it writes the record that
+	// references the chunks, this entry causes the chunks to be removed. Sent is zero in an entry
+	// that records a deletion.
 	Sent Timestamp
 }
 
@@ -103,8 +105,8 @@ func TrashHour(ts Timestamp) int64 { return int64(ts / hour) }
 func StartOfHour(n int64) time.Time { return Timestamp(n * int64(hour)).Time() }
 
 // FirstHour returns the number of the earliest hour that can have a trash log. The result is the
-// hour of timescale.Epoch or the hour 40 days ago, whichever is earlier. The second case applies,
-// for example, if the clock is not set.
+// hour of timescale.Epoch or the hour 40 days ago, whichever is earlier. The hour 40 days ago is
+// the earlier one if, for example, the clock is not set.
 func FirstHour(currentHour int64) int64 {
 	return min(TrashHour(Timestamp(timescale.Epoch.UnixNano())), currentHour-40*24)
 }

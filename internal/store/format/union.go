@@ -54,11 +54,13 @@ func Lacking(flags uint64, have, other []byte) (b []byte) {
 
 // Union merges several replicas of one log.
 //
-// The union of a directory log or list ends with a sentinel entry that no replica contains. The
-// sentinel is needed because a reader remembers its offset in a log, together with the entry that
-// ends there, and later continues from that offset if it finds the same entry. The sentinel keeps
-// the reader from mistaking an offset in a union for an offset in a single replica. Its timestamp
-// is 0, so it does not change the log's state.
+// The union of a directory log or list ends with a sentinel entry that no replica contains. Its
+// timestamp is 0, so it does not change the log's state.
+//
+// The sentinel protects readers that read a log incrementally. Such a reader remembers its offset
+// and the entry that ends there, and continues from that offset only if it finds the same entry
+// again. An offset in a union is not valid in a single replica. Because no replica has the
+// sentinel, the reader notices the change and starts from the beginning.
 func Union(flags uint64, copies ...[]byte) []byte {
 	var all []byte
 	for _, c := range copies {

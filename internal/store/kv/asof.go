@@ -7,8 +7,9 @@ import (
 
 type asOfKey struct{}
 
-// maxAge limits how far in the past the result of ReadTime may be. A stale read has the same effect
-// as a clock that is ahead, so maxAge must stay far below the tolerated clock skew.
+// maxAge limits how far in the past the result of ReadTime may be. A process that reads outdated
+// state acts as if its operation had run earlier than its clock says, just like a process whose
+// clock is ahead. maxAge must therefore stay far below the tolerated clock skew (format.MaxAhead).
 const maxAge = time.Second
 
 // AsOf returns a context for the reads of an operation that began at t. These reads see a

@@ -37,10 +37,11 @@ func SendEach(ctx context.Context, store Store, group uint32, parts []Part) {
 			p.Value, p.Err = store.Read(ctx, group, p.Key, p.Offset, p.Size)
 		}
 	}
-	// Goroutines are started on demand. Before a goroutine sends a request, it makes sure that a
-	// standby goroutine is ready to take the next part, so a request that blocks does not delay the
-	// other parts. Requests that are answered from memory do not block, and therefore share a few
-	// goroutines. This saves the cost of growing a new stack for each request.
+	// Start goroutines on demand instead of one for each part. Before a goroutine sends a request,
+	// it makes sure that a standby goroutine is ready to take the next part, so a request that
+	// blocks does not delay the other parts. Requests that are answered from memory do not block,
+	// and therefore share a few goroutines. This saves the cost of growing a new stack for each
+	// request.
 	var (
 		others  sync.WaitGroup
 		taken   atomic.Int64

@@ -1,6 +1,11 @@
 // Package kv defines the key-value interface that a storage backend implements. Package quorum
 // builds replicated registers and logs on it, and package kvtest has the contract tests.
 //
+// A group is one complete replica of the data. It is "in sync" if it still has every write that it
+// has acknowledged. In this package, a record is any value that is stored under a key, including a
+// chunk or a log. The ID of a record is the hash of its key and of a namespace, which lets several
+// registries share the same servers.
+//
 // A backend implements Store. The other interfaces of this package extend it:
 //
 //	interface    purpose                                local  cluster  groups

@@ -5,16 +5,18 @@ import (
 	"errors"
 )
 
-// LocalWriter is a Store whose groups may be in this process.
+// LocalWriter is a Store that can write directly to a group whose storage node runs in this
+// process.
 type LocalWriter interface {
 	// WriteLocal is like Write, but neither sends a request nor copies the data. The data must not
 	// change until the callback "done" is called. That call may come after WriteLocal has returned,
 	// because a disk may hang.
 	//
-	// Writes are ordered on disk: if a record is written after WriteLocal has returned, and that
-	// record survives a power failure, then this value survives too. The value is durable once the
-	// returned function "wait" has returned nil. If that function is nil, the value is already
-	// durable. If the error is ErrNotLocal, nothing was written and the callback is not called.
+	// Writes are ordered on disk. Suppose that another record is written after WriteLocal has
+	// returned. If that record survives a power failure, the value from WriteLocal survives too.
+	// The value is durable once the returned function "wait" has returned nil. If that function is
+	// nil, the value is already durable. If the error is ErrNotLocal, nothing was written and the
+	// callback is not called.
 	WriteLocal(ctx context.Context, group uint32, key string, w Write, done func()) (wait func(context.Context) error, err error)
 }
 

@@ -25,7 +25,7 @@ type Overlay struct {
 
 	mu      sync.Mutex
 	changes map[overlayKey]overlayValue
-	room    int // the bytes that further changes may use
+	room    int // how many more bytes of changes the Overlay may hold
 }
 
 type overlayKey struct {
@@ -142,8 +142,8 @@ func (o *Overlay) Remove(ctx context.Context, group uint32, key string) error {
 	return o.set(group, key, overlayValue{removed: true})
 }
 
-// SyncState implements SyncTracker. It returns the state in the underlying Store, so that a dry run
-// counts the same groups toward a quorum as the real operation would.
+// SyncState implements SyncTracker. It returns the group's sync state in the underlying Store, so
+// that a dry run counts the same groups toward a quorum as the real operation would.
 func (o *Overlay) SyncState(ctx context.Context, group uint32) (SyncState, error) {
 	if tracker, ok := o.base.(SyncTracker); ok {
 		return tracker.SyncState(ctx, group)

@@ -45,21 +45,21 @@ type Placer interface {
 	// Leave takes nodes off the ring, so that all their records become misplaced. It ignores nodes
 	// that are not in the group.
 	Leave(ctx context.Context, group uint32, remotes ...string) error
-	// Holdings returns the groups that prevent the given node from being stopped. These are the
-	// groups in which the node still owns keys or still stores records, including records of other
-	// programs.
+	// Holdings returns the groups that still need the given node, so that the node must not be
+	// stopped. These are the groups in which the node still owns keys or still stores records,
+	// including records of other programs.
 	Holdings(ctx context.Context, remote string) ([]Holding, error)
 	// FinishLeave completes the departure of a node. Call it after all records of this namespace
-	// were moved off the node. From then on, the node is not reported as missing when it stops.
-	// With allNamespaces, the caller asserts that the node has no records of any namespace, and the
-	// departure applies to every namespace.
+	// were moved off the node. From then on, the node is not reported as missing when it stops. By
+	// setting allNamespaces, the caller asserts that the node has no records of any namespace, and
+	// the departure applies to every namespace.
 	FinishLeave(ctx context.Context, group uint32, remote string, allNamespaces bool) error
 	// MarkLost records that all missing nodes are lost permanently, together with their records. It
 	// returns their addresses.
 	MarkLost(ctx context.Context, group uint32) (remotes []string, err error)
-	// EndScan marks a group as balanced. Call it when the search that BeginScan started is complete
-	// and no misplaced records remain. It fails with ErrDegraded if the ring has changed during the
-	// search.
+	// EndScan marks a group as balanced, which means that it has no misplaced records. Call it when
+	// the search that BeginScan started is complete and no misplaced records remain. It fails with
+	// ErrDegraded if the ring has changed during the search.
 	EndScan(ctx context.Context, scan Scan) error
 }
 
@@ -70,7 +70,7 @@ type Scan struct {
 	Newest format.Timestamp // timestamp of the newest ring change when the search began
 }
 
-// Holding describes a node's share of a group.
+// Holding describes what one node still owns or stores in one group; see Placer.Holdings.
 type Holding struct {
 	Group   uint32
 	Listed  bool  // true if Store.Groups includes the group

@@ -9,10 +9,12 @@ type Properties struct {
 	// lost or misplaced would otherwise be mistaken for a deleted record.
 	Partitioned bool
 	// OrderedBatches means that the store has one group, and is a Batcher that executes the parts
-	// of a batch in order. This holds only for a batch of writes without chunks or repeated keys.
-	// Readers see such writes in order, and after a failure or a crash only a prefix of them has
-	// taken effect. A write whose condition fails is skipped, and the later writes are still
-	// executed.
+	// of a batch in order. Readers see the writes in that order, and after a failure or a crash
+	// only a prefix of the writes has taken effect. A write whose condition fails is skipped, and
+	// the later writes are still executed.
+	//
+	// The order is guaranteed only if the batch consists of writes, none of which stores a chunk or
+	// repeats a key.
 	OrderedBatches bool
 	// Repairs returns how many records and chunks the store has repaired by itself. It is nil if
 	// the store leaves repairs to package quorum.

@@ -31,7 +31,7 @@ func NewSpaces(groups []uint32, tryWrite func(ctx context.Context, group uint32,
 // format.RecordForeign, so scans ignore it.
 const ProbeKey = "space:tried"
 
-// Wrote records the result of a write.
+// Wrote updates a group's full or read-only state with the result of a write.
 func (s *Spaces) Wrote(ctx context.Context, group uint32, data [][]byte, err error) {
 	s.spaces[group].wrote(sizeOf(data), UsesReserve(ctx), err)
 }
@@ -74,12 +74,12 @@ func (s *Spaces) RetryRefused(ctx context.Context) {
 }
 
 // space tracks whether a group accepts writes. A full disk refuses chunks but still accepts small
-// records, so a successful write proves nothing about larger writes.
+// records, so a successful write does not prove that larger writes fit.
 type space struct {
 	refused  atomic.Int64 // size of the smallest write that failed for lack of space, in bytes; 0 if there is space
 	readOnly atomic.Bool
 	last     atomic.Int64 // time of the last failure for lack of space, in nanoseconds since 1970
-	tried    atomic.Int64 // time of the last retry, in nanoseconds since 1970
+	tried    atomic.Int64 // time of the last test write by RetryRefused, in nanoseconds since 1970
 }
 
 // retryInterval is the minimum time between two test writes to a group that is full or read-only.

@@ -42,8 +42,9 @@ type Store interface {
 	Scan(ctx context.Context, group uint32, r Range, missing MissingNodes, f func(RecordInfo) error) error
 	// ReadID is like Read, for callers that know only the ID of a key.
 	ReadID(ctx context.Context, group uint32, id wire.ID, offset, size uint64) (Value, error)
-	// ForgetID deletes a record whose key is unknown. It fails with ErrConflict if the record is
-	// newer than ts. Like Remove, it can fail with ErrNoSpace, ErrReadOnly, or ErrDegraded.
+	// ForgetID deletes a record by its ID, for callers that do not know the record's key. It fails
+	// with ErrConflict if the record is newer than ts. Like Remove, it can fail with ErrNoSpace,
+	// ErrReadOnly, or ErrDegraded.
 	ForgetID(ctx context.Context, group uint32, id wire.ID, ts format.Timestamp) error
 }
 
@@ -70,7 +71,7 @@ func (v Value) Release() {
 type Write struct {
 	Data      [][]byte // the value is the concatenation of these slices
 	Timestamp format.Timestamp
-	Flags     uint64 // user flags: the kind of the record
+	Flags     uint64 // the Elliptics user flags, which encode the kind of the record (format.RecordKind)
 	Append    bool   // if true, append to the existing value; the server then keeps no checksum
 	// IfNotNewer makes the write fail with ErrConflict if the group's current value has a newer
 	// timestamp.

@@ -16,13 +16,13 @@ type SyncTracker interface {
 	// backfilled the group.
 	RefreshSyncState(ctx context.Context, group uint32) (SyncState, error)
 	// MarkInSync records that a group is in sync, and stores groupCount as the group's
-	// SyncState.GroupCount. MarkInSync fails with ErrStale if the group has lost records since its
-	// SyncState.LostAt was lostAt.
+	// SyncState.GroupCount. lostAt is the SyncState.LostAt that the caller has read earlier.
+	// MarkInSync fails with ErrStale if the group has lost records since that read.
 	MarkInSync(ctx context.Context, group uint32, lostAt format.Timestamp, groupCount int) error
 	// MarkBootstrap records that a group is one of those that receive the first writes of a new
 	// store. It stores count, the number of such groups, as the group's SyncState.BootstrapCount. A
-	// count of 0 never overwrites a nonzero count. MarkBootstrap fails with ErrStale if the group
-	// has lost records since its SyncState.LostAt was lostAt.
+	// count of 0 never overwrites a nonzero count. Like MarkInSync, MarkBootstrap fails with
+	// ErrStale if the group's SyncState.LostAt no longer equals lostAt.
 	MarkBootstrap(ctx context.Context, group uint32, lostAt format.Timestamp, count int) error
 }
 
@@ -31,13 +31,13 @@ type SyncTracker interface {
 type SyncState struct {
 	LostAt format.Timestamp // when a loss of records was last detected; 0 if never
 	InSync bool             // the group has every write that it has acknowledged
-	// GroupCount is the number of groups that existed when this group was marked as in sync. It is
-	// 0 until all groups of a new store have been marked.
+	// GroupCount is the number of groups that existed when this group was marked as in sync. In a
+	// new store, GroupCount stays 0 until every group has been marked as in sync.
 	GroupCount int
 
 	// Bootstrap means that the group was reachable at the first write to the store, and has lost no
-	// records since. Until some group has a nonzero GroupCount, this flag is enough for the group
-	// to count toward a quorum.
+	// records since. While GroupCount is still 0 in every group, a group with this flag counts
+	// toward a quorum even if InSync is false.
 	Bootstrap bool
 	// BootstrapCount is the number of groups that were given the Bootstrap flag. It is 0 until all
 	// of these groups have the flag.

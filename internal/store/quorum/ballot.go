@@ -30,7 +30,7 @@ const voteAttempts = 40
 // records cannot replace this protocol, because two writers could both believe that they had won.
 //
 // A group that has lost its disk has lost its ballots, so it does not vote until it is backfilled.
-// The backfill repeats each vote among the other groups; see Revote.
+// The backfill runs another Paxos round for each register among the other groups; see Revote.
 func (gs *Groups) change(ctx context.Context, key string, f func(value []byte) []byte) ([]byte, error) {
 	for attempt := range voteAttempts {
 		votes, err := gs.readBallots(ctx, key)
@@ -93,8 +93,9 @@ func (gs *Groups) Revote(ctx context.Context, key string) error {
 // because the unconditional write has a newer timestamp.
 //
 // With several groups, a Paxos vote decides the next version. Every process that learns the result
-// writes the decided version, because the winning process may have crashed. A vote concerns only
-// one version, so losing a ballot does no more harm than losing the record.
+// writes the decided version, because the winning process may have crashed. Each vote decides only
+// one version, which is then stored in the record itself. Losing a ballot therefore does no more
+// harm than losing the record.
 func (gs *Groups) Replace(ctx context.Context, rec, base *format.Record) error {
 	next, version := *rec, format.Timestamp(0)
 	if base != nil {
@@ -109,8 +110,8 @@ func (gs *Groups) Replace(ctx context.Context, rec, base *format.Record) error {
 		w := kv.Write{Data: [][]byte{next.Encode()}, Timestamp: next.Timestamp, Flags: format.RecordFlags(rec.Name), IfSum: &sum}
 		err := gs.Store.Write(ctx, gs.IDs[0], format.RecordKey(rec.Name), w)
 		if base.Unknown() && kv.IsDamage(err) {
-			// The record is still as damaged as when it was read, and a damaged value cannot be
-			// compared.
+			// The record was damaged when the caller read it, and it still is. The server cannot
+			// compare the checksum of a damaged value, so write without the condition.
 			w.IfSum = nil
 			err = gs.Store.Write(ctx, gs.IDs[0], format.RecordKey(rec.Name), w)
 		}

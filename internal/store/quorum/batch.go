@@ -14,7 +14,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Send sends parts to a group and waits for all answers.
+// Send sends several reads or writes to one group, in one batch if the store supports that, and
+// waits for all answers.
 func (gs *Groups) Send(ctx context.Context, group uint32, parts []kv.Part) {
 	if b, ok := gs.Store.(kv.Batcher); ok && len(parts) > 1 {
 		b.Batch(ctx, group, parts)
@@ -25,8 +26,8 @@ func (gs *Groups) Send(ctx context.Context, group uint32, parts []kv.Part) {
 
 // majorityFor returns the indexes of the groups that a read of the named record queries first.
 // Normally these groups are a majority. The selection rotates every minute, so that readers
-// eventually find and repair stale replicas. If any group is lagging, majorityFor returns all
-// groups.
+// eventually query every group and repair its stale replicas. If any group is lagging, majorityFor
+// returns all groups.
 func (gs *Groups) majorityFor(name string) []int {
 	if gs.Need == len(gs.IDs) {
 		return gs.all
@@ -208,7 +209,7 @@ func (gs *Groups) WriteAll(ctx context.Context, writes ...BatchWrite) []error {
 }
 
 // Exist reports for each key whether any group has a value for the key. It sends one batch to each
-// group.
+// group, and fails if fewer than minGroups groups answer.
 func (gs *Groups) Exist(ctx context.Context, minGroups int, keys ...string) ([]bool, error) {
 	answers, err := AskN(ctx, gs, minGroups, func(ctx context.Context, group uint32) ([]bool, error) {
 		parts := make([]kv.Part, len(keys))

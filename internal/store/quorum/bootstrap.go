@@ -10,15 +10,18 @@ import (
 
 // The groups of a new store can be marked as in sync only when all of them are reachable, because
 // an unreachable group may hold an older store. Writes need only a majority, so they can begin
-// earlier. Every process therefore bootstraps the store before its first write: it marks the groups
-// that it can reach. A group that is wiped afterwards loses this mark, and a group that appears
-// later never had it, so both stay out of the quorum until they are backfilled.
+// earlier. Every process therefore bootstraps the store before its first write: it sets
+// kv.SyncState.Bootstrap, called the bootstrap mark, in the groups that it can reach. A group that
+// is wiped afterwards loses this mark, and a group that appears later never had it, so both stay
+// out of the quorum until they are backfilled.
 //
-// If an older store does appear, its group count takes precedence over all bootstrap marks.
+// If a group with an older store does appear, it reports a nonzero kv.SyncState.GroupCount. From
+// then on the bootstrap marks are ignored, and only groups that are marked as in sync count toward
+// a quorum.
 
-// ensureBootstrapped marks the reachable groups of a new store before the first write, so that a
-// later loss of a group's records can be detected. It does nothing if the groups are already
-// marked.
+// ensureBootstrapped sets kv.SyncState.Bootstrap in the reachable groups of a new store before the
+// first write. A group that later loses its records also loses this flag, so the loss can be
+// detected. ensureBootstrapped does nothing if the flags are already set.
 func (gs *Groups) ensureBootstrapped(ctx context.Context) error {
 	if !gs.tracksSync() || gs.groupCount.Load() > 0 || gs.bootstrapped.Load() {
 		return nil
@@ -37,7 +40,8 @@ func (gs *Groups) ensureBootstrapped(ctx context.Context) error {
 
 func (gs *Groups) bootstrap(ctx context.Context) error {
 	states, errs := make([]kv.SyncState, len(gs.IDs)), make([]error, len(gs.IDs))
-	// step calls f concurrently for each group that has not failed, and requires a quorum.
+	// step calls f concurrently for each group that has not failed in an earlier step. It returns
+	// an error unless f succeeds for a quorum of the groups.
 	step := func(f func(i int) error) error {
 		var all sync.WaitGroup
 		for i := range errs {
@@ -71,8 +75,8 @@ func (gs *Groups) bootstrap(ctx context.Context) error {
 	count := gs.trust().bootstrapCount
 	switch {
 	case count > 0:
-		// Another process has already marked the groups, but may have stopped before it stored
-		// their count in each of them. Store the count wherever it is missing.
+		// Another process has already set the Bootstrap flags, but may have stopped before it
+		// stored BootstrapCount in each flagged group. Store the count wherever it is missing.
 		return step(func(i int) error {
 			if states[i].Bootstrap && states[i].BootstrapCount == 0 {
 				return mark(i, count)
@@ -82,9 +86,10 @@ func (gs *Groups) bootstrap(ctx context.Context) error {
 	case empty && older:
 		return nil // the empty groups were added to an existing store, and need a backfill
 	}
-	// Mark the groups in two phases: first with a count of 0, and then with the real count. Readers
-	// ignore the marks until they see a nonzero count, so an interruption cannot leave only a
-	// minority of the groups eligible for the quorum.
+	// Set the Bootstrap flags in two phases: first with a BootstrapCount of 0, and then with the
+	// real count. Readers ignore the flags until they see a nonzero count, and by then a quorum has
+	// the flag. An interruption therefore cannot leave only a minority of the groups eligible for
+	// the quorum.
 	if err := step(func(i int) error { return mark(i, 0) }); err != nil {
 		return err
 	}
@@ -93,8 +98,8 @@ func (gs *Groups) bootstrap(ctx context.Context) error {
 		if err := mark(i, count); err != nil {
 			return err
 		}
-		// Read the sync state back instead of caching the count directly, because a read-only view
-		// of the store discards the mark without an error.
+		// Read the sync state back instead of caching the count directly, because in a read-only
+		// view of the store (kv.Overlay), MarkBootstrap succeeds without storing anything.
 		_, err := gs.syncState(ctx, i)
 		return err
 	})

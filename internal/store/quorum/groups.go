@@ -25,9 +25,10 @@ type Options struct {
 	AllGroups bool
 	// IgnoreSyncStates treats every group as in sync. It is safe only together with AllGroups.
 	IgnoreSyncStates bool
-	// NoRepair disables read repair, for stores that discard writes. A read then prefers the newest
-	// version that a majority already has. A newer version that only a minority has may never take
-	// effect, because the read cannot copy it to a majority.
+	// NoRepair disables read repair, and is meant for a kv.Store that discards writes. A read then
+	// prefers the newest version that a majority already has. It ignores a newer version that only
+	// a minority has, because the read cannot copy that version to a majority, and so the version
+	// may never take effect.
 	NoRepair bool
 	// ReadOrder selects the group from which a chunk is read first. The default is RoundRobin.
 	ReadOrder ReadOrder
@@ -71,8 +72,8 @@ type Groups struct {
 	groupCount atomic.Int32   // the largest SyncState.GroupCount that was seen
 	// bootstrapCount is the largest SyncState.BootstrapCount that was seen.
 	bootstrapCount atomic.Int32
-	bootstrapped   atomic.Bool         // whether this process has run bootstrap successfully
-	bootstrapping  *semaphore.Weighted // held during bootstrap
+	bootstrapped   atomic.Bool         // whether the method bootstrap has succeeded in this process
+	bootstrapping  *semaphore.Weighted // a lock that is held while the method bootstrap runs
 
 	all          []int // all indexes into IDs, from 0 to len(IDs)-1
 	health       *health

@@ -30,8 +30,8 @@ const slowPenalty = 10 * time.Second
 
 // health tracks the latency of the groups, and is the only place that classifies a group as slow. A
 // group that is slow to answer requests for records or logs also moves to the end of the read order
-// for chunks. The reverse does not apply: operations on records still wait for a group that is slow
-// only for chunks, because records are small.
+// for chunks. In contrast, a group that is slow only for chunks keeps its place for operations on
+// records, because records are small.
 type health struct {
 	readOrder ReadOrder
 	groups    []groupHealth

@@ -144,7 +144,7 @@ func readTail(ctx context.Context, read readFunc, group uint32, key string, know
 		v.Release()
 		if !bytes.HasPrefix(t.Data, t.From.Last) {
 			if t.From.Used == 0 {
-				return t, nil // unreachable, because the zero Mark is valid for every log
+				return t, nil // cannot happen, because every log starts with the empty Last of the zero Mark
 			}
 			t = Tail{Rewritten: true}
 			continue

@@ -21,11 +21,12 @@ const (
 
 const (
 	// failureFactor is the factor by which a group's cost (groupHealth.cost) grows when a read from
-	// the group fails. The group then gets about a tenth of the reads.
+	// the group fails. The cost is the group's read time per byte. The group then gets about a
+	// tenth of the reads.
 	failureFactor = 10
-	// recovery is the factor by which a group's cost (groupHealth.cost) is multiplied each time
-	// another group is selected, so that a slow group is eventually tried again. The cost never
-	// falls below the lowest cost of any group.
+	// recovery is the factor by which a group's estimated read time (groupHealth.cost) shrinks each
+	// time another group is selected, so that a slow group is eventually tried again. The estimate
+	// never falls below that of the fastest group.
 	recovery = 0.99
 	// minCost and maxCost are the lower and the upper bound of groupHealth.cost.
 	minCost, maxCost = 1e-6, 1e6
@@ -94,8 +95,8 @@ func (h *health) drawBySpeed(order []int) {
 	}
 }
 
-// bestCost returns the lowest known groupHealth.cost of any group. A group whose cost is unknown is
-// assumed to have this cost. The caller must hold h.mu.
+// bestCost returns the lowest known read time per byte (groupHealth.cost) of any group. A group
+// that has not been measured is assumed to have this cost. The caller must hold h.mu.
 func (h *health) bestCost() float64 {
 	best := math.Inf(1)
 	for i := range h.groups {

@@ -33,9 +33,9 @@ func MajorityLost(probes []Probe) bool {
 	return trustOf(known...).majorityLost(known, len(probes))
 }
 
-// CanRead reports whether the probed groups have a read quorum throughout the key space, as far as
-// the samples in kv.Outage.Keys show. A read quorum means that a majority of the groups answers,
-// and that enough of the answering groups are in sync.
+// CanRead reports whether the probed groups have a read quorum for every part of the key space. It
+// checks only the sample IDs of kv.Outage.Keys. A read quorum means that a majority of the groups
+// answers, and that enough of the answering groups are in sync.
 func CanRead(probes []Probe) bool {
 	for sample := range kv.OutageSamples {
 		var answering []kv.SyncState

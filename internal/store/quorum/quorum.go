@@ -32,9 +32,10 @@ type Answer[T any] struct {
 // nil, Ask waits up to StraggleGrace for the remaining groups that are not lagging. Groups that
 // have not answered are absent from the result. The error is a *Error.
 //
-// Every acknowledged write is stored in at least one group of any majority. More answers still help
-// if the answers differ or are all empty, because one group may be stale and another may have lost
-// its replica. Enough of the answering groups must be in sync; see kv.SyncTracker.
+// A majority is normally enough, because every acknowledged write is stored in at least one group
+// of any majority. Waiting for more groups still helps if the answers differ or are all empty: of
+// the groups that have answered, one may have missed the write and another may have lost its
+// replica. Enough of the answering groups must be in sync; see kv.SyncTracker.
 func Ask[T any](ctx context.Context, gs *Groups, read func(ctx context.Context, group uint32) (T, error), isEnough func([]Answer[T]) bool) ([]Answer[T], error) {
 	return AskN(ctx, gs, gs.Need, read, isEnough)
 }
@@ -172,7 +173,7 @@ func (gs *Groups) Write(ctx context.Context, write func(ctx context.Context, gro
 	return gs.writeParts(ctx, 1, func(ctx context.Context, group uint32, errs []error) { errs[0] = write(ctx, group) }, done)[0]
 }
 
-// partWrite is the outcome of one part of a write.
+// partWrite is the outcome of one of the writes in a batch; see writeParts.
 type partWrite struct {
 	ok, failed int
 	errs       []error // indexed like Groups.IDs
@@ -307,8 +308,8 @@ func isError(err error) bool { return err != nil }
 
 // queue limits the writes in flight to a lagging group. If the group is lagging and already has
 // maxLaggingWrites writes in flight, queue waits until one of them has finished. It fails if the
-// other groups decide the outcome of the new write before then. On success, the caller must call
-// the returned function when its write has finished.
+// context "undecided" ends first, which happens when the new write no longer needs this group's
+// answer. On success, the caller must call the returned function when its write has finished.
 func (gs *Groups) queue(undecided context.Context, group int) (leave func(), err error) {
 	h := &gs.health.groups[group]
 	switch {

@@ -169,8 +169,9 @@ func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough
 		if rec, err := gs.readWithoutRepair(ctx, p, ErrGroupUnavailable); err == nil {
 			return rec, nil
 		}
-		// The majority's version is uncertain, so return the newest version. A group that did not
-		// answer may have acknowledged it.
+		// It is uncertain which version a majority has. Return the newest version, because a group
+		// that did not answer may have stored it, and the write may therefore have been
+		// acknowledged.
 		return newest.Record, nil
 	}
 	// Send the read repair also to the groups that did not answer, because they may be stale and
@@ -203,9 +204,9 @@ func (gs *Groups) readRecordFrom(ctx context.Context, p string, want int, enough
 // the other groups, for example because their disks are full. Ignoring the newer version is safe:
 // it was never acknowledged or returned by a read, so its write can be regarded as still pending.
 //
-// A group that does not answer, or is not in sync, may have stored any version, and so may have
-// given that version a majority. If the result depends on such a group, readWithoutRepair returns
-// repairErr.
+// If a group does not answer or is not in sync, it is unknown which version the group had stored.
+// Together with that group, a newer version may have had a majority. If the result depends on such
+// a group, readWithoutRepair returns repairErr.
 func (gs *Groups) readWithoutRepair(ctx context.Context, name string, repairErr error) (*format.Record, error) {
 	answers, err := AskN(ctx, gs, len(gs.IDs), func(ctx context.Context, g uint32) (Copy, error) {
 		return gs.ReadCopy(ctx, g, name)
@@ -306,11 +307,13 @@ func checkSize(raw []byte) error {
 	return nil
 }
 
-// Remove completes the deletion of a record whose current version is condemned. Remove replaces
-// that version in all groups with the tombstone rec, or fails with ErrStale.
+// Remove completes the deletion of a record. "condemned" is the record's current version, which
+// schedules the record for removal (format.StateCondemned). Remove replaces that version in all
+// groups with the tombstone rec, or fails with ErrStale.
 //
 // Remove succeeds only if every group still has the current version, whereas Revive succeeds if at
-// least one group has it. A concurrent Remove and Revive therefore cannot both succeed.
+// least one group has it. Both replace that version by compare-and-swap, so a concurrent Remove and
+// Revive cannot both succeed.
 func (gs *Groups) Remove(ctx context.Context, rec, condemned *format.Record) error {
 	n, err := gs.exchange(ctx, rec, condemned)
 	if err == nil && n < len(gs.IDs) {
@@ -319,9 +322,10 @@ func (gs *Groups) Remove(ctx context.Context, rec, condemned *format.Record) err
 	return err
 }
 
-// Revive cancels the deletion of a record whose current version is condemned. Revive replaces that
-// version with rec, which must have the same content. It fails with ErrStale if the current version
-// was already removed or replaced.
+// Revive cancels the deletion of a record. "condemned" is the record's current version, which
+// schedules the record for removal (format.StateCondemned). Revive replaces that version with rec,
+// which must have the same content. It fails with ErrStale if the current version was already
+// removed or replaced.
 func (gs *Groups) Revive(ctx context.Context, rec, condemned *format.Record) error {
 	n, err := gs.exchange(ctx, rec, condemned)
 	if err == nil && n == 0 {

@@ -9,7 +9,8 @@ import (
 )
 
 // SharedReads coalesces concurrent reads of the same data. A caller never joins a read that was
-// already running when the caller arrived, because that read could return outdated data.
+// already running when the caller arrived, because that read could miss a write that was
+// acknowledged just before the caller arrived.
 type SharedReads struct {
 	mu      sync.Mutex
 	running *sharedRead

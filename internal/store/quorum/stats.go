@@ -115,8 +115,8 @@ func (gs *Groups) failedQuorum(ctx context.Context, all *atomic.Uint64, errs []e
 	}
 }
 
-// missed updates the counters for GroupStats.Missed after a write. It counts each part of the write
-// that a quorum accepted, for every group that failed to store that part.
+// missed updates the counters for GroupStats.Missed after a batch of writes. For each write that a
+// quorum has accepted, it increments the counter of every group that failed to store the write.
 func (gs *Groups) missed(errsByGroupAndPart [][]error) {
 	for part := range errsByGroupAndPart[0] {
 		taken := 0

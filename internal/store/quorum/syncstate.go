@@ -61,8 +61,8 @@ func (gs *Groups) trust() trust {
 func (gs *Groups) tracksSync() bool { return gs.tracker != nil && len(gs.IDs) > 1 }
 
 // readWithSyncState calls read for group i, and also returns the sync state that applies to the
-// result. The group may be wiped or backfilled during the read, so readWithSyncState compares the
-// group's states before and after the read.
+// result. The group may be wiped or backfilled during the read, so the group counts as in sync only
+// if its states before and after the read show that it had all its records throughout.
 func readWithSyncState[T any](ctx context.Context, gs *Groups, i int, read func(ctx context.Context, group uint32) (T, error)) (v T, state kv.SyncState, err error) {
 	before, unknown := gs.syncState(ctx, i)
 	if v, err = read(ctx, gs.IDs[i]); err != nil {
@@ -94,7 +94,8 @@ func (gs *Groups) refreshQuorum(ctx context.Context) bool {
 	return gs.trust().enough(known, len(gs.IDs))
 }
 
-// answersInSync reports whether the groups that have answered have every acknowledged write.
+// answersInSync reports whether enough of the answering groups are in sync that, together, they
+// have every acknowledged write.
 func answersInSync[T any](gs *Groups, answers []Answer[T]) bool {
 	syncStates := make([]kv.SyncState, 0, 5) // a constant capacity keeps the slice on the stack
 	for _, a := range answers {
@@ -127,8 +128,9 @@ func (gs *Groups) syncStates(ctx context.Context, syncState func(ctx context.Con
 // group that is already in sync and has that count. It fails with ErrStale if a group has lost
 // records since its state was read.
 //
-// The first marking of a store has two phases, so that an interruption cannot leave some groups in
-// the quorum and others outside it. The first phase sets a count of 0, which readers ignore.
+// When the groups of a store are marked for the first time, MarkInSync first marks all of them with
+// a count of 0, and only then stores groupCount. Readers ignore the marks until they see a nonzero
+// count, so an interruption cannot leave some groups in the quorum and others outside it.
 func (gs *Groups) MarkInSync(ctx context.Context, groups SyncStates, groupCount int) error {
 	if !gs.tracksSync() {
 		return nil
@@ -162,9 +164,9 @@ func (gs *Groups) checkInSync(ctx context.Context) error {
 	return nil
 }
 
-// CheckHealthy returns nil if all groups are in sync and have no misplaced records, so that a "not
-// found" answer can be trusted. Otherwise it returns an error that wraps ErrDegraded. Callers must
-// call CheckHealthy before they remove or repair anything.
+// CheckHealthy returns nil if all groups are in sync and store every record on the node that owns
+// its key, so that a "not found" answer can be trusted. Otherwise it returns an error that wraps
+// ErrDegraded. Callers must call CheckHealthy before they remove or repair anything.
 func (gs *Groups) CheckHealthy(ctx context.Context) error {
 	if err := gs.checkInSync(ctx); err != nil {
 		return err

@@ -58,9 +58,9 @@ func (t trust) enough(answering []kv.SyncState, configured int) bool {
 }
 
 // majorityLost reports whether so many of the known groups have lost records that an acknowledged
-// write may be gone from all groups. A group that was not marked before the store's first write is
-// treated as wiped. Such a group may have acknowledged writes while the intact groups were down,
-// and then have lost these writes.
+// write may be gone from all groups. A group that started empty and lacks the
+// kv.SyncState.Bootstrap flag is treated as wiped. Such a group may have acknowledged writes while
+// the intact groups were down, and then have lost these writes.
 func (t trust) majorityLost(known []kv.SyncState, configured int) bool {
 	intact := configured
 	for _, state := range known {
@@ -92,9 +92,10 @@ func (all SyncStates) OutOfSync() (groups []uint32) {
 	return groups
 }
 
-// BootstrappedTwice reports whether two processes have independently marked groups as the first
-// groups of a new store, because the later process did not see the marks of the earlier process.
-// The marks then do not show which groups have the earliest writes.
+// BootstrappedTwice reports whether two processes have each treated the store as new, and have set
+// kv.SyncState.Bootstrap in different groups. That happens if the later process could not see the
+// flags that the earlier process had set. The flags then do not show which groups have the earliest
+// writes.
 func (all SyncStates) BootstrappedTwice() bool {
 	marked, smallestCount := 0, len(all)
 	for _, state := range all {

@@ -12,8 +12,9 @@ import (
 // separate register, and is checked on its own. Moving a file therefore counts as two operations
 // (on the new path, then on the old one), and deleting a tree counts as one operation per path.
 //
-// An unacknowledged operation may take effect at any later time, or never. A running operation may
-// take effect several times, because it retries after losing a race.
+// An unacknowledged operation may take effect at any later time, or never. An operation that is
+// still running may take effect several times, because it retries after a conflict with a
+// concurrent writer.
 type History struct {
 	clock int
 	paths map[string][]*Access
@@ -60,16 +61,18 @@ func (h *History) Linked(path string, from, to int) bool {
 // state is one possible state of a path during the check.
 type state struct {
 	value Value
-	// credit is a bit set of the pending accesses. The bit of a running access is set if the access
-	// has taken effect, so that it may be acknowledged. The bit of an access that ended without an
-	// acknowledgment is set if the access can still take effect. A set bit therefore never rules
-	// out anything that a cleared bit allows.
+	// credit is a bit set with one bit for each pending access. For a running access, the bit is
+	// set if the access has taken effect, so that it may be acknowledged. For an access that ended
+	// without an acknowledgment, the bit is set if the access can still take effect. In both cases,
+	// a state with the bit set permits every later history that it would permit with the bit
+	// cleared.
 	credit uint64
 }
 
-// stateSet holds the credits of the possible states, by value. It omits a state if another state
-// has the same value and all of its credit, because that state explains every history that the
-// omitted one explains. Otherwise, each unacknowledged write would double the size of the set.
+// stateSet holds the possible states of a path. It maps each value to the bit sets (state.credit)
+// that are possible with that value. It omits a state if another state has the same value and a
+// superset of its bits, because the other state explains every history that the omitted state
+// explains. Without this pruning, each unacknowledged write would double the size of the set.
 type stateSet map[Value][]uint64
 
 // add adds a state, and reports whether the set has changed.

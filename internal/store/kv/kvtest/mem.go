@@ -85,8 +85,9 @@ func (s *Mem) MarkInSync(ctx context.Context, group uint32, lost format.Timestam
 	})
 }
 
-// MarkBootstrap implements kv.SyncTracker. It precedes the first write of every test, so it
-// bypasses Calls and the hooks of SetFaults.
+// MarkBootstrap implements kv.SyncTracker. Package quorum calls it before the first write of every
+// test. It is therefore not counted in Calls, and does not run the hooks of SetFaults, so that
+// tests see only their own requests.
 func (s *Mem) MarkBootstrap(_ context.Context, group uint32, lostAt format.Timestamp, count int) error {
 	s.Lock()
 	defer s.Unlock()

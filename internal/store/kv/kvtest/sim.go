@@ -28,9 +28,9 @@ type Sim struct {
 	Rand   *rand.Rand
 	Faults Faults
 	Groups []*Group
-	// Priority contains each sender's priority, indexed by the ID given to WithUser or Client. The
-	// request of the sender with the highest priority is executed first, and priorities change
-	// occasionally. If Priority is nil, requests are chosen at random.
+	// Priority contains the scheduling priority of each sender of requests, indexed by the ID given
+	// to WithUser or Client. The request of the sender with the highest priority is executed first,
+	// and priorities change occasionally. If Priority is nil, requests are chosen at random.
 	Priority []int
 	Steps    int                              // the number of steps so far
 	Trace    func(format string, args ...any) // if not nil, receives a line for each step
@@ -42,7 +42,7 @@ type Sim struct {
 	pending []*request
 	number  int
 	late    []*request            // requests that their clients have abandoned, but that may still be executed
-	turns   map[int]chan struct{} // one channel per sender, closed when it is that sender's turn
+	turns   map[int]chan struct{} // one channel for each sender that is blocked in WaitTurn; closed to wake the sender
 	wake    chan struct{}
 	noting  sync.Mutex
 }
@@ -57,9 +57,9 @@ type Faults struct {
 	// Crash is the probability that a registry crashes, and Pass is the probability that time
 	// advances. Sim itself ignores both fields; they are for the test's scheduler loop.
 	Crash, Pass float64
-	// Bad is the index of the only faulty group. In addition to the faults above, that group may
-	// lose keys, be rolled back, or be corrupted. If Bad is negative, any group can have the faults
-	// above.
+	// Bad is the index of the only faulty group. Besides having lost, late, and duplicated
+	// requests, that group may lose keys, be rolled back, or be corrupted. If Bad is negative, the
+	// requests to all groups can fail, but no group loses data.
 	Bad int
 }
 
@@ -366,7 +366,8 @@ func (s *Sim) spoil(g *Group) {
 	}
 }
 
-// OnlyBad reports whether all pending requests are for the faulty group (Faults.Bad).
+// OnlyBad reports whether all pending requests are for the faulty group (Faults.Bad). It always
+// returns true if Faults.Bad selects no group.
 func (s *Sim) OnlyBad() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
