@@ -13,10 +13,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// This file adopts content that another storage layout has stored in the same groups. Adoption
-// writes this package's records for the content, and leaves the chunks in place. The record of the
-// old layout must exist until the adoption has returned. Every function is idempotent, so calling
-// it again completes an interrupted adoption.
+// This file adopts content that another storage layout, such as Distribution's file layout, has
+// stored in the same groups. To adopt content is to write this package's records for it, without
+// copying its chunks. The record of the old layout must exist until the adoption has returned.
+// Every function is idempotent, so calling it again completes an interrupted adoption.
 
 // ErrChanged means that a record was changed or removed while it was adopted.
 var ErrChanged = errors.New("changed during the conversion")
@@ -50,7 +50,7 @@ func (s *Store) AdoptBlob(ctx context.Context, repository string, d digest.Diges
 				return nil
 			}
 			if db.Visible(blob) && blob.Evicted != nil && old.State != format.StateLive {
-				return nil // Damaged content must not replace an evicted blob.
+				return nil // Keep the evicted blob, because the old layout's copy is damaged.
 			}
 			blob, err := s.db.StoreBlob(ctx, d, blob, old.Content, old.Inline)
 			// If the old record was quarantined because its content is damaged, and the new blob
@@ -86,7 +86,7 @@ func (s *Store) takeOver(ctx context.Context, old *format.Record, name string) e
 }
 
 // HasContent reports whether the blob with digest d has exactly the given content. If d is empty,
-// it checks the given upload instead.
+// it checks the content of the upload with the given ID instead.
 func (s *Store) HasContent(ctx context.Context, d digest.Digest, upload string, c format.Content) (bool, error) {
 	key := db.BlobKey(d)
 	if d == "" {
@@ -96,9 +96,10 @@ func (s *Store) HasContent(ctx context.Context, d digest.Digest, upload string, 
 	return rec != nil && rec.Content.Equal(&c), err
 }
 
-// AdoptManifest adds a manifest to a repository. The manifest takes over the content of a record
-// from the old layout, and its references may be missing. If the manifest was deleted from this
-// registry after its original push, it stays deleted.
+// AdoptManifest adds a manifest to a repository. The manifest takes over the content of old, a
+// record from the old storage layout. The blobs and children that the manifest refers to may be
+// missing. If the manifest was deleted from this registry after the time originalPush, it stays
+// deleted.
 func (s *Store) AdoptManifest(ctx context.Context, repository string, d digest.Digest, old *format.Record, originalPush format.Timestamp) error {
 	if err := errors.Join(CheckRepository(repository), CheckDigest(d)); err != nil {
 		return err

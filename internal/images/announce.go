@@ -13,14 +13,15 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// announceBatch is the number of references that get their back-references in one batch.
-// Back-references are written before the references are checked, so a refused manifest leaves a
-// useless back-reference list for each missing reference in the batch. The batch size limits that
-// waste. One batch is enough for a Docker image, which has at most 127 layers.
+// announceBatch is the number of a manifest's references (layers or children) whose back-references
+// are written in one batch. A push writes the back-references before it checks that the references
+// exist. A refused push therefore leaves a useless back-reference list for each missing reference
+// in the batch, and the batch size limits that waste. One batch is enough for a Docker image, which
+// has at most 127 layers.
 const announceBatch = 128
 
-// maxAbsent limits the length of the list db.Manifest.Absent, because that list is stored in the
-// manifest's record.
+// maxAbsent limits how many missing children are recorded for an imported index
+// (db.Manifest.Absent), because that list is stored in the index's record.
 const maxAbsent = 256
 
 // announceAll adds back-references to all references of the manifest, and then reads the
@@ -40,7 +41,7 @@ func (p *put) announceAll(ctx context.Context, ts format.Timestamp) (old *format
 	}
 }
 
-// announce performs the first round of writes of a manifest push, which tell garbage collection and
+// announce performs the first writes of a manifest push, which tell garbage collection and
 // concurrent deletions what the push needs. It adds the manifest to the back-references of each of
 // the given references, and adds the request's tags to the back-references of the manifest. It also
 // schedules a later garbage collection check (a review) of the manifest.
@@ -70,10 +71,10 @@ func (p *put) announce(ctx context.Context, ts format.Timestamp, references []db
 	return s.records.AppendAll(ctx, lists...)
 }
 
-// precheck returns an error if the request is already certain to fail. It runs before announce,
-// because a back-reference blocks the deletion of its target for a while. It reads only the
-// references that this process has not seen in the repository, or all references if a quota
-// applies.
+// precheck returns an error if the request is already certain to fail. It runs before the request
+// adds any back-references, because even the back-reference of a failed push blocks the deletion of
+// its target for a while. To save reads, it skips the layers and children that this process has
+// already seen in the repository. If a quota applies, it reads all of them, and reserves the quota.
 func (p *put) precheck(ctx context.Context) error {
 	rules := p.store.db.Rules()
 	rest, quota := p.doc.References, len(rules.Scopes(p.repository)) > 0
@@ -96,7 +97,8 @@ func (p *put) precheck(ctx context.Context) error {
 	}
 }
 
-// hasSeen reports whether a reference is optional, or existed when this process last read it.
+// hasSeen reports whether precheck can skip the layer or child r. That is the case if r may be
+// missing, or if this process has already seen r or the pushed manifest in the repository.
 func (p *put) hasSeen(r db.Reference) bool {
 	return r.Optional || p.skipsBackrefs || p.store.links.get(db.LinkKey(p.repository, r.Digest)) ||
 		p.store.catalogued.get(db.ManifestKey(p.repository, r.Digest)) != 0
@@ -179,8 +181,8 @@ func (p *put) check(ctx context.Context, references []db.Reference, announced bo
 }
 
 // checkOwner refuses a push to a repository that is replicated from another registry (a followed
-// repository). rec is the repository's owner record. That record is read in the same batch as the
-// references, so that the check costs no round trip.
+// repository). rec is the record that names the repository's source (see Owner). The caller reads
+// that record in the same batch as the references, so that the check costs no round trip.
 func (p *put) checkOwner(rec *format.Record) error {
 	o, err := parseOwner(rec)
 	if err != nil || p.restore != nil {

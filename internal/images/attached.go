@@ -104,7 +104,9 @@ func (s *Store) untagAttached(ctx context.Context, repository, tag string, d dig
 	if err != nil || now == nil || now.Timestamp != rec.Timestamp {
 		return err
 	}
-	if db.WasMirrored(rec) { // the image can be mirrored again, so pushed attachments stay
+	if db.WasMirrored(rec) {
+		// A mirrored image can be fetched from upstream again, but an attachment that a client has
+		// pushed cannot. Keep the tag of such an attachment.
 		attached, err := s.records.Read(ctx, db.ManifestKey(repository, t.Digest))
 		if err != nil || db.Visible(attached) && !db.WasMirrored(attached) {
 			return err

@@ -78,8 +78,8 @@ func (s *Store) found(ctx context.Context, repository string, d digest.Digest, l
 		}
 		links, err := s.records.List(ctx, db.BlobBackrefList(d))
 		if e, ok := links.Get(repository); ok && !e.Dropped() && s.db.MayArrive(e.Timestamp) {
-			// The blob was recently pushed again, just before its link was marked for deletion, so
-			// treat the link as in use.
+			// A client has recently pushed the blob to this repository again, just before the link
+			// between the two was marked for deletion. Treat the link as in use.
 			u.Current = repository
 		}
 		return u, err
@@ -130,7 +130,8 @@ func (s *Store) commitBlob(
 		return nil, false, err
 	}
 	now, linked, err := s.db.StoreAndLink(ctx, repository, d, oldBlob, oldLink, content, inline, actor)
-	if err != nil { // keep the quota claim, because the write may have succeeded despite the error
+	if err != nil {
+		// Keep the reserved quota, because the write may have succeeded despite the error.
 		return nil, false, fmt.Errorf("%s: %w", d, err)
 	}
 	s.links.set(db.LinkKey(repository, d), true)
@@ -201,8 +202,9 @@ func (s *Store) receive(
 	return b, err
 }
 
-// DeleteBlob removes a blob from a repository. It fails with *InUseError while a manifest refers to
-// it, or is about to. The content is removed when no repository has the blob.
+// DeleteBlob removes a blob from a repository. It fails with *InUseError if a manifest refers to
+// the blob, or if such a manifest is being pushed. Garbage collection removes the content once no
+// repository has the blob.
 func (s *Store) DeleteBlob(ctx context.Context, repository string, d digest.Digest) error {
 	if err := CheckDigest(d); err != nil {
 		return err
@@ -216,7 +218,7 @@ func (s *Store) DeleteBlob(ctx context.Context, repository string, d digest.Dige
 }
 
 // deleteBlob is one attempt of DeleteBlob. It fails with db.ErrConflict if a concurrent push has
-// revived the link.
+// added the blob to the repository again.
 func (s *Store) deleteBlob(ctx context.Context, repository string, d digest.Digest) error {
 	rec, err := s.records.Read(ctx, db.LinkKey(repository, d))
 	if err != nil {
@@ -264,7 +266,8 @@ func (s *Store) deleteBlob(ctx context.Context, repository string, d digest.Dige
 // uploaded.
 func (s *Store) Mount(ctx context.Context, repository, source string, d digest.Digest, actor string) (*Blob, error) {
 	return s.mount(ctx, repository, source, d, actor, func(ctx context.Context) (string, error) {
-		// The cached answer may be stale. That is safe, because mount reads the link again.
+		// The cache may wrongly say that source still has the blob. That is safe, because mount
+		// checks this again in the storage.
 		if s.links.get(db.LinkKey(source, d)) {
 			return source, nil
 		}

@@ -30,13 +30,14 @@ type Block struct {
 	Parts  []digest.Digest
 	Reason string // at most MaxReason bytes
 	By     string
-	Since  time.Time // when the image was blocked; Store.Block keeps this time for a new entry
+	Since  time.Time // when the image was blocked; Store.Block ignores it when it replaces an entry
 }
 
 const (
 	// MaxReason bounds Block.Reason in bytes.
 	MaxReason = 200
-	// maxBlocks limits the number of denylist entries, because servers keep all of them in memory.
+	// maxBlocks limits the number of denylist entries, because each server keeps the whole denylist
+	// in memory.
 	maxBlocks = 10_000
 	// maxBlockedParts limits how many children of a blocked index are recorded in Block.Parts.
 	maxBlockedParts = 1000
@@ -69,10 +70,11 @@ func (b *Block) Refusal() *PolicyError {
 	return &PolicyError{Rule: "mirror block", Message: text}
 }
 
-// ErrNotBlocked means that there is no such Block.
+// ErrNotBlocked means that the denylist has no entry for an image.
 var ErrNotBlocked = errors.New("the image is not blocked")
 
-// blockEntry is the JSON value of a Block's list entry.
+// blockEntry holds the details of a denylist entry. It is stored as JSON in the Value field of the
+// entry in db.BlocksList.
 type blockEntry struct {
 	Digest digest.Digest `json:"d,omitempty"`
 	Reason string        `json:"r,omitempty"`
@@ -150,7 +152,7 @@ func (s *Store) addParts(ctx context.Context, b *Block) error {
 	}
 }
 
-// Unblock removes the block of an image, or fails with ErrNotBlocked.
+// Unblock removes an image from the denylist, or fails with ErrNotBlocked.
 func (s *Store) Unblock(ctx context.Context, image string) error {
 	ctx, cancel := s.db.Detach(ctx)
 	defer cancel()
@@ -171,7 +173,7 @@ func (s *Store) Unblock(ctx context.Context, image string) error {
 	return s.records.Append(ctx, db.BlocksList, entries...)
 }
 
-// Blocks lists all blocks, ordered by their images.
+// Blocks returns all entries of the denylist, ordered by Block.Image.
 func (s *Store) Blocks(ctx context.Context) ([]Block, error) {
 	list, err := s.records.List(ctx, db.BlocksList)
 	if err != nil {

@@ -17,7 +17,9 @@ type Overview struct {
 	Tags, Manifests int
 	Newest          string    // the tag that was set most recently; "" if there is none
 	Pushed          time.Time // when a tag was last set or a manifest pushed
-	Pulled          time.Time // the time of the last pull, which may be recorded up to a day too early; zero if unknown
+	// Pulled is the time of the last pull, or zero if that is unknown. It may be up to a day too
+	// early, because only one pull a day is recorded.
+	Pulled time.Time
 }
 
 // Overview returns the overview of a repository. It fails with ErrNameUnknown if the repository
@@ -82,9 +84,9 @@ func (s *Store) TagList(ctx context.Context, repository string) ([]TagEntry, err
 	return list, nil
 }
 
-// ManifestBackrefs returns the manifests of a repository that the back-references of the blob or
-// manifest d name, newest first. These manifests need not exist: they may have been deleted, or
-// their push may have failed.
+// ManifestBackrefs returns the manifests of a repository that refer to the blob or manifest d,
+// according to d's back-references, newest first. These manifests need not exist: they may have
+// been deleted, or their push may have failed.
 func (s *Store) ManifestBackrefs(ctx context.Context, repository string, d digest.Digest) (manifests []digest.Digest, err error) {
 	backrefs, err := s.records.List(ctx, db.BackrefList(repository, d))
 	if err != nil {
@@ -130,8 +132,8 @@ func (s *Store) Sharing(ctx context.Context, repository string, d digest.Digest,
 	for i, e := range page {
 		names[i] = e.Name
 	}
-	// Read each repository's link to the blob, because a back-reference remains after its link was
-	// removed.
+	// Check that each repository still has the blob, by reading the record that links the two. A
+	// back-reference alone does not prove this, because it remains after that record was removed.
 	err = s.eachRecord(ctx, names, func(name string) string { return db.LinkKey(name, d) }, func(name string, link *format.Record) error {
 		if db.Visible(link) || db.Revivable(link) {
 			sharing.Repositories = append(sharing.Repositories, name)

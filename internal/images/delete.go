@@ -16,9 +16,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
-// DeleteManifest deletes a manifest and every tag that points to it. It fails with *InUseError
-// while an index refers to the manifest or is about to, and with ErrManifestUnknown if the manifest
-// does not exist. The actor is "" if the user is unknown.
+// DeleteManifest deletes a manifest and every tag that points to it. It fails with *InUseError if
+// an index refers to the manifest, or if such an index is being pushed. It fails with
+// ErrManifestUnknown if the manifest does not exist. The actor is "" if the user is unknown.
 //
 // An interrupted deletion has no effect unless it has already deleted a tag, in which case garbage
 // collection completes it.
@@ -59,13 +59,13 @@ func (s *Store) deleteManifestWith(ctx context.Context, repository string, d dig
 			return fmt.Errorf("%s: %w in %s", d, ErrManifestUnknown, repository)
 		}
 		// Advance this process's clock past the manifest's timestamp. This fails if the timestamp
-		// is too far in the future. The deletion then stops, because it could neither delete nor
-		// restore the tags of such a manifest.
+		// is too far in the future. The deletion then stops, because this process could not write a
+		// newer timestamp, which it needs to delete or restore the manifest's tags.
 		if err := s.records.Observe(rec.Timestamp, rec.Name); err != nil {
 			return err
 		}
-		// Stop if the client has disconnected, because it may since have pushed something newer
-		// through another registry.
+		// Stop if the client has disconnected. The client may since have pushed the manifest again
+		// through another server, and this old request must not delete that push.
 		if client.Err() != nil {
 			return context.Cause(client)
 		}
@@ -73,8 +73,9 @@ func (s *Store) deleteManifestWith(ctx context.Context, repository string, d dig
 	})
 }
 
-// DeleteVersion deletes one version of a manifest with its tags. It fails with *PolicyError if a
-// tag is immutable, and with db.ErrConflict if the manifest was pushed again.
+// DeleteVersion deletes a manifest with its tags, provided that rec is still the manifest's current
+// version. It fails with *PolicyError if a tag is immutable, and with db.ErrConflict if the
+// manifest was pushed again.
 func (s *Store) DeleteVersion(ctx context.Context, repository string, d digest.Digest, rec *format.Record, actor string) error {
 	return s.DeleteUnless(ctx, repository, d, rec, actor, func(tag string) error { return s.db.CheckDeletable(repository, tag) })
 }
@@ -91,17 +92,18 @@ func (s *Store) DeleteUntagged(ctx context.Context, repository string, d digest.
 	})
 }
 
-// DeleteUnless deletes one version of a manifest with its tags, unless checkTag returns an error
-// for a tag that points to the manifest. It fails with db.ErrConflict if the manifest was pushed
-// again, because the tags may belong to that push.
+// DeleteUnless deletes the version rec of a manifest with its tags, unless checkTag returns an
+// error for a tag that points to the manifest. It fails with db.ErrConflict if the manifest was
+// pushed again, because the tags may belong to that push.
 //
 // A concurrent push is safe. DeleteUnless marks the manifest as being deleted before it reads the
-// back-references, whereas a push sets its tag before it reads the manifest for the last time. At
-// least one of the two operations therefore sees the other. The tombstone of a tag gets a timestamp
-// just above the timestamp of the deleted version, so that any other push of the tag wins.
+// back-references, whereas a push sets its tag before it reads the manifest for the last time.
+// Either the deletion therefore sees the tag, or the push sees the mark. The tombstone of a tag
+// gets a timestamp just above that of the tag's deleted version, so that a concurrent push of the
+// tag wins.
 //
-// If the deletion is refused, the mark stays and has no effect. The mark is not cleared, because a
-// concurrent deletion may rely on it.
+// If the deletion is refused, the manifest stays marked as being deleted, but is still served. The
+// mark is not cleared, because a concurrent deletion may rely on it.
 func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Digest, rec *format.Record, actor string, checkTag func(tag string) error) error {
 	backrefs := func() (tags []string, err error) {
 		u, tags, err := s.db.Backrefs(ctx, repository, d)
@@ -193,7 +195,8 @@ func (s *Store) DeleteUnless(ctx context.Context, repository string, d digest.Di
 	return s.cleanUpAfterDeletion(ctx, repository, d, rec, actor)
 }
 
-// ReadTags reads tags of a repository, including deleted and unknown ones, whose Digest is "".
+// ReadTags reads the named tags of a repository. If a tag was deleted or has never existed, its
+// Digest in the result is "".
 func (s *Store) ReadTags(ctx context.Context, repository string, names []string) (tags []*db.Tag, err error) {
 	key := func(name string) string { return db.TagKey(repository, name) }
 	err = s.eachRecord(ctx, names, key, func(name string, rec *format.Record) error {
@@ -327,14 +330,18 @@ func (s *Store) unlistEntries(ctx context.Context, repository string, d digest.D
 // checks remove the objects that nothing else uses.
 func (s *Store) referenceReviews(ctx context.Context, repository string, rec *format.Record, mediaType string) (reviews []db.Review, err error) {
 	content, err := s.db.Content(ctx, rec)
-	if quorum.LostEverywhere(err) { // the content is lost, so leave its references for fsck to find
+	if quorum.LostEverywhere(err) {
+		// The manifest's content is lost, so its blobs and children are unknown. fsck finds those
+		// that have become garbage.
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
 	doc, err := s.db.ParseManifest(content, mediaType)
-	if errors.Is(err, db.ErrManifestInvalid) { // the validation rules have changed since the push
+	if errors.Is(err, db.ErrManifestInvalid) {
+		// The manifest was accepted when it was pushed, but the validation rules have changed
+		// since.
 		return nil, nil
 	}
 	if err != nil {

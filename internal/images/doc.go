@@ -4,19 +4,29 @@
 //
 // The data is replicated to one or more groups, each of which is a full replica. The package uses
 // quorum reads and writes with last-writer-wins timestamps: it acknowledges a write only after a
-// majority of the groups has stored it.
+// majority of the groups has stored it. Several server processes may share the same groups. The
+// comments call each of them a registry.
 //
 // # Records and lists
 //
-// A record is a value with a state and a timestamp. Its key begins with blob:, member:, manifest:,
-// tag:, or upload:. A blob is stored once. A member: record is a link, which makes the blob
-// readable in one repository.
+// A record is a value with a state and a timestamp. Its key begins with "blob:", "member:",
+// "manifest:", "tag:", or "upload:". A blob is stored once, however many repositories have it. A
+// "member:" record is called a link, and makes the blob readable in one repository.
 //
 // A list is a set of names, stored as a journal of additions and removals. Its key begins with
-// manifests:, tags:, referrers:, catalog:, users:, or review:. A users: list holds the
-// back-references of a blob or manifest: the repositories, manifests, and tags that refer to it. A
-// review: list holds reviews, which tell garbage collection when to examine an object. db/keys.go
-// shows the layout.
+// "manifests:", "tags:", "referrers:", "catalog:", "users:", or "review:". A "users:" list holds
+// the back-references of a blob or manifest: the repositories, manifests, and tags that refer to
+// it. A "review:" list holds reviews, which tell garbage collection when to examine an object.
+// db/keys.go shows the layout.
+//
+// # Other terms
+//
+// An attached tag is named after the digest of the image that it belongs to, such as cosign's
+// sha256-HEX.sig. The attachments of an image are its referrers, and the manifests of its attached
+// tags. A mirrored manifest is one that the pull-through cache has fetched from an upstream
+// registry. A followed repository is replicated from another registry. A purge removes a manifest
+// or blob immediately and permanently. The actor of a change is the user name that is recorded for
+// it. The grace period (Options.Grace) is the time for which unreferenced and deleted data is kept.
 //
 // # Announce, then read
 //
@@ -29,41 +39,43 @@
 //
 // # Operations
 //
-// A PUT of a blob (blob.go, upload.go) announces the link and schedules a review. It then writes
-// the blob's record and the link, and the client gets the status 201. A completed upload keeps its
-// digest, so that a repeated request succeeds. A mount takes the same steps without transferring
-// content. If the replicas of a chunked upload differ, the longest replica wins.
+// A PUT of a blob (blob.go, upload.go) adds a back-reference from the blob to the repository, and
+// schedules a review. It then writes the blob's record and the link, and the client gets the
+// status 201. The record of a completed upload keeps the blob's digest, so that a repeated request
+// succeeds. A mount takes the same steps without transferring content. If the replicas of a chunked
+// upload differ, the longest replica wins.
 //
-// A PUT of a manifest (put.go) announces its references and its tags, and then reads them. It
-// revives records that are marked for deletion, and fails if a reference is missing. It writes the
-// manifest and its list entries first, and the tags after them. Finally, it reads the manifest
-// again. If the manifest is deleted or being deleted, and one of the tags still has the value that
-// the push wrote, the push restores the manifest.
+// A PUT of a manifest (put.go) announces its references and its tags, and then reads their records.
+// It revives the records that are marked for deletion, and fails if a reference is missing. It
+// writes the manifest and its list entries first, and the tags after them. Finally, it reads the
+// manifest again. If the manifest is deleted or being deleted, and one of the tags still has the
+// value that the push wrote, the push restores the manifest.
 //
 // A DELETE of a manifest (delete.go) changes its state from live to deleting, which readers still
-// treat as live. It then reads the back-references, and fails if the manifest is in use; the mark
-// stays in that case. Otherwise, it replaces exactly the tags that point to the manifest with
+// treat as live. It then reads the back-references, and fails if the manifest is in use; the state
+// then remains deleting. Otherwise, it replaces exactly the tags that point to the manifest with
 // tombstones, changes the state to deleted, and removes the manifest from the lists. A DELETE of a
-// blob marks its link as condemned, reads the back-references, and then replaces the link with a
-// tombstone.
+// blob marks its link as condemned (to be deleted), reads the back-references, and then replaces
+// the link with a tombstone.
 //
 // Garbage collection (gc/run.go) runs a review when it is due, after a grace period of 24 hours.
-// The review reads the object's back-references and their records from all groups until it finds a
-// live one. References that were announced or deleted within the grace period also count. If there
-// is none, the record is condemned, reviewed again a grace period later, and then removed. The
-// removal requires the condemned version in every group, whereas a push can revive that version in
-// any one group, so the two cannot both succeed. All groups must answer, because a majority may
-// have lost references if one group was replaced while another is down.
+// The review reads the object's back-references from all groups, and looks for one that names an
+// existing record. References that were announced or deleted within the grace period also count. If
+// nothing refers to the object, its record is condemned, reviewed again a grace period later, and
+// then removed. The removal succeeds only if every group still has the condemned version, whereas a
+// push can revive that version in any one group, so the two cannot both succeed. All groups must
+// answer, because a majority may lack a back-reference if one group was replaced while another is
+// down.
 //
 // The target of an immutable tag (rules.go, db/rules.go) is chosen with Paxos, in which each group
 // is an acceptor (quorum.Groups.Decide). The vote takes place after the manifest is written and
-// before the tag is set. Votes are never copied between groups, and a group that has no vote counts
-// only when all groups answer.
+// before the tag is set. Votes are never copied between groups. A group that has lost its disk has
+// lost its votes, so it does not vote until it is backfilled.
 //
-// To enforce a quota (db/ledger.go), a push appends a claim for its bytes to a ledger and then
-// reads the ledger. Of several concurrent pushes, at least the last one to read sees all claims. A
-// crash can make a ledger overcount, so the ledger is reconciled with the records before a push is
-// refused.
+// Each quota has a ledger (db/ledger.go), which lists everything that counts towards the quota. A
+// push appends a claim (a reservation) for its bytes to the ledger, and then reads the ledger. Of
+// several concurrent pushes, at least the last one to read sees all claims. A crash can make a
+// ledger overcount, so the ledger is reconciled with the records before a push is refused.
 //
 // An undelete (undelete.go) is a PUT of the retained content of a deleted manifest. It restores
 // children, referrers, and attached tags first. It sets a tag with a conditional write, and only if
@@ -72,17 +84,19 @@
 //
 // The removal of a repository (remove_repository.go) deletes its manifests, indexes first, and
 // records them for undelete. A deletion that empties a repository appends a fence (a timestamp
-// marker) to its list of manifests, reads the list again, and removes the repository from the
-// catalog with the fence's timestamp. A PUT reads the fence after it has written its own entry, so
-// one of the two sees the other.
+// marker) to the list of manifests, and reads the list again. If the list is still empty, it
+// removes the repository from the catalog with the fence's timestamp. A concurrent PUT first adds
+// its manifest to the list, and then reads the fence. Either the deletion therefore sees the
+// manifest, or the PUT sees the fence and adds the repository to the catalog again.
 //
 // A purge (gc/purge.go) takes the steps of a deletion in all groups, without a grace period. A
-// reference that was announced in the last 70 minutes blocks it, because a request may be executed
-// up to an hour late.
+// reference that was announced in the last 70 minutes blocks the purge, because the storage may
+// execute a write up to an hour after it was sent.
 //
 // An integrity check (package integrity, used by fsck) reads all records, whether or not they are
-// listed. Each record implies facts about the contents of lists. The facts are sorted by list, so
-// that each list is read once. Above 24 MiB, they spill to a temporary file.
+// listed. From each record, it derives the entries that the lists must contain. These expected
+// entries are sorted by list, so that each list is read once. Above 24 MiB, they spill to a
+// temporary file.
 //
 // # Timestamps
 //

@@ -36,7 +36,8 @@ var (
 	ErrPrecondition = errors.New("the precondition of the request failed")
 )
 
-// OffsetError means that a client sent a part whose offset is not the current size of the upload.
+// OffsetError means that a client sent a part of a chunked upload with an offset that differs from
+// the number of bytes stored so far.
 type OffsetError struct {
 	Want int64 // the number of bytes stored, which is the offset that the next part must have
 	Got  int64

@@ -115,7 +115,8 @@ func (r *movingReader) reopen(failure error) error {
 		return fmt.Errorf("%s: %w", r.digest, ErrBlobUnknown)
 	}
 	_ = r.Close() // It has already failed.
-	// Read from the start again, because only a whole object can be verified.
+	// Read the range from its start again, and discard the bytes that were already returned,
+	// because only a whole object can be verified against its digest.
 	r.open(rec, r.start)
 	_, err = io.CopyN(io.Discard, r.BlobReader, r.offset-r.start)
 	return r.reopen(err)

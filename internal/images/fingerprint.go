@@ -19,10 +19,10 @@ import (
 // Replication to followers, the search index, and the backup all detect changes in this way. A
 // Fingerprinter is safe for concurrent use.
 //
-// A fingerprint is a hash of the repository's lists. A push adds its list entries before it writes
-// its records, so the fingerprint does not change again when the records arrive. A caller must
-// therefore not store a fingerprint while any list entry still lacks its record, as db.Pending
-// reports.
+// A fingerprint is a hash of the repository's lists of manifests and tags. A push adds its list
+// entries before it writes its records, so the fingerprint changes before the push can be read, and
+// does not change again afterwards. A caller must therefore not store a fingerprint while any list
+// entry still lacks its record (see db.Pending), or it would miss that push.
 type Fingerprinter struct {
 	store *Store
 	lists []func(repository string) string // each function returns the key of one list of a repository
@@ -69,8 +69,8 @@ func (f *Fingerprinter) Fingerprints(ctx context.Context, repositories []string)
 // current returns the fingerprints (hashes of the lists) of one batch of repositories, by
 // repository name. It recomputes the fingerprints whose cached value is out of date.
 func (f *Fingerprinter) current(ctx context.Context, repositories []string) (map[string]cachedFingerprint, error) {
-	// Get the revisions before the lists, so that a change in between invalidates the cached
-	// fingerprint.
+	// Read the lists' revisions before their contents. If a list changes between the two reads, the
+	// fingerprint is cached with an outdated revision, so the next call computes it again.
 	all, err := f.store.records.Revisions(ctx, f.keys(repositories)...)
 	if err != nil {
 		return nil, err
@@ -98,8 +98,8 @@ func (f *Fingerprinter) current(ctx context.Context, repositories []string) (map
 }
 
 func (f *Fingerprinter) remember(repository string, c cachedFingerprint) {
-	// A backend without revisions always returns 0, so a cached fingerprint would never be
-	// invalidated.
+	// A backend that does not track revisions reports 0 for every list. Do not cache the
+	// fingerprint then, because it would never be invalidated.
 	if slices.Contains(c.revisions, 0) {
 		return
 	}

@@ -10,8 +10,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// This file defines what keeps a manifest. Garbage collection, retention, and the size measurements
-// all use this definition. A manifest is held by:
+// This file defines what keeps (holds) a manifest, so that it is not garbage collected. Garbage
+// collection, retention, and the size measurements all use this definition. A manifest is held by:
 //
 //   - a tag, except the manifest's own digest tag (see GoesWithImage),
 //   - its digest tag, if nothing else ever referred to the manifest, because that tag then pins it,
@@ -48,7 +48,8 @@ type Holds struct {
 	// Parents lists the deleted indexes and images that the manifest belonged to. It omits indexes
 	// whose push never succeeded.
 	Parents []Parent
-	// OtherTags are the tags that have pointed to the manifest, but do not keep it.
+	// OtherTags lists the tags that appear in the manifest's back-references but do not keep the
+	// manifest, for example because they now point to another manifest.
 	OtherTags []*db.Tag
 	// Announced is the time of the newest back-reference from a push that may still be in progress,
 	// and that may therefore still write a tag or index for the manifest. It is 0 if there is no
@@ -86,9 +87,9 @@ func (s *Store) Holds(ctx context.Context, q HoldQuery) (Holds, error) {
 	return f.Holds, nil
 }
 
-// Repushed returns the time at which a manifest was pushed by digest, if that happened after a tag
-// or an index last referred to it. Otherwise, or if nothing has ever referred to it, the result
-// is 0. Such a push is usually followed by a new tag or index.
+// Repushed returns the time at which a client pushed a manifest again by digest, without a tag.
+// Such a push is usually followed by a new tag or index. The result is 0 unless the push is newer
+// than all of the manifest's back-references. It is also 0 if the manifest has no back-references.
 func Repushed(rec *format.Record, backrefs *store.List) format.Timestamp {
 	if !db.Visible(rec) || backrefs.Len() == 0 || db.WasMirrored(rec) {
 		return 0
@@ -102,10 +103,10 @@ func Repushed(rec *format.Record, backrefs *store.List) format.Timestamp {
 	return pushed
 }
 
-// pushTime returns the time of the last recorded push of an existing manifest. It uses the earlier
-// of the record's Mtime and Timestamp, because either field can advance without the other. Marking
-// the manifest for deletion advances Mtime, and a repeated push that does not reset the manifest's
-// age advances only Timestamp.
+// pushTime returns the time of the last recorded push of an existing manifest. Such a push sets
+// both the record's Mtime and its Timestamp. pushTime uses the earlier of the two, because other
+// writes advance only one of them: marking the manifest for deletion advances Mtime, and a repeated
+// push that does not reset the manifest's age advances Timestamp.
 func pushTime(rec *format.Record) format.Timestamp { return min(rec.Mtime, rec.Timestamp).Step(0) }
 
 // holdFinder holds the state of a running HoldQuery.
@@ -166,8 +167,8 @@ func (f *holdFinder) addTag(ctx context.Context, name string, announced format.T
 		if err != nil {
 			return err
 		}
-		// An attached tag is deleted with its image. If the query treats that image as deleted, the
-		// tag therefore does not keep the manifest.
+		// A tag that is attached to an image, such as sha256-HEX.sig, is deleted with that image.
+		// If the query treats the image as deleted, the tag therefore does not keep the manifest.
 		holds = holds && (exists || !f.IgnoredManifests[image])
 	}
 	if holds {
@@ -215,8 +216,9 @@ func (f *holdFinder) addImage(ctx context.Context, image digest.Digest) (exists 
 	case (db.Visible(rec) || db.Revivable(rec)) && !f.IgnoredManifests[image]:
 		return true, nil
 	case db.WasMirrored(rec) && !db.WasMirrored(f.Record):
-		// A mirrored image was removed, but its attachment was pushed. Treat the image as existing,
-		// to keep the attachment: upstream can provide the image again, but not the attachment.
+		// The image came from an upstream registry and was removed from the cache, but its
+		// attachment was pushed by a client. Treat the image as existing, to keep the attachment:
+		// upstream can provide the image again, but not the attachment.
 		return true, nil
 	}
 	f.Orphaned, f.Parents = true, append(f.Parents, Parent{image, rec})

@@ -13,8 +13,8 @@ import (
 )
 
 // Tags returns up to n tags that sort after the given name, in byte order. The result more is true
-// if further tags follow. It fails with ErrNameUnknown if the repository has neither manifests nor
-// tags.
+// if further tags follow. Tags fails with ErrNameUnknown if the repository has neither manifests
+// nor tags.
 func (s *Store) Tags(ctx context.Context, repository, after string, n int) (page []string, more bool, err error) {
 	list, err := s.records.List(ctx, db.TagsList(repository))
 	if err != nil {

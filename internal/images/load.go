@@ -21,9 +21,9 @@ import (
 // pushes left behind, with their original timestamps, because retention rules, garbage collection,
 // and the scanner base their decisions on these timestamps.
 //
-// A Loader reads nothing, and writes in large unordered batches. Nothing else may therefore use the
-// store until Flush has returned. Loading the same backup again completes an interrupted load. A
-// Loader is safe for concurrent use.
+// A Loader does not read the existing records, and writes in large unordered batches. Nothing else
+// may therefore use the store until Flush has returned. Loading the same backup again completes an
+// interrupted load. A Loader is safe for concurrent use.
 type Loader struct {
 	store *Store
 	// sending is held while a batch is written, so that only one batch is in flight. Concurrent
@@ -35,7 +35,9 @@ type Loader struct {
 
 	mu      sync.Mutex
 	pending batch
-	blobs   map[string]bool // the blobs whose records were added, by db.PackDigest
+	// blobs holds the blobs whose records were already queued. Its keys are digests, encoded by
+	// db.PackDigest.
+	blobs map[string]bool
 }
 
 // batch holds the writes that a Loader has not sent yet.
@@ -58,9 +60,9 @@ const maxBatchAttempts = 5
 // NewLoader returns a Loader. It does no I/O.
 func (s *Store) NewLoader() *Loader { return &Loader{store: s, blobs: make(map[string]bool)} }
 
-// SkipEarlierPurges marks the store's list of purged content as complete. Without this mark,
-// Store.ListEarlierPurges would scan all records for purges that earlier releases did not add to
-// the list.
+// SkipEarlierPurges marks the store's list of purged manifests and blobs (db.PurgedList) as
+// complete. Earlier releases did not maintain that list, so without the mark,
+// Store.ListEarlierPurges would scan all records to find their purges.
 func (l *Loader) SkipEarlierPurges(ctx context.Context) error {
 	return l.AddEntry(ctx, db.PurgedList, format.ListEntry{Type: format.ListFence, Timestamp: l.Timestamp(0)})
 }
@@ -174,9 +176,11 @@ type RepositoryLoader struct {
 	*Loader
 	name string
 
-	// Loader.mu guards the following fields.
-	links      map[string]bool // the blobs whose links were added, by db.PackDigest
-	catalogued bool
+	// The following fields are guarded by the mutex mu of the embedded Loader.
+	// links holds the blobs that were already made readable in this repository (see db.NewLink).
+	// Its keys are digests, encoded by db.PackDigest.
+	links      map[string]bool
+	catalogued bool // the repository was already added to the catalog
 }
 
 // Repository prepares to load a repository. It fails with ErrNameInvalid if the name is not valid.
@@ -184,9 +188,9 @@ func (l *Loader) Repository(name string) (*RepositoryLoader, error) {
 	return &RepositoryLoader{Loader: l, name: name, links: make(map[string]bool)}, CheckRepository(name)
 }
 
-// LoadedManifest is a manifest from a backup. Adding it to a RepositoryLoader stores only the
-// manifest and the records of the blobs in Evicted. The caller must store the manifest's children
-// and all of its other blobs.
+// LoadedManifest is a manifest from a backup. RepositoryLoader.AddManifest stores only the manifest
+// itself, and the records of the blobs that the field Evicted lists. The caller must store the
+// manifest's children and all of its other blobs.
 type LoadedManifest struct {
 	Digest   digest.Digest
 	Content  []byte
@@ -195,7 +199,7 @@ type LoadedManifest struct {
 	// Evicted maps each blob that stays in the bucket, instead of being copied to the disk, to the
 	// object that holds its content.
 	Evicted map[digest.Digest]*format.Evicted
-	// Absent lists the children that an index lacks.
+	// Absent lists the children of an index that cannot be restored from the backup.
 	Absent []digest.Digest
 }
 
@@ -232,10 +236,10 @@ func (r *RepositoryLoader) AddManifest(ctx context.Context, m *LoadedManifest) e
 	}
 	now := r.store.records.Now()
 	backref := format.Add(db.ManifestBackref(m.Digest), ts)
-	// Store the current time in Size, where db.Announced reads it. The back-reference has the
-	// timestamp of the original push, which is older than the blobs that were just copied from the
-	// backup. Without the current time, it would seem that no manifest has referred to these blobs
-	// since they arrived, and they would count as an unfinished push.
+	// The back-reference has the timestamp of the original push, so it is older than the blobs that
+	// were just copied from the backup. It would therefore seem that no manifest has referred to
+	// these blobs since they arrived, and they would count as an unfinished push. To prevent this,
+	// also store the current time in the entry's Size field, where db.Announced reads it.
 	backref.Size = uint64(now)
 	return r.add(ctx, func(b *batch) {
 		b.write(rec)
@@ -279,7 +283,7 @@ func (r *RepositoryLoader) addEvicted(b *batch, d digest.Digest, e *format.Evict
 
 // AddTag adds a tag. The slice states holds the tag's current state, followed by its earlier
 // states, newest first. If the current state has no digest, the tag is added as deleted. If times
-// is zero, the tag counts as just pushed, so such tags are ordered by the calls of AddTag. The
+// is zero, the tag counts as just pushed, so a tag that is added later counts as newer. The
 // function exists must report whether a manifest was loaded. AddTag fails with ErrTagInvalid if the
 // name is not a valid tag.
 func (r *RepositoryLoader) AddTag(ctx context.Context, name string, states []TagChange, times TagTimes, exists func(digest.Digest) bool) error {

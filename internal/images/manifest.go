@@ -78,10 +78,10 @@ func (s *Store) Tagged(ctx context.Context, repository, tag string) (*db.Manifes
 		if !db.Restorable(rec) {
 			return s.manifest(ctx, repository, t.Digest, rec)
 		}
-		// The tag points to a deleted manifest. Either the tag has since been deleted with the
-		// manifest, or the manifest was deleted just before the tag was set. If a second read finds
-		// the tag unchanged, the latter is true. The push that set the tag should then restore the
-		// manifest, but it may have crashed, so restore the manifest here.
+		// The tag points to a deleted manifest. Either the tag was deleted with the manifest after
+		// it was read above, or a deletion raced with the push that set the tag. To tell which, the
+		// loop reads the tag a second time: an unchanged tag means a race. The push should then
+		// restore the manifest, but it may have crashed, so restore the manifest here.
 		if t.Record.Timestamp == last {
 			if rec, err = s.bringBack(ctx, repository, t.Digest, rec); err != nil {
 				return nil, err
@@ -128,7 +128,8 @@ func (s *Store) restoration(ctx context.Context, repository string, d digest.Dig
 	}
 	m.AllowMissing(doc)
 	if !db.Visible(rec) && m.Pushed.Equal(rec.Mtime.Time()) {
-		// Use the version's timestamp, because Mtime is the time of the deletion, not of the push.
+		// The deletion has overwritten the record's Mtime, which held the time of the push. Take
+		// that time from the timestamp of the deleted version instead.
 		m.Pushed = db.DeletedVersion(rec).Time()
 	}
 	return &put{

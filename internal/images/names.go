@@ -17,7 +17,7 @@ const (
 )
 
 // The grammars come from "Pulling manifests" in the OCI distribution specification. CheckTag checks
-// the length separately, because a counted repetition makes a pattern slow.
+// the length separately, because a counted repetition such as {0,127} makes a pattern slow.
 var (
 	repositoryPattern = regexp.MustCompile(`^[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*(/[a-z0-9]+((\.|_|__|-+)[a-z0-9]+)*)*$`)
 	tagPattern        = regexp.MustCompile(`^[a-zA-Z0-9_][a-zA-Z0-9._-]*$`)

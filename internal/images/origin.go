@@ -17,7 +17,7 @@ var ErrOrigin = errors.New("a mirror needs its own data directory or namespace")
 
 // CheckOrigin returns ErrOrigin if this registry mirrors an upstream registry (Options.Origin), but
 // the storage holds images from anywhere else. Empty storage is assigned to the first mirror that
-// uses it. The assignment ends when a registry that accepts pushes uses the storage.
+// uses it. The storage stops belonging to that mirror when a registry that accepts pushes uses it.
 func (s *Store) CheckOrigin(ctx context.Context) error {
 	if s.originKnown.Load() {
 		return nil
@@ -57,8 +57,8 @@ func (s *Store) CheckOrigin(ctx context.Context) error {
 	return err
 }
 
-// LegacyUpstream describes the legacy upstream: the registry that this storage mirrored before it
-// accepted pushes.
+// LegacyUpstream describes the past of a storage that first served as a mirror and now accepts
+// pushes. It names the upstream registry that was mirrored.
 type LegacyUpstream struct {
 	Origin string    // Options.Origin at that time; "" if the storage was never a mirror
 	Until  time.Time // content older than this time was mirrored from Origin
@@ -76,7 +76,9 @@ func (s *Store) LegacyUpstream(ctx context.Context) (LegacyUpstream, error) {
 	f := LegacyUpstream{}
 	if db.Visible(rec) {
 		f = LegacyUpstream{Origin: string(rec.Attrs[db.AttrLegacyUpstream]), Until: rec.Mtime.Time()}
-		if len(rec.Inline) > 0 { // the storage still belongs to the mirror, because nothing has been pushed yet
+		if len(rec.Inline) > 0 {
+			// The storage is still assigned to the mirror, so nothing has been pushed yet, and all
+			// content up to now was mirrored.
 			return LegacyUpstream{Origin: string(rec.Inline), Until: s.records.Now().Time()}, nil
 		}
 	}

@@ -25,7 +25,8 @@ func (s *Store) Orphans(ctx context.Context, repository string) (map[digest.Dige
 
 // findOrphans returns the manifests that belong only to deleted images. It makes a breadth-first
 // search through children and attachments, starting from up to limit deleted manifests. A manifest
-// with several parents is examined again whenever another of its parents turns out to be an orphan.
+// with several parents is an orphan only if none of them keeps it, so it is examined again whenever
+// another parent turns out to be deleted or orphaned.
 func (s *Store) findOrphans(ctx context.Context, repository string, manifests, tags *store.List, limit int) (map[digest.Digest]bool, error) {
 	queue, erased, err := s.recentlyDeleted(ctx, repository, manifests, limit)
 	if err != nil {
@@ -66,8 +67,8 @@ func (s *Store) findOrphans(ctx context.Context, repository string, manifests, t
 }
 
 // recentlyDeleted lists the deleted manifests whose children or attachments may still exist as
-// orphans. Garbage collection first erases a deleted manifest's content, and deletes its last
-// orphan up to two grace periods later.
+// orphans. That includes manifests whose content garbage collection has already erased, because
+// their last orphan is deleted up to two grace periods after that.
 //
 // The result recent contains all of these deleted manifests. The result erased contains the subset
 // whose content has already been erased.

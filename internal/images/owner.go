@@ -13,14 +13,15 @@ import (
 )
 
 // Owner describes the source of a followed repository, that is, a repository that is replicated
-// from another registry. Only the follower of that source may write to the repository. An ordinary
-// repository has the zero Owner, or an Owner with Promoted set.
+// from another registry. Only the follower, the task that copies from that source, may write to the
+// repository. A repository that is not followed has the zero Owner, or an Owner with Promoted set.
 type Owner struct {
 	Source     string `json:"source"`     // the name of the source in the configuration
 	URL        string `json:"url"`        // the address of the source, for messages
 	Repository string `json:"repository"` // the name of the repository at the source
 	// Via lists the IDs of the registries that the images have passed through, as far as they are
-	// known. The repository is not offered back to these registries.
+	// known. This registry does not let these registries follow the repository, because that would
+	// replicate the images in a loop.
 	Via []string `json:"via,omitempty"`
 	// Since is when replication from the source began or was resumed. The follower does not
 	// overwrite a local change that was made after this time.
@@ -34,7 +35,8 @@ type Owner struct {
 	record *format.Record
 }
 
-// Followed reports whether only the follower may change the repository.
+// Followed reports whether the repository is currently replicated from another registry. If so, it
+// refuses pushes and deletions by users.
 func (o *Owner) Followed() bool { return o.Source != "" && !o.Promoted }
 
 // FollowedBy reports whether the repository follows the named source.
@@ -121,9 +123,9 @@ func (s *Store) CheckWriter(ctx context.Context, repository, actor string) error
 	return o.check(repository, actor)
 }
 
-// Recheck makes the follower compare a repository with its source registry in the next pass. It
-// does so by adding the repository to db.FollowedList, or by renewing the existing entry. It
-// returns the timestamp of the entry.
+// Recheck makes the follower compare a repository with its source registry the next time that it
+// checks the source for changes. It does so by adding the repository to db.FollowedList, or by
+// renewing the existing entry. It returns the timestamp of the entry.
 func (s *Store) Recheck(ctx context.Context, repository string) (format.Timestamp, error) {
 	ctx, cancel := s.db.DetachFreeing(ctx)
 	defer cancel()

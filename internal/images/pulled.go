@@ -23,7 +23,7 @@ const maxPulled = 50_000
 type pulls struct {
 	mu      sync.Mutex
 	waiting map[string]map[digest.Digest]bool // the pulled manifests, by repository
-	writing map[string]map[digest.Digest]bool // the pulls that StorePulls has taken from waiting
+	writing map[string]map[digest.Digest]bool // the pulls that a running StorePulls is writing
 	n       int
 	storing bool
 }
@@ -90,7 +90,8 @@ func (s *Store) StorePulls(ctx context.Context) error {
 // time of its last pull. A returned time may be up to db.PulledPrecision too early. Some of the
 // manifests may have been deleted since.
 func (s *Store) PulledSince(ctx context.Context, repository string, since time.Time) (map[digest.Digest]time.Time, error) {
-	// A pull moves from memory to the list, so memory is read first.
+	// Read the pulls that are buffered in memory before the stored list. A concurrent StorePulls
+	// moves pulls from memory to the list, so the opposite order could miss a pull in both places.
 	s.pulls.mu.Lock()
 	unstored := slices.Collect(maps.Keys(s.pulls.waiting[repository]))
 	unstored = slices.AppendSeq(unstored, maps.Keys(s.pulls.writing[repository]))
@@ -127,7 +128,7 @@ func (s *Store) hasUnstoredPull(repository string, d digest.Digest) bool {
 
 func (s *Store) storePullsOf(ctx context.Context, repository string, digests map[digest.Digest]bool) error {
 	ts := s.records.Now()
-	// Skip the manifests whose pull is already stored for today according to the cached list. Most
+	// Skip the manifests for which the cached list of pulls already has a pull from today. Most
 	// calls then need no storage request.
 	maps.DeleteFunc(digests, func(d digest.Digest, _ bool) bool {
 		e, ok := s.records.Known(db.PulledList(repository), db.PackDigest(d))

@@ -60,7 +60,8 @@ func purgeMarkerOf(rec *format.Record) (m PurgeMarker, ok bool) {
 	return m, rec.Name == m.key()
 }
 
-// key returns the key of the marker's tombstone.
+// key returns the key of the tombstone that the purge has left. It is the key of the manifest or,
+// for a blob, of the record that linked the blob to the repository.
 func (m *PurgeMarker) key() string {
 	if m.Blob {
 		return db.LinkKey(m.Repository, m.Digest)

@@ -24,14 +24,15 @@ type PutManifest struct {
 	MediaType string        // from the request; "" to take it from the content
 	Digest    digest.Digest // the expected digest of Content; if empty, the SHA-256 of Content is used
 	Tags      []string      // tags to set
-	// IfMatch, if not empty, requires the request's single tag to point to one of the listed
-	// manifests; "*" matches any manifest. If the condition fails, PutManifest returns
-	// ErrPrecondition.
+	// IfMatch, if not empty, makes the request conditional. Tags must then hold one tag, and
+	// IfMatch requires that tag to point to one of the listed manifests; "*" matches any manifest.
+	// If the condition fails, PutManifest returns ErrPrecondition.
 	IfMatch []digest.Digest
-	// IfNoneMatch, if not empty, lists the manifests that the (single) tag must not point to; "*"
-	// matches any.
+	// IfNoneMatch, if not empty, lists the manifests that the request's single tag must not point
+	// to; "*" matches any manifest.
 	//
-	// Of several requests whose conditions hold for the same state of a tag, one succeeds.
+	// If several concurrent requests with a condition try to change the same state of a tag, only
+	// one of them succeeds.
 	IfNoneMatch []digest.Digest
 	// IfUnchanged, if not nil, is an earlier read of the request's single tag. The request fails
 	// with ErrPrecondition if the tag has changed since that read. Unlike IfMatch, this condition
@@ -58,23 +59,26 @@ type put struct {
 	doc        *db.Document
 	key        string
 	client     context.Context //nolint:containedctx // the request's context, which ends when the client disconnects
-	// skipsBackrefs is an optimization for a repeated push. It is true while the request expects
+	// skipsBackrefs is an optimization for a repeated push. While it is true, the request assumes
 	// that the manifest already exists and that its record needs no change. The request then adds
-	// no back-references to the manifest's layers and children.
+	// no back-references from the manifest's layers and children, because the first push has added
+	// them.
 	//
 	// If the record must be written after all, the flag is cleared and the request is retried. The
-	// existing back-references are then not enough, because they became obsolete if an earlier
-	// version of the manifest was deleted.
+	// retry adds new back-references, because the old ones are obsolete if the manifest was deleted
+	// in the meantime.
 	skipsBackrefs bool
 
-	content   format.Content // the chunks of a manifest that is too large to store inline
-	inline    []byte
-	set       map[string]bool // tags that were set by this or an earlier attempt
-	restore   *restoration    // nil for a push
-	adoptedAt time.Time       // when an adopted manifest was pushed; otherwise zero
+	content format.Content // the chunks of a manifest that is too large to store inline
+	inline  []byte
+	set     map[string]bool // tags that were set by this or an earlier attempt
+	restore *restoration    // set if the request restores a deleted manifest; nil for a push
+	// adoptedAt is the time of the original push if the manifest comes from an older storage layout
+	// or from a backup. Otherwise, it is zero.
+	adoptedAt time.Time
 	absent    []digest.Digest // the children that an index lacked when it was imported
 
-	written bool // something may have been written
+	written bool // the request has begun to write the manifest or its tags
 	quota   putQuota
 }
 
@@ -190,9 +194,10 @@ func (p *put) attempt(ctx context.Context, ts format.Timestamp) (*format.Record,
 		return nil, err
 	}
 	p.countTags(tags, changes)
-	// Stop if the client has disconnected. While this process was suspended, the client may have
-	// timed out and pushed something newer through another registry. If that happens after this
-	// check, the writes below cannot replace the newer push, because their timestamps are older.
+	// Stop if the client has disconnected. This process may have been paused for so long that the
+	// client has timed out, and has pushed something newer through another server. A disconnection
+	// after this check is harmless: the timestamps of the writes below are already chosen, so they
+	// lose to the newer push.
 	if p.client.Err() != nil {
 		return nil, context.Cause(p.client)
 	}
@@ -277,8 +282,9 @@ func (p *put) nextVersion(ctx context.Context, ts format.Timestamp, old *format.
 		p.skipsBackrefs = false
 		return nil, db.ErrConflict
 	case old != nil && p.restore != nil && !p.restore.requested:
-		// Use the timestamp directly after the deleted version's, instead of the current time. A
-		// later deletion then has a higher timestamp, and wins even if this write arrives after it.
+		// This write repairs a race with a deletion, so give it the timestamp directly after the
+		// deleted version's, instead of the current time. A later deletion then has a higher
+		// timestamp, and wins even if this write arrives after it.
 		ts = old.Timestamp.Next()
 	case old != nil && old.Timestamp >= ts:
 		return nil, cmp.Or(p.store.records.Observe(old.Timestamp, old.Name), db.ErrConflict)
@@ -291,9 +297,9 @@ func (p *put) nextVersion(ctx context.Context, ts format.Timestamp, old *format.
 	}
 	if exists && !refresh {
 		// Keep Mtime, because the manifest itself does not change. This write only advances the
-		// record's timestamp to that of the back-references that this request has added. A deletion
-		// derives its timestamp from the record's, and must be newer than these back-references to
-		// make them obsolete.
+		// record's timestamp, to match the back-references that this request has just added. A
+		// later deletion derives its own timestamp from the record's. It must be newer than these
+		// back-references, or they would look like a push in progress.
 		rec.Mtime = old.Mtime
 	}
 	if exists {
@@ -341,10 +347,10 @@ type tagChange struct {
 	rec *format.Record
 }
 
-// changeTags returns the tag records to write. If a tag already points to the manifest, its record
-// is only rewritten with a new timestamp. That is needed because a failed request, such as a
-// partial deletion, may have left a newer version of the tag in a minority of the groups. The new
-// timestamp overrides such a version.
+// changeTags returns the tag records to write. If a tag already points to the manifest and there
+// are several groups, the tag's record is rewritten with only a new timestamp. That is needed
+// because a failed request, such as a partial deletion, may have left a newer version of the tag in
+// a minority of the groups. The new timestamp overrides such a version.
 func (p *put) changeTags(ts format.Timestamp, tags []*db.Tag, exists bool) ([]tagChange, error) {
 	var changes []tagChange
 	for _, t := range tags {
@@ -382,8 +388,9 @@ func (p *put) changeTags(ts format.Timestamp, tags []*db.Tag, exists bool) ([]ta
 func (p *put) entry(c tagChange) format.ListEntry {
 	e := format.Add(c.tag.Name, c.rec.Timestamp)
 	if p.conditional() {
-		// A conditional write takes a timestamp just above the tag's previous version, which may be
-		// old. Store the real time of this push in Size, where db.Announced reads it.
+		// A conditional write of a tag takes a timestamp just above the tag's previous version,
+		// which may be old. Store the real time of this push in the entry's Size field, where
+		// db.Announced reads it.
 		e.Size = uint64(p.store.records.Now())
 	}
 	switch {
@@ -416,9 +423,9 @@ func (p *put) manifestEntry(version format.Timestamp) format.ListEntry {
 // write writes the manifest's record, unless the record already exists, and the manifest's list
 // entries. It also makes sure that the repository is in the catalog.
 //
-// changes holds all tag changes of the request. The slice unconditional holds the changes whose tag
-// records write must store after the manifest. That slice either equals changes, or is empty if the
-// caller stores the tag records itself.
+// changes holds all tag changes of the request, and write adds their entries to the tag list. If
+// unconditional is not empty, it equals changes, and write also stores the tags' records, after the
+// manifest. If it is empty, the caller stores the tags' records itself.
 func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag, changes, unconditional []tagChange) error {
 	s := p.store
 	name := db.PackDigest(p.Digest)
@@ -427,9 +434,9 @@ func (p *put) write(ctx context.Context, rec, old *format.Record, tags []*db.Tag
 	add := func(list string, entries ...format.ListEntry) {
 		lists = append(lists, store.Entries{List: list, Entries: entries})
 	}
-	// A list entry has the timestamp of the version that it names, so that only the deletion of
-	// that version removes the entry. Add the entries even for an existing version, because its
-	// writer may have crashed before adding them.
+	// Give each list entry the timestamp of the manifest's record, so that the deletion of an older
+	// version of the manifest cannot remove the entry. Add the entries even if the record already
+	// exists, because the request that wrote it may have crashed before adding them.
 	if !catalogued && !p.isListed(db.ManifestsList(p.repository), name, rec.Timestamp) {
 		add(db.ManifestsList(p.repository), p.manifestEntry(rec.Timestamp))
 	}
@@ -573,8 +580,8 @@ func (p *put) withoutTags() *put {
 	}
 }
 
-// isListed reports whether a list is known to have an entry for name that is not older than the
-// given timestamp.
+// isListed reports whether the cached copy of a list has an entry for name with a timestamp of at
+// least oldest. It does no I/O.
 func (p *put) isListed(list, name string, oldest format.Timestamp) bool {
 	e, ok := p.store.records.Known(list, name)
 	return ok && !e.Dropped() && e.Timestamp >= oldest

@@ -44,7 +44,8 @@ type RemovedRepository struct {
 	Until time.Time
 }
 
-// writeRemoval stores the record of a removal, unless a later removal is already recorded.
+// writeRemoval stores the record that describes the removal of a repository, unless a later removal
+// of the repository is already recorded.
 func (s *Store) writeRemoval(ctx context.Context, repository string, r *db.Removal) error {
 	ctx, cancel := s.db.Detach(ctx)
 	defer cancel()
@@ -160,8 +161,9 @@ type remover struct {
 	startedAt   format.Timestamp // content that is pushed after this time is kept
 	listed      *store.List      // the tag list as it was when the removal began
 	mu          sync.Mutex       // guards result, countedAttached, and Found
-	// countedAttached holds the attached tags that were already counted. Such a tag is found twice:
-	// with its image, and with the manifest that it points to.
+	// countedAttached holds the attached tags, such as sha256-HEX.sig, that were already counted.
+	// Such a tag is found twice: when the image that it is named after is deleted, and when the
+	// manifest that it points to is deleted.
 	countedAttached map[string]bool
 }
 
@@ -308,9 +310,9 @@ func (r *remover) tagsOf(ctx context.Context, d digest.Digest) (tags []RemovedIt
 	return tags, nil
 }
 
-// unlistMissing removes an entry from the list of manifests whose manifest does not exist. An
-// interrupted deletion or push leaves such entries. The entry is kept if a push in progress may
-// still write the manifest.
+// unlistMissing handles an entry in the list of manifests whose manifest does not exist. An
+// interrupted deletion or push leaves such entries. It removes the entry, unless a push in progress
+// may still write the manifest.
 func (r *remover) unlistMissing(ctx context.Context, e format.ListEntry, rec *format.Record) error {
 	if !db.Superseded(rec, e.Timestamp) && r.db.MayArrive(e.Timestamp) {
 		return nil

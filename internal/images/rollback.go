@@ -8,9 +8,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// releaseClaims releases the quota that a failed request has reserved. Blobs, manifests, and tags
-// that exist continue to count. If the request had begun to write and err is not a definite
-// refusal, the whole reservation is kept, because a write may still take effect.
+// releaseClaims releases the quota that a failed request has reserved. The blobs, manifests, and
+// tags that do exist continue to count towards the quota. If the request had begun to write, and
+// err leaves open whether a write took effect, the whole reservation is kept.
 func (p *put) releaseClaims(ctx context.Context, err error) error {
 	claim := p.quota.claim
 	var missing *MissingError
@@ -36,8 +36,9 @@ func (p *put) releaseClaims(ctx context.Context, err error) error {
 	return claim.Confirm(ctx, func(t *db.QuotaItem) format.Timestamp { return existing[t.Entry()] })
 }
 
-// discardUnused discards content that no record refers to, because another request has stored the
-// manifest or this request was refused.
+// discardUnused discards the chunks that the request has written for a large manifest, unless rec,
+// the manifest's final record, refers to them. They are unused if another request has stored the
+// same manifest first, or if this request was refused.
 func (p *put) discardUnused(ctx context.Context, rec *format.Record) {
 	if p.content.Empty() || rec != nil && rec.Content.Equal(&p.content) {
 		return

@@ -15,8 +15,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// checkImmutable refuses to change an immutable tag. An immutable attached tag is append-only
-// instead, because cosign adds a signature or attestation by replacing the manifest with one that
+// checkImmutable refuses to change an immutable tag. There is one exception: a tag that holds
+// signatures or attestations, such as sha256-HEX.sig, may move to a manifest that only adds
+// entries. That is needed because cosign adds a signature by replacing the manifest with one that
 // has an additional layer.
 func (p *put) checkImmutable(ctx context.Context, tags []*db.Tag) error {
 	for _, t := range tags {
@@ -58,10 +59,10 @@ func appendOnly(tag string, d digest.Digest, doc *db.Document) bool {
 	return doc.IsIndex() && !slices.ContainsFunc(doc.Manifests, func(x v1.Descriptor) bool { return x.Platform != nil })
 }
 
-// extends reports whether a tag is append-only and the pushed manifest contains all layers and
-// children of the tag's current manifest. It compares entire descriptors, not only digests, because
-// cosign stores signatures in their annotations, and verifiers skip entries of another media type
-// or artifact type.
+// extends reports whether the push only adds to the signatures or other attachments that the tag t
+// holds. That requires the pushed manifest to contain all layers and children of the tag's current
+// manifest. It compares entire descriptors, not only digests, because cosign stores signatures in
+// the descriptors' annotations, and verifiers skip entries of another media type or artifact type.
 func (p *put) extends(ctx context.Context, t *db.Tag) (bool, error) {
 	m, err := p.store.Manifest(ctx, p.repository, t.Digest)
 	if errors.Is(err, ErrManifestUnknown) {
@@ -89,8 +90,9 @@ func immutableError(rule, repository, tag string, d digest.Digest) *db.PolicyErr
 	return &db.PolicyError{Rule: rule, Message: fmt.Sprintf("rule %q: tag %s:%s is immutable and points to %s", rule, repository, tag, d)}
 }
 
-// awaitsDecision reports whether t is an immutable tag that is set for the first time, which
-// requires a Paxos vote. Append-only tags need no vote, because they may change.
+// awaitsDecision reports whether t is an immutable tag that is set for the first time. Concurrent
+// pushes must then agree on the tag's manifest in a Paxos vote. Tags that hold attachments (see
+// appendOnly) need no vote, because they may still change.
 func (p *put) awaitsDecision(t *db.Tag) bool {
 	return t.Digest == "" && !appendOnly(t.Name, p.Digest, p.doc) && p.store.db.Rules().ImmutableTag(p.repository, t.Name) != nil
 }
@@ -135,7 +137,8 @@ func (p *put) applyDecision(ctx context.Context, tag string, d digest.Digest) er
 	}
 	m, err := s.Manifest(ctx, p.repository, d)
 	if errors.Is(err, ErrManifestUnknown) {
-		// The manifest can only have been deleted while no rule made the tag immutable.
+		// The manifest has been deleted since it won. That is only possible if the immutability
+		// rule was lifted for a while.
 		return nil
 	}
 	if err != nil {
@@ -154,13 +157,15 @@ func (p *put) applyDecision(ctx context.Context, tag string, d digest.Digest) er
 	return err
 }
 
-// putQuota is the quota claimed by a PUT.
+// putQuota tracks the quota that a manifest push has reserved.
 type putQuota struct {
-	claim      *db.Claim
-	claimed    bool
-	mu         sync.Mutex
-	timestamps map[string]format.Timestamp // the timestamp of each item's record, by ledger entry
-	blobs      []db.QuotaItem              // blobs that the manifest refers to
+	claim   *db.Claim
+	claimed bool
+	mu      sync.Mutex
+	// timestamps holds the timestamp of the record of each blob, manifest, and tag that the push
+	// counts towards the quota, by db.QuotaItem.Entry.
+	timestamps map[string]format.Timestamp
+	blobs      []db.QuotaItem // blobs that the manifest refers to
 }
 
 // claimQuota reserves quota for the manifest, its tags, and its blobs. The blobs usually need no

@@ -3,7 +3,8 @@ package images
 import "cmp"
 
 // WithScratch calls f with a copy-on-write view of the registry, and then discards all changes that
-// f has made. A dry run is the real operation on such a view, so the two cannot disagree.
+// f has made. A dry run executes the real operation on such a view, so it predicts the operation's
+// result exactly.
 func (s *Store) WithScratch(f func(scratch *Store) error) error {
 	records, err := s.records.Scratch()
 	if err != nil {

@@ -37,8 +37,9 @@ func (e BusyTagError) Error() string {
 }
 
 // Snapshot returns a point-in-time view of the registry's present state. The argument busy names
-// tags that changed so often that an earlier Snapshot failed with BusyTagError. These tags are read
-// immediately, before further changes can drop the needed state from their limited histories.
+// tags that changed so often that an earlier Snapshot failed with BusyTagError. A tag keeps only a
+// limited history, so these tags are read immediately, before further changes can push the needed
+// state out of the history.
 func (s *Store) Snapshot(ctx context.Context, busy ...BusyTagError) (*Snapshot, error) {
 	// Read the catalog and the lists of every repository before choosing the time of the snapshot.
 	// Reading advances this process's clock past the timestamps in the lists, so the snapshot
@@ -134,10 +135,10 @@ func (r *RepositorySnapshot) Damaged(ctx context.Context) (bool, error) {
 	if err != nil || manifests.Damaged() || tags.Damaged() || manifests.Empty() == tags.Empty() {
 		return manifests.Damaged() || tags.Damaged(), err
 	}
-	// Exactly one of the two lists, manifests and tags, is empty. That is valid unless a tag
-	// exists: a push adds entries to both lists before it writes a tag's record, so the empty list
-	// must then have been lost. Read the lists again before reporting the loss, because the tag may
-	// have been pushed after the first read.
+	// One of the two lists is empty, and the other is not. That is valid as long as no tag exists.
+	// If a tag does exist, the empty list must have been lost, because a push adds entries to both
+	// lists before it writes the tag's record. Read the lists again before reporting the loss,
+	// because the tag may have been pushed after the first read.
 	if tagged, err := r.hasTag(ctx, manifests, tags); err != nil || !tagged {
 		return false, err
 	}
@@ -164,9 +165,9 @@ func (r *RepositorySnapshot) hasTag(ctx context.Context, manifests, tags *store.
 	return false, nil
 }
 
-// Tags calls f for each tag in the snapshot, one at a time and in any order. It skips a deleted
-// tag, unless the tag is immutable and the manifest chosen as its permanent target is still
-// recorded (TagSnapshot.Decided). It includes tags whose data is lost (TagSnapshot.Lost).
+// Tags calls f for each tag in the snapshot, one at a time and in any order. It includes tags whose
+// data is lost (TagSnapshot.Lost). It skips deleted tags, except for an immutable tag whose
+// permanent target is still recorded (TagSnapshot.Decided).
 func (r *RepositorySnapshot) Tags(ctx context.Context, f func(TagSnapshot) error) error {
 	list, err := r.records.List(ctx, db.TagsList(r.name))
 	if err != nil {
@@ -215,8 +216,8 @@ func (r *RepositorySnapshot) Tag(ctx context.Context, name string) (TagSnapshot,
 		}
 	}
 	// Deleting a manifest deletes its tags one by one, but the snapshot must show either all of
-	// these deletions or none. If the manifest's deletion finished after the snapshot, therefore
-	// ignore the deletion of this tag.
+	// these deletions or none. So if the manifest's deletion finished after the time of the
+	// snapshot, ignore the deletion of this tag.
 	if len(states) > 1 && states[0].Digest == "" && states[0].With != "" {
 		went, err := r.deletedSince(ctx, states[0])
 		if err != nil {
@@ -283,10 +284,10 @@ func (r *RepositorySnapshot) readManifest(ctx context.Context, d digest.Digest) 
 	return rec, err
 }
 
-// deletedSince reports whether the deletion that removed a tag was still unfinished at the time of
-// the snapshot. tagDeletion is the history entry of a tag that was deleted together with its
-// manifest. The result is false if the manifest's record shows the deletion of a different, later
-// version.
+// deletedSince reports whether the deletion of a manifest was still unfinished at the time of the
+// snapshot. tagDeletion is the history entry of a tag that was deleted together with that manifest.
+// If the manifest has since been pushed and deleted again, its record describes the second
+// deletion, and the result is false.
 func (r *RepositorySnapshot) deletedSince(ctx context.Context, tagDeletion db.TagChange) (bool, error) {
 	rec, err := r.manifest(ctx, tagDeletion.With, time.Time{})
 	if err != nil || rec == nil || rec.State != format.StateDeleting && rec.State != format.StateDeleted {
@@ -309,8 +310,8 @@ func (r *RepositorySnapshot) target(ctx context.Context, state db.TagChange) (*f
 	return rec, err
 }
 
-// existed reports whether a record could be read at the time of the snapshot. rec is its present
-// version.
+// existed reports whether the manifest whose current record is rec existed at the time of the
+// snapshot.
 func (r *RepositorySnapshot) existed(rec *format.Record) bool {
 	switch {
 	case rec == nil || rec.State == format.StateTombstone:

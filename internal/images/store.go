@@ -49,8 +49,10 @@ type Store struct {
 	pulls       pulls
 	targets     directCache[digest.Digest] // the last known manifest of each tag, by tag key
 	links       directCache[bool]          // true if the repository was seen to have the blob, by db.LinkKey
-	// catalogued maps the key of a manifest to the timestamp of a version that this process has
-	// added to the list of manifests. While that version exists, its repository is in the catalog.
+	// catalogued lets a repeated push skip the check that its repository is in the catalog. It maps
+	// the key of a manifest to the timestamp of the version that this process has added to the list
+	// of manifests. While that version exists, the repository is not empty, so it stays in the
+	// catalog.
 	catalogued directCache[format.Timestamp]
 
 	fingerprinter *Fingerprinter

@@ -24,8 +24,9 @@ type Summary struct {
 	Registry     string              `json:"registry"` // the ID of the registry that offers the repositories
 	Repositories []RepositorySummary `json:"repositories"`
 	Next         string              `json:"next,omitempty"` // the next page begins after this name
-	// Probe is the random value that Store.NewProbe stored last. It is set only if the follower has
-	// the same ID as this registry, and lets the follower tell whether it is talking to itself.
+	// Probe is the random value that Store.NewProbe has stored most recently. It is set only if the
+	// follower has the same ID as this registry. By comparing the value, the follower can tell
+	// whether it is talking to itself or to a copy of its storage.
 	Probe string `json:"probe,omitempty"`
 }
 
@@ -68,8 +69,8 @@ func (s *Store) ID(ctx context.Context) (string, error) {
 	return hex.EncodeToString(sum[:16]), err
 }
 
-// Summarize returns a summary of the given repositories for a follower. Repositories that were
-// copied from that follower are omitted.
+// Summarize returns a summary of the given repositories for a follower. It omits the repositories
+// that were copied from that follower, so that replication cannot form a loop.
 func (s *Store) Summarize(ctx context.Context, repositories []string, followerID string) (Summary, error) {
 	id, err := s.ID(ctx)
 	if err != nil {
@@ -166,8 +167,8 @@ func (s *Store) TagState(ctx context.Context, repository, tag string) (TagState,
 	if err != nil {
 		return TagState{}, err
 	}
-	// Read the tag's list entry, which stores the time at which a copied or undeleted tag was first
-	// pushed.
+	// Prefer the time in the tag's list entry to the time in its record. If the tag was copied from
+	// another registry or undeleted, only the list entry has the time of the original push.
 	tags, err := s.records.List(ctx, db.TagsList(repository))
 	if e, ok := tags.Get(tag); ok && !e.Dropped() && t.Digest != "" {
 		return TagState{tag, t.Digest, db.TagSet(e)}, nil

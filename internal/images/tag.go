@@ -82,8 +82,8 @@ func (s *Store) deleteTag(ctx context.Context, repository, tag, actor string, co
 		if err := s.db.ScheduleReviews(ctx, s.records.Now(), db.Review{Kind: db.ReviewManifest, Repository: repository, Digest: t.Digest}); err != nil {
 			return err
 		}
-		// Stop if the client has disconnected, because it may since have pushed something newer
-		// through another registry.
+		// Stop if the client has disconnected. The client may since have pushed the tag again
+		// through another server, and this old request must not delete that push.
 		if client.Err() != nil {
 			return context.Cause(client)
 		}
@@ -140,10 +140,11 @@ func (s *Store) untagSteps(repository string, removals ...tagChange) []store.Ste
 // the tag has changed since it was read. The caller has already added the new version's entry to
 // the tag list.
 //
-// If the change that won was a deletion, its timestamp may be older than the new list entry, so the
-// deleted tag would stay in the list. replaceTag therefore advances the tombstone's timestamp to
-// that of the entry, and removes the entry. It also advances the tombstone with a compare-and-swap,
-// because a concurrent undelete would use the same timestamp.
+// If the compare-and-swap loses to a deletion, the deletion's timestamp may be older than the new
+// list entry, so the deleted tag would stay in the list. replaceTag therefore advances the
+// timestamp of the tag's tombstone to that of the entry, and then removes the entry. Advancing the
+// tombstone is itself a compare-and-swap, because a concurrent undelete of the tag would write the
+// same timestamp.
 func (s *Store) replaceTag(ctx context.Context, repository string, c tagChange) error {
 	if err := s.records.Replace(ctx, c.rec, c.tag.Record); !errors.Is(err, kv.ErrStale) {
 		return err

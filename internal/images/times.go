@@ -32,7 +32,7 @@ func ManifestTimesOf(m *db.Manifest, rec *format.Record) ManifestTimes {
 type TagTimes struct {
 	// Listed is the time at which the tag was set, according to its entry in the tag list. Pushed
 	// is the time of the tag's last push, even if that push did not change the tag. Each field is
-	// zero if it equals the time of the tag's newest state.
+	// zero if it equals the time of the tag's last change (db.TagChange.Set).
 	Listed time.Time `json:"listed,omitzero"`
 	Pushed time.Time `json:"pushed,omitzero"`
 	// Version is the timestamp of the tag's record.

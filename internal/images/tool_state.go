@@ -7,7 +7,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// SaveToolState stores a small value for a tool, such as its progress. The last writer wins.
+// SaveToolState stores a small named value for a tool, such as the progress of an import. The last
+// writer wins.
 func (s *Store) SaveToolState(ctx context.Context, name string, content []byte) error {
 	ctx, cancel := s.db.Detach(ctx)
 	defer cancel()
@@ -38,7 +39,8 @@ func (t ToolState) Content() []byte {
 	return t.record.Inline
 }
 
-// Timestamp identifies the version. It is 0 if the value has never existed.
+// Timestamp returns the timestamp of this version of the value, or 0 if the value has never
+// existed.
 func (t ToolState) Timestamp() format.Timestamp {
 	if t.record == nil {
 		return 0

@@ -22,8 +22,9 @@ type Reference struct {
 }
 
 // References returns the references of a manifest, with each digest appearing once, and the
-// manifest's media type. The hint may be "". References accepts every manifest that PutManifest
-// accepts when Imported is set, and fails with ErrManifestInvalid for other content.
+// manifest's media type. mediaTypeHint is the expected media type, or "" if it is unknown.
+// References accepts every manifest that PutManifest accepts when Imported is set, and fails with
+// ErrManifestInvalid for other content.
 func (s *Store) References(content []byte, mediaTypeHint string) (is string, references []Reference, err error) {
 	doc, err := s.db.ParseManifest(content, mediaTypeHint)
 	if err != nil {
@@ -80,8 +81,8 @@ func (s *Store) AddHistory(ctx context.Context, repository, tag string, states [
 	})
 }
 
-// DecideTag proposes d as the target of an immutable tag. It has no effect if a target was already
-// chosen.
+// DecideTag proposes d in the Paxos vote that chooses the permanent target of an immutable tag. It
+// has no effect if a target was already chosen.
 func (s *Store) DecideTag(ctx context.Context, repository, tag string, d digest.Digest) error {
 	ctx, cancel := s.db.Detach(ctx)
 	defer cancel()

@@ -71,10 +71,10 @@ type restoration struct {
 	// requested is true if a user has asked for an undelete. It is false if a push or a pull
 	// restores the manifest because it raced with a deletion.
 	//
-	// The flag selects the timestamp of the restored record. A requested undelete works like a
-	// push: the record gets the same new timestamp as the back-references that the undelete adds. A
-	// later deletion derives its timestamp from the record's. With an older record, that deletion
-	// would be older than the back-references, which would then look like a push in progress.
+	// The flag selects the timestamp of the restored record. If it is true, the record gets a new
+	// timestamp, as in a push, and so do the back-references that the undelete adds. The two must
+	// match, because a later deletion derives its timestamp from the record's. If that deletion
+	// were older than the back-references, they would look like a push in progress.
 	requested bool
 }
 
@@ -150,7 +150,8 @@ func (s *Store) undelete(ctx context.Context, request Undelete) (Undeleted, erro
 	return u.result, err
 }
 
-// checkBlocked returns an error if a Block applies to the tag or manifest.
+// checkBlocked returns an error if the tag or manifest is on the denylist of upstream images (see
+// Block).
 func (u *undeletion) checkBlocked(tag string, d digest.Digest, mirrored bool) error {
 	b := BlockOf(u.blocks, u.request.Repository, tag, d, mirrored)
 	if b == nil {
@@ -287,8 +288,8 @@ func (u *undeletion) restoreOnce(ctx context.Context, d digest.Digest, set []*db
 	return nil
 }
 
-// push stores the retained manifest again, and sets each of the given tags that has not changed
-// since it was read.
+// push runs p, which stores the deleted manifest again. It also points each tag in set to the
+// manifest, unless the tag has changed since it was read.
 func (u *undeletion) push(ctx context.Context, p *put, set []*db.Tag) error {
 	p.restore.requested = true
 	p.restore.wanted = func(now *db.Tag) bool {
@@ -345,8 +346,8 @@ func (u *undeletion) restoreReference(ctx context.Context, name string, r db.Ref
 	case !available:
 		return fmt.Errorf("%s: %w: it refers to %s, which was removed", name, ErrTooLate, r.Digest)
 	case there(old) || u.request.DryRun:
-		// An existing link needs no work here. If it is marked for deletion, the push of the
-		// manifest revives it.
+		// The repository still has the record that links it to the blob, so there is nothing to do.
+		// If that record is marked for deletion, the push of the manifest clears the mark.
 		return nil
 	}
 	// Add the repository to the blob's back-references first, and then read the blob. In this
@@ -385,9 +386,9 @@ func wasInRepository(r db.Reference, formerLink *format.Record, manifestDeletedA
 	if _, purged := formerLink.Attrs[db.AttrPurged]; purged {
 		return false
 	}
-	// A required blob cannot leave a repository while a manifest refers to it, so it was there when
-	// the manifest was deleted. An optional blob can, so check that its link was not removed before
-	// the manifest was deleted.
+	// A blob that a manifest requires cannot be removed from the repository while the manifest
+	// exists, so it was still there when the manifest was deleted. An optional blob can be removed
+	// earlier, so compare the time of its removal with the time of the manifest's deletion.
 	return !r.Optional || formerLink.Mtime >= manifestDeletedAt
 }
 

@@ -23,12 +23,12 @@ import (
 )
 
 // The timestamp of an upload's record is derived from the upload's length instead of the clock. An
-// upload only grows, so the newest version is the longest, and it wins in every group and in every
-// repair without conditional writes. Data that a client sends twice has the same bytes both times,
-// which the final digest check verifies.
+// upload only grows, so the longest version is the newest. With such timestamps, it wins in every
+// group and in every repair, without conditional writes. Two versions of the same length are
+// assumed to have the same bytes, and the final digest check verifies this.
 //
-// Read as times, all of these timestamps are in the past, so they never advance a registry's clock.
-// The record's Mtime holds the real time of the last change.
+// Interpreted as times, all of these timestamps lie in the past, so reading them never advances a
+// registry's logical clock. The record's Mtime holds the real time of the last change.
 const (
 	// An upload's timestamp is its length plus one, shifted left by uploadShift bits. The gap
 	// between two lengths leaves timestamps for renewals, which rewrite the record without adding
@@ -43,7 +43,9 @@ const (
 // result is normally ts, which the caller has derived from the upload's length, or from the fact
 // that the upload has ended.
 func uploadVersion(base *format.Record, ts format.Timestamp) format.Timestamp {
-	if base != nil && base.Timestamp > uploadCompleted { // base was written by an earlier release
+	if base != nil && base.Timestamp > uploadCompleted {
+		// An earlier release has written base, with a timestamp from the clock. That timestamp is
+		// higher than ts, so the new record must follow it directly in order to win.
 		return base.Timestamp.Next()
 	}
 	return ts
@@ -126,8 +128,8 @@ func (s *Store) checkNotEnded(ctx context.Context, upload *format.Record) error 
 }
 
 // StartUpload returns the ID of a new upload. Nothing is stored until the upload receives data, so
-// the Store cannot tell which IDs it has issued. Package api signs the upload URLs for that
-// purpose.
+// the Store cannot tell which IDs it has issued. Package api therefore signs the upload URLs, to
+// reject IDs that a client has made up.
 func (*Store) StartUpload(context.Context, string) (id string, err error) {
 	return NewUploadID(), nil
 }
@@ -207,13 +209,14 @@ func (s *Store) readUpload(ctx context.Context, repository, id string) (*format.
 	return rec, nil
 }
 
-// Append adds a part at offset; a negative offset means the end of the upload. It returns the new
-// state, which is durable. If r fails, the bytes before the error are stored, and the error is
-// returned. It fails with *OffsetError if offset is not the current size of the upload, for example
-// because a concurrent request has added data. It can also fail with ErrUploadUnknown.
+// Append adds the data from r to an upload, at the given offset. A negative offset means the end of
+// the upload. It returns the upload's new state, which is durable. If r fails, the bytes before the
+// error are stored, and the error is returned. It fails with *OffsetError if offset is not the
+// current size of the upload, for example because a concurrent request has added data. It can also
+// fail with ErrUploadUnknown.
 //
-// The client may declare the digest algorithm in advance. If declared is "", SHA-256 is assumed
-// until Finish specifies another.
+// declared is the digest algorithm that the client has declared in advance. If it is "", SHA-256 is
+// assumed until the digest that is passed to Finish specifies another algorithm.
 func (s *Store) Append(ctx context.Context, repository, id string, offset int64, declared digest.Algorithm, r io.Reader) (Upload, error) {
 	if err := CheckRepository(repository); err != nil {
 		return Upload{}, err
@@ -244,7 +247,8 @@ func (s *Store) Append(ctx context.Context, repository, id string, offset int64,
 
 // The body of a request is committed in pieces, so that a crash loses little of it. A piece ends
 // after maxPieceSize bytes, or after pieceDuration once it has minPieceSize bytes. The minimum
-// exists because each piece costs a record write and an extent in the record.
+// exists because each piece costs a write of the upload's record, and adds an entry to that
+// record's list of extents.
 const (
 	maxPieceSize  = 64 << 20
 	minPieceSize  = 1 << 20
@@ -424,9 +428,9 @@ func (s *Store) rehash(ctx context.Context, d digest.Digest, content format.Cont
 	return h, errors.Join(err, r.Close())
 }
 
-// Finish adds an optional last part and completes the upload as a blob. It may be repeated with the
-// same digest. After ErrDigestMismatch, the upload is unchanged. If a quota refuses the blob, the
-// upload is canceled.
+// Finish appends the data from r to an upload, unless r is nil, and completes the upload as the
+// blob d. The call may be repeated with the same digest. After ErrDigestMismatch, the upload is
+// unchanged. If a quota refuses the blob, the upload is canceled.
 func (s *Store) Finish(ctx context.Context, repository, id string, offset int64, r io.Reader, d digest.Digest, actor string) (*Blob, error) {
 	if err := CheckRepository(repository); err != nil {
 		return nil, err
@@ -453,7 +457,9 @@ func (s *Store) Finish(ctx context.Context, repository, id string, offset int64,
 		return nil, err
 	}
 	key, base := db.BlobKey(d), rec
-	if rec != nil && rec.Content.Empty() { // the upload has no chunks whose ownership must be transferred
+	if rec != nil && rec.Content.Empty() {
+		// A small upload keeps its data in its record, so there are no chunks for the blob to take
+		// over.
 		base = &format.Record{Name: key, Inline: rec.Inline}
 	}
 	w := s.writer(ctx, key, base)

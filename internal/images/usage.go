@@ -69,8 +69,9 @@ func (sizes partSizes) total() (bytes int64) {
 }
 
 // EachPartIn calls f for the manifests of several repositories and for their blobs, in the order of
-// the repositories. The first argument of f is the index in repositories. A blob may be passed more
-// than once. The manifests of small repositories are read together, to save storage requests.
+// the repositories. The first argument of f is the position of the repository in the slice
+// repositories. A blob may be passed more than once. The manifests of small repositories are read
+// together, to save storage requests.
 //
 // The result has one Usage for each repository. Its field Bytes is zero, because the caller adds up
 // the sizes in f.
@@ -189,8 +190,8 @@ func (s *Store) eachPartOf(
 			children = append(children, r.Digest)
 			continue
 		}
-		// A manifest is accepted even if such a blob is missing, so count the blob only if the
-		// repository has it.
+		// The repository may lack an optional blob, or a blob that an index lists, so count such a
+		// blob only if the repository has it.
 		if r.Child || r.Optional {
 			link, err := s.records.Read(ctx, db.LinkKey(repository, r.Digest))
 			if err != nil {

@@ -1,7 +1,10 @@
-// Package catalog keeps track of a registry's manifests, tags, and facts, which are the other
-// backed-up data, such as tokens and pull times. It divides these entries into parts, each of which
-// the backup stores as one object. After the first scan, it reads only the images that have
-// changed.
+// Package catalog keeps an in-memory inventory of everything that the backup in a bucket saves. It
+// is unrelated to the registry's list of repositories, which is also called a catalog.
+//
+// The inventory has an item for each manifest, tag, and fact. Facts are the other backed-up data,
+// such as tokens and pull times. Each item is saved as one line of JSON (statefile.Line). The items
+// are divided into parts, each of which the backup stores as one object. A scan brings the
+// inventory up to date. After the first scan, it reads only the images that have changed.
 package catalog
 
 import (
@@ -28,8 +31,9 @@ type Options struct {
 	// Salt is mixed into the hashes that assign entries to parts, so that a client cannot choose
 	// names that all fall into one part.
 	Salt string
-	// Need is called for each blob of each new manifest, with the size in bytes that the manifest
-	// states. If it fails with ErrLost, the scan reports a problem and continues.
+	// Need tells the backup which blobs it must save. A scan calls it for each blob of each new
+	// manifest, with the size in bytes that the manifest states. If it fails with ErrLost, the scan
+	// reports a problem and continues.
 	Need func(ctx context.Context, d digest.Digest, size int64) error
 	// Tokens calls f with the stored form of each token. If it is nil, tokens are left out.
 	Tokens func(ctx context.Context, f func(stored []byte) error) error
@@ -43,7 +47,8 @@ var ErrLost = errors.New("missing or damaged")
 // ErrObjectLost wraps ErrLost, and means that the lost blob was stored only in the bucket.
 var ErrObjectLost = fmt.Errorf("%w in the bucket", ErrLost)
 
-// Catalog is the result of the last scan. It is not safe for concurrent use, except for Lines.
+// Catalog holds the manifests, tags, and other data that the last Scan has found in the registry.
+// It is not safe for concurrent use, except for Lines.
 type Catalog struct {
 	store *images.Store
 	opt   Options
@@ -66,9 +71,10 @@ type item struct {
 	// again when its part is written.
 	line []byte
 	size int32 // the length of the line, or 0 if the item is left out of the catalog
-	// place is a salted hash of the item's name, which is used to divide the catalog into parts.
-	// For manifests and tags, it determines where a part ends. For other data, it selects the part
-	// that holds the item.
+	// place is a salted hash of the item's name, which is used to divide the catalog into parts
+	// (the objects of the backup). For a manifest or tag, it determines whether a part ends after
+	// the item (see divideByAge). For other data, it selects the part that holds the item (see
+	// divide).
 	place uint32
 	// changed is when a manifest was pushed or a tag was last changed, in Unix seconds. Items are
 	// sorted by this time before they are divided into parts. The time is itself backed up, so a
@@ -80,8 +86,8 @@ type item struct {
 	sum      [16]byte        // a hash of the encoded line
 	needs    []digest.Digest // the manifests that a tag or an index points to
 	// times holds a manifest's timestamps as of the scan, and is nil for other items. The manifest
-	// is read again when its part is written, and the timestamps in its record may have changed by
-	// then.
+	// is read again when its part is written. Its record may have newer timestamps by then, so
+	// these saved ones are used, to keep the line the same as in the scan.
 	times *images.ManifestTimes
 }
 
@@ -94,11 +100,13 @@ func New(store *images.Store, opt Options) *Catalog {
 }
 
 // Scan brings the catalog up to date. Afterwards, the catalog contains every change that was
-// acknowledged before the call, and the manifest of each of its tags. Mirrored content is left out.
+// acknowledged before the call. For each tag, it also contains the manifest that the tag points to.
+// Mirrored content is left out.
 //
-// Three rare changes do not modify a repository's lists of tags and manifests, so only the first
-// scan of a new Catalog finds them: the import of a tag's history, the pinning of an existing tag
-// by an immutability rule, and damage to an existing record.
+// Scan detects changes through the repositories' lists of tags and manifests. Three rare changes do
+// not modify these lists, so only the first scan of a new Catalog finds them: the import of a tag's
+// history, the pinning of an existing tag by an immutability rule, and damage to an existing
+// record.
 func (c *Catalog) Scan(ctx context.Context) error {
 	ctx = kv.AsOf(ctx, time.Now())
 	list, err := c.store.DB().Records().List(ctx, db.CatalogList)
@@ -134,8 +142,8 @@ func (c *Catalog) Scan(ctx context.Context) error {
 // Problems returns the items that the last scan could not read.
 func (c *Catalog) Problems() []images.Problem { return c.problems }
 
-// setLine encodes l as JSON, and stores the result in the item it. It also sets the item's size,
-// the hash of its content, and the hash of its name.
+// setLine encodes l as JSON, and stores the result in it.line. It also sets the item's size, the
+// hash of its content, and the hash of its name.
 func (c *Catalog) setLine(it *item, repository string, l statefile.Line) (err error) {
 	if it.line, err = l.Encode(); err != nil {
 		return err

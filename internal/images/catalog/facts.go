@@ -7,7 +7,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/statefile"
 )
 
-// fact is an entry that is neither a manifest nor a tag.
+// fact is a backed-up item that is neither a manifest nor a tag, such as a token.
 type fact struct {
 	item
 	// read, if not nil, fetches the fact's line from the store. It is set for a line that is too
@@ -15,7 +15,8 @@ type fact struct {
 	read func(context.Context) (statefile.Line, error)
 }
 
-// largeFactSize is the assumed length of a line that is not kept in memory, in bytes.
+// largeFactSize is the assumed length in bytes of a line that is too large to keep in memory, such
+// as a vulnerability report. The length is needed to divide the lines into parts.
 const largeFactSize = 8 << 10
 
 // RefreshHourly makes the next Scan also read the frequently changing data that is backed up only
@@ -24,9 +25,11 @@ const largeFactSize = 8 << 10
 func (c *Catalog) RefreshHourly() { c.hourlyDue = true }
 
 // scanFacts reads the backed-up data other than manifests and tags, such as tokens. There is no
-// cheap way to detect changes in this data, so it is read in full. scanFacts must run after the
-// images were read. A snapshot that lacks an image because of a purge is then certain to contain
-// that purge's marker, which keeps a restore from bringing the image back.
+// cheap way to detect changes in this data, so it is read in full.
+//
+// scanFacts must run after the images were read. If a purge has removed an image, the snapshot is
+// then certain to contain the record of that purge (images.PurgeMarker), which keeps a restore from
+// bringing the image back.
 func (c *Catalog) scanFacts(ctx context.Context, repositories []string) error {
 	if c.hourlyDue {
 		// Write the pending pull times, and complete the list of purged content, so that the scan

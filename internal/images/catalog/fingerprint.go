@@ -12,7 +12,8 @@ import (
 
 // Fingerprint returns a value that changes with each push, deletion, and change of a token, no
 // matter which process makes it. It costs much less than a scan. A push changes the value shortly
-// before a scan can see its tag. The function tokens lists the stored tokens, and may be nil.
+// before it writes its tag, so a scan that starts immediately may still miss the tag. The function
+// tokens lists the stored tokens, and may be nil.
 func Fingerprint(ctx context.Context, store *images.Store, tokens func(context.Context, func(stored []byte) error) error) (string, error) {
 	ctx = kv.AsOf(ctx, time.Now())
 	names, _, err := store.Repositories(ctx, "", math.MaxInt)

@@ -54,11 +54,12 @@ func (c *Catalog) Parts() []Part {
 func (c *Catalog) Kinds() []string { return kinds.Names() }
 
 // divideByAge sorts the manifests and tags by the time of their last change, and cuts that sequence
-// into parts, each of which is stored as one object. The manifest and the tag of a push thus land
-// in the same part, and only that part is uploaded again. If entries were assigned to parts by
-// hash, each push would change two parts. The cut points depend on the entries themselves, as in
-// content-defined chunking, so that a deletion rarely changes more than one part. The newest part
-// comes first.
+// into parts, each of which is stored as one object. It returns the newest part first.
+//
+// The manifest and the tag of a push thus land in the same part, and only that part is uploaded
+// again. If entries were assigned to parts by hash, each push would change two parts. The cut
+// points depend on the entries themselves, as in content-defined chunking, so that a deletion
+// rarely changes more than one part.
 func (c *Catalog) divideByAge() (parts []Part) {
 	entries := slices.Collect(c.entries())
 	slices.SortFunc(entries, func(a, b entry) int { return cmp.Or(cmp.Compare(a.changed, b.changed), cmp.Compare(a.place, b.place)) })

@@ -36,10 +36,10 @@ func find(items []*item, name string) *item {
 
 var stampSeed = maphash.MakeSeed()
 
-// stamp returns a hash of the list entry e, by which the next scan recognizes that the entry is
-// unchanged, and skips reading the entry's record rec. A list entry is written before its record.
-// If the record has not been written yet, so that rec is nil or older than e, stamp returns 0,
-// which makes the next scan read the record again.
+// stamp returns a hash of the list entry e. If the next scan finds the same hash, it skips reading
+// the entry's record. rec is that record. A push writes the list entry first, so rec may still be
+// nil or older than e. In that case, stamp returns 0, which makes the next scan read the record
+// again.
 func stamp(e *format.ListEntry, rec *format.Record) uint64 {
 	if db.Pending(e, rec) {
 		return 0

@@ -13,8 +13,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// AwaitedBlobs describes the blobs of unfinished pushes. Even an immediate garbage collection keeps
-// such blobs for a while, because their manifest may still arrive.
+// AwaitedBlobs describes the blobs of unfinished pushes. Even a garbage collection that ignores
+// grace periods keeps such blobs for a while, because their manifest may still arrive.
 type AwaitedBlobs struct {
 	Bytes int64     `json:"bytes"`
 	Until time.Time `json:"until"` // when the last of the blobs can be removed
@@ -69,8 +69,9 @@ func hasEntryAfter(list *store.List, ts format.Timestamp) bool {
 // exceeds a quota. The work must be bounded, because a client may retry in a loop.
 const maxAwaitedChecks = 256
 
-// awaitedIn adds up the blobs of unfinished pushes in a quota's ledger. It examines only the
-// maxAwaitedChecks largest of the recent blobs, so the result may be too low.
+// awaitedIn adds up the blobs of unfinished pushes that count towards the quotas of a scope. Of the
+// recently pushed blobs, it examines only the largest ones, up to maxAwaitedChecks, so the result
+// may be too low.
 func (db *DB) awaitedIn(ctx context.Context, scope *policy.Scope) (awaited AwaitedBlobs, err error) {
 	ledger, err := db.records.List(ctx, LedgerList(scope))
 	if err != nil {

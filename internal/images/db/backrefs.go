@@ -19,20 +19,21 @@ type Uses struct {
 	Pending string
 }
 
-// PendingUseTimeout is how long a reference may still be written after its back-reference was
-// added. A request may be executed an hour after it was sent, and clocks differ by minutes.
+// PendingUseTimeout is how long a push may take to write its manifest, tag, or link after it has
+// added the back-reference. The time is long because the storage may execute a write an hour after
+// it was sent, and clocks differ by minutes.
 const PendingUseTimeout = 7 * timescale.Hour / 6
 
-// mayStillRefer reports whether a manifest or link that does not exist now may still come to exist,
-// and so refer to an object. rec is the record of that manifest or link, and ts is the time at
-// which it was added to the object's back-references. The result is true if rec can be revived, or
-// if the push that added the back-reference may still write the record.
+// mayStillRefer is called for a back-reference that was added at ts, but whose manifest or link
+// (the record rec) does not exist now. It reports whether that record may still come to exist. That
+// is the case if rec is only marked for deletion, so that a push can revive it, or if the push that
+// added the back-reference may still be in progress.
 func (db *DB) mayStillRefer(rec *format.Record, ts format.Timestamp) bool {
 	return Revivable(rec) || db.pendingUntil(ts).After(db.opt.Now()) && !Superseded(rec, ts)
 }
 
 // MayArrive reports whether a push that added a back-reference or list entry at ts may still write
-// its record. That is assumed for one grace period.
+// its record. A push is assumed to be able to do so for one grace period (Options.Grace).
 func (db *DB) MayArrive(ts format.Timestamp) bool {
 	return ts.Time().Add(db.opt.Grace).After(db.opt.Now())
 }
@@ -50,7 +51,8 @@ func (db *DB) ManifestUsesExcept(ctx context.Context, repository string, d diges
 	return u, err
 }
 
-// Backrefs returns the results of ManifestUses and TagsEverSet, but reads the list once.
+// Backrefs returns the results of ManifestUses and TagsEverSet, but reads the list of
+// back-references only once.
 func (db *DB) Backrefs(ctx context.Context, repository string, d digest.Digest) (u Uses, tags []string, err error) {
 	return db.backrefsExcept(ctx, repository, d, nil)
 }
@@ -114,8 +116,9 @@ func (db *DB) LinkUses(ctx context.Context, d digest.Digest) (Uses, error) {
 	return u, nil
 }
 
-// TagsEverSet lists the tags that ever pointed to a manifest, or were about to. It also advances
-// the clock, so that all later timestamps are newer than the back-references of all these tags.
+// TagsEverSet lists the tags in a manifest's back-references: the tags that ever pointed to the
+// manifest, and those of unfinished or failed pushes. Reading the back-references also advances the
+// logical clock, so all timestamps that this process issues afterwards are newer than they are.
 func (db *DB) TagsEverSet(ctx context.Context, repository string, d digest.Digest) (tags []string, err error) {
 	list, err := db.records.List(ctx, BackrefList(repository, d))
 	if err != nil {

@@ -9,8 +9,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// ReadBlob reads a repository's link of a blob, and the blob's record, with one request to each
-// group.
+// ReadBlob reads the record that links a blob to a repository, and the blob's own record, with one
+// request to each group.
 func (db *DB) ReadBlob(ctx context.Context, repository string, d digest.Digest) (link, blob *format.Record, err error) {
 	both, err := db.records.ReadAll(ctx, LinkKey(repository, d), BlobKey(d))
 	if err != nil {
@@ -50,8 +50,8 @@ const (
 	AttrManifest   = "manifest"
 	AttrHash       = "hash:" // prefix, followed by an algorithm name; the value is the state of an upload's hash so far
 	AttrStarted    = "started"
-	AttrPurged     = "purged"   // on a tombstone: removed without a grace period
-	AttrRefused    = "refused"  // on a manifest's tombstone: the manifest never existed
+	AttrPurged     = "purged"   // on a tombstone: who removed the record without a grace period
+	AttrRefused    = "refused"  // on a manifest's tombstone: its push was refused, so it never existed
 	AttrMirrored   = "mirrored" // on a manifest's tombstone: it was mirrored from an upstream registry
 	attrExpired    = "expired"  // on a deleted manifest: a retention rule deleted it
 	AttrVersion    = "version"  // on a deleted manifest: the timestamp of the deleted version

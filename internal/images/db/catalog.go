@@ -29,9 +29,9 @@ func (db *DB) AddToCatalog(ctx context.Context, repository string) error {
 	if ok && !e.Dropped() && e.Timestamp > manifests.Fence() {
 		return nil
 	}
-	// Advance the clock past the removal. Otherwise, if a registry with a fast clock had removed
-	// the repository, the new entry would be older than the removal, and the repository would stay
-	// out of the catalog.
+	// The repository may have been removed from the catalog, so advance the logical clock past the
+	// timestamp of that removal. Otherwise, if a registry with a fast clock had removed the
+	// repository, the new entry would be older than the removal, and would have no effect.
 	if err := db.records.Observe(max(e.Timestamp, manifests.Fence()), "repository "+repository); err != nil {
 		return err
 	}
@@ -44,8 +44,9 @@ func (db *DB) RemoveIfEmpty(ctx context.Context, repository string) error {
 	if empty, err := db.isEmpty(ctx, repository); err != nil || !empty {
 		return err
 	}
-	// Read the catalog just to advance the clock past its entries. The fence (a timestamp marker)
-	// below is then newer than the repository's entry, so a removal with its timestamp wins.
+	// Read the catalog only to advance the logical clock past the timestamps of its entries. The
+	// fence below then gets a timestamp that is newer than the repository's catalog entry. This is
+	// needed because the removal of that entry uses the fence's timestamp.
 	if _, err := db.records.List(ctx, CatalogList); err != nil {
 		return err
 	}

@@ -28,10 +28,10 @@ const DefaultMaxManifest = 4 << 20
 // Options configure a DB. The zero value of each field selects its default.
 type Options struct {
 	// Grace is how long unreferenced data is kept, and how long deleted images can be restored.
-	// Default: 24 hours. Only tests may use less than 3 hours, since a request may be executed an
-	// hour after it was sent.
+	// Default: 24 hours. Only tests may use less than 3 hours, because the storage may execute a
+	// write an hour after it was sent.
 	Grace time.Duration
-	// Origin is the registry that this one mirrors; "" if images are pushed.
+	// Origin is the upstream registry that this registry mirrors, or "" if clients push the images.
 	Origin string
 	// Renewal is how old a manifest's record must be before a repeated push rewrites the record to
 	// reset its age. Default and maximum: a twentieth of Grace.
@@ -61,8 +61,8 @@ type Validation struct {
 	// Disabled accepts every manifest that can be parsed.
 	Disabled bool
 	// AllowURLs and DenyURLs apply to foreign (non-distributable) layers. Such a layer may be
-	// missing if all its URLs are http or https, match one of AllowURLs (if there are any) and none
-	// of DenyURLs.
+	// missing only if each of its URLs is allowed. An allowed URL uses http or https, and matches
+	// none of DenyURLs. If AllowURLs is not empty, the URL must also match one of its patterns.
 	AllowURLs, DenyURLs []*regexp.Regexp
 	// Platforms selects the children of an index that must exist: all ("" or "all"), none ("none"),
 	// or those for a platform in List ("list"). A child without a platform must exist unless
@@ -83,8 +83,9 @@ type DB struct {
 	// compare-and-swap operations would force each other to retry.
 	locks ctxlock.Keyed[string]
 	rules atomic.Pointer[policy.Rules]
-	// quotasSince is the timestamp of the last change of the quotas in this process. The quota
-	// ledgers may lack items that were pushed before that time.
+	// quotasSince is the timestamp at which the quota configuration last changed in this process.
+	// Blobs, manifests, and tags that were pushed before that time may not have been counted
+	// towards the new quotas yet (see OpenLedger).
 	quotasSince atomic.Uint64
 	reconciled  reconcileLimiter
 	started     time.Time
@@ -180,8 +181,9 @@ func (db *DB) Retry(ctx context.Context, what string, f func(ts format.Timestamp
 	return db.RetryFrom(ctx, db.records.Now(), what, f)
 }
 
-// RetryFrom is like Retry, but uses ts for the first call. Taking timestamps before starting
-// goroutines makes their behavior deterministic, which the simulator needs.
+// RetryFrom is like Retry, but uses ts for the first call. A caller can thus take the timestamps of
+// concurrent operations before it starts their goroutines, so that the timestamps do not depend on
+// scheduling. Deterministic simulation tests need this.
 func (db *DB) RetryFrom(ctx context.Context, ts format.Timestamp, what string, f func(ts format.Timestamp) error) error {
 	for attempt := range maxAttempts {
 		if attempt > 0 {

@@ -51,7 +51,8 @@ func BackrefList(repo string, d digest.Digest) string { return "users:" + repo +
 func BlobBackrefList(d digest.Digest) string          { return "users:@" + string(d) }
 
 // CatalogList is the key of the list of repositories. The colon keeps the key from colliding with
-// the records of the old Python driver in the same namespace, such as "repositories".
+// the records that the Python docker-registry 0.9 may have stored in the same namespace, such as
+// "repositories".
 const CatalogList = "catalog:"
 
 // SharedSecretKey is the key of the secret that all registries on the same storage share.
@@ -89,7 +90,8 @@ func UnpackDigest(s string) (digest.Digest, error) {
 	}
 	for algorithm, code := range algorithms {
 		if s != "" && s[0] == code && len(s)-1 == algorithm.Size() {
-			// Reports unpack millions of digests, so this allocates only the result.
+			// A report on the use of space unpacks millions of digests, so build the text in a
+			// buffer on the stack, and allocate only the result.
 			text := append(append(make([]byte, 0, 160), algorithm...), ':')
 			return digest.Digest(hex.AppendEncode(text, []byte(s[1:]))), nil
 		}
@@ -126,8 +128,8 @@ func ParseBackref(name string) (manifest digest.Digest, tag string, err error) {
 // that accepts pushes, the record is missing or empty.
 const OriginKey = "origin:"
 
-// AttrLegacyUpstream is the attribute of the OriginKey record that names the legacy upstream: the
-// registry that this storage mirrored before it accepted pushes.
+// AttrLegacyUpstream is an attribute of the record with the key OriginKey. If the storage served as
+// a mirror before it accepted pushes, the attribute names the upstream registry of that mirror.
 const AttrLegacyUpstream = "former"
 
 // BlocksList is the key of the list of blocked upstream images.
@@ -171,7 +173,8 @@ const CollectorLeaseKey = "review:lease"
 func OwnerKey(repository string) string { return "source:" + repository }
 
 // FollowedList is the key of the list of repositories that are, or once were, replicated from a
-// source registry. An entry is renewed when an operator changes the repository.
+// source registry. An entry gets a new timestamp when an operator changes the repository, which
+// makes the follower compare the repository with its source again.
 const FollowedList = "followed:"
 
 // ImportedList is the key of the list of repositories into which an export was imported. The Size
@@ -179,25 +182,25 @@ const FollowedList = "followed:"
 // nanoseconds since 1970.
 const ImportedList = "imported:"
 
-// PurgedList is the key of the list of the manifests and links that an operator has purged. Entries
-// are named by the keys of their tombstones, and stay even if the content is pushed again. Earlier
-// releases did not write this list. A fence (a timestamp marker) in the list means that their
-// purges have since been added.
+// PurgedList is the key of the list of the manifests and blobs that an operator has purged from a
+// repository. Each entry is named after the key of the purge's tombstone, and stays even if the
+// content is pushed again. Earlier releases did not write this list. Once their purges have been
+// added to it, a fence (a timestamp marker) is appended to mark the list as complete.
 const PurgedList = "purged:"
 
 // RetentionPauseKey is the key of the record whose Mtime is when retention was last paused.
 const RetentionPauseKey = "retention-pause:"
 
-// RunningList is the key of the list that records the deployment environments, and which images
-// each environment reports as running. Package running defines its entries.
+// RunningList is the key of the list that records which images are running in each deployment
+// environment, such as a Kubernetes cluster. Package running defines its entries.
 const RunningList = "running:"
 
 // FollowStatusKey returns the key under which the follower of a source registry stores its lease
 // and its status.
 func FollowStatusKey(source string) string { return "follower:" + source }
 
-// FollowProbeKey is the key of a random value with which a follower detects that the source that it
-// is configured to replicate from is its own registry.
+// FollowProbeKey is the key of a random value with which a follower detects that it was configured
+// to replicate from itself. See images.Store.NewProbe.
 const FollowProbeKey = "follow-probe"
 
 // FollowDifferencesList returns the key of the list of the differences between this registry and a

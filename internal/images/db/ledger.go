@@ -20,12 +20,13 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// A ledger lists the items that count towards a quota, with their sizes. A request that adds an
-// item first appends a claim (a reservation with a unique name) and then reads the ledger. Of
-// several concurrent requests, the request that reads the ledger last sees all claims, so together
-// they never exceed the quota. Once the item exists, its own entry replaces the claim. The entry
-// has the same timestamp as the item's record, so a late removal of an older version of the item
-// cannot remove the entry.
+// A ledger lists the items (blobs, manifests, and tags) that count towards a quota, with their
+// sizes. A request that adds an item first appends a claim, which is a reservation with a unique
+// name, and then reads the ledger. Of several concurrent requests, the one that reads the ledger
+// last sees all claims, so together they never exceed the quota.
+//
+// Once the item exists, a permanent entry replaces the claim. The entry has the same timestamp as
+// the item's record, so a late removal of an older version of the item cannot remove the entry.
 //
 // A crash can make a ledger overcount, but never undercount. The ledger is therefore reconciled
 // with the records before a request is refused.
@@ -103,7 +104,8 @@ func ParseItem(name string) (i QuotaItem, claim string, ok bool) {
 	return i, "", false
 }
 
-// LedgerList returns the key of the ledger for a quota scope.
+// LedgerList returns the key of the ledger that lists everything that counts towards the quotas of
+// a scope. A scope is one repository, or all repositories below a prefix.
 func LedgerList(s *policy.Scope) string {
 	return "ledger:" + s.String()
 }
@@ -118,7 +120,7 @@ func ClaimID(name string) string {
 	return id
 }
 
-// Tally is the sum of the entries of a ledger.
+// Tally is the usage of a quota: the total size in bytes, and the number of tags.
 type Tally struct{ Bytes, Tags int64 }
 
 // Count returns the totals of a ledger. An entry that is a claim (a reservation by a push in
@@ -160,8 +162,8 @@ type Claim struct {
 }
 
 const (
-	// claimTries is the number of attempts to reserve quota. Retrying helps when the quota is only
-	// briefly filled by competing claims that will themselves be refused.
+	// claimTries is the number of attempts to reserve quota. Retrying helps when concurrent pushes
+	// have reserved the remaining quota, but are then refused themselves and release it.
 	claimTries = 6
 	// ClaimTTL is how long a claim keeps its quota reserved if the blob, manifest, or tag has not
 	// been written. The time is long because the storage may execute a delayed write up to an hour
@@ -220,8 +222,9 @@ func (c *Claim) reserve(ctx context.Context, try int) error {
 		}
 		refused, err := c.checkQuota(ctx, scope)
 		if err == nil && refused != nil && (try == 0 && refused.definitive || try == claimTries-1) {
-			// Reconcile the ledger before refusing, because it may list removed items, or claims of
-			// processes that were killed.
+			// Before refusing the push, check the ledger against the records. The ledger may still
+			// count removed blobs, manifests, and tags, or the reservations of processes that were
+			// killed.
 			if err = s.Reconcile(ctx, scope); err == nil {
 				refused, err = c.checkQuota(ctx, scope)
 			}
@@ -247,16 +250,17 @@ func (c *Claim) checkQuota(ctx context.Context, scope *policy.Scope) (*refusal, 
 	if scope.Exceeded(all.Bytes, all.Tags) == nil {
 		return nil, nil
 	}
-	// Compute the usage before this claim without any entry for the claimed items, even if another
-	// request has claimed the same items. The items then count as growth caused by this request.
-	// Otherwise, two requests that set the same new tag would each see the tag as already counted,
-	// and both would pass the quota.
+	// Compute the usage without this claim. Also leave out other requests' claims for the same
+	// blobs, manifests, or tags, so that these count as growth caused by this request. Otherwise,
+	// two requests that set the same new tag would each see the tag as already counted, and both
+	// would pass the quota.
 	mine := make(map[string]bool, len(c.Items))
 	for _, t := range c.Items {
 		mine[CountKey(t.Entry())] = true
 	}
 	before := Count(list, func(name, _ string) bool { return !mine[CountKey(name)] })
-	exceeded := func(now Tally) *policy.Quota { // a limit applies only to a total that this claim increases
+	// exceeded ignores a limit on bytes or tags if this claim does not increase that total.
+	exceeded := func(now Tally) *policy.Quota {
 		if now.Bytes <= before.Bytes {
 			now.Bytes = 0
 		}

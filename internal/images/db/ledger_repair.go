@@ -41,7 +41,9 @@ func (db *DB) OpenLedger(ctx context.Context, scope *policy.Scope) error {
 	})
 }
 
-// fillLedger adds the contents of the repositories of a scope to its ledger.
+// fillLedger adds the blobs, manifests, and tags of all repositories in a quota's scope to the
+// quota's ledger, except for the repositories for which skip returns true. It then appends a fence
+// entry, which marks the ledger as complete.
 func (db *DB) fillLedger(ctx context.Context, scope *policy.Scope, skip func(repository string) bool) error {
 	repositories, err := db.repositoriesOf(ctx, scope)
 	if err != nil {
@@ -55,7 +57,7 @@ func (db *DB) fillLedger(ctx context.Context, scope *policy.Scope, skip func(rep
 	return db.records.Append(ctx, LedgerList(scope), format.ListEntry{Type: format.ListFence, Timestamp: db.records.Now()})
 }
 
-// repositoriesOf lists the repositories of a scope.
+// repositoriesOf lists the repositories that a quota's scope covers.
 func (db *DB) repositoriesOf(ctx context.Context, scope *policy.Scope) (names []string, err error) {
 	catalog, err := db.records.List(ctx, CatalogList)
 	if catalog.Has(scope.Name) {
@@ -73,7 +75,8 @@ func (db *DB) repositoriesOf(ctx context.Context, scope *policy.Scope) (names []
 // MaxAppendEntries is the maximum number of entries appended to a list at a time.
 const MaxAppendEntries = 500
 
-// addToLedger adds the contents of a repository to a ledger.
+// addToLedger adds the blobs, manifests, and tags of a repository to the ledger of a quota,
+// followed by a marker that says that the repository is complete.
 func (db *DB) addToLedger(ctx context.Context, scope *policy.Scope, repository string) error {
 	var entries []format.ListEntry
 	err := db.eachQuotaItem(ctx, repository, func(t QuotaItem, ts format.Timestamp) error {
@@ -131,18 +134,19 @@ func (db *DB) eachQuotaItem(ctx context.Context, repository string, f func(Quota
 	})
 }
 
-// reconcileInterval is the minimum time between two reconciliations of a ledger, since a refused
-// client may retry in a loop.
+// reconcileInterval is the minimum time between two calls of Reconcile that check the same quota
+// ledger. The limit is needed because each refused push triggers a call, and a client may retry in
+// a loop.
 const reconcileInterval = 10 * time.Second
 
-// reconcileLimiter remembers when ledgers were last reconciled.
+// reconcileLimiter remembers when Reconcile last checked each quota ledger.
 type reconcileLimiter struct {
 	mu   sync.Mutex
 	last map[string]time.Time
 }
 
-// begin reports whether a ledger is due for reconciliation. If so, it records now as the time of
-// the ledger's last reconciliation.
+// begin reports whether at least reconcileInterval has passed since Reconcile last checked the
+// given quota ledger. If so, it records now as the time of the last check.
 func (r *reconcileLimiter) begin(list string, now time.Time) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -59,9 +59,10 @@ func (db *DB) spaceRemedy(ctx context.Context, r *refusal) string {
 
 func formatSize(bytes int64) string { return humanize.IBytes(uint64(bytes)) }
 
-// QuotaUsed returns the usage that the next push to a scope is checked against, without the claims
-// of pushes in progress. It writes nothing, so it works on a full or read-only disk: if no push has
-// backfilled the ledger yet, QuotaUsed sums up the contents of the repositories in memory.
+// QuotaUsed returns the current usage of a scope's quotas, without the reservations of pushes in
+// progress. It writes nothing, so it works on a full or read-only disk. The ledger of a new quota
+// is incomplete until the first push fills it, so in that case QuotaUsed adds up the contents of
+// the repositories in memory.
 func (db *DB) QuotaUsed(ctx context.Context, scope *policy.Scope) (Tally, error) {
 	ledger, err := db.records.List(ctx, LedgerList(scope))
 	if err != nil {

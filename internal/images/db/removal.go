@@ -25,7 +25,8 @@ func (r *Removal) ID() string { return strconv.FormatInt(r.Started.UnixNano(), 1
 // ManifestsList returns the key of the list of the manifests that this removal has deleted.
 func (r *Removal) ManifestsList(repository string) string { return RemovedList(repository, r.ID()) }
 
-// Includes reports whether all of the given records were deleted by this removal.
+// Includes reports whether all of the given records were deleted by this removal of the repository,
+// judging by the times of their deletion.
 func (r *Removal) Includes(records ...*format.Record) bool {
 	return r != nil && !slices.ContainsFunc(records, func(rec *format.Record) bool {
 		at := rec.Mtime.Time()

@@ -21,8 +21,9 @@ import (
 // before the write that may leave garbage, so the collector misses no garbage. A superfluous review
 // does no harm.
 //
-// Reviews are listed by hour and shard. The name of an entry encodes the whole review, so
-// scheduling the same review twice in one list leaves only one entry.
+// Reviews are stored in lists, by the hour in which they are due, with ReviewShards lists per hour.
+// The name of a list entry encodes the whole review, so scheduling the same review twice in one
+// list leaves only one entry.
 type Review struct {
 	Kind       ReviewKind
 	Repository string
@@ -44,7 +45,7 @@ const (
 	ReviewManifest ReviewKind = 'm'
 	reviewTag      ReviewKind = 't'
 	ReviewUpload   ReviewKind = 'u'
-	ReviewBlob     ReviewKind = 'B' // a blob that may have lost its last link
+	ReviewBlob     ReviewKind = 'B' // a blob that may no longer belong to any repository
 	ReviewRemoval  ReviewKind = 'r' // the removal of a repository
 )
 

@@ -34,7 +34,7 @@ func quotasOf(rules *policy.Rules) []policy.Quota {
 type PolicyError struct {
 	Rule    string
 	Message string
-	Kept    bool // the rule prevents a deletion
+	Kept    bool // the rule has refused a deletion, rather than a push
 }
 
 func (e *PolicyError) Error() string { return e.Message }

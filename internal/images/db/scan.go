@@ -8,8 +8,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// ScanKey returns the key of the record with the last successful scan of a manifest. Package scans
-// defines its content.
+// ScanKey returns the key of the record with the last successful vulnerability scan of a manifest.
+// Package scans defines its content.
 func ScanKey(repository string, d digest.Digest) string {
 	return "scan:" + repository + "@" + string(d)
 }
@@ -18,16 +18,16 @@ func ScanKey(repository string, d digest.Digest) string {
 // timestamp of the last attempt. If that attempt failed, the entry's value is the reason.
 func ScansList(repository string) string { return "scans:" + repository }
 
-// FixesList is the key of the list of vulnerabilities that have a fix, according to a scan. An
-// entry's timestamp is the time at which a scan first reported the fix.
+// FixesList is the key of the list of the vulnerabilities for which a vulnerability scan has
+// reported a fix. An entry's timestamp is the time at which a scan first reported the fix.
 const FixesList = "fixes:"
 
-// ScanningKey is the key of the record that the first scan writes. Its Mtime is when scanning
-// began.
+// ScanningKey is the key of the record that the first vulnerability scan writes. Its Mtime is when
+// scanning began.
 const ScanningKey = "scanning:"
 
-// RemoveScan removes the scan result of a manifest, if there is one. The result's chunks go to the
-// trash, unless destroy is true, in which case they are removed immediately.
+// RemoveScan removes the vulnerability scan result of a manifest, if there is one. The result's
+// chunks go to the trash, unless destroy is true, in which case they are removed immediately.
 //
 // RemoveScan is safe against a concurrent scan. Callers delete the manifest before they call
 // RemoveScan, and a scan checks that the manifest still exists after it has written its result.

@@ -21,12 +21,14 @@ func (db *DB) RestorableUntil(rec *format.Record) time.Time {
 	return rec.Mtime.Time().Add(db.opt.Grace)
 }
 
-// A change of a record's state adds one of these offsets to the timestamp of the record's version.
-// Any newer version therefore wins over all state changes of an older version. This is true in each
-// group and in every repair, even if the two writes reached different groups.
+// When the state of a record changes, for example to deleted, the write does not take its timestamp
+// from the clock. It adds one of these offsets to the timestamp of the version that it changes. Any
+// newer version, such as a concurrent push, therefore wins over all state changes of an older
+// version. This is true in each group and in every repair, even if the two writes reached different
+// groups.
 //
-// Different states of a record need different offsets, because a late write with the same timestamp
-// would replace the record.
+// Each state of a record needs its own offset. Otherwise, a delayed write of an earlier state would
+// have the same timestamp as the current state, and would replace it.
 const (
 	// Offset 1 is reserved for package store, which uses it to quarantine a damaged version.
 	StepDeleting  = 2
@@ -38,9 +40,10 @@ const (
 )
 
 // Superseded reports whether a back-reference with the timestamp ts is permanently obsolete. r is
-// the record that the back-reference names, such as the referring manifest. The back-reference is
-// obsolete if r was deleted with a timestamp newer than ts: the write that the back-reference
-// announced has the timestamp ts, so it loses to the deletion even if it is still in flight.
+// the record that the back-reference names, such as the manifest that refers to a layer. The
+// back-reference is obsolete if r was deleted with a timestamp newer than ts. The push that added
+// the back-reference writes r with the same timestamp ts, so that write loses to the deletion even
+// if it is still in flight.
 //
 // The test compares timestamps rather than wall-clock times, because a registry with a slow clock
 // may add such a back-reference after the deletion has happened.
@@ -101,8 +104,9 @@ func NewLink(repository string, d digest.Digest, ts format.Timestamp, actor stri
 	return linked
 }
 
-// KeepBlob returns the current record of a blob, and revives the blob if it is condemned. A revival
-// and a concurrent removal cannot both succeed.
+// KeepBlob returns the current record of a blob, starting from lastRead, the record that the caller
+// has read. If the blob is marked for deletion, KeepBlob revives it by clearing the mark. A revival
+// and a concurrent removal by garbage collection cannot both succeed.
 func (db *DB) KeepBlob(ctx context.Context, lastRead *format.Record) (*format.Record, error) {
 	for range maxAttempts {
 		if !Revivable(lastRead) {
@@ -184,8 +188,8 @@ func (db *DB) DiscardContent(ctx context.Context, old *format.Record) error {
 	return db.records.Discard(ctx, old.Content, old.Name)
 }
 
-// SetState changes the state of one version of a record, and sets Mtime to the time of the change.
-// It has no effect if a newer version exists.
+// SetState writes a copy of the record old with a new state, as WithState builds it, and returns
+// that copy. The write has no effect if a newer version of the record exists.
 func (db *DB) SetState(ctx context.Context, old *format.Record, state format.State, offset format.Timestamp) (*format.Record, error) {
 	next := db.WithState(old, state, offset)
 	return next, db.records.Write(ctx, next)

@@ -14,9 +14,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// DeletedVersion returns the timestamp of the manifest version that was deleted. The result can
-// differ from the record's timestamp, because earlier releases advanced that timestamp after a
-// refused PUT.
+// DeletedVersion returns the timestamp of the version of a manifest that was deleted, given the
+// manifest's record after the deletion. That is normally the record's own timestamp. However,
+// earlier releases advanced that timestamp after a refused PUT, and kept the original in the
+// attribute AttrVersion.
 func DeletedVersion(deleted *format.Record) format.Timestamp {
 	if ts, err := strconv.ParseUint(string(deleted.Attrs[AttrVersion]), 10, 64); err == nil {
 		return format.Timestamp(ts)
@@ -33,7 +34,7 @@ type Tag struct {
 	History []TagChange
 
 	Record *format.Record
-	rule   int // the version of the timestamp rule that the tag's writer followed
+	rule   int // the value of tagValue.Rule in the tag's record
 }
 
 // TagChange is one entry in a tag's history: the tag was set to Digest, or was deleted if Digest is
@@ -59,14 +60,14 @@ const MaxHistory = 50
 type tagValue struct {
 	TagChange
 	History []TagChange `json:"h,omitempty"`
-	// Rule is the version of the rules for assigning timestamps that the tag's writer followed. It
-	// is 0 if an earlier release wrote the tag. Such a release can undo the pushes of other
-	// registries on the same storage.
+	// Rule tells which scheme for assigning timestamps the tag's writer used (see the constant
+	// rule). It is 0 if an earlier release wrote the tag. Such a release can undo the pushes of
+	// other registries on the same storage, so WarnOfOldRegistry checks this field.
 	Rule int `json:"r,omitempty"`
 }
 
-// rule is the version of the timestamp rules that this release follows, and writes to
-// tagValue.Rule. In version 1, a value gets a new timestamp only when a client writes it.
+// rule is the version of the scheme by which this release assigns timestamps to records. It is
+// stored in tagValue.Rule. In version 1, a value gets a new timestamp only when a client writes it.
 const rule = 1
 
 // ByUndelete is the user name that the undelete command records in a tag's history.
@@ -131,8 +132,8 @@ func TagSet(e format.ListEntry) time.Time {
 	return e.Timestamp.Time()
 }
 
-// LastPush returns the time at which a tag was last pushed with the manifest in state, or zero if
-// that time is unknown.
+// LastPush returns the time at which a tag was last pushed with the manifest state.Digest, or zero
+// if that time is unknown.
 //
 // The tag's history cannot provide this time, because pushing the same manifest again changes
 // neither the tag nor its history. However, every push renews the tag's entry in the manifest's
@@ -199,8 +200,9 @@ func (db *DB) WarnOfOldRegistry(t *Tag) {
 func (t *Tag) ChangedRecord(repository string, c TagChange, version, changedAt format.Timestamp) (*format.Record, error) {
 	c.Set = changedAt.Time()
 	v := tagValue{TagChange: c, Rule: rule}
-	// Add the previous state to the history only if the tag has ever been set. Having a record does
-	// not prove that, because RemoveTagName writes a tombstone for a tag whose first push failed.
+	// Add the previous state to the history only if the tag has ever been set. A tag can have a
+	// record without ever having been set, because RemoveTagName writes a tombstone for a tag whose
+	// first push failed.
 	if !t.Set.IsZero() {
 		v.History = append([]TagChange{t.TagChange}, t.History...)
 		v.History = v.History[:min(len(v.History), MaxHistory)]

@@ -48,9 +48,9 @@ func (c *Collector) readLastRun(ctx context.Context) {
 
 // InitCursors initializes the cursors of a new storage, which record the hours that garbage
 // collection and the trash have already processed. It must be called before any data is written to
-// the storage. Without the cursors, the first run, fsck, scrub, and du would query the review and
-// trash lists of every hour since timescale.Epoch. A failure has no other effect, so it is only
-// logged.
+// the storage. Without the cursors, the first run and the commands fsck, scrub, and du would query
+// the review and trash lists of every hour since timescale.Epoch. A failure only makes them slower,
+// so it is just logged.
 func (c *Collector) InitCursors(ctx context.Context) {
 	if err := c.initCursors(ctx); err != nil && ctx.Err() == nil {
 		c.opt.Logger.Debug("cannot find out whether the storage is new; the first garbage collection takes longer", "error", err)
@@ -158,8 +158,9 @@ func (c *Collector) Start() (stop func()) {
 const (
 	// pollInterval is how often the collector checks whether a write was refused for lack of space.
 	pollInterval = time.Second
-	// ReclaimDelay is the time that the nodes get to reclaim the space of removed content. Only
-	// after this delay can another refused write trigger more removals.
+	// ReclaimDelay is the time that the storage nodes get to reclaim disk space after the collector
+	// has reacted to a full disk. Writes that are refused during this delay do not make the
+	// collector remove more data.
 	ReclaimDelay = 30 * time.Second
 	// minRunInterval is the minimum time between two garbage collection runs that are triggered by
 	// a full disk.
@@ -335,8 +336,8 @@ func (c *Collector) takeLease(ctx context.Context, l *lease.Lease) (bool, error)
 	}
 	ts := c.records.Now()
 	mine := &format.Record{State: format.StateLive, Timestamp: ts, Mtime: ts, Name: db.CollectorLeaseKey, Inline: []byte(l.Holder())}
-	// An ordinary write could not replace a record whose timestamp is in the future, so reset the
-	// record.
+	// If a registry with a wrong clock has written the lease, its timestamp is in the future, and
+	// an ordinary write would lose to it. Reset overwrites the record regardless of its timestamp.
 	if rec != nil && c.records.FromTheFuture(rec.Timestamp) {
 		return true, c.records.Reset(ctx, mine)
 	}

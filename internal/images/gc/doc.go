@@ -8,4 +8,10 @@
 // back-references of their objects. An unreferenced link or blob is removed in two phases: it is
 // condemned (marked for deletion), and replaced with a tombstone if it is still unreferenced a
 // grace period later.
+//
+// A link is the record that makes a blob readable in one repository. The grace period
+// (db.Options.Grace) is how long unreferenced data is kept, and how long a deleted manifest can be
+// restored. To erase a deleted manifest is to remove its content, so that it can no longer be
+// restored. An immediate run (RunOptions.Now) does not wait for grace periods. A purge removes one
+// manifest or blob without a grace period.
 package gc

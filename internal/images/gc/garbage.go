@@ -33,9 +33,9 @@ func (c *Collector) Garbage(ctx context.Context) (Garbage, error) {
 	return c.WeightedGarbage(ctx, countOnce)
 }
 
-// Weight returns the factor by which a blob is multiplied when garbage is estimated from a sample
-// of the blobs. It returns 0 for a blob that need not be read, because the blob is known to be in
-// use or is not in the sample.
+// Weight is used to estimate garbage from a sample of the blobs. It returns how many blobs the
+// given blob stands for. It returns 0 for a blob that need not be read, because the blob is known
+// to be in use or is not in the sample.
 type Weight func(digest.Digest) int
 
 func countOnce(digest.Digest) int { return 1 }
@@ -92,8 +92,9 @@ type garbageSum struct {
 	parts  int
 
 	found Garbage
-	// orphans contains the result of images.Store.Orphans for each repository that has a deleted
-	// manifest. The map is filled completely before any blob is examined.
+	// orphans has a key for each repository with a deleted manifest. The value is the set of the
+	// repository's manifests that belong only to deleted images (images.Store.Orphans). The map is
+	// filled completely before any blob is examined.
 	orphans map[string]map[digest.Digest]bool
 }
 
@@ -217,10 +218,10 @@ func (w *garbageSum) addBlobs(ctx context.Context, reviews []db.Review) error {
 	return err
 }
 
-// examineNextLinks checks one repository for each suspect (a blob that may be garbage). It takes
-// that repository from the front of suspect.links, the repositories that contain the blob and have
-// not been checked yet. It marks the suspect as needed if a manifest of the repository refers to
-// the blob, or may be about to.
+// examineNextLinks checks one more repository for each suspect (a blob that may be garbage). It
+// removes that repository from the front of suspect.links, which lists the blob's unchecked
+// repositories. It marks the blob as needed if a manifest of that repository refers to the blob, or
+// may be about to.
 func (w *garbageSum) examineNextLinks(ctx context.Context, suspects []*suspect) error {
 	keys := make([]string, len(suspects))
 	for i, c := range suspects {
@@ -230,7 +231,7 @@ func (w *garbageSum) examineNextLinks(ctx context.Context, suspects []*suspect) 
 	if err != nil {
 		return err
 	}
-	var wanted []*suspect // these blobs are needed if their link still exists
+	var wanted []*suspect // these blobs are needed, unless they were removed from the repository
 	keys = keys[:0]
 	for i, c := range suspects {
 		link := c.links[0]

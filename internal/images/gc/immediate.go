@@ -23,10 +23,9 @@ import (
 // even if clients keep deleting manifests.
 func (r *collection) collectNow(ctx context.Context) error {
 	r.immediate = true
-	// Every deletion schedules a review (a check for garbage), and reading a review advances the
-	// logical clock past its timestamp. Read the reviews only for that effect. The start time is
-	// then later than all earlier deletions, even if the registry that wrote them has a clock that
-	// is ahead.
+	// Read the pending reviews only to advance the logical clock past their timestamps. Every
+	// deletion schedules a review, so r.start is then later than all earlier deletions, even those
+	// by a registry whose clock is ahead.
 	if err := r.eachPendingReview(ctx, nil, func(db.Review) error { return nil }); err != nil {
 		return err
 	}
@@ -126,9 +125,9 @@ func (r *collection) awaitsManifest(ctx context.Context, review db.Review) (bool
 	return true, err
 }
 
-// countPurged adds what p has removed to the counters of the garbage collection run, and resets
-// p.result. It returns err, the error of the removal, unless err is ErrPushInProgress. In that case
-// it counts the object as postponed and returns nil.
+// countPurged adds what the purge p has removed to the counters of the garbage collection run, and
+// resets p.result. err is the error of the removal. If it is ErrPushInProgress, countPurged counts
+// the object as postponed and returns nil. Otherwise, it returns err.
 func (r *collection) countPurged(p *purge, review db.Review, err error) error {
 	if errors.Is(err, ErrPushInProgress) {
 		r.Postponed++
@@ -185,7 +184,7 @@ func (r *collection) spared(ctx context.Context, repository string, d digest.Dig
 		return true, nil
 	}
 	// Earlier releases did not mark the manifest's record when a retention rule deleted it. They
-	// named the rule only in the manifest's tags, so look there too.
+	// only recorded the rule as the user who deleted the manifest's tags, so check that user too.
 	by, _, err := r.images.DeletedBy(ctx, repository, d, rec)
 	return db.IsRuleActor(by), err
 }
@@ -200,9 +199,9 @@ func (r *collection) deletedMeanwhile(rec *format.Record) bool {
 }
 
 // sparedTag reports whether the manifest d must be kept so that the tag t can be restored. That is
-// the case if t pointed to d until a retention rule deleted t, less than a grace period ago. A
-// manifest can outlive its expired tag because a rule deletes only the tag while an index still
-// lists the manifest.
+// the case if t pointed to d until a retention rule deleted t, less than a grace period ago. The
+// manifest can still exist at that point, because a rule deletes only the tag if an index lists the
+// manifest.
 func (r *collection) sparedTag(t *db.Tag, d digest.Digest) bool {
 	expired := t.Digest == "" && db.IsRuleActor(t.By) && len(t.History) > 0 && t.History[0].Digest == d
 	return r.sparesExpired && expired && t.Set.Add(r.opt.Grace).After(r.now)

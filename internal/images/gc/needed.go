@@ -24,7 +24,7 @@ const (
 )
 
 // subject is the blob or manifest that garbage collection is checking, together with its
-// back-references. It is unrelated to the subject of an OCI referrer.
+// back-references. The name is unrelated to the subject of an OCI referrer.
 type subject struct {
 	record, list string
 	kind         db.ReviewKind

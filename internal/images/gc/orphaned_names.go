@@ -13,8 +13,10 @@ import (
 
 // A tag's list entry is added before its record is written and dropped after its record is removed,
 // so the list never misses a tag. A process that crashes in between leaves an orphaned name: an
-// entry without a tag. Pushes and deletions schedule a review of the manifest before they change
-// its tags, so the collector can find orphaned names through the pending reviews, long before these
+// entry without a tag.
+//
+// Pushes and deletions schedule a review of the manifest before they change its tags. The pending
+// reviews therefore lead the collector to all tags that may have such an entry, long before these
 // reviews are due.
 
 // removeOrphanedNames removes the orphaned names (entries whose tag does not exist) that
@@ -46,9 +48,9 @@ func (r *collection) removeOrphanedNames(ctx context.Context, from, to time.Time
 	return nil
 }
 
-// removeOrphanedNamesOf removes stale entries from the tag list of a repository. It examines the
-// tags in the back-references of the manifest that review names. It removes a tag's entry if the
-// tag does not exist and the entry was added before the time until.
+// removeOrphanedNamesOf removes stale entries from the tag list of a repository. The review names a
+// manifest, and the function examines each tag in that manifest's back-references. It removes the
+// tag's entry if the tag does not exist and the entry was added before the time until.
 func (r *collection) removeOrphanedNamesOf(ctx context.Context, review db.Review, until format.Timestamp) error {
 	backrefs, err := r.records.List(ctx, db.BackrefList(review.Repository, review.Digest))
 	if err != nil {

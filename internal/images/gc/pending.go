@@ -10,10 +10,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// EachPendingReview calls f for each review (scheduled check for garbage) of the given kinds (nil
-// for all) that no run has executed yet. Duplicates are possible. It holds at most one list of
-// reviews in memory, because a list can have a hundred thousand entries while a large registry is
-// imported.
+// EachPendingReview calls f for each review (scheduled check for garbage) that no run has executed
+// yet. If kinds is not nil, it passes only reviews of these kinds. It may pass a review more than
+// once. It holds at most one list of reviews in memory, because a list can have a hundred thousand
+// entries while a large registry is imported.
 func (c *Collector) EachPendingReview(ctx context.Context, kinds []db.ReviewKind, f func(db.Review) error) error {
 	return (&collection{Collector: c, now: c.opt.Now()}).eachPendingReview(ctx, kinds, f)
 }
@@ -54,8 +54,8 @@ func (r *collection) eachPendingReview(ctx context.Context, kinds []db.ReviewKin
 // are due in the given hour.
 func (r *collection) eachReviewDueIn(ctx context.Context, hour int64, kinds []db.ReviewKind, f func(db.Review) error) error {
 	scan := r.records.ScanList
-	// An immediate run schedules new reviews while it reads these lists. Use a scan that ignores
-	// the entries that are added in the meantime.
+	// A run that ignores grace periods schedules new reviews while it reads these lists. Use a scan
+	// that skips the entries that are added in the meantime.
 	if r.immediate {
 		scan = r.records.ScanSnapshot
 	}
@@ -173,8 +173,8 @@ func (c *Collector) LastReviewDue(ctx context.Context) (time.Time, error) {
 	return time.Time{}, nil
 }
 
-// reportUnfinished reports the upload that review names to the caller, with the decision Kept, if a
-// client can still resume that upload.
+// reportUnfinished reads the upload that review names. If a client can still resume the upload, it
+// reports the upload to the run's caller with the decision Kept.
 func (r *collection) reportUnfinished(ctx context.Context, review db.Review) error {
 	rec, err := r.records.Read(ctx, db.UploadKey(review.Name))
 	if err == nil && rec != nil && rec.State == format.StateOpen {

@@ -33,7 +33,7 @@ type Purged struct {
 	// Blobs lists the blobs removed from the repository: the requested blob, or the blobs that only
 	// the manifest used.
 	Blobs []digest.Digest
-	Gone  []digest.Digest // the Blobs whose content was removed, because no other repository has them
+	Gone  []digest.Digest // the subset of Blobs whose content was removed, because no other repository has them
 	Bytes int64           // the total size of Gone
 	// Evicted lists the blobs in Gone whose content was only in the bucket. The purge does not
 	// delete their objects from the bucket.
@@ -55,9 +55,9 @@ type SharedBlob struct {
 // repository has no such manifest or blob. Every group must answer. Reads of the removed blobs that
 // are in progress fail.
 //
-// Like a deletion, Purge marks its target before it reads the target's back-references. Either
-// Purge therefore sees the back-reference of a concurrent push, or the push finds that the content
-// is missing.
+// Like a deletion, Purge marks its target before it reads the target's back-references. With a
+// concurrent push, either Purge therefore sees the push's back-reference, or the push finds that
+// the content is missing.
 func (c *Collector) Purge(ctx context.Context, request Purge) (done Purged, err error) {
 	if err := images.CheckRepository(request.Repository); err != nil {
 		return done, err
@@ -134,8 +134,8 @@ type Eviction struct {
 // Evict permanently removes a mirrored manifest, and the blobs that only it needs. Unlike Purge, it
 // ignores the rules that protect tags, and never removes pushed content. It fails with ErrPushed if
 // a client has pushed the manifest, and with *images.InUseError while an index lists it. The caller
-// must have checked that the groups are balanced, which means that each record is on the node that
-// owns it.
+// must have checked that no record still has to move to another node of its group
+// (store.Records.VerifyBalanced).
 func (c *Collector) Evict(ctx context.Context, e Eviction) error {
 	p := &purge{
 		collection: &collection{Collector: c, now: c.opt.Now()},
@@ -252,7 +252,8 @@ func (p *purge) eraseManifest(ctx context.Context, rec *format.Record) ([]db.Ref
 			return nil, err
 		}
 	}
-	for _, name := range images.AttachedTags(d) { // attached tags are deleted with the manifest
+	// The manifest's attached tags, such as sha256-HEX.sig, are deleted with it.
+	for _, name := range images.AttachedTags(d) {
 		if t, err := p.db.ReadTag(ctx, repository, name); err != nil {
 			return nil, err
 		} else if t.Digest != "" {
@@ -353,9 +354,9 @@ func (p *purge) blob(ctx context.Context, d digest.Digest) (user string, err err
 }
 
 // markPurged marks the record with the given key as purged, if that record is already a tombstone.
-// This matters for a blob that was removed from the repository before the purge: without the mark,
-// an undelete could add the blob to the repository again as long as another repository still has
-// its content.
+// This matters for a blob that was deleted from the repository before the purge. Its content may
+// still exist in another repository, so without the mark, an undelete could add the blob to this
+// repository again.
 func (p *purge) markPurged(ctx context.Context, key string) error {
 	rec, err := p.records.ReadEverywhere(ctx, key)
 	if err != nil || rec == nil || rec.State != format.StateTombstone {
@@ -527,7 +528,9 @@ func (p *purge) condemnAndErase(ctx context.Context, key string, find func() (db
 			}
 		}
 		if ok, err := unused(); err != nil || !ok {
-			return err // leave the record condemned, because the push that refers to it will revive it
+			// Leave the record marked for deletion. The push that now refers to it will clear the
+			// mark.
+			return err
 		}
 		return p.erase(ctx, key, func(now *format.Record) bool { return now.Timestamp == rec.Timestamp })
 	})
@@ -535,8 +538,8 @@ func (p *purge) condemnAndErase(ctx context.Context, key string, find func() (db
 }
 
 // erase replaces a record with a tombstone in all groups and removes its content. It first rereads
-// the record, and fails with db.ErrConflict if the record is missing or the callback "is" returns
-// false for it.
+// the record, and fails with db.ErrConflict if the record is missing, or if the callback "is"
+// reports that it is no longer the expected version.
 func (p *purge) erase(ctx context.Context, key string, is func(rec *format.Record) bool) error {
 	rec, err := p.records.ReadEverywhere(ctx, key)
 	if err != nil {

@@ -138,7 +138,7 @@ type retainer struct {
 // candidate is a tag that a retention rule applies to. It records the tag's state at the time when
 // the rules were evaluated.
 type candidate struct {
-	db.TagChange           // Digest is "" if the name is listed but the tag does not exist
+	db.TagChange           // Digest is "" if the tag list has an entry for the tag, but the tag does not exist
 	pushed       time.Time // the time of the last push, even if that push did not change the manifest
 }
 
@@ -204,8 +204,8 @@ func (r *retainer) readCandidates(ctx context.Context) error {
 func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
 
 // expiredTags returns the tags that no rule keeps, oldest first. An undeleted tag keeps its
-// original age, so that it does not displace newer tags. Whatever its age, it does not expire for
-// one grace period after the undelete.
+// original age, so that it does not push newer tags out of the number of tags that a rule keeps.
+// Whatever its age, such a tag does not expire for one grace period after the undelete.
 func (r *retainer) expiredTags(ctx context.Context) (expired []Expired, err error) {
 	if err := r.readCandidates(ctx); err != nil {
 		return nil, err
@@ -272,9 +272,9 @@ func (r *retainer) renewed(ctx context.Context, tag string) (bool, error) {
 	return at.After(c.pushed), err
 }
 
-// expire deletes expired tags together with their manifest. If anything else keeps the manifest, it
-// deletes only the tags. It reports only the tags that it has deleted. It deletes nothing if an
-// environment reports the image as running.
+// expire deletes expired tags together with their manifest d. If another tag, an index, or a
+// subject keeps the manifest, it deletes only the tags. It reports each tag that it has deleted. It
+// deletes nothing if a deployment, such as a Kubernetes cluster, reports the image as running.
 func (r *retainer) expire(ctx context.Context, d digest.Digest, tags []Expired) error {
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -327,8 +327,10 @@ func (r *retainer) expire(ctx context.Context, d digest.Digest, tags []Expired) 
 
 // untag deletes an expired tag but not its manifest, unless the tag was pushed again.
 //
-// A push renews the tag's back-reference and then reads the tag, while untag deletes the tag and
-// then reads the back-reference. So either the push sets the tag again, or untag restores it.
+// A concurrent push of the tag is safe. The push renews the tag's entry in the manifest's
+// back-references, and then reads the tag. untag does the reverse: it deletes the tag, and then
+// reads that entry. Either the push therefore sees the deletion and sets the tag again, or untag
+// sees the push and restores the tag.
 func (r *retainer) untag(ctx context.Context, e Expired) (deleted bool, err error) {
 	ctx, cancel := r.db.Detach(ctx)
 	defer cancel()
@@ -442,8 +444,9 @@ func (r *retainer) untaggedSince(ctx context.Context, d digest.Digest, rec *form
 		return since, err
 	}
 	// If the manifest is a child or attachment of an image that a user has deleted, leave it to
-	// garbage collection. An immediate garbage collection keeps manifests that a retention rule
-	// deleted, so deleting the manifest here would keep the user from freeing its space.
+	// garbage collection. That user may want to free the space at once, with a run that ignores
+	// grace periods. Such a run spares the manifests that a retention rule deleted, so it could not
+	// remove this manifest if the rule deleted it here.
 	if slices.ContainsFunc(h.Parents, func(p images.Parent) bool { return db.Restorable(p.Record) && !db.Expired(p.Record) }) {
 		return since, nil
 	}
@@ -452,8 +455,8 @@ func (r *retainer) untaggedSince(ctx context.Context, d digest.Digest, rec *form
 	if err != nil || m.Subject != "" {
 		return since, err
 	}
-	// Add Options.Renewal to the record's Mtime, because a repeated push within that interval may
-	// have left the record unchanged.
+	// A repeated push does not rewrite a record that is younger than Options.Renewal. The last push
+	// may therefore be up to that much later than the record's Mtime.
 	since = latest(m.Pushed, rec.Mtime.Time().Add(r.opt.Renewal))
 	for _, t := range h.OtherTags {
 		since = latest(since, t.Set)

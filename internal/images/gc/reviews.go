@@ -41,7 +41,8 @@ func (r *collection) reviewRemoval(ctx context.Context, review db.Review) error 
 // usesEverywhere reads a back-reference list from all groups, and searches it, newest first, for an
 // entry that still needs the object. The callback lookUp returns the record that an entry names,
 // and reports whether that record needs the object. Such an entry is returned in u.Current. An
-// entry that may soon need the object, after a push or an undelete, is returned in u.Pending.
+// entry whose record a push in progress may still write, or an undelete may still restore, is
+// returned in u.Pending.
 func (r *collection) usesEverywhere(ctx context.Context, list string, lookUp func(user string) (*format.Record, bool, error)) (u db.Uses, err error) {
 	l, err := r.records.ListEverywhere(ctx, list)
 	if err != nil {
@@ -85,8 +86,9 @@ func (r *collection) neededByManifest(ctx context.Context, repository string) fu
 	}
 }
 
-// reviewLink removes the link of a blob to a repository unless a manifest of the repository needs
-// it.
+// reviewLink checks whether a manifest of a repository still needs a blob. If none does, it removes
+// the blob from the repository in two steps: the first review marks the link between the two for
+// deletion, and a later review removes the link.
 func (r *collection) reviewLink(ctx context.Context, review db.Review) error {
 	rec, err := r.records.ReadEverywhere(ctx, db.LinkKey(review.Repository, review.Digest))
 	if err != nil {
@@ -151,7 +153,8 @@ func (r *collection) reviewBlob(ctx context.Context, review db.Review) error {
 	}
 	u, err := r.usesEverywhere(ctx, db.BlobBackrefList(review.Digest), func(repository string) (*format.Record, bool, error) {
 		m, err := r.records.ReadEverywhere(ctx, db.LinkKey(repository, review.Digest))
-		// A link that is only marked for deletion still counts, because a push can remove the mark.
+		// A repository whose link to the blob is only marked for deletion still keeps the blob,
+		// because a push can clear the mark.
 		return m, m != nil && m.State != format.StateTombstone, err
 	})
 	if err != nil {
@@ -251,8 +254,8 @@ func (r *collection) reportManifest(review db.Review) {
 // manifest that nothing keeps, and that belonged to a deleted index or image.
 //
 // The result later is true if an orphan must be reviewed again instead of being deleted now. This
-// is the case if a push in progress or an undelete may make the orphan needed again, or if an
-// environment reports the orphan as running.
+// is the case if a push in progress or an undelete may make the orphan needed again, or if a
+// deployment, such as a Kubernetes cluster, reports the orphan as running.
 func (r *collection) manifestNeeded(ctx context.Context, review db.Review, rec *format.Record) (needed, later bool, err error) {
 	h, err := r.images.Holds(ctx, images.HoldQuery{Repository: review.Repository, Digest: review.Digest, Record: rec, Everywhere: true})
 	if err != nil || !h.Orphaned {
@@ -291,8 +294,8 @@ func (r *collection) eraseDeleted(ctx context.Context, review db.Review, rec *fo
 	}
 	if stays || !same {
 		r.Postponed++
-		// An immediate run handles reviews before they are due, so the manifest's review is still
-		// scheduled.
+		// A run that ignores grace periods executes reviews before they are due. This review
+		// therefore stays in its list, and need not be scheduled again.
 		if r.immediate {
 			return nil
 		}

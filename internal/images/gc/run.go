@@ -22,18 +22,19 @@ import (
 // Result counts what a run has done or, in a dry run, would do.
 type Result struct {
 	Reviews   int   // reviews that were due
-	Postponed int   // reviews that were rescheduled, because their object is still needed or restorable
-	Condemned int   // unused links and blobs, to be removed a grace period later
-	Links     int   // removed links
+	Postponed int   // reviews that were rescheduled, because their object may still be needed or is restorable
+	Condemned int   // unused links and blobs that were marked, to be removed a grace period later
+	Links     int   // removals of a blob from one repository
 	Blobs     int   // removed blobs
 	Bytes     int64 // total size of the removed blobs
 	Manifests int   // manifests deleted because their index or subject was deleted
 	Erased    int   // deleted manifests that can no longer be restored
 	Uploads   int   // abandoned uploads
-	// RemovedManifests counts the manifests that are included in Manifests, in Erased, or in both.
+	// RemovedManifests counts the distinct manifests that were deleted or erased. It can be less
+	// than Manifests plus Erased, because a run can do both to the same manifest.
 	RemovedManifests int
-	// Awaited describes the blobs that an immediate run kept, because their manifest may still be
-	// pushed.
+	// Awaited describes the blobs that a run with RunOptions.Now kept, because their manifest may
+	// still be pushed.
 	Awaited db.AwaitedBlobs
 }
 
@@ -45,8 +46,8 @@ type RunOptions struct {
 	// If Now is true, the run removes garbage immediately instead of waiting for grace periods.
 	// Deleted images can then no longer be restored, and readers of their content fail.
 	Now bool
-	// IncludeExpired makes the option Now also apply to images that retention rules deleted.
-	// Otherwise they remain restorable for their grace period.
+	// IncludeExpired applies only if Now is true. It makes the run also remove the images that
+	// retention rules deleted. Otherwise, these images remain restorable for their grace period.
 	IncludeExpired bool
 	// Rate is the maximum number of reviews (checks of one object) per second; 0 means no limit.
 	Rate int
@@ -62,14 +63,16 @@ type Decision struct {
 	Done  string // Removed, Condemned, or Kept
 	Kind  string // "manifest", "blob" or "upload"
 	Name  string
-	Bytes int64     // the size of a removed blob
-	Until time.Time // when the next review is due; for a deleted manifest, how long it is guaranteed to be restorable
+	Bytes int64 // the size of a removed blob
+	// Until is when garbage collection next checks the object. For a deleted manifest, it is the
+	// time until which the manifest is guaranteed to be restorable.
+	Until time.Time
 }
 
 // The possible values of Decision.Done.
 const (
 	Removed   = "removed"
-	Condemned = "condemned" // the object is unreferenced, and the next review removes it if it still is
+	Condemned = "condemned" // marked for deletion; removed at the next check if it is still unreferenced
 	Kept      = "kept"      // still needed, or restorable
 )
 
@@ -83,8 +86,8 @@ type collection struct {
 	// immediate is true once the run has entered its final phase, collectNow, which removes garbage
 	// without waiting for grace periods.
 	immediate bool
-	// sparesExpired keeps the grace period of images that retention rules deleted, even if
-	// immediate is set.
+	// If sparesExpired is true, the images that retention rules deleted stay restorable for their
+	// grace period, even while the field immediate is true.
 	sparesExpired bool
 	// only, if not nil, is the set of repositories that an immediate run is limited to.
 	only   map[string]bool
@@ -109,9 +112,9 @@ type collection struct {
 
 // Run executes the reviews (scheduled checks of objects that may be garbage) that are due, and
 // removes unreferenced data. It is safe while clients push and pull, and on several registries
-// concurrently. It removes nothing unless every group answers and is balanced, with each record on
-// the node that owns it. The cost depends on the number of pushes and deletions, not on the size of
-// the registry.
+// concurrently. It removes nothing unless every group answers, and no record still has to move to
+// another node of its group. The cost depends on the number of pushes and deletions, not on the
+// size of the registry.
 //
 // The reviews of an hour are executed when the hour is due, and again a grace period later to
 // include reviews that arrived late. Their lists are then removed. If a run is interrupted, the
@@ -351,7 +354,8 @@ func (r *collection) review(ctx context.Context, review db.Review) error {
 // next review.
 func (r *collection) postpone(ctx context.Context, review db.Review) error {
 	r.Postponed++
-	// An immediate run handles reviews before they are due, so this review is still scheduled.
+	// A run that ignores grace periods executes reviews before they are due. This review therefore
+	// stays in its list, and need not be scheduled again.
 	if r.immediate {
 		return nil
 	}
@@ -374,8 +378,8 @@ func (r *collection) nextReview() time.Time { return format.StartOfHour(r.db.Nex
 // reportDecision tells the run's caller, through RunOptions.Found, whether an object was removed,
 // marked for deletion, or kept.
 func (r *collection) reportDecision(done string, review db.Review, bytes int64, until time.Time) {
-	// A run that ends with an immediate collection reports only removals, because that collection
-	// may still remove an object that is kept or condemned now.
+	// A run with RunOptions.Now reports only removals, because its final phase (collectNow) may
+	// still remove an object that is kept or marked for deletion at this point.
 	if r.report == nil || r.ignoresGrace && done != Removed {
 		return
 	}
@@ -397,8 +401,9 @@ func (r *collection) reportDecision(done string, review db.Review, bytes int64, 
 
 // FreeBy returns the time by which the space of deleted images will have been reclaimed, given the
 // time at which the last scheduled check for garbage is due. Removal takes four grace periods: two
-// to unlink a blob from its repository, and two more to remove the blob. The first period ends at
-// lastReviewDue, so FreeBy adds the other three, and the time that content spends in the trash.
+// until the blob is removed from its repository, and two more until the blob itself is removed. The
+// first period ends at lastReviewDue, so FreeBy adds the other three, and the time that content
+// spends in the trash.
 func (c *Collector) FreeBy(lastReviewDue time.Time) time.Time {
 	return lastReviewDue.Add(3*(c.opt.Grace+timescale.Hour) + 2*timescale.Hour)
 }
@@ -409,7 +414,8 @@ func (r *collection) unanimous(ctx context.Context, rec *format.Record) (bool, e
 	return r.records.Unanimous(ctx, rec)
 }
 
-// remove replaces a condemned record (one that is marked for deletion) with an empty tombstone.
+// remove replaces the record rec with an empty tombstone. It fails with kv.ErrStale if a concurrent
+// request has changed or revived the record.
 func (r *collection) remove(ctx context.Context, rec *format.Record) error {
 	if err := r.records.CheckHealthy(ctx); err != nil {
 		return err

@@ -20,8 +20,8 @@ type Stats struct {
 	Waiting int
 	Chunks  uint64 // the number of chunks removed from the trash
 	InTrash int    // discarded objects that the last run left in the trash
-	// Garbage is the last measurement, and Measured is its time. Both are zero before the first
-	// measurement.
+	// Garbage is the result of the last measurement of unreferenced data, and Measured is the time
+	// of that measurement. Both are zero before the first measurement.
 	Garbage  Garbage
 	Measured time.Time
 }

@@ -102,8 +102,8 @@ func (c *Collector) freeSpace(ctx context.Context) (uploads int, bytes int64, er
 
 // abandonUploadNow ends an upload, and removes its content immediately instead of leaving it in the
 // trash. A client may be finishing the upload concurrently. In that case, either the client's
-// request has already claimed the content, which is then kept, or the request finds that the upload
-// has ended and fails (see images.Store.checkNotEnded).
+// request has already registered the new blob as an owner of the content, which is then kept, or
+// the request finds that the upload has ended and fails (see images.Store.checkNotEnded).
 func (r *collection) abandonUploadNow(ctx context.Context, rec *format.Record) error {
 	if err := r.abandonUpload(ctx, rec); err != nil {
 		return err

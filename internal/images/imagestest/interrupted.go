@@ -35,8 +35,9 @@ func (s *Interrupted) Interrupt(operations int64, action func()) {
 	s.Left.Store(operations)
 }
 
-// Stride returns the number of operations between the interruption points that a test tries. With
-// -short, as used for the race detector, only every fifth point is tried.
+// Stride returns how many storage operations a test should skip between two points at which it
+// interrupts a request. That is normally the given number. With -short, as used for the race
+// detector, it is five times as many.
 func Stride(operations int64) int64 {
 	if testing.Short() {
 		return 5 * operations
@@ -51,7 +52,8 @@ func (s *Interrupted) begin() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.Left.Load() > 0 {
-		// Another operation has already run the action, and has reset the counter.
+		// While this operation waited for the lock, a concurrent operation ran the action and reset
+		// s.Left.
 		return nil
 	}
 	if s.by == nil {

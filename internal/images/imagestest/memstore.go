@@ -177,7 +177,8 @@ func (s *MemStore) RemoveListEntries(list, name string) {
 	}
 }
 
-// Scan implements kv.Store. It lists only the records of package format, and omits logs and chunks.
+// Scan implements kv.Store. It lists only the keys of records (format.RecordKey), and omits logs
+// and chunks.
 func (s *MemStore) Scan(ctx context.Context, group uint32, r kv.Range, _ kv.MissingNodes, f func(kv.RecordInfo) error) error {
 	var found []kv.RecordInfo
 	err := s.do(ctx, group, "scan", "", func(m map[string]MemValue) error {

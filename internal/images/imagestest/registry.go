@@ -27,7 +27,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// Contents returns a function that iterates over all records, like a scan of the servers.
+// Contents returns a function for integrity.Options.Each. The function iterates over the records
+// and lists that values returns, as a scan of the storage servers would.
 func Contents(values func() map[string][]byte) func(context.Context, func(string, *format.Record) error) error {
 	return func(_ context.Context, f func(string, *format.Record) error) error {
 		all := values()
@@ -182,10 +183,10 @@ func NewRegistry(t *testing.T, groups *MemStore) *Registry {
 	return a
 }
 
-// CollectedUntil sets the cursors of garbage collection and of the trash, as if everything had been
-// collected until an hour ago. It does nothing if a collection has already run. A real registry
-// does the same on a new storage. Without the cursors, the first run would look up the lists of
-// every hour since timescale.Epoch.
+// CollectedUntil sets the cursors that record the progress of garbage collection and of the trash,
+// as if everything had been collected until an hour ago. A real registry does the same on a new
+// storage. Without the cursors, the first run would look up the lists of every hour since
+// timescale.Epoch. CollectedUntil does nothing if a collection has already run.
 func CollectedUntil(t testing.TB, records *store.Records, now time.Time) {
 	t.Helper()
 	hour := db.HourOf(now)
@@ -202,9 +203,9 @@ func CollectedUntil(t testing.TB, records *store.Records, now time.Time) {
 }
 
 // StartEpochNow moves timescale.Epoch, the time before which no record can exist, to the present.
-// Call it from TestMain if no store in the package's tests is older than the test. The first
-// garbage collection of a store searches the hourly lists back to that time. After this call, the
-// search covers 40 days, and does not get slower every year.
+// This speeds up tests: the first garbage collection of a store searches the hourly lists back to
+// that time, so it would get slower every year. After this call, the search covers only 40 days.
+// Call it from TestMain if the package's tests use no store that is older than the test run.
 func StartEpochNow() { timescale.Epoch = time.Now() }
 
 // Advance moves the clock.

@@ -80,7 +80,8 @@ func (a *analysis) checkBackrefs(ctx context.Context, repository string, d diges
 
 // reportUnrecordedUse reports a missing back-reference, without which garbage collection could
 // remove the blob or manifest d although it is in use. The repair adds an entry with the timestamp
-// of the referring record, so that the removal of that record supersedes the entry.
+// of the referring record, so that a later deletion of that record is newer than the entry, and
+// makes it obsolete.
 func (a *analysis) reportUnrecordedUse(ctx context.Context, repository string, d digest.Digest, name string, m listEntry) error {
 	user, tag, err := db.ParseBackref(name)
 	if err != nil {
@@ -123,7 +124,7 @@ func (a *analysis) whileUnchanged(ctx context.Context, key string, inspect func(
 
 // reportDanglingTag reports a tag whose manifest is missing. It ignores a manifest that is deleted
 // but restorable. That state means that a push crashed before restoring the manifest, and the next
-// pull of the tag or the next review will restore the manifest.
+// pull of the tag, or garbage collection, will restore the manifest.
 func (a *analysis) reportDanglingTag(ctx context.Context, repository, tag string, d digest.Digest) error {
 	wrong, err := a.whileUnchanged(ctx, db.TagKey(repository, tag), func(rec *format.Record) (bool, error) {
 		if t, err := db.ParseTag(repository, tag, rec); err != nil || t.Digest != d {
@@ -192,9 +193,9 @@ func (a *analysis) reportMissingReference(ctx context.Context, repository string
 
 const remedyPushAgain = "push or import the image again, or delete this manifest"
 
-// remedy returns the advice for lost content in a repository. It normally returns the argument
+// remedy returns the advice for lost content in a repository, which is normally the text in
 // ordinary. A repository that follows another registry refuses pushes, imports, and deletions, so
-// for such a repository it returns the advice to fetch the content from that registry again.
+// for such a repository, remedy returns the advice to fetch the content from that registry again.
 func (a *analysis) remedy(ctx context.Context, repository, ordinary string) string {
 	if owner, err := a.images.Owner(ctx, repository); err == nil && owner.Followed() {
 		return fmt.Sprintf(`run "follow resume %s %s" to fetch it again; if the source no longer has it, run "follow promote", "rm", and "follow failback"`, owner.Source, repository)

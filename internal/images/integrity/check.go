@@ -29,8 +29,9 @@ type Options struct {
 	// entry.
 	Grace time.Duration
 	// Each must call f for every record and every list in the storage, and may do so concurrently.
-	// For a record, it passes the newest replica. For a list, it passes a nil record. For a record
-	// that no group can read, it passes an empty name. The scan may miss concurrent writes.
+	// For a record, it passes the newest version that any group has. For a list, it passes a nil
+	// record. For a record that no group can read, it passes an empty name. The scan may miss
+	// concurrent writes.
 	Each func(ctx context.Context, f func(name string, rec *format.Record) error) error
 	// Found is called with each finding, one at a time.
 	Found func(check.Finding)
@@ -42,14 +43,15 @@ type Options struct {
 	Progress func(done, all int)
 	// Parallel is the number of concurrent checks; default 4.
 	Parallel int
-	// Memory limits the bytes of memory for facts, the expectations about lists that the check
-	// derives from the records; the default is 24 MiB. Further facts spill to a temporary file. If
-	// InPasses is set or the file cannot be written, they are gathered in additional passes over
-	// the records.
+	// Memory limits the memory for facts, the expectations about lists that the check derives from
+	// the records, in bytes. The default is 24 MiB. Further facts spill to a temporary file. If
+	// InPasses is set or the file cannot be written, the check instead scans the records several
+	// times, and gathers a different range of facts in each pass.
 	Memory   int
 	InPasses bool
-	// ResumeFrom is the last value passed to Checkpoint by an interrupted run, or "". Checkpoint,
-	// if not nil, is called after each pass.
+	// Checkpoint, if not nil, is called with the position of the check whenever a pass has finished
+	// and another follows. To resume an interrupted check, set ResumeFrom to the last such
+	// position. Otherwise, leave it "".
 	ResumeFrom string
 	Checkpoint func(position string) error
 }
@@ -60,8 +62,8 @@ type analysis struct {
 	*Checker
 	Options
 	facts facts
-	// starts maps the name of a list to its prefetched beginning, a store.ListStart. Each value is
-	// used once.
+	// starts maps the name of a list to the list's first bytes (a store.ListStart), which were
+	// prefetched in a batch. readEntries removes each value when it uses it.
 	starts sync.Map
 
 	mu sync.Mutex
@@ -70,16 +72,18 @@ type analysis struct {
 	suspects map[string]bool
 	// unowned holds the stored blobs that a manifest needs, but that are not linked to the
 	// manifest's repository.
-	unowned    map[digest.Digest]bool
-	laterPass  bool            // true after the first pass, which has already run the checks that need no facts
+	unowned map[digest.Digest]bool
+	// laterPass is true after the first pass over the records. Some checks concern only a single
+	// record, and later passes do not repeat them.
+	laterPass  bool
 	damaged    map[string]bool // damaged lists, which are rewritten after the check
 	incomplete bool            // a record could not be read, or a repair failed
 	checked    int             // the number of facts checked
 }
 
-// These are the kinds of lists, in the order in which they are checked. The kind is the first byte
-// of a list key, the string that identifies the list that a fact is about. Back-references come
-// first, because they must be complete before anything else is repaired.
+// These are the kinds of lists, in the order in which they are checked. Each fact identifies its
+// list by a key (see listKeyOf), whose first byte is the kind. Back-references come first, because
+// they must be complete before anything else is repaired.
 const (
 	keyBackrefs  = 'a' // the back-references of a blob or manifest in a repository
 	keyLinks     = 'b' // the repositories that link to a blob
@@ -93,8 +97,8 @@ const (
 // These are the kinds of facts. A fact is a statement about a list that the scan of all records has
 // derived. It is encoded as its kind followed by a name.
 const (
-	// factExists states that the blob or manifest that a list belongs to exists, or that the list
-	// itself exists. The fact's name says which: 'b', 'm', or 'l'.
+	// factExists states that an object exists. The fact's name says which object: the blob ('b') or
+	// manifest ('m') whose back-references the list holds, or the list itself ('l').
 	factExists   = '0'
 	factListed   = '1' // the list must contain the fact's name
 	factReferrer = '2' // the named manifest is a referrer of the list's manifest
@@ -193,8 +197,9 @@ func (a *analysis) isDamaged(list string) bool {
 
 // rewriteDamaged rewrites the damaged lists after the check has restored their entries, so that
 // they no longer count as damaged. If a record was unreadable or a repair failed, it only reports
-// the lists. Such a list may have lost the entry of a manifest that is unreadable now, but that
-// becomes readable again when a disk returns, and a rewrite would hide that loss.
+// the lists. The check cannot restore the lost entry of an unreadable manifest, but the manifest
+// may become readable again when a disk returns. A rewrite would hide that the entry is still
+// missing.
 func (a *analysis) rewriteDamaged(ctx context.Context) {
 	gaps := a.incomplete
 	for _, list := range slices.Sorted(maps.Keys(a.damaged)) {

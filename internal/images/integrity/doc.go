@@ -5,4 +5,11 @@
 // of this repository must contain this name". The facts are sorted by the list that they concern,
 // with an external merge sort if they exceed the memory limit. Each list is then read once and
 // compared with its facts.
+//
+// The facts are checked in passes. Each pass handles one range of the sorted facts that fits into
+// memory. It reads them from the temporary file of the merge sort or, if there is no such file,
+// gathers them by scanning all records again.
+//
+// The check also looks for garbage that has no db.Review, which is the scheduled task that would
+// make garbage collection examine it.
 package integrity

@@ -9,9 +9,10 @@ import (
 	"sync"
 )
 
-// A fact is a statement that a record implies about a list: that the list's object exists, or that
-// the list must contain a name. The records that concern one list are spread over the storage, so
-// the facts are gathered, sorted, and then checked list by list.
+// A fact is a statement that a record implies about a list: either that the list must contain a
+// name, or that the blob or manifest that the list belongs to exists. The records that concern one
+// list are spread over the storage, so the facts are gathered, sorted, and then checked list by
+// list.
 //
 // Facts are ordered bytewise, first by fact.listKey and then by fact.entry.
 type fact struct{ listKey, entry []byte }
@@ -123,8 +124,9 @@ func (f *facts) addOnce(listKey, entry string) {
 const maxSeenFacts = 20_000
 
 // belongs reports whether the fact x is in the sorted range that the current pass over the records
-// gathers. The facts about one list can be split across several passes. Each of these passes also
-// accepts the list's facts of kind factExists.
+// gathers. The facts about one list can be split across several passes. Each of these passes needs
+// to know whether the list's blob or manifest exists, so it also accepts the list's facts of kind
+// factExists.
 func (f *facts) belongs(x fact) bool {
 	again := len(x.entry) > 0 && x.entry[0] == factExists && bytes.Equal(x.listKey, f.from.listKey)
 	return (again || x.compare(f.from) >= 0) && (len(f.to.listKey) == 0 || x.compare(f.to) < 0)
@@ -156,8 +158,8 @@ func (f *facts) cut() bool {
 		if half == len(f.offsets) {
 			return false
 		}
-		// Move the cut back to the first fact about the same list, so that a list whose facts fit
-		// into one pass is not split.
+		// If possible, end this pass before the first fact about the list at the midpoint, so that
+		// the facts about one list are not split across passes.
 		begin := half
 		for begin > 0 && bytes.Equal(f.get(f.offsets[begin]).listKey, f.get(f.offsets[begin-1]).listKey) {
 			begin--
@@ -169,7 +171,8 @@ func (f *facts) cut() bool {
 		f.to = fact{bytes.Clone(to.listKey), bytes.Clone(to.entry)}
 		f.offsets = f.offsets[:half]
 	}
-	slices.Sort(f.offsets) // restore the order of data, to compact it in place
+	// Sort the facts by their position in f.data again, so that f.data can be compacted in place.
+	slices.Sort(f.offsets)
 	end := 0
 	for i, at := range f.offsets {
 		x := f.get(at)

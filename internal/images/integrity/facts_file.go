@@ -16,7 +16,7 @@ import (
 type factFile struct {
 	file *os.File
 	runs []int64 // the end offset of each run
-	open runs    // the runs that are being merged
+	open runs    // the sorted runs that are being merged and still have unread facts
 	last fact    // the last fact read
 	// existing holds the facts of kind factExists about the list that is being read. If the facts
 	// about that list are loaded in several batches, each batch repeats them.
@@ -33,7 +33,7 @@ func (f *factFile) remove() {
 	}
 }
 
-// factRun is a run that is being read.
+// factRun reads one sorted run of facts from the temporary file.
 type factRun struct {
 	r    *bufio.Reader
 	next fact

@@ -39,8 +39,8 @@ func (a *analysis) checkLedger(ctx context.Context, listKey []byte, wantEntries 
 		open = open || e.Type == format.ListFence
 		others.add(e)
 	})
-	// A fence entry marks a ledger as completely filled. A ledger without a fence needs no check,
-	// because the next push fills it from the records.
+	// A fence entry (format.ListFence) marks a quota's ledger as completely filled. A ledger
+	// without a fence needs no check, because the next push fills it from the records.
 	if err != nil || !open {
 		return err
 	}

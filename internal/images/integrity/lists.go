@@ -13,8 +13,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// maxUnmatched limits how many entries of one list are kept in memory if the scan has found no
-// record for them.
+// maxUnmatched limits the memory for the entries of one list for which the scan has found no
+// record. It is a number of entries.
 const maxUnmatched = 50_000
 
 // unmatched collects the entries of a list for which the current pass over the records has found no
@@ -32,8 +32,8 @@ func (a *analysis) unmatched(listKey []byte) *unmatched {
 
 func (u *unmatched) add(e *format.ListEntry) {
 	if e.Type == format.ListFence || !u.facts.belongs(fact{u.listKey, []byte(string(factListed) + e.Name)}) {
-		// A fence is only a marker and has no record. An entry outside the range of this pass is
-		// checked in another pass.
+		// A fence entry is only a timestamp marker, and has no record. An entry outside the range
+		// of facts that this pass has gathered is checked in another pass.
 		return
 	}
 	m, known := u.names[e.Name]
@@ -62,10 +62,10 @@ func (u *unmatched) eachStable(f func(name string, m listEntry) error) error {
 	for _, name := range slices.Sorted(maps.Keys(u.names)) {
 		m := u.names[name]
 		if m.present() && u.stable(db.Announced(&format.ListEntry{Timestamp: m.ts, Size: m.size})) {
-			// In the condition above, db.Announced returns the time at which the entry was added.
+			// The condition above uses db.Announced to get the time at which the entry was added.
 			// Some entries store that time in their field Size, whereas others store a size in
-			// bytes there. The two cannot be confused, because a size is far smaller than a
-			// timestamp.
+			// bytes there. db.Announced takes the larger of Size and Timestamp, which is safe
+			// because a size in bytes is far smaller than a timestamp.
 			if err := f(name, m); err != nil {
 				return err
 			}
@@ -128,10 +128,12 @@ func (a *analysis) checkList(ctx context.Context, listKey []byte, wantEntries []
 }
 
 // reportUnlisted reports a record that is missing from its list. The repair adds an entry with the
-// record's timestamp, so that removing the record also removes the entry. If the list has a newer
-// removal of the name, the repair first advances the record's timestamp past it. That is safe once
-// the removal is older than the grace period, because all writes between the two timestamps have
-// finished.
+// record's timestamp, so that removing the record also removes the entry.
+//
+// If the list has a newer removal of the name, such an entry would lose to that removal, so the
+// repair first advances the record's timestamp past it. It does so only if the removal is older
+// than the grace period. All writes with a timestamp between the two have then finished, so the new
+// timestamp cannot override one that is still in flight.
 func (a *analysis) reportUnlisted(ctx context.Context, k *listKind, name string, m listEntry) error {
 	rec, err := a.records.Read(ctx, k.key(name))
 	if err != nil || !db.Visible(rec) || !a.stable(rec.Timestamp) && !a.isDamaged(k.list) {

@@ -10,8 +10,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// checkScan reports a scan result whose manifest has been removed. A crash can leave such a result,
-// and so can garbage collection by an earlier release that did not support scan results.
+// checkScan reports a vulnerability scan result whose manifest has been removed. A crash can leave
+// such a result, and so can garbage collection by an earlier release that did not support scan
+// results.
 func (a *analysis) checkScan(ctx context.Context, repository string, d digest.Digest, rec *format.Record) error {
 	if a.laterPass || !rec.Exists() || !a.stable(rec.Mtime) {
 		return nil

@@ -11,9 +11,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Garbage collection finds garbage only through scheduled reviews, so an object whose review was
-// lost would never be removed. This file finds such objects. A suspect is an object that may be
-// garbage and should therefore have a review.
+// Garbage collection finds garbage only through reviews (scheduled checks of one object, see
+// db.Review), so an object whose review was lost would never be removed. This file finds such
+// objects. A suspect is an object that may be garbage and should therefore have a review.
 
 // maxSuspects limits the number of suspects (objects that may be garbage) that are kept in memory.
 const maxSuspects = 50_000
@@ -40,9 +40,9 @@ func (a *analysis) checkSuspects(ctx context.Context) error {
 	a.suspects = make(map[string]bool)
 	a.mu.Unlock()
 	garbage := make(map[string]gc.Decision)
-	// A review (a check by garbage collection) is scheduled before its object becomes garbage, but
-	// the review may have been added just after its list was read. So read the lists a second time
-	// before reporting a review as missing.
+	// An operation schedules the review (a check by garbage collection) before its object becomes
+	// garbage. However, it may have done both just after this function read the lists of reviews.
+	// So read these lists a second time before reporting a review as missing.
 	for range 2 {
 		if len(suspects) == 0 {
 			return nil
@@ -50,8 +50,9 @@ func (a *analysis) checkSuspects(ctx context.Context) error {
 		if err := a.eachScheduledReview(ctx, func(c db.Review) {
 			c.Content = format.ContentID{}
 			delete(suspects, c.Encode())
-			// When garbage collection removes a blob from a repository, it also schedules a review
-			// of the blob itself. So the blob needs no review of its own yet.
+			// This review checks whether a repository still needs a blob. If it removes the blob
+			// from the repository, it also schedules a review of the blob itself, so the blob needs
+			// no review of its own yet.
 			if c.Kind == db.ReviewLink {
 				blob := db.Review{Kind: db.ReviewBlob, Digest: c.Digest}
 				delete(suspects, blob.Encode())

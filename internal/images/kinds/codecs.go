@@ -115,8 +115,9 @@ func eachFollowed(ctx context.Context, from Source, f func(*statefile.Followed) 
 	return nil
 }
 
-// findingCodec saves and loads vulnerability findings. It detects a new scan from the repository's
-// list of scan attempts, and reads the large report itself only when the report's part is uploaded.
+// findingCodec saves and loads the results of vulnerability scans. A result can be large, so the
+// codec detects a change from the result's entry in the repository's list of scans (db.ScansList).
+// It reads the result itself only when the backup has to upload it.
 var findingCodec = Codec{
 	Save: func(ctx context.Context, _ *Kind, from Source, add func(Fact) error) error {
 		attempts := &Kind{Keys: []string{db.ScansList("")}}
@@ -142,7 +143,7 @@ var findingCodec = Codec{
 }
 
 // maxFindingsText limits the text of a scan's findings, in bytes. Even if JSON escapes every
-// character, the line then stays below the 32 MiB that readers accept.
+// character, the scan's line in the backup then stays below the 32 MiB that a restore accepts.
 const maxFindingsText = 4 << 20
 
 // limitFindings drops the least severe findings of an extremely large report.

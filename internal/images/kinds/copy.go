@@ -15,7 +15,8 @@ import (
 // full name is one of the prefixes in Kind.Keys followed by one of these suffixes.
 type suffixes func(ctx context.Context, from Source) ([]string, error)
 
-// once returns a single empty suffix, for a kind whose prefixes are already complete names.
+// once is the suffixes function for a kind whose Keys are already complete names. It returns a
+// single empty suffix.
 func once(context.Context, Source) ([]string, error) { return []string{""}, nil }
 
 // perRepository returns the names of all repositories. It serves the kinds that have one record or

@@ -2,9 +2,10 @@
 // the backup in a bucket saves it. The backed-up items other than images, such as tokens and pull
 // times, are called facts. This package also saves and loads the facts.
 //
-// Each kind of fact is stored in its own parts (objects) of a snapshot, and the snapshot lists the
-// kinds that it covers. A restore can therefore distinguish a kind that has no facts from a kind
-// that the snapshot's writer did not know.
+// A snapshot in the bucket consists of objects called parts, which hold lines of JSON
+// (statefile.Line). Each kind of fact is stored in its own parts, and the snapshot lists the kinds
+// that it covers. A restore can therefore distinguish a kind that has no facts from a kind that the
+// snapshot's writer did not know.
 package kinds
 
 import (
@@ -40,7 +41,7 @@ type Kind struct {
 	Keys      []string
 	Treatment Treatment
 
-	// The remaining fields apply only to AsFacts.
+	// The remaining fields apply only if Treatment is AsFacts.
 
 	// Name identifies the kind in snapshots and messages, and must never change.
 	Name string
@@ -52,9 +53,10 @@ type Kind struct {
 	// older snapshot. Restoring older images must not undo a security decision, such as the
 	// revocation of a token.
 	FromNewest bool
-	// InMixedParts reports whether a line of an old-format snapshot belongs to this kind. Snapshots
-	// that older versions wrote have no list of kinds, and store facts in the same parts as images.
-	// InMixedParts is nil if those versions did not save the kind.
+	// InMixedParts is for restoring snapshots that older versions wrote. These snapshots mix images
+	// and all kinds of facts in the same parts (objects), so a restore must classify each line.
+	// InMixedParts reports whether such a line belongs to this kind. It is nil if those versions
+	// did not save the kind.
 	InMixedParts func(*statefile.Line) bool
 }
 
@@ -63,7 +65,7 @@ type Codec struct {
 	// Save calls add for each fact, in an order that depends only on the facts.
 	Save func(ctx context.Context, k *Kind, from Source, add func(Fact) error) error
 	// Load stores a line that Save has produced. It must be idempotent, and safe for concurrent
-	// use. The line may have been tampered with.
+	// use. It must validate the line, because the backup may have been tampered with.
 	Load func(ctx context.Context, k *Kind, to Target, l *statefile.Line) error
 }
 
@@ -95,7 +97,7 @@ type Fact struct {
 	Read func(ctx context.Context) (statefile.Line, error)
 }
 
-// ErrInvalid means that a line of a backup is not valid for the kind of data that its part holds.
+// ErrInvalid means that a line of a backup is not valid for the kind of fact that is being loaded.
 var ErrInvalid = errors.New("the line is invalid")
 
 // Of returns the kind of a record or list, or nil if the table lacks it.

@@ -38,9 +38,9 @@ var table = []*Kind{
 	{Keys: []string{db.RetentionPauseKey}, Treatment: AsFacts, Name: "retention-pause", Codec: copyRecords(once)},
 	{Keys: []string{db.RunningList}, Treatment: AsFacts, Name: "running", Codec: copyLists(once)},
 	Pulls,
-	// The date of the first vulnerability scan must be restored. A pull rule that limits severity
-	// accepts an unscanned image only if the image predates the first scan. Without the date, the
-	// rule would accept every unscanned image.
+	// The date of the first vulnerability scan must be restored. A pull rule that limits the
+	// severity of vulnerabilities accepts an unscanned image only if the image predates the first
+	// scan. Without the date, the rule would accept every unscanned image.
 	{Keys: []string{db.ScanningKey}, Treatment: AsFacts, Name: "first-scan", Codec: copyRecords(once)},
 	{Keys: []string{db.FixesList}, Treatment: AsFacts, Name: "fix-dates", Codec: copyLists(once), Hourly: true},
 	{Keys: []string{"scan:", "scans:"}, Treatment: AsFacts, Name: "findings", Codec: findingCodec, Hourly: true},

@@ -35,7 +35,7 @@ type Options struct {
 type Lease struct {
 	opt   Options
 	seen  Term      // the last term that was seen with another process as its holder
-	since time.Time // when this process first read the term in the field seen
+	since time.Time // when this process first read that term, by its own clock
 }
 
 // New returns a Lease.
@@ -57,7 +57,8 @@ func (l *Lease) Holder() string { return l.opt.Holder }
 // A term normally expires Options.Duration after its renewal time. That time comes from the
 // holder's clock, which may be ahead. A term therefore also expires once this process has watched
 // it for Duration without seeing a renewal, and it expires immediately if its renewal time is far
-// in the future. If this process's own clock is ahead, it takes the lease early, and then keeps it.
+// in the future. If this process's own clock is ahead, it takes over the lease too early, but then
+// keeps it, so the lease does not alternate between processes.
 func (l *Lease) Available(stored Term) bool {
 	if stored.Holder == "" || stored.Holder == l.opt.Holder || l.opt.Exclusive {
 		return true

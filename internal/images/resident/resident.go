@@ -18,13 +18,13 @@ import (
 )
 
 // residentList is the name of the list of the blobs that are on the disk and could be evicted. Each
-// entry has the blob's size, and the timestamp of its last push or pull. The list is only a hint,
-// which the evictor periodically corrects from the records of all blobs.
+// entry has the blob's size, and the timestamp of its last push or pull. The list is only a hint:
+// package evict periodically corrects it by reading the records of all blobs.
 const residentList = "resident:"
 
 const (
-	// usagePrecision is the interval within which a process records repeated pulls of a blob only
-	// once.
+	// usagePrecision limits how often pulls are recorded. A process records the pulls of a blob
+	// only once within this interval.
 	usagePrecision = time.Minute
 	maxRecentUses  = 50_000
 )
@@ -33,9 +33,9 @@ const (
 type Recorder struct {
 	store     *images.Store
 	timestamp func() format.Timestamp
-	// Only blobs larger than maxResident bytes are recorded. The function background starts a write
-	// to the store, normally in another goroutine. RecordUseNow replaces both fields for
-	// simulations.
+	// Only blobs larger than maxResident bytes are recorded, because smaller blobs are never
+	// evicted. The function background starts a write to the store, normally in another goroutine.
+	// For simulation tests, RecordUseNow replaces both fields.
 	maxResident int64
 	background  func(f func(context.Context))
 

@@ -13,8 +13,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Line is a line of a state file, or of a part of the catalog in a bucket. Only the first line of a
-// state file sets more than one field.
+// Line is one line of JSON in the state file of an export, or in a snapshot in a bucket. Each line
+// describes one thing, so it sets only one field. The exception is the first line of a state file,
+// which sets Version and Moment.
 type Line struct {
 	Version int        `json:"version,omitempty"`
 	Moment  *time.Time `json:"moment,omitempty"` // first line only: the point in time that the export represents
@@ -23,9 +24,11 @@ type Line struct {
 	Mirrored *Mirrored `json:"mirrored,omitempty"`
 	// Blocked describes an image that the mirror refuses to serve.
 	Blocked *Block `json:"blocked,omitempty"`
-	// Omitted describes a blob that an incremental export leaves out.
+	// Omitted names a blob that an image in the export needs, but that the export does not contain.
+	// An incremental export leaves out such a blob because an earlier export already has it.
 	Omitted *Omitted `json:"omitted,omitempty"`
-	// Token is a token in the stored form of package tokens, with the hash of its secret.
+	// Token is an access token, in the JSON form in which package tokens stores it. It contains
+	// only the hash of the token's secret.
 	Token json.RawMessage `json:"token,omitempty"`
 	End   *Counts         `json:"end,omitempty"` // last line only; proves that the file is complete
 
@@ -44,16 +47,18 @@ func (l Line) Encode() ([]byte, error) {
 	return append(b, '\n'), err
 }
 
-// Mirrored records the upstream registry of a mirrored manifest. After a restore, only
-// manifests with such a record are treated as mirrored, and only these manifests may lack layers
-// that were never pulled.
+// Mirrored records the upstream registry from which the pull-through cache has fetched a manifest.
+// After an import of the export, only the manifests with such a line are treated as mirrored. Only
+// these manifests may lack layers, because the cache stores just the layers that clients have
+// pulled.
 type Mirrored struct {
 	Repository string        `json:"repository"`
 	Digest     digest.Digest `json:"digest"`
 	Origin     string        `json:"origin"`
 }
 
-// Block is the form in which the state file stores an images.Block.
+// Block is the form in which the state file stores an images.Block, an entry of the denylist of
+// upstream images.
 type Block struct {
 	Image  string          `json:"image"`
 	Digest digest.Digest   `json:"digest,omitempty"`

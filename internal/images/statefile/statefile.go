@@ -1,5 +1,6 @@
-// Package statefile declares the lines in which exports and buckets describe a registry. It also
-// reads and writes the file _registry.jsonl of an export.
+// Package statefile declares the JSON lines in which exports and the snapshots in a bucket describe
+// a registry. It also reads and writes the state file of an export, _registry.jsonl, which holds
+// the data that OCI layouts cannot represent, such as tag histories and tokens.
 package statefile
 
 import (
@@ -62,10 +63,10 @@ func (w *Writer) Write(l Line) error {
 func (w *Writer) Close() error { return errors.Join(w.buf.Flush(), w.file.Close()) }
 
 // maxLine limits the length of a line in the state file, in bytes. The longest possible line
-// describes a tag with 50 states.
+// describes a tag with a full history of 50 entries.
 const maxLine = 1 << 20
 
-// ErrMissing means that a source has no state file.
+// ErrMissing means that the source of an import has no state file.
 var ErrMissing = errors.New("no state")
 
 // fileSource is an import source that can contain other files besides its OCI layouts.

@@ -21,23 +21,26 @@ import (
 type DeletedImage struct {
 	Repository string
 	Digest     digest.Digest // "" for a whole repository
-	Tags       []string      // tags deleted with the manifest, or shortly before it by the same user
-	Manifests  int           // 0 if only a tag was deleted
-	Deleted    time.Time
-	By         string    // the user who deleted it; "" if unknown
-	Until      time.Time // the earliest time at which it stops being restorable
+	// Tags lists the tags that were deleted with the manifest, or that the same user deleted
+	// shortly before the manifest.
+	Tags      []string
+	Manifests int // 0 if only a tag was deleted
+	Deleted   time.Time
+	By        string    // the user who deleted it; "" if unknown
+	Until     time.Time // the earliest time at which it stops being restorable
 }
 
-// maxTagLead is the longest time by which the deletion of a tag may precede the deletion of its
-// image. Within this time, Deleted reports both deletions as one DeletedImage.
+// maxTagLead lets Deleted combine two deletions. If a user deletes a tag, and deletes the tag's
+// image less than maxTagLead later, Deleted reports both as one DeletedImage.
 const maxTagLead = time.Minute
 
 // maxConcurrentManifests limits how many manifests Deleted examines at the same time.
 const maxConcurrentManifests = 4
 
-// Deleted returns the deletions within the grace period, newest first, up to limit. It omits
-// blocked images, and the children and attachments that are restored together with a deleted image.
-// It reads the record of every manifest that was pushed or deleted recently.
+// Deleted returns the deletions within the grace period, newest first, up to limit. It omits the
+// images on the mirror's denylist (images.Block), and the children and attachments that are
+// restored together with a deleted image. It reads the record of every manifest that was pushed or
+// deleted recently.
 func (c *Reporter) Deleted(ctx context.Context, limit int) ([]DeletedImage, error) {
 	blocks, err := c.images.Blocks(ctx)
 	if err != nil {
@@ -71,14 +74,15 @@ type deletedFinder struct {
 
 	mu      sync.Mutex
 	deleted []DeletedImage
-	// restoredWith maps the key of a manifest to the keys of other manifests. Undeleting any of
-	// these other manifests also restores the first manifest.
+	// restoredWith maps the key of a child manifest or a referrer to the keys of its parents: the
+	// indexes that list it, and its subject. Undeleting a parent also restores the child or
+	// referrer.
 	restoredWith map[string][]string
-	removals     map[string]bool // repositories whose removal is listed
+	removals     map[string]bool // repositories whose removal is already in the field deleted
 }
 
-// result returns the deletions found, except manifests that are restored together with another
-// manifest.
+// result returns the deletions that were found. It omits an untagged child or referrer whose index
+// or subject was also deleted, because undeleting that index or subject restores it too.
 func (f *deletedFinder) result() []DeletedImage {
 	deleted := make(map[string]bool)
 	for _, d := range f.deleted {
@@ -201,7 +205,9 @@ func (f *deletedFinder) deletedWithRepository(ctx context.Context, repository st
 	return true, nil
 }
 
-// relatedManifests are the keys of manifests that are restored together.
+// relatedManifests holds the record keys of a manifest's children and of its subject. An undelete
+// of the manifest also restores the children, and an undelete of the subject also restores the
+// manifest.
 type relatedManifests struct {
 	children []string
 	subject  string

@@ -19,10 +19,12 @@ type QuotaUsage struct {
 	Scope    string `json:"scope"` // a repository, or a prefix with a trailing slash
 	Bytes    int64  `json:"bytes"`
 	MaxBytes int64  `json:"max_bytes,omitempty"` // 0 means no limit
-	Tags     int64  `json:"tags"`                // the number of tags, including attached tags
-	MaxTags  int64  `json:"max_tags,omitempty"`  // 0 means no limit
-	// Repositories lists the repositories of the scope by name, including those that have only
-	// deleted images.
+	// Tags is the number of tags, including those for signatures and other attachments, such as
+	// sha256-HEX.sig.
+	Tags    int64 `json:"tags"`
+	MaxTags int64 `json:"max_tags,omitempty"` // 0 means no limit
+	// Repositories lists the repositories that count towards the quota, sorted by name. It includes
+	// those that have only deleted images.
 	Repositories []string `json:"-"`
 }
 

@@ -16,8 +16,8 @@ type Reporter struct {
 	// collector lists the objects that await a check for garbage. This is the only way to find
 	// unreferenced data.
 	collector *gc.Collector
-	// sampleSize is the approximate number of unreferenced blobs that an estimate reads; 0 means
-	// all.
+	// sampleSize is the approximate number of unreferenced blobs that are read to estimate their
+	// total size. If it is 0, all of them are read.
 	sampleSize int
 }
 
@@ -27,10 +27,10 @@ func New(s *images.Store) *Reporter {
 	return &Reporter{db: d, images: s, records: d.Records(), opt: d.Options(), collector: gc.New(s, gc.Options{})}
 }
 
-// Estimating returns a Reporter that estimates the size of unreferenced blobs from a sample if
-// there are at least 40,000 of them, because each such blob costs five reads. The sizes of
-// repositories stay exact. They are cheap to compute, because a manifest lists the sizes of all its
-// blobs.
+// Estimating returns a Reporter that may estimate the total size of unreferenced blobs, because
+// measuring each such blob costs five reads. It reads only a sample if there are at least 40,000 of
+// them. The sizes of repositories stay exact. They are cheap to compute, because a manifest lists
+// the sizes of all its blobs.
 func (c *Reporter) Estimating() *Reporter {
 	estimating := *c
 	estimating.sampleSize = 20_000
@@ -38,8 +38,8 @@ func (c *Reporter) Estimating() *Reporter {
 }
 
 // throttled calls f with a Reporter that limits its effect on the requests of clients. That
-// Reporter reads for at most half of the time, and does not evict the cached lists that requests
-// need.
+// Reporter pauses between storage requests, so that it is busy for at most half of the time. It
+// also has its own cache, so it does not evict the cached lists that requests need.
 func (c *Reporter) throttled(f func(*Reporter) error) error {
 	return c.images.WithScratch(func(scratch *images.Store) error {
 		view := New(scratch)

@@ -7,30 +7,31 @@ import "context"
 type Shares struct {
 	List  []Space // sorted by name
 	Total Space
-	// Complete reports whether the method By can be used. It is false if the blobs are shared by
-	// more than maxSets distinct sets of repositories.
+	// Complete reports whether all sharing was recorded, which the method By requires. For each
+	// blob, Shares records the set of repositories that have the blob. Complete is false if there
+	// were more than maxSets distinct sets.
 	Complete bool
 
 	sets []set
 }
 
-// set is a node in a trie of repository sets. The field before is the index of the parent node. A
-// node represents the parent's set plus one more repository, which comes later in the list than all
-// of the parent's repositories.
+// set is a node in a trie whose nodes stand for sets of repositories. A node stands for its
+// parent's set plus one more repository, which comes later in Shares.List than all of the parent's
+// repositories. The field before is the index of the parent node.
 type set struct {
 	before int32
 	// repository is the index in Shares.List of the repository that this node adds. It is -1 for a
 	// repository that the caller did not ask for.
 	repository int32
-	// bytes is initially the total size of the blobs that belong to exactly this set of
-	// repositories and to no other repository. newShares then adds the bytes of the set's
-	// descendants in the trie. The field then also includes the blobs that this set shares with
-	// repositories later in the list.
+	// bytes is initially the total size of the blobs that exactly this set of repositories has.
+	// newShares then adds the bytes of the node's descendants in the trie. After that, the field
+	// also includes the blobs that this set shares with repositories later in Shares.List.
 	bytes int64
 }
 
-// The first two sets are reserved. The constant emptySet has no members. The constant tooMany
-// stands for every set that was not stored because the limit on sets was reached.
+// These are the indexes of the first two nodes in the trie of repository sets. emptySet is the
+// root, and has no repositories. tooMany stands for every set that was not stored because the limit
+// on sets was reached.
 const (
 	emptySet = iota
 	tooMany
@@ -46,7 +47,7 @@ type setTree struct {
 	// limit is the maximum number of sets. A set of a single repository is added even beyond the
 	// limit.
 	limit int
-	next  map[int32]int32 // maps a set to its union with the current repository
+	next  map[int32]int32 // maps a set's index to the index of that set plus the repository being read
 }
 
 func newSetTree(limit int) *setTree {
@@ -71,7 +72,7 @@ func (t *setTree) with(parent, repository int32) int32 {
 }
 
 // Shares measures all repositories and the blobs that they share. If there are many unreferenced
-// blobs, their part of the total is estimated from a sample.
+// blobs, their size is estimated from a sample.
 func (c *Reporter) Shares(ctx context.Context) (shares *Shares, err error) {
 	err = c.Estimating().throttled(func(c *Reporter) error {
 		m, err := c.measure(ctx, "", true, maxSets)

@@ -79,7 +79,9 @@ func (c *Reporter) measure(ctx context.Context, within string, unique bool, setL
 	}
 }
 
-// spaceMeter holds the state of a running space measurement.
+// spaceMeter holds the state of a running space measurement. To limit memory, the measurement may
+// split the blobs by hash into several partitions, and read the repositories once for each
+// partition. The field parts is the number of partitions.
 type spaceMeter struct {
 	*Reporter
 	within   string
@@ -93,15 +95,19 @@ type spaceMeter struct {
 	blobs  map[db.ShortHash]holder
 	reads  int32 // number of repositories read so far
 	listed int32 // number of requested repositories read so far in this partition
-	weight int   // the number of unreferenced blobs that each blob of the sample stands for
+	// weight is the number of unreferenced blobs that each blob of the sample stands for. It is 1
+	// if all of them are read.
+	weight int
 }
 
 // holder describes which repositories have a blob.
 type holder struct {
-	set      int32 // index in spaceMeter.tree
-	last     int32 // the value of spaceMeter.reads for the last repository that had the blob
-	counted  bool  // the blob is included in the total
-	orphaned bool  // the blob belongs to a deleted image of a requested repository
+	set int32 // the set of repositories, as an index into spaceMeter.tree.sets
+	// last identifies the last repository that was found to have the blob, so that the blob counts
+	// only once per repository. It is the value that spaceMeter.reads had for that repository.
+	last     int32
+	counted  bool // the blob is included in the total
+	orphaned bool // the blob belongs to a deleted image of a requested repository
 	size     int64
 }
 
@@ -203,7 +209,8 @@ func (m *spaceMeter) addRepositories(ctx context.Context, repositories []string,
 	return nil
 }
 
-// exists reports whether the record of a link or blob is visible or can be revived.
+// exists reports whether a record exists for clients, or is only marked for deletion, so that a
+// push can revive it.
 func exists(rec *format.Record) bool { return db.Visible(rec) || db.Revivable(rec) }
 
 // addUnused adds the blobs that no manifest refers to, within one partition, to the total. The only
@@ -249,9 +256,10 @@ func (m *spaceMeter) uncounted(review db.Review, part int) (db.ShortHash, bool) 
 	return id, in == part && m.requested(review.Repository) && !m.blobs[id].counted
 }
 
-// chooseSample sets m.weight, so that one in m.weight unreferenced blobs is read and the sample has
-// about m.sampleSize blobs. To estimate the number of unreferenced blobs, it counts the blobs of
-// the first partition that await garbage collection and were not found in any manifest.
+// chooseSample chooses the sampling rate for unreferenced blobs, so that about m.sampleSize of them
+// are read. One in every m.weight blobs is then in the sample. To estimate how many unreferenced
+// blobs there are, it counts the blobs of the first partition that await garbage collection and
+// were not found in any manifest, and multiplies by the number of partitions.
 func (m *spaceMeter) chooseSample(ctx context.Context) error {
 	m.weight = 1
 	if m.sampleSize == 0 {
