@@ -20,9 +20,10 @@ type Op struct {
 	Err    error
 }
 
-// Batch sends several operations to the session's backend, see WithBackend, and waits for all
-// replies. It is meant for small records: the requests are written to the socket together. Each is
-// executed on its own, in any order, and has its own result in ops.
+// Batch sends several operations to the backend that WithBackend has selected, and waits for all
+// replies. It is meant for small records, because it writes all requests to the socket together.
+// The server executes the operations independently, in any order. Batch stores the result of each
+// operation in its Op.
 func (s *Session) Batch(ctx context.Context, ops []Op) {
 	if len(ops) == 0 {
 		return

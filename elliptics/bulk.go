@@ -41,7 +41,7 @@ func (s *Session) bulkGroup(ctx context.Context, group uint32, keys []Key, found
 	parts := make(map[owner][]Key)
 	for _, k := range keys {
 		r, err := s.owner(group, k)
-		if err != nil { // no backend of this group owns any key
+		if err != nil { // the group has no connected backend, so the other keys would fail too
 			return &Error{Op: "bulk read", Group: group, Key: k, Err: err}
 		}
 		parts[r.owner] = append(parts[r.owner], k)
@@ -56,8 +56,9 @@ func (s *Session) bulkGroup(ctx context.Context, group uint32, keys []Key, found
 	return errors.Join(errs...)
 }
 
-// bulkPart reads records from one backend. For a key that the backend cannot read, the reply header
-// carries the ID of the request, so replies are matched by the ID in their payload instead.
+// bulkPart reads records from one backend. It matches each reply to its key by the ID in the
+// payload. The ID in the header is not usable, because for a key that the backend cannot read, that
+// ID is copied from the request.
 func (s *Session) bulkPart(ctx context.Context, group uint32, keys []Key, found map[Key]*Record) error {
 	attr := wire.IOAttr{Flags: s.ioFlags, Size: uint64(len(keys)) * wire.IOAttrSize}
 	list := make([]byte, 0, attr.Size)

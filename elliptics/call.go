@@ -23,7 +23,8 @@ type call struct {
 	bytes      int64 // total size of the reply packets
 	err        error
 
-	// Preallocated storage that suffices for nearly every request.
+	// buf and one are the initial storage for head and packets. They are large enough for nearly
+	// every request, which saves two allocations.
 	buf [wire.HeaderSize + wire.IOAttrSize]byte
 	one [1]packet
 }
@@ -66,8 +67,8 @@ func (p *call) result() (*call, error) {
 // last returns the final packet of the reply.
 func (p *call) last() *packet { return &p.packets[len(p.packets)-1] }
 
-// status returns the error that the final packet of the reply reports, or nil. It also frees the
-// call.
+// status returns the error that the final packet of the reply reports, or nil. If there is an
+// error, status also frees the call.
 func (p *call) status() error {
 	if s := p.last().header.Status; s != wire.OK {
 		release(p.packets)
@@ -96,7 +97,8 @@ func (p *call) free() {
 	p.pool.Put(p)
 }
 
-// packet is one packet of a reply. Its body excludes the io attribute, if any.
+// packet is one packet of a reply. If the payload starts with a wire.IOAttr, the field body holds
+// only the bytes after that structure.
 type packet struct {
 	header wire.Header
 	remote *remote

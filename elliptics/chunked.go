@@ -13,13 +13,14 @@ import (
 const DefaultChunk = 4 << 20
 
 // WriteChunked writes one record of size bytes from r in requests of chunk bytes; 0 means
-// DefaultChunk. This way, neither side holds all data in memory. A record of one chunk takes an
-// ordinary write; a larger one takes a prepare, plain writes and a commit. It reads exactly size
-// bytes; if r ends earlier, the error is io.ErrUnexpectedEOF.
+// DefaultChunk. This way, neither side holds all data in memory. A record that fits into one chunk
+// is sent as an ordinary write. A larger record is sent in the steps of Prepare, PlainWrite, and
+// Commit. WriteChunked reads exactly size bytes; if r ends earlier, the error is
+// io.ErrUnexpectedEOF.
 //
 // Groups that fail get no further chunks, and the write fails once too few are left for the
-// session's checker. From the first chunk to the commit the record is invisible, even if it existed
-// before, and it stays so after a failure: write it again or Remove it.
+// session's checker. The record is invisible from the first chunk until the commit, even if it
+// existed before. If the write fails, the record stays invisible, so write it again or Remove it.
 func (s *Session) WriteChunked(ctx context.Context, key Key, r io.Reader, size uint64, chunk int) ([]GroupResult, error) {
 	if chunk <= 0 {
 		chunk = DefaultChunk
@@ -37,7 +38,7 @@ func (s *Session) WriteChunked(ctx context.Context, key Key, r io.Reader, size u
 	}
 	w.Data = [][]byte{buf}
 	if uint64(len(buf)) == size {
-		if size == 0 { // the only way to create an empty record
+		if size == 0 { // an empty record can only be created by a prepare with a commit
 			w.Flags = wire.IOPrepare | wire.IOCommit | wire.IOPlainWrite
 		}
 		return s.Write(ctx, key, w)

@@ -19,9 +19,9 @@ import (
 // Config describes a cluster and how to talk to it. Only Remotes is required.
 type Config struct {
 	// Remotes are some of the cluster's nodes, as host:port:family (family 2 is IPv4, 10 is IPv6),
-	// or unix:PATH for an embedded node's socket on this machine. The client discovers other nodes
-	// through these: servers of a cluster know each other, embedded nodes know their configured
-	// peers.
+	// or unix:PATH for an embedded node's socket on this machine. The client discovers further
+	// nodes by asking the listed ones. A dnet_ioserv reports all servers of its cluster, and an
+	// embedded node reports the peers in its configuration.
 	Remotes []string
 	// WaitTimeout bounds the wait for each packet of a reply. Default 5 s.
 	WaitTimeout time.Duration
@@ -185,7 +185,8 @@ func (c *Client) Wait(ctx context.Context, groups ...uint32) error {
 // which nodes are unreachable. Settle fails as Wait does.
 func (c *Client) Settle(ctx context.Context) error { return c.Wait(ctx, noGroup) }
 
-// noGroup is a group number that no node can have.
+// noGroup is a group number that no node can have. Waiting for this group therefore lasts until
+// every known node has been tried.
 const noGroup = 0
 
 // reached reports the progress of Wait. The result up is true if at least one node is connected,
@@ -223,7 +224,7 @@ type RemoteStatus struct {
 	Configured  bool         // in Config.Remotes, not discovered
 	Connections int          // number of established connections
 	Version     wire.Version // the protocol version; zero if never connected
-	IndexShards int          // the shards of secondary indexes; 0 if the node has no indexes
+	IndexShards int          // the number of shards of each secondary index; 0 if the node has no indexes
 	Backends    []wire.BackendIDs
 	Err         error // why the last attempt to connect failed; nil when up
 	Stats       RequestStats

@@ -37,7 +37,7 @@ type conn struct {
 	writing []*call    // the batch that is being sent
 	wrote   *sync.Cond // signaled when a batch has been sent
 	err     error      // why the connection closed; nil while it is open
-	waiting int64      // cost of the requests whose callers wait for a reply
+	waiting int64      // total bytes of the requests whose callers are waiting; see outgoing.cost
 	silent  bool       // a caller stopped waiting for its reply, and no reply has arrived since
 
 	out batchWriter
@@ -200,7 +200,7 @@ func (c *conn) await(ctx context.Context, p *call, timeout time.Duration) (*call
 		select {
 		case <-p.done:
 			c.mu.Lock()
-			c.awaitWriter(p) // a server may answer before it has read everything
+			c.awaitWriter(p) // a server may answer before it has read the entire request
 			c.mu.Unlock()
 			return p.result()
 		case <-ctx.Done():
@@ -239,7 +239,9 @@ func (c *conn) abandon(p *call, err error) (*call, error) {
 	return nil, err
 }
 
-// awaitWriter returns when the writer no longer reads p. Called with c.mu held.
+// awaitWriter returns when the request p is no longer being written to the socket, so that the
+// caller may reuse its payload. If that takes more than a second, it closes the connection. Called
+// with c.mu held.
 func (c *conn) awaitWriter(p *call) {
 	if !c.isWriting(p) {
 		return
@@ -325,8 +327,8 @@ func (c *conn) read() error {
 			p.finish(fmt.Errorf("%w: the packets of the reply together exceed the limit of %d bytes", ErrTooLarge, limit))
 			continue
 		}
-		// Appending needs no lock, because no other goroutine uses p.packets until the channel
-		// p.done is closed.
+		// Appending needs no lock, because no other goroutine uses p.packets until p.finish has
+		// signaled the channel p.done.
 		p.packets = append(p.packets, pk)
 		if h.Flags&wire.FlagMore == 0 {
 			p.finish(nil)

@@ -15,10 +15,20 @@
 // succeeds. The session's [Checker] says how many groups must succeed: [One], [Quorum] (more than
 // half; the default) or [All].
 //
+// A server, also called a node, has one or more backends. A backend is a store that belongs to one
+// group. The backends of a group divide its keys by consistent hashing: each backend announces its
+// ids, which are its positions on the group's ring. The client discovers servers by asking a
+// connected server for its route list, which holds the addresses of all servers.
+//
 // A record has a key ([Session.Key] hashes a name), data, a timestamp that the writer's clock gives
 // it, and 64 bits of user flags. The name itself is not stored, so there are no directories and no
 // listing by name: [Session.Iterate] visits all records, and secondary indexes find tagged ones
 // ([Session.UpdateIndexes], [Session.FindAllIndexes]; not on servers of 3.0).
+//
+// In secondary indexes, a tag is a label that is attached to a key, and has nothing to do with
+// image tags. The tagged key is called an object. The servers store indexes in records called
+// tables. Each object has a table that lists its tags. Each tag lists its objects in a fixed number
+// of tables, called shards.
 //
 // The package never writes unless asked to (a read repairs nothing without
 // [Session.WithWriteBack]), never retries a request automatically, and never joins a cluster as a
@@ -42,8 +52,8 @@
 //   - [ErrConflict]: a condition of the write does not hold, because another client wrote first.
 //   - [ErrNoSpace], [ErrReadOnly]: a backend accepts no writes. Reads still work.
 //   - [ErrChecksum]: the record is damaged in this group. Others may have it.
-//   - [ErrTooBig]: a read at or past the end of the record, or a plain write beyond the reserved
-//     size.
+//   - [ErrTooBig]: a read at or past the end of the record, or a [Session.PlainWrite] beyond the
+//     size that [Session.Prepare] has reserved.
 //   - [ErrTooLarge]: the reply is larger than Config.MaxReply.
 //   - [ErrNotSupported]: the server does not know the command, or has no backend for the
 //     group; [ErrNoIndexes]: it has no secondary indexes.
@@ -80,12 +90,13 @@
 //
 //   - A read that a later group answers writes nothing back to the earlier ones, unless
 //     [Session.WithWriteBack] is set, and never over a newer record.
-//   - When several groups fail, the error has the reason of each, not the first status or -6.
-//   - An update of tags in several groups succeeds in a group when all of its tables are written;
-//     the library counts all requests together.
-//   - A search with shards that no group answered returns an error with what was found, not
-//     success.
+//   - When several groups fail, the error has the reason for each group. The C++ library reports
+//     only the first status, or -6 (ENXIO).
+//   - An update of tags succeeds in a group when all of its tables are written in that group. The
+//     C++ library instead counts the successful requests of all groups together.
+//   - If no group answers for some shards of a tag, a search returns an error along with the
+//     objects that it has found. The C++ library reports success.
 //   - Iterators have a connection of their own, so a slow reader delays only itself.
-//   - A server that accepts requests and never replies is found by pings.
+//   - The client uses pings to detect a server that accepts requests but never replies.
 //   - EXEC, NOTIFY, READ_RANGE and the commands of 2.27 are missing.
 package elliptics

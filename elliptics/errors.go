@@ -11,18 +11,18 @@ import (
 // These errors are status codes that servers send. The client uses some of the same codes for its
 // own errors. Methods return wrapped errors, so compare them with errors.Is.
 const (
-	ErrPermission      = wire.ErrPermission      // plain write to a committed record
+	ErrPermission      = wire.ErrPermission      // Session.PlainWrite to a committed record
 	ErrNotFound        = wire.ErrNotFound        // the group has no such record
 	ErrIO              = wire.ErrIO              // disk error of the server
 	ErrNoRoute         = wire.ErrNoRoute         // no connected node of the group, or too few groups succeeded
-	ErrTooBig          = wire.ErrTooBig          // read at or past the end
+	ErrTooBig          = wire.ErrTooBig          // read at or past the end of the record
 	ErrAgain           = wire.ErrAgain           // backend is busy
 	ErrInvalid         = wire.ErrInvalid         // bad sizes or flags
 	ErrNoSpace         = wire.ErrNoSpace         // backend is full
 	ErrReadOnly        = wire.ErrReadOnly        // backend is read-only
-	ErrRange           = wire.ErrRange           // commit beyond the reservation
+	ErrRange           = wire.ErrRange           // Session.Commit beyond the size that Prepare reserved
 	ErrProtocol        = wire.ErrProtocol        // the peer does not speak the protocol
-	ErrConflict        = wire.ErrConflict        // compare-and-swap or timestamp refused
+	ErrConflict        = wire.ErrConflict        // the checksum or timestamp condition of a write failed
 	ErrChecksum        = wire.ErrChecksum        // the record is damaged on the server
 	ErrNotSupported    = wire.ErrNotSupported    // unknown command, or no backend for the group
 	ErrConnectionReset = wire.ErrConnectionReset // connection lost before the reply

@@ -38,9 +38,9 @@ func (s *Session) RemoveIndexes(ctx context.Context, key Key, tags []Key) ([]Gro
 	return s.changeIndexes(ctx, "remove indexes", key, indexes, wire.IndexRemove, wire.EntryRemove)
 }
 
-// SetIndexes replaces all tags of an object; the servers compute the difference. They do not lock
-// the tables of the tags: when several objects with a common tag are set concurrently, updates get
-// lost. UpdateIndexes and RemoveIndexes do not have this problem.
+// SetIndexes replaces all tags of an object; the servers compute the difference. The servers do not
+// lock the tables of the tags, so updates get lost if concurrent calls change different objects
+// that have a tag in common. UpdateIndexes and RemoveIndexes do not have this problem.
 func (s *Session) SetIndexes(ctx context.Context, key Key, indexes []Index) ([]GroupResult, error) {
 	return s.changeIndexes(ctx, "set indexes", key, indexes, 0, 0)
 }
@@ -48,8 +48,8 @@ func (s *Session) SetIndexes(ctx context.Context, key Key, indexes []Index) ([]G
 // indexesParallel bounds the parallel requests of one call in a group.
 const indexesParallel = 16
 
-// changeIndexes changes the table of an object in each group and, if action is not zero, the table
-// of each tag.
+// changeIndexes changes, in each group, the table that lists the tags of an object. If action is
+// not zero, it also applies that action to the object's entry in each tag's shard.
 func (s *Session) changeIndexes(ctx context.Context, op string, key Key, indexes []Index, flags wire.IndexFlags, action uint64) ([]GroupResult, error) {
 	table := key.ObjectTable()
 	return s.inAllGroups(ctx, op, key, func(group uint32) (FileInfo, error) {
@@ -102,7 +102,8 @@ func (s *Session) indexRequest(ctx context.Context, op string, key Key, group ui
 	return nil
 }
 
-// withKey replaces the derived key in an error by the key that the caller passed.
+// withKey sets the key in an error to the key that the caller passed. The failed request was for an
+// index table, whose key would mean nothing to the caller.
 func withKey(key Key, err error) error {
 	var e *Error
 	if errors.As(err, &e) {

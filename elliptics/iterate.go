@@ -37,10 +37,10 @@ type Entry struct {
 	UserFlags   uint64
 	Size        uint64 // the record's size in bytes
 	RecordFlags uint64 // see wire.RecordUncommitted: uncommitted records are included
-	Data        []byte // with Iteration.Data; owned by the caller
+	Data        []byte // set only if Iteration.Data is true; the caller may keep it
 	Backend     BackendRef
 	Iterated    uint64 // records of the backend visited so far
-	Total       uint64 // records of the backend
+	Total       uint64 // total number of records in the backend
 }
 
 // BackendRef identifies a backend of a group.
@@ -79,10 +79,11 @@ func (c *Client) Backends(group uint32) []BackendRef {
 // session.
 //
 // The records of a backend arrive in storage order and are not a snapshot: records written during
-// the iteration may be missing, and records moved during it may appear twice. An error stands for
-// the records that could not be read: a single record that is too large for Config.MaxReply (its
-// Key and Size are set), the rest of a backend, or, with ErrNoRoute, the whole group. The iteration
-// then continues. It skips backends of nodes that are not connected, see Client.Backends.
+// the iteration may be missing, and records moved during it may appear twice. If records cannot be
+// read, Iterate yields an error in their place and continues. One error can cover a single record,
+// the rest of a backend, or, with ErrNoRoute, the whole group. For a record that is too large for
+// Config.MaxReply, the Entry has its Key and Size. Iterate skips backends of nodes that are not
+// connected, see Client.Backends.
 //
 // Each backend is read over a separate connection, one record per iteration of the loop. So the
 // server waits for a slow loop, and the client holds one record in memory. The session's timeout
@@ -293,7 +294,8 @@ func (st *stream) next() (e Entry, last bool, err error) {
 	}
 }
 
-// header returns the header of the iterator's next packet and skips others.
+// header returns the header of the iterator's next packet. It consumes any packets that do not
+// belong to the iterator.
 func (st *stream) header() (h wire.Header, err error) {
 	var head [wire.HeaderSize]byte
 	for {

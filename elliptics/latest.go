@@ -67,7 +67,7 @@ func (s *Session) repairGroups(ctx context.Context, r *Record, key Key, failed [
 		return
 	}
 	attr := wire.IOAttr{ID: key, Timestamp: r.Timestamp, UserFlags: r.UserFlags, Flags: wire.IOCASTimestamp}
-	if len(r.Data) == 0 { // the only way to create an empty record
+	if len(r.Data) == 0 { // an empty record can only be created by a prepare with a commit
 		attr.Flags |= wire.IOPrepare | wire.IOCommit | wire.IOPlainWrite
 	}
 	_, err := s.WithGroups(groups...).WithChecker(All).inAllGroups(ctx, "write back", key, func(g uint32) (FileInfo, error) {

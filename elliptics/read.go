@@ -14,7 +14,7 @@ type Record struct {
 	UserFlags   uint64
 	TotalSize   uint64   // size of the whole record, bytes
 	RecordFlags uint64   // see wire.RecordUncommitted and the related flags
-	Checksum    [64]byte // SHA-512 of Data, with wire.IOChecksum
+	Checksum    [64]byte // SHA-512 of Data, if the read had the flag wire.IOChecksum
 	Group       uint32   // the group it was read from
 	pooled      *[]byte
 }
@@ -57,7 +57,8 @@ func (s *Session) readRequest(key Key, offset, size uint64, flags wire.IOFlags) 
 	return wire.Header{ID: key, Command: wire.CmdRead}, wire.IOAttr{Parent: key, ID: key, Flags: flags, Offset: offset, Size: size}
 }
 
-// read converts the reply to a read of up to size bytes.
+// read returns the Record in the server's reply to a read request. It fails if the reply has more
+// than the requested size, unless that size is 0.
 func (p *packet) read(group uint32, key Key, size uint64) (*Record, error) {
 	if size > 0 && uint64(len(p.body)) > size {
 		putBuffer(p.pooled)
@@ -71,7 +72,7 @@ func (p *packet) replyError(op string, group uint32, key Key, err error) error {
 	return &Error{Op: op, Group: group, Remote: p.remote.name.String(), Key: key, Err: err}
 }
 
-// record converts a READ reply, and checks its key and size.
+// record converts a READ reply to a Record, after checking the key and size in the reply.
 func (p *packet) record(group uint32, key Key) (*Record, error) {
 	if p.attr.ID != key || p.attr.Size != uint64(len(p.body)) {
 		putBuffer(p.pooled)

@@ -18,7 +18,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 )
 
-// remote is one server: its connections, and the data of its handshake.
+// remote holds the connections to one server, and the information that the server sent in its
+// handshake.
 type remote struct {
 	client     *Client
 	name       wire.Remote
@@ -53,7 +54,8 @@ func (r *remote) conn(id *wire.ID) *conn {
 	return nil
 }
 
-// stayConnected keeps one connection slot connected until the remote is removed.
+// stayConnected keeps the connection r.conns[slot] open. It reconnects after failures, until the
+// remote is removed.
 func (r *remote) stayConnected(slot int) {
 	pause := backoff.NewExponentialBackOff()
 	pause.InitialInterval = 50 * time.Millisecond
@@ -113,7 +115,9 @@ func (r *remote) connected(slot int, c *conn, h hello) {
 	}
 	r.reported, r.lastErr = false, nil
 	r.client.update()
-	r.conns[slot].Store(c) // after the routes are updated, because a new disk in the node may have other IDs
+	// Publish the connection only after the routes are updated. The node may have come back with a
+	// new disk and different ring IDs, so the old routes could misdirect requests.
+	r.conns[slot].Store(c)
 }
 
 func (r *remote) disconnected(slot int, err error) {
@@ -131,7 +135,8 @@ func (r *remote) disconnected(slot int, err error) {
 	r.client.update()
 }
 
-// updateIDs handles an UPDATE_IDS notification.
+// updateIDs handles an UPDATE_IDS notification, with which a server announces that a backend was
+// enabled, disabled, or moved on the ring.
 func (r *remote) updateIDs(u wire.UpdateIDs) {
 	r.client.mu.Lock()
 	defer r.client.mu.Unlock()
@@ -197,7 +202,7 @@ func (r *remote) tryVersion(ctx context.Context, v wire.Version) (*conn, hello, 
 	return c, h, nil
 }
 
-// shakeHands sends REVERSE_LOOKUP and reads the reply.
+// shakeHands sends the handshake, which is the command REVERSE_LOOKUP, and reads the reply.
 func (c *conn) shakeHands(v wire.Version) (h hello, err error) {
 	req := wire.Header{
 		ID: wire.Handshake{Version: v}.ID(), Command: wire.CmdReverseLookup,
@@ -302,8 +307,9 @@ func (r *remote) discovers() bool {
 	return !slices.ContainsFunc(n.remotes, func(o *remote) bool { return o.configured && o.up > 0 })
 }
 
-// resolving reports whether a remote with a host name is still on its first attempt to connect.
-// Until that ends, the client cannot tell which address of a route list belongs to the same node.
+// resolving reports whether a remote that is configured by host name is still on its first attempt
+// to connect. Until that attempt ends, the client does not know the remote's IP address, and would
+// mistake that address in a route list for a new node.
 func (c *Client) resolving() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -374,10 +380,12 @@ func (r *remote) discover() error {
 	return nil
 }
 
-// maxRemotes bounds the nodes that the client connects to because of route lists.
+// maxRemotes limits discovery. Once the client knows this many nodes, it ignores new addresses in
+// route lists.
 const maxRemotes = 4096
 
-// onThisMachine reports whether both ends of a connection have the same address.
+// onThisMachine reports whether the server runs on this machine. That is the case if the server is
+// reached over a Unix socket, or if both ends of a connection have the same IP address.
 func (r *remote) onThisMachine() bool {
 	if r.name.Family == wire.FamilyUnix {
 		return true

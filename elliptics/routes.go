@@ -142,6 +142,7 @@ func (o owner) ref(group uint32) BackendRef {
 	return BackendRef{Group: group, Remote: o.remote.name.String(), Backend: o.backend}
 }
 
-// CheckTimeout returns Config.CheckTimeout. Other clients with the same setting may learn of a
-// route change up to this much later.
+// CheckTimeout returns Config.CheckTimeout. Clients refresh their routes at this interval, so
+// another client with the same setting may learn of a route change up to this much later than this
+// client.
 func (c *Client) CheckTimeout() time.Duration { return c.cfg.CheckTimeout }

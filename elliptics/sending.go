@@ -12,7 +12,8 @@ const (
 	copyLimit = 4 << 10
 	// writeBatch bounds the bytes of one batch.
 	writeBatch = 4 << 20
-	// socketBuffer is the number of bytes that any socket can be assumed to buffer.
+	// socketBuffer is the number of bytes that can be written to any socket without blocking, even
+	// if the other end does not read.
 	socketBuffer = 32 << 10
 )
 

@@ -11,7 +11,7 @@ import (
 
 // These are aliases of the types in package wire that Session uses.
 type (
-	// Key is the id of an object, see Session.Key.
+	// Key is the 512-bit id of a record. Session.Key derives it from a name.
 	Key = wire.ID
 	// Time is a record's timestamp.
 	Time = wire.Time

@@ -13,7 +13,7 @@ import (
 type RequestStats struct {
 	Requests   uint64        // completed, with or without a reply
 	Unanswered uint64        // completed without a reply: timeout or lost connection
-	Refused    uint64        // completed with an error, other than "not found" and a refused condition
+	Refused    uint64        // answered with an error other than ErrNotFound, ErrConflict, or ErrTooBig
 	InFlight   int64         // not completed yet
 	Total      time.Duration // sum of the latencies of answered requests
 	// Buckets is a histogram of the latencies of answered requests, with the upper bounds of

@@ -68,7 +68,7 @@ func (s *Session) updateOnce(ctx context.Context, key Key, change func([]byte) (
 	checksums := make(map[uint32][64]byte)
 	for _, r := range seen {
 		if r.Err == nil || errors.Is(r.Err, wire.ErrNotFound) {
-			checksums[r.Group] = r.Info.Checksum // zero if the record is missing
+			checksums[r.Group] = r.Info.Checksum // the checksum is zero if the record is missing
 		} else {
 			at[r.Group].Err = r.Err
 		}
@@ -83,7 +83,7 @@ func (s *Session) updateOnce(ctx context.Context, key Key, change func([]byte) (
 		rec, _, err := reading.readFirst(ctx, key, 0, 0)
 		if err != nil {
 			if errors.Is(err, wire.ErrNotFound) && ctx.Err() == nil {
-				return false, nil // removed since the lookup
+				return false, nil // the record was removed after the lookup, so try again
 			}
 			return false, err
 		}

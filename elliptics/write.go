@@ -12,28 +12,31 @@ type Write struct {
 	// Data holds the pieces to write, in order. They are sent without copying and must not change
 	// before the call returns.
 	Data   [][]byte
-	Offset uint64 // in the record; 0 for appends
+	Offset uint64 // the position in the record at which Data is written; 0 for appends
 	// Flags select the kind of write. By default, Data replaces the record from Offset on, and the
 	// record ends after it.
 	Flags IOFlags
-	// Num is the size to reserve (prepare) or the final size (commit).
+	// Num is a size in bytes. With wire.IOPrepare it is the size to reserve, and with wire.IOCommit
+	// it is the final size of the record.
 	Num uint64
-	// IfChecksum makes the write conditional: it fails with ErrConflict in each group where the
-	// SHA-512 of the record differs. All zero matches a missing or empty record. A group without
-	// the record accepts any write.
+	// IfChecksum makes the write a compare-and-swap. The write fails with ErrConflict in each group
+	// where the SHA-512 of the record differs from this value. A value of all zeros matches a
+	// missing or empty record. A group without the record accepts any write.
 	IfChecksum *[64]byte
 	// Timestamp is the record's timestamp. Zero means the session's timestamp or, if that is zero
 	// too, the time of the call.
 	Timestamp Time
 	// UserFlags are the record's user flags. Zero means the session's user flags.
 	UserFlags uint64
-	// Lifetime in the server's memory cache, in seconds, with wire.IOCache.
+	// Lifetime is how many seconds the record stays in the server's memory cache. It applies only
+	// with the flag wire.IOCache.
 	Lifetime uint64
 	// Checksum requests the SHA-512 of the record after the write, which the server computes by
 	// reading all of it.
 	Checksum bool
-	// UseReserve marks a write of an operation that frees space. An embedded node accepts it even
-	// on a full disk; dnet_ioserv ignores the mark.
+	// UseReserve lets the write use the disk space that an embedded node keeps in reserve, so that
+	// it succeeds even on a full disk. It is meant for writes that are part of an operation that
+	// frees space, such as a deletion. dnet_ioserv ignores this field.
 	UseReserve bool
 	// Reclaim, together with UseReserve, marks an operation that frees space by the time it
 	// completes, rather than after a grace period. Such a write may use more of the reserve.
@@ -98,7 +101,7 @@ func dataSize(data [][]byte) (n uint64) {
 	return n
 }
 
-// written converts the reply to a write.
+// written decodes the server's reply to a write request.
 func (p *packet) written(group uint32, attr *wire.IOAttr) (info FileInfo, err error) {
 	if attr.Flags&wire.IOWriteNoFileInfo != 0 {
 		return info, nil
@@ -106,7 +109,8 @@ func (p *packet) written(group uint32, attr *wire.IOAttr) (info FileInfo, err er
 	return p.fileInfo("write", group)
 }
 
-// now returns the current time in microseconds, the precision of the original client.
+// now returns the current time, truncated to microseconds, which is the precision of the original
+// client.
 func now() Time { return wire.TimeOf(time.Now().Truncate(time.Microsecond)) }
 
 func (p *packet) fileInfo(op string, group uint32) (info FileInfo, err error) {

@@ -51,8 +51,8 @@ func name(id string) string {
 	return "image " + id
 }
 
-// Image reads the description of an image. It returns a DamageError if the description is missing
-// or invalid.
+// Image reads the metadata of an image from its file "json". It returns a DamageError if that file
+// is missing or invalid.
 func (s *Store) Image(ctx context.Context, id string) (*Image, error) {
 	if !idPattern.MatchString(id) {
 		return nil, Damage("image", "%.80q is not the id of an image, which has 64 hexadecimal digits", id)
@@ -83,9 +83,9 @@ func (s *Store) Image(ctx context.Context, id string) (*Image, error) {
 	return img, nil
 }
 
-// Checksums returns the checksums that the old registry and its client stored for an image, with
-// their method as a prefix: `sha256:` of the json, a newline and the stored layer, or `tarsum…:`.
-// An image may have none.
+// Checksums returns the checksums that the old registry and its client stored for an image. An
+// image may have none. The prefix of each checksum names its method. `sha256:` is a hash of the
+// image's file "json", a newline, and the stored layer, and `tarsum…:` is Docker's TarSum.
 func (s *Store) Checksums(ctx context.Context, id string) ([]string, error) {
 	b, err := s.description(ctx, checksumPath(id))
 	if errors.Is(err, ErrNotExist) {
@@ -122,7 +122,7 @@ func (s *Store) Ancestry(ctx context.Context, id string) ([]string, error) {
 	return list, nil
 }
 
-// description reads a file of up to maxDescription bytes.
+// description reads a metadata file of up to maxDescription bytes.
 func (s *Store) description(ctx context.Context, path string) ([]byte, error) {
 	r, err := s.Open(ctx, path, 0, -1)
 	if err != nil {

@@ -25,7 +25,7 @@ func (s *Store) tag(ctx context.Context, path string) error {
 }
 
 // untag removes a path from the index of its directory. Unreachable groups keep the entry, which is
-// harmless.
+// harmless because List skips entries without a record.
 func (s *Store) untag(ctx context.Context, path string) error {
 	_, err := s.write.RemoveIndexes(ctx, s.write.Key(path), []elliptics.Key{s.write.Key(allFiles), s.write.Key(parent(path))})
 	return err
@@ -63,7 +63,7 @@ func (s *Store) taggedIn(ctx context.Context, group uint32, dir string) ([]strin
 	}
 	list := make([]string, 0, len(found))
 	for _, o := range found {
-		for _, ix := range o.Indexes { // all indexes of an object hold the same data
+		for _, ix := range o.Indexes { // both index entries of a file hold its path, so the first is enough
 			list = append(list, string(ix.Data))
 			break
 		}

@@ -60,7 +60,7 @@ func (s *Store) dirs(ctx context.Context, dir string) ([]string, error) {
 
 // Tags lists the tags of a repository. The old registry stores an additional file tag<TAG>_json for
 // each tag. If TAG starts with an underscore, the name of that file looks like the file of another
-// tag.
+// tag. Tags recognizes such a file by its content, a JSON object, and skips it.
 func (s *Store) Tags(ctx context.Context, r Repository) ([]string, error) {
 	list, err := s.List(ctx, r.dir())
 	if err != nil {

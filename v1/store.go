@@ -19,8 +19,9 @@ const (
 	directoryMark = "DIRECTORY"
 )
 
-// literal is the user flag of files whose content equals one of the markers. The old driver reads
-// such files correctly, but does not set the flag.
+// literal is the value of the Elliptics user flags for a file whose real content is emptyMark or
+// directoryMark. It tells decode not to treat that content as a marker. The old driver reads such
+// files correctly, but does not set the flag.
 const literal uint64 = 0x4c495445524c0001
 
 // Errors of a Store. Methods return them wrapped, with the path.
@@ -213,8 +214,9 @@ type Copy struct {
 	time  elliptics.Time
 }
 
-// copies returns the copies of a record, newest first and, among equally new ones, longest first: a
-// group that missed one of several appends can still have the timestamp of the last one.
+// copies returns the copies of a record, newest first. Among copies with the same timestamp, the
+// longest comes first, because a group that missed one of several appends can still have the
+// timestamp of the last append.
 func (s *Store) copies(ctx context.Context, path string) ([]Copy, error) {
 	if err := checkPath(path); err != nil {
 		return nil, err

@@ -18,11 +18,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/benchmarks/http/load"
 )
 
-// buckets measures the continuous backup and eviction. Each run leaves its objects under a new
-// prefix.
+// buckets holds the benchmarks that use an S3 bucket: those of the continuous backup and of layer
+// eviction. Each run writes under a new prefix of the bucket, and does not delete its objects.
 type buckets struct {
 	comparison
-	ours, distribution string // the programs
+	ours, distribution string // the paths of this project's registry and of CNCF Distribution
 	settle             time.Duration
 
 	name, endpoint string // the bucket, and the URL of the proxy in front of it
@@ -58,8 +58,9 @@ func (b *buckets) run(ctx context.Context, o options, out io.Writer) (err error)
 	return b.printSpeeds(ctx, out)
 }
 
-// storage returns the end of this registry's configuration. It has a bucket unless the prefix is
-// empty, and bucket.local unless local is 0.
+// storage returns the storage driver's settings and the bucket section for this registry's
+// configuration file. If prefix is empty, there is no bucket section. If local is not 0, it becomes
+// the setting bucket.local, which enables eviction.
 func (b *buckets) storage(dir, sync, prefix string, local int64) string {
 	storage := fmt.Sprintf("elliptics: {embedded: %s, sync: %s}\n", filepath.Join(dir, "data"), sync)
 	if prefix != "" {
@@ -71,7 +72,8 @@ func (b *buckets) storage(dir, sync, prefix string, local int64) string {
 	return storage
 }
 
-// start starts this registry. The parameters are as for storage.
+// start starts this project's registry, with the configuration that the method storage returns for
+// the same arguments.
 func (b *buckets) start(ctx context.Context, dir, sync, prefix string, local int64) (*server, error) {
 	s := &server{}
 	return s, s.serve(ctx, setup{dir: dir}, b.storage(dir, sync, prefix, local), nil, b.ours, "serve", "--config")
@@ -172,13 +174,15 @@ func (b *buckets) printCosts(ctx context.Context, images int, out io.Writer) err
 	return nil
 }
 
-// costs fills a registry, and then gives it a bucket, so that its first backup has the most to do.
+// costs returns one row of the table of the backup's costs. It pushes all images before it
+// configures the bucket, so that the first backup has to upload everything at once.
 func (b *buckets) costs(ctx context.Context, images, repositories int) (row []string, err error) {
 	dir, prefix := filepath.Join(b.dir, unique()), unique()
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return nil, err
 	}
-	// withRegistry returns the registry's use of resources at the end of f.
+	// withRegistry starts the registry, calls f with a function that pushes image i, and stops the
+	// registry. It returns the resources that the registry had used when f returned.
 	withRegistry := func(prefix string, f func(push func(ctx context.Context, i int) error) error) (used counters, err error) {
 		s, err := b.start(ctx, dir, "none", prefix, 0)
 		if err != nil {
@@ -218,7 +222,8 @@ func (b *buckets) costs(ctx context.Context, images, repositories int) (row []st
 		errors.Join(err, os.RemoveAll(dir))
 }
 
-// runBuckets builds the programs that the flags do not name, and measures the backup.
+// runBuckets runs the benchmarks of -bucket. It first builds the registries that are needed, unless
+// -ours or -distribution names an existing program.
 func runBuckets(ctx context.Context, o options, c comparison) error {
 	if o.recovery && o.images < 1 {
 		return errors.New("-recovery needs -images")

@@ -19,7 +19,7 @@ const (
 // bucketProxy makes a local S3 server as slow as one in a cloud, and counts requests and bytes.
 type bucketProxy struct {
 	next       http.Handler
-	catalog    atomic.Int64 // the uploaded bytes of indexes and snapshots
+	catalog    atomic.Int64 // the uploaded bytes of the backup's metadata, in indexes/ and snapshots/
 	downloaded atomic.Int64 // the bytes of all response bodies
 
 	// These count finished requests: all of them, and the uploads of blobs and of snapshots.

@@ -89,9 +89,11 @@ type program struct {
 	command []string // the executable and its global flags
 	daemon  *process // nil if the client has no daemon
 
-	// These functions return the arguments of a command for an image reference.
+	// pushArgs and pullArgs return the arguments of the commands that push and pull an image
+	// reference.
 	pushArgs, pullArgs func(ref string) []string
-	// These functions return the arguments of several commands. They may be nil.
+	// prepareArgs and forgetArgs return the arguments of each command that the methods prepare and
+	// removeLocal run. They may be nil.
 	prepareArgs, forgetArgs func(ref string) [][]string
 	// configure writes the client's settings for a registry. This field may be nil.
 	configure func(addr string) error

@@ -14,7 +14,7 @@ import (
 
 // clustered returns a kind that runs a cluster of this project's registry, whose members reach each
 // other over TCP with TLS. Requests go to the leader if toLeader is set. Otherwise they go to a
-// follower, which needs another round trip for each step.
+// Raft follower, which needs an extra round trip to the leader for each step of a request.
 func clustered(name, binary string, members int, toLeader bool) kind {
 	return kind{name, func(ctx context.Context, with setup) (*server, error) {
 		if with != (setup{dir: with.dir}) {

@@ -109,8 +109,9 @@ func withServer(ctx context.Context, k kind, with setup, use func(*server) error
 	return errors.Join(use(server), server.stop())
 }
 
-// unique returns an ID for the names and contents that one run of a row creates. The ID sorts in
-// the middle of the names that load.Fill creates.
+// unique returns an ID for the names and contents that one run of a row creates. The ID starts with
+// "80", so that it sorts in the middle of the names that load.Fill creates, which start with "00"
+// to "ff".
 func unique() string {
 	b := make([]byte, 5)
 	_, _ = rand.Read(b) // never fails
@@ -120,7 +121,7 @@ func unique() string {
 // measure runs a row on a server. An error of the server is recorded in the sample. measure returns
 // an error only if this program fails or is interrupted.
 func measure(ctx context.Context, s *server, row load.Row, scale load.Scale, grown string) (sample, error) {
-	runtime.GC() // exclude garbage of earlier rows
+	runtime.GC() // so that collecting the garbage of earlier rows does not slow down this row
 	limited, cancel := context.WithTimeout(ctx, rowTimeout)
 	defer cancel()
 	u := &usage{server: s}
@@ -136,9 +137,9 @@ func measure(ctx context.Context, s *server, row load.Row, scale load.Scale, gro
 	return got, errors.Join(u.err, ctx.Err())
 }
 
-// warmUp touches as much memory as a row needs for its files. On a virtual machine, the first
-// access to memory that was free for a while is slow, which would slow down the first registry
-// after a pause.
+// warmUp writes and removes a file of the given size, which touches as much page cache as a row
+// needs for its files. On a virtual machine, the first access to memory that was free for a while
+// is slow, which would slow down the first registry after a pause.
 func warmUp(dir string, size int64) error {
 	f, err := os.Create(filepath.Join(dir, "warm"))
 	if err != nil {

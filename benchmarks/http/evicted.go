@@ -16,14 +16,17 @@ import (
 )
 
 const (
-	// smallestLocal is the minimum of bucket.local, and ampleLocal has room for every benchmark.
+	// smallestLocal and ampleLocal are values for the setting bucket.local, which limits the bytes
+	// of layers on the disk. smallestLocal is the lowest allowed value, and ampleLocal is large
+	// enough for the layers of every benchmark.
 	smallestLocal = 16 << 20
 	ampleLocal    = 1 << 40
 
 	pulledRepository = "bench/app"
 )
 
-// session starts a registry on the data that it had before, calls use, and stops the registry.
+// session starts a registry, calls use, and stops the registry. Unlike withServer, it keeps the
+// registry's data, so a later session can continue with it.
 func session(start func() (*server, error), use func(*server, *load.Client) error) error {
 	s, err := start()
 	if err != nil {
@@ -34,7 +37,8 @@ func session(start func() (*server, error), use func(*server, *load.Client) erro
 	return errors.Join(use(s, client), s.stop())
 }
 
-// pullRow is a row of the table of pulls. Each of its clients pulls one of its images.
+// pullRow is a row of the table of pulls. The row's clients run concurrently, and each pulls one of
+// the row's images.
 type pullRow struct {
 	title   string
 	images  []*load.Image
@@ -129,11 +133,12 @@ func (b *buckets) printPulls(ctx context.Context, out io.Writer) error {
 	return nil
 }
 
-// evictAll displaces the layers of the images with one that fills the disk's share, and waits until
-// all of them are evicted.
+// evictAll makes the registry evict all layers of the images, and waits until it has done so. To
+// force the eviction, it pushes a filler layer that is as large as bucket.local.
 func (b *buckets) evictAll(ctx context.Context, dir string, c *load.Client, images []*load.Image) error {
-	// Otherwise, the filler could leave before a layer that is still being uploaded, which then
-	// fits.
+	// Back up the layers first, because a layer can be evicted only once the bucket has it.
+	// Otherwise, the filler could be evicted while another layer is still being uploaded. That
+	// layer would then fit on the disk, and would stay there.
 	if err := b.sync(ctx, dir); err != nil {
 		return err
 	}
@@ -178,8 +183,10 @@ func (b *buckets) pull(ctx context.Context, s *server, c *load.Client, row pullR
 	return pullCosts{elapsed.Seconds() * 1000, float64(b.proxy.downloaded.Load() - downloaded), float64(used.after.peak)}, errors.Join(err, used.err)
 }
 
-// printRestores compares a restore with bucket.local with pushing the same images to a registry
-// without a bucket. Each image has its own configuration, and its own layer of the given size.
+// printRestores compares two durations: restoring images from the bucket to a registry that has
+// bucket.local set, and pushing the same images to a registry without a bucket.local with pushing
+// the same images to a registry without a bucket. Each image has its own configuration, and its own
+// layer of the given size.
 func (b *buckets) printRestores(ctx context.Context, images int, layer int64, out io.Writer) error {
 	printHead(out, "repositories", []string{"push, s", "restore, s", "ratio"})
 	for _, repositories := range []int{1, images} {

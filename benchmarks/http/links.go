@@ -129,7 +129,8 @@ func transfer(ctx context.Context, f *fixture, r route, c client, k kind) (push,
 		return sample{Result: load.Result{Ops: 1, Rate: float64(f.size) / (1 << 20) / time.Since(began).Seconds()}}
 	}
 	with := setup{dir: f.dir, cert: f.cert}
-	// If source is "", the push goes to the registry under test.
+	// pushAndPull pushes the image to the address source, and pulls it from the registry under
+	// test. If source is "", the push goes to the registry under test too.
 	pushAndPull := func(source string) error {
 		return withServer(ctx, k, with, func(s *server) (err error) {
 			addr := s.addr()

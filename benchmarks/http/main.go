@@ -1,7 +1,8 @@
 // Command http compares registries over HTTP: this project's registry, CNCF Distribution with its
 // filesystem driver, an in-memory registry as the upper limit, and others by URL. Each benchmark,
 // called a row, verifies all transferred data. The rounds of the registries are interleaved, each
-// with an empty store. The result is a Markdown table on standard output.
+// with an empty store. A round runs a row once on every registry. The result is a Markdown table on
+// standard output.
 //
 //	go -C benchmarks/http run . [-rounds 3] [-rows push] [-servers elliptics] [-size 512MiB] [-zot PROGRAM]
 //	go -C benchmarks/http run . -growth tags=100000,repositories=100000,blobs=1000000 [-store DIR]

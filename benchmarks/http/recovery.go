@@ -16,18 +16,20 @@ const (
 	smallLayer = 100 // bytes
 	// recoveryRepositories is the number of repositories that share the images.
 	recoveryRepositories = 100
-	// recoveryTimeout limits a start that loads a backup.
+	// recoveryTimeout is how long a registry may take to start while it restores itself from the
+	// bucket.
 	recoveryTimeout = time.Hour
 )
 
-// recovery measures what it costs one program to keep a backup, and to recover from it.
+// recovery measures the cost of keeping a backup, and of recovering from it, for one build of the
+// registry.
 type recovery struct {
 	buckets
-	// manual selects "restore" with bucket.local, followed by "serve", for a program that cannot
-	// recover by itself.
+	// manual is set for a build whose command "serve" cannot restore a backup by itself. The
+	// benchmark then runs "restore", with bucket.local set, before it runs "serve".
 	manual bool
 	images int
-	period time.Duration // how long each rate of requests is measured
+	period time.Duration // how long to count S3 requests, for idleDay and again for activeDay
 }
 
 // recoveryCosts are the results for one program.
@@ -35,17 +37,19 @@ type recoveryCosts struct {
 	small, large       firstPull
 	backupMemory       int64 // what the first backup adds to the peak RSS, in bytes
 	lag                time.Duration
-	idleDay, activeDay float64 // requests in a day
+	idleDay, activeDay float64 // S3 requests in a day, without pushes and with one push per second
 }
 
-// firstPull describes the time from an empty disk to the end of the first pull.
+// firstPull holds the costs of a recovery, from the start with an empty disk until the first pull
+// has finished.
 type firstPull struct {
 	elapsed  time.Duration
 	used     counters
 	requests int64
 }
 
-// printRecoveries compares this program with the one of -old, if that is given.
+// printRecoveries prints the costs of backup and recovery for the current build of the registry
+// and, if the flag -old is given, for that older build.
 func (b *buckets) printRecoveries(ctx context.Context, o options, out io.Writer) error {
 	programs := []recovery{{buckets: *b, images: o.images, period: o.period}}
 	heads := []string{"this program"}
@@ -118,8 +122,9 @@ func pushNumbered(ctx context.Context, c *load.Client, i int, layer int64) error
 	return errors.Join(c.PutBlob(ctx, repository, image.Config), c.PutBlob(ctx, repository, image.Layers[0]), c.PutManifest(ctx, repository, tag, image))
 }
 
-// backUp fills a registry, gives it a bucket, calls use, and destroys the disk. It returns how many
-// bytes the first backup has added to the peak RSS.
+// backUp pushes images to a registry, restarts it with a bucket, and waits for the first backup. It
+// then calls use, and finally deletes the registry's data directory. It returns how many bytes the
+// first backup has added to the peak RSS.
 func (r *recovery) backUp(ctx context.Context, prefix string, layer int64, use func(*load.Client) error) (extra int64, err error) {
 	dir, err := os.MkdirTemp(r.dir, "")
 	if err != nil {
@@ -149,8 +154,10 @@ func (r *recovery) backUp(ctx context.Context, prefix string, layer int64, use f
 	return with.peak - without.resident, err
 }
 
-// measureRounds measures the rates of requests, and the lag of a single push. The rates omit the
-// hourly snapshot and the daily cleanup, unless the period includes them.
+// measureRounds measures how many S3 requests the backup sends in a day, with and without pushes,
+// and how long a single push takes to reach the bucket. The daily figures are extrapolated from
+// r.period, so they omit the hourly snapshot and the daily cleanup unless those happen within the
+// period.
 func (r *recovery) measureRounds(ctx context.Context, client *load.Client, c *recoveryCosts) (err error) {
 	if r.period == 0 {
 		return nil
@@ -182,8 +189,8 @@ func (r *recovery) measureRounds(ctx context.Context, client *load.Client, c *re
 	return err
 }
 
-// requestsPerDay calls f each second for two periods, and extrapolates the requests of the second
-// period. It omits the uploads of blobs.
+// requestsPerDay calls f once a second for twice r.period. It counts the S3 requests in the second
+// half, except uploads of blobs, and extrapolates that number to a day.
 func (r *recovery) requestsPerDay(ctx context.Context, f func() error) (float64, error) {
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()

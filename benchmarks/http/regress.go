@@ -15,7 +15,7 @@ import (
 // slower than an old build.
 type changes struct {
 	comparison               // compares two registries: the old program and the new program
-	limit      time.Duration // a round starts only if it is expected to end within this time
+	limit      time.Duration // the time for all rounds; a round starts only if it is expected to end in time
 }
 
 const (

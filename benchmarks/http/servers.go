@@ -172,7 +172,7 @@ func zot(binary string) kind {
 	}}
 }
 
-// ceiling is the name of the in-memory registry.
+// ceiling is the name of the in-memory registry, whose speed is the upper limit for the others.
 const ceiling = "memory"
 
 // inMemory runs this program as an in-memory registry.

@@ -92,7 +92,8 @@ func (s *stalls) show(ctx context.Context, k kind, server *server, when string, 
 	return nil
 }
 
-// wait waits until the number of requests that have reached their final state no longer changes.
+// wait waits until no further request has stalled, been refused, or failed for the duration
+// s.settle. It waits at most two minutes.
 func (s *stalls) wait(ctx context.Context, stalled *load.Stalled) error {
 	const timeout, interval = 2 * time.Minute, 100 * time.Millisecond
 	var settled int64

@@ -190,7 +190,8 @@ func (t *table) printNotes(w io.Writer) {
 	}
 }
 
-// openRanges prints the note that explains the row with open-ended ranges.
+// openRanges prints a note for the row "open-ranges", whose clients request open-ended ranges and
+// disconnect early. The note says how many bytes were transferred for each byte of the blob.
 func (t *table) openRanges(w io.Writer) {
 	for _, server := range t.servers {
 		m := t.of[[2]string{"open-ranges", server}]

@@ -167,8 +167,8 @@ func (c *Cluster) Stop(i int) {
 	m.node = nil
 }
 
-// restartTimeout bounds how long Restart waits for its port, which a child process may hold for a
-// moment while it is being started.
+// restartTimeout bounds how long Restart waits for the node's port to become free. If the test
+// starts a child process, that process shares the old listener for a moment, between fork and exec.
 const restartTimeout = 10 * time.Second
 
 // Restart stops node i, if it is running, and starts it with the same data on the same port. Faults
@@ -184,7 +184,7 @@ func (c *Cluster) Restart(i int) {
 		m.node, err = node.OpenDir(m.dir, m.groups, node.Config{
 			Listen:    m.listen,
 			Sync:      node.SyncNone,
-			MinFree:   1, // no reserve, because tests run many nodes and do not fill the disk
+			MinFree:   1, // reserve no disk space, because tests run many nodes and do not fill the disk
 			Logger:    m.log,
 			Intercept: m.injector.intercept,
 		})

@@ -39,7 +39,7 @@ type backend struct {
 	started  time.Time // when the backend was last opened
 	startErr wire.Status
 	compact  context.CancelFunc // non-nil while a requested compaction is running
-	reopened time.Time          // when a corrupted index last caused a reopen; guarded by control
+	reopened time.Time          // when reopenDamaged last reopened the store; guarded by control
 }
 
 func newBackend(n *Node, cfg Backend) *backend {

@@ -10,7 +10,8 @@ import (
 )
 
 // backendControl executes BACKEND_CONTROL and replies with the new state of the backend. If the
-// change is refused, an error packet follows that reply. Only changes of IDs survive a restart.
+// change is refused, an error packet follows that reply. A change of the backend's ring IDs is
+// stored on disk, and all other changes are lost in a restart.
 func backendControl(r *request) wire.Status {
 	n := r.conn.node
 	var ask wire.BackendControl
@@ -30,7 +31,7 @@ func backendControl(r *request) wire.Status {
 	if s == wire.OK {
 		switch ask.Command {
 		case wire.BackendDisable, wire.BackendReadOnly, wire.BackendSetIDs, wire.BackendSetDelay:
-			level = slog.LevelWarn // records may now be unreachable
+			level = slog.LevelWarn // this change can make records unavailable to clients
 		}
 	}
 	n.log.Log(context.Background(), level, "a client changed a backend", "client", r.conn.name, "backend", b.id, "group", b.group,
@@ -45,8 +46,9 @@ func backendControl(r *request) wire.Status {
 	return s
 }
 
-// maxDelay limits the artificial delay, because disabling a backend waits for delayed requests. It
-// is longer than the timeout of any client.
+// maxDelay limits the artificial delay that BACKEND_CONTROL can add to each request. A limit is
+// needed because disabling a backend waits for its delayed requests. The limit is longer than the
+// timeout of any client.
 const maxDelay = time.Minute
 
 // change executes a BACKEND_CONTROL command. The caller must hold b.control.
@@ -107,12 +109,13 @@ func (b *backend) disable() wire.Status {
 	return wire.OK
 }
 
-// minReopenInterval limits how often a failing disk can interrupt the backend with a rebuild of the
-// index.
+// minReopenInterval is the shortest time between two reopens by reopenDamaged. Without it, a
+// failing disk could keep the backend unavailable with one rebuild of the engine's index after
+// another.
 const minReopenInterval = time.Hour
 
-// reopenDamaged closes and reopens a backend whose index is damaged, because opening rebuilds the
-// index. Until the index is rebuilt, some records cannot be found.
+// reopenDamaged closes and reopens a backend when the engine's index of record locations is
+// damaged, because opening rebuilds that index. Until it is rebuilt, some records cannot be found.
 func (b *backend) reopenDamaged() {
 	b.control.Lock()
 	defer b.control.Unlock()

@@ -11,8 +11,8 @@ func backendStatus(r *request) wire.Status {
 		all.Backends = append(all.Backends, b.status())
 		highest = max(highest, b.id)
 	}
-	// Pad the reply as dnet_ioserv does, whose reply has room for every backend number up to the
-	// highest one.
+	// Pad the reply with empty entries, because dnet_ioserv sends one entry for every backend
+	// number up to the highest one.
 	all.Room = int(highest) + 1 - len(all.Backends)
 	r.send(packet{hdr: r.answer(), body: &all})
 	return wire.OK

@@ -2,9 +2,9 @@ package node
 
 import "github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 
-// bulkRead returns several records, one per packet. The payload is one IO attribute for the request
-// and one for each key. For a key that cannot be read, the packet is empty, with a status and the
-// request's own ID.
+// bulkRead executes BULK_READ, which returns several records, one per packet. The request's payload
+// is one wire.IOAttr for the request as a whole, followed by one for each key. If a key cannot be
+// read, its packet has an error status, no payload, and the ID from the request's header.
 func bulkRead(r *request) wire.Status {
 	attrs := r.payload()
 	if len(attrs) < wire.IOAttrSize || len(attrs)%wire.IOAttrSize != 0 {

@@ -40,9 +40,10 @@ type Config struct {
 	// records are unknown. It also lets OpenDir recreate a missing group as empty. Without it, both
 	// are errors.
 	AcceptLoss bool
-	// NoGaps prevents the node from starting if corruption hides which records were changed.
-	// Without it, the corruption is logged and the records are missing or stale. That is acceptable
-	// for a group that is compared with other groups, but not for a replica that must be exact.
+	// NoGaps prevents the node from starting if part of a backend's log is so corrupted that the
+	// node cannot tell which records that part changed. Without NoGaps, the node logs the
+	// corruption and starts with those records missing or stale. That is acceptable for a group
+	// that clients compare with other groups, but not for a replica that must be exact.
 	NoGaps bool
 
 	// Sync selects when a write is acknowledged; default SyncAlways. If Sync is the mode
@@ -59,24 +60,26 @@ type Config struct {
 	// change once indexes were written. Default 16.
 	IndexShards int
 
-	// MaxRequest bounds the payload of one request, in bytes. A connection that announces more gets
-	// status -22 and is closed. Default 64 MiB.
+	// MaxRequest bounds the payload of one request, in bytes. If a client announces a larger
+	// payload, the node replies with wire.ErrInvalid and closes the connection. Default 64 MiB.
 	MaxRequest int64
 	// MaxMemory limits the total payload memory, in bytes, of requests from clients in the node's
 	// own process (see Dial). A request that would exceed this limit waits. The replies have a
 	// separate budget of the same size. Default 64 MiB, and at least MaxRequest.
 	MaxMemory int64
-	// MaxPeerMemory is the corresponding limit for all external clients together, so that they and
-	// in-process clients never wait for each other. Memory is allocated as bytes arrive, and is
-	// reclaimed from a slow client while others wait. A request that is larger than its budget
-	// waits until it can use the budget alone. Default 128 MiB, and at least 1 MiB.
+	// MaxPeerMemory is like MaxMemory, but for all external clients together. The limits are
+	// separate so that external and in-process clients never wait for each other's memory. Memory
+	// is allocated as bytes arrive, and is reclaimed from a slow client while others wait. A
+	// request that is larger than its budget waits until it can use the budget alone. Default 128
+	// MiB, and at least 1 MiB.
 	MaxPeerMemory int64
 	// MaxRecord limits the length of a record in bytes, including gaps and reserved space. A write
-	// that exceeds it gets status -22. Default 1 TiB.
+	// that exceeds it fails with wire.ErrInvalid. Default 1 TiB.
 	MaxRecord int64
 
-	// AuthCookie is compared by the AUTH command that servers send each other, at most 31 bytes. It
-	// gives no protection.
+	// AuthCookie is the value that the node expects in the AUTH command, which servers send to each
+	// other. It has at most 31 bytes. It gives no protection, because the node executes other
+	// commands even if AUTH has failed.
 	AuthCookie string
 
 	// Logger receives the node's messages. By default, nothing is logged.
@@ -86,15 +89,16 @@ type Config struct {
 	// clients: see package ellipticstest.
 	Intercept func(wire.Header) Fault
 
-	// Starting is a context whose cancellation aborts Open and OpenDir, which take long if an index
-	// must be rebuilt. By default, they have no time limit.
+	// Starting is a context whose cancellation aborts Open and OpenDir, which take long if the
+	// engine must rebuild its index. By default, they have no time limit.
 	Starting context.Context
 	// Progress, if set, is called about once a second while Open or OpenDir replays the log of a
 	// group, with the bytes read and the total.
 	Progress func(group uint32, done, total int64)
 
 	// AllowReadOnly lets OpenDir open a data directory on a read-only file system, such as a
-	// failing disk or a snapshot. Changes then get status -30. Default: an error.
+	// failing disk or a snapshot. Writes and removals then fail with wire.ErrReadOnly. By default,
+	// OpenDir fails on such a file system.
 	AllowReadOnly bool
 
 	// ReadOnly makes OpenDir treat the data directory as if it were on a read-only file system. No
@@ -122,7 +126,7 @@ type Backend struct {
 	ID       uint32 // number of the backend within the node, below 1024
 	Group    uint32
 	Dir      string // created if it does not exist
-	ReadOnly bool   // writes and removals get status -30
+	ReadOnly bool   // writes and removals fail with wire.ErrReadOnly
 }
 
 const (

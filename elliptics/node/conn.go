@@ -35,8 +35,8 @@ type conn struct {
 	addr wire.Addr // the node's address as this client sees it
 	name string    // identifies the client in logs
 
-	// budgets provides the memory for payloads. external is set for untrusted connections from
-	// outside the process.
+	// budgets provides the memory for this connection's payloads. The field external is true if the
+	// connection comes from outside the process, and is therefore not trusted.
 	budgets  *budgets
 	external bool
 
@@ -67,7 +67,7 @@ type conn struct {
 
 	mu       sync.Mutex
 	stopping bool
-	yielding bool // set when the reader must release its buffer
+	yielding bool // set by reclaimMemory to make the reader give up a partly received request
 
 	// Only the reader uses the fields below.
 	br       *bufio.Reader // allocated after the first header, so that a silent client needs little memory

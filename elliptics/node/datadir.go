@@ -64,7 +64,8 @@ func (e *InUseError) Error() string {
 	return fmt.Sprintf("data directory %s is in use by process %d: stop it, or talk to its node at %s", e.Dir, e.PID, e.Remote)
 }
 
-// otherUserError is an InUseError for a node whose announcement this user may not read.
+// otherUserError wraps the InUseError for a node whose node.json this user has no permission to
+// read.
 type otherUserError struct{ inUse *InUseError }
 
 func (e otherUserError) Error() string {
@@ -90,8 +91,8 @@ type dataDir struct {
 	// socketDir is a temporary directory for the socket, used if the data directory cannot hold a
 	// socket.
 	socketDir string
-	// links is a temporary directory with links to the files; "" unless the file system is
-	// read-only.
+	// links is the temporary directory in which openReadOnly has created symbolic links to the data
+	// files. It is "" unless the data directory was opened read-only.
 	links string
 }
 
@@ -202,7 +203,7 @@ func openDir(dir string, groups []uint32, cfg Config) (*Node, error) {
 }
 
 // lockDir locks both the data directory and a file in it. The lock on the directory stays in effect
-// if someone removes the file. The lock on the file is needed on file systems that cannot lock
+// if the file is removed. The lock on the file is needed on file systems that cannot lock
 // directories.
 func lockDir(path string) (*dataDir, error) {
 	if err := engine.MakeDir(path); err != nil {
@@ -250,7 +251,7 @@ func openLocks(path string, openFlags int) (dirLocks, error) {
 	}
 	f, err := os.OpenFile(filepath.Join(path, lockFile), openFlags, 0o600)
 	switch {
-	case errors.Is(err, fs.ErrNotExist): // does not exist yet, or was removed
+	case errors.Is(err, fs.ErrNotExist): // the lock file does not exist yet, or was removed
 		return dirLocks{dir}, nil
 	case err != nil:
 		dir.Close()
@@ -263,7 +264,7 @@ func openLocks(path string, openFlags int) (dirLocks, error) {
 func (l dirLocks) tryLock(exclusive bool) (bool, error) {
 	for i, f := range l {
 		ok, err := tryLock(f, exclusive)
-		if ok || i == 0 && err != nil { // the file system cannot lock directories
+		if ok || i == 0 && err != nil { // ignore an error for l[0], because some file systems cannot lock directories
 			continue
 		}
 		for _, taken := range l[:i] {
@@ -334,7 +335,8 @@ func (d *dataDir) announce(socket string) error {
 	return writeFile(filepath.Join(d.path, nodeFile), append(b, '\n'))
 }
 
-// close must be called after the node has closed its socket.
+// close removes node.json and the temporary directories, and unlocks the data directory. It must be
+// called after the node has closed its socket.
 func (d *dataDir) close() error {
 	var err error
 	if d.announced {

@@ -30,7 +30,7 @@ func (r *request) remove() (*engine.Commit, error) {
 	return r.conn.node.remove(r.store, r.hdr.ID)
 }
 
-// remove deletes a record of any kind.
+// remove deletes a record, which may also be uncommitted or an index table.
 func (n *Node) remove(store *engine.DB, id wire.ID) (*engine.Commit, error) {
 	return store.Update(n.ctx, engine.Key(id), func(old *engine.Snapshot) (*engine.Change, error) {
 		if old == nil {
@@ -52,10 +52,11 @@ func (r *request) awaitDurable(commit *engine.Commit) wire.Status {
 	return commitStatus(n.statusOf(r, commit.Wait(n.ctx)))
 }
 
-// commitStatus adjusts the status of a change that is already in the log.
+// commitStatus returns the status to report for a change that is already in the engine's log. It
+// replaces ErrAgain by ErrIO.
 func commitStatus(s wire.Status) wire.Status {
 	if s == wire.ErrAgain {
-		return wire.ErrIO // the change may still take effect, but ErrAgain promises that it did not
+		return wire.ErrIO // the change may still take effect, and ErrAgain would promise that it cannot
 	}
 	return s
 }

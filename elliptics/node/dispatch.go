@@ -54,7 +54,7 @@ var commands = map[wire.Command]*command{
 	wire.CmdBackendControl: {run: backendControl},
 }
 
-// hasIOAttr reports whether the payload of a command is one io attribute and data.
+// hasIOAttr reports whether the payload of a command is one wire.IOAttr, followed by any data.
 func hasIOAttr(c wire.Command) bool {
 	return c == wire.CmdWrite || c == wire.CmdRead || c == wire.CmdDel || c == wire.CmdReadRange
 }
@@ -157,7 +157,7 @@ func (r *request) execute() {
 	r.recycle()
 }
 
-// delay returns the delay that a test or BACKEND_CONTROL has requested.
+// delay returns the artificial delay of this request that a test or BACKEND_CONTROL has requested.
 func (r *request) delay() time.Duration {
 	d := r.fault.Delay
 	if r.backend != nil {

@@ -8,6 +8,10 @@
 // protocol has no authentication. These external clients are isolated, so a slow, silent, or
 // hostile one hurts only itself.
 //
+// The documentation of package elliptics explains the ring, and the objects, tags, tables, and
+// shards of secondary indexes. A large record can be written in steps: a prepare reserves its
+// space, plain writes fill in its parts, and a commit makes it visible.
+//
 // Requests for one key are executed in arrival order, unless they have the flag NOLOCK. In-process
 // calls are atomic, and all clients see them in the same order. A write is acknowledged when it is
 // as durable as the backend's sync mode requires. The requests queued after it do not wait for the
@@ -19,17 +23,17 @@
 // (DEL_RANGE), or keep a memory cache. Clients cannot stop it or change its log level. It refuses
 // IOCompareAndSwap on a record that is larger than [Config.MaxRequest].
 //
-// dnet_ioserv returns stale bytes for gaps past the old end of a record, where the node returns
-// zeros. dnet_ioserv accepts commits beyond the reservation that make a record unreadable, where
-// the node returns an error. dnet_ioserv loses concurrent changes of an object's tags, where the
-// node loses none.
+// If a write begins past the end of a record, the gap reads as zeros, whereas dnet_ioserv returns
+// stale bytes. The node refuses a commit beyond the reserved size, whereas dnet_ioserv accepts it
+// and then cannot read the record. The node never loses concurrent changes of an object's tags,
+// whereas dnet_ioserv can.
 //
 // A prepare whose data does not fit changes nothing. A prepared record keeps the bytes of its
 // previous version, but not its size. Further writes to it therefore report size 0, where
 // dnet_ioserv reports the old size, and an append begins at offset 0.
 //
-// Otherwise, the node answers captured requests as the real servers did.
-// wire/testdata/vectors/README.md lists the exceptions.
+// Otherwise, the node gives the same replies as real servers gave in the traffic that was recorded
+// for the tests. wire/testdata/vectors/README.md lists the exceptions.
 //
 // # Memory and slow clients
 //
@@ -38,15 +42,18 @@
 // waiting to be sent. External clients have separate budgets:
 //
 //   - An announced payload uses no memory until its bytes arrive.
-//   - A new client gets 64 KiB until it has sent that much. It reads large records in pieces of 256
-//     KiB, and competes for memory only with other new clients.
+//   - A client counts as new until it has proved to be fast, by sending a payload of more than 64
+//     KiB or by reading 16 MiB of replies. A new client gets the buffer for a large request only
+//     after it has sent the first 64 KiB. It reads large records in pieces of 256 KiB, and competes
+//     for memory only with other new clients.
 //   - While another request waits for memory, a client loses its buffer if it sends nothing for 250
 //     ms, or less than 256 KiB per second. Its request fails with ErrAgain. A client that does not
 //     read its replies is disconnected.
 //   - Otherwise, each part of a request has a timeout of one minute.
 //
-// Long reads (checksums, comparisons, iterators, and bulk reads) yield after each piece. While
-// in-process requests are running, external clients pause for three times as long as they worked.
+// Long reads (checksums, comparisons, iterators, and bulk reads) let other requests run after each
+// piece. While in-process requests are running, external clients pause for three times as long as
+// they worked.
 //
 // # Files
 //

@@ -108,8 +108,8 @@ func isDir(path string) bool {
 	return err == nil && info.IsDir()
 }
 
-// moveAside renames anything that occupies the name of a group's directory, such as a file or a
-// dangling link.
+// moveAside frees the path of a group's directory. If something else has that path, such as a file
+// or a dangling link, moveAside renames it.
 func moveAside(path string, log *slog.Logger) error {
 	if _, err := os.Lstat(path); err != nil {
 		return nil

@@ -31,7 +31,8 @@ func (n *Node) readTable(snap *engine.Snapshot, b []byte, t *wire.IndexTable) er
 	return nil
 }
 
-// isTable reports whether a record is committed and not empty.
+// isTable reports whether a record can hold an index table, which requires that the record exists,
+// is committed, and is not empty.
 func isTable(snap *engine.Snapshot) bool {
 	return snap != nil && snap.Info().Flags&wire.RecordUncommitted == 0 && snap.Info().Size > 0
 }
@@ -112,8 +113,9 @@ type shardChange struct {
 	data   []byte
 }
 
-// changeShard changes an index shard. It appends the objects that were evicted from a capped
-// collection to results. Removing a shard that does not exist is an error.
+// changeShard changes an index shard. If an insertion with wire.EntryCapped exceeds the shard's
+// limit, changeShard evicts the oldest objects and appends them to results. Removing a shard that
+// does not exist is an error.
 func (n *Node) changeShard(store *engine.DB, shard wire.ID, number, count uint32, c *shardChange, results *[]wire.IndexResult) (*engine.Commit, error) {
 	if c.flags&wire.EntryDropAll != 0 {
 		return n.remove(store, shard)

@@ -9,11 +9,11 @@ import (
 )
 
 // indexesUpdate executes INDEXES_UPDATE, which replaces, adds, or removes the tags of an object.
-// Only a replacement also updates the tags' index shards; otherwise the client does that (see
-// indexesInternal).
+// For a replacement, the node also updates the index shards of the tags. For an addition or a
+// removal, the client updates the shards itself (see indexesInternal).
 //
 // dnet_ioserv updates the shards without locking them, and so loses concurrent changes. This node
-// does not.
+// serializes the changes of each shard, and loses none.
 func indexesUpdate(r *request) wire.Status {
 	var ask wire.IndexRequest
 	if err := ask.Decode(r.payload()); err != nil {
@@ -88,8 +88,8 @@ func (r *request) updateIndexes(ask *wire.IndexRequest, reply *wire.IndexReply) 
 	for _, tag := range gone {
 		change(tag, shardChange{flags: wire.EntryRemove})
 	}
-	// The object's key stays locked until here, so that the shards and the object's table agree on
-	// the order of two replacements.
+	// The object's key stays locked until this point, so that two concurrent replacements of its
+	// tags are applied in the same order to the object's table and to the shards.
 	if s := r.awaitAllDurable(commits); failed == wire.OK {
 		failed = s
 	}

@@ -33,10 +33,11 @@ func Groups(dir string) ([]uint32, error) {
 	return slices.Compact(groups), nil
 }
 
-// isGroupFolder reports whether a directory with an IDs file was written by this package. A
-// dnet_ioserv keeps a file of the same name, either beside eblob's files or alone.
+// isGroupFolder reports whether a directory with an IDs file was written by this package. The IDs
+// file does not prove that, because dnet_ioserv has a file of the same name, either beside its data
+// files or in a directory of its own.
 func isGroupFolder(dir string) bool {
-	abs, _ := filepath.Abs(dir) // On failure, the files decide.
+	abs, _ := filepath.Abs(dir) // If Abs fails, the check for segment files below still works.
 	files, _ := os.ReadDir(dir)
 	return strings.HasPrefix(filepath.Base(abs), "group-") || slices.ContainsFunc(files, func(f fs.DirEntry) bool { return filepath.Ext(f.Name()) == ".seg" })
 }

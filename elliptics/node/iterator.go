@@ -202,7 +202,7 @@ func (w *walk) record(key engine.Key, snap *engine.Snapshot) error {
 	if w.ask.Flags&wire.IteratorData != 0 && info.Size > 0 {
 		p, info, err = w.recordData(key, snap, 0)
 		if errors.Is(err, engine.ErrNotFound) {
-			return nil // deleted meanwhile
+			return nil // the record was deleted after the iterator found it
 		}
 	}
 	a := w.reply(int32(w.conn.node.statusOf(w.request, err)))
@@ -231,8 +231,10 @@ func (w *walk) reply(status int32) wire.IteratorReply {
 	return wire.IteratorReply{Number: w.it.number, Status: status, Iterated: iterated, Total: max(w.total.Load(), iterated)}
 }
 
-// recordData reads a record from offset, which must not be past its end. A long record is streamed
-// after snap is closed, so it is looked up again and may have changed.
+// recordData returns a packet with the data of a record from offset, which must not be past its
+// end. A long record is streamed after the caller has closed snap, so recordData takes a new
+// snapshot of it. The record may have changed in between, so the result info describes the version
+// that is sent.
 func (r *request) recordData(key engine.Key, snap *engine.Snapshot, offset uint64) (p packet, info engine.Info, err error) {
 	info = snap.Info()
 	size := info.Size - offset

@@ -45,9 +45,9 @@ func newKeyQueue(start func(*request)) *keyQueue {
 }
 
 func (q *keyQueue) shard(key *wire.ID) *keyShard {
-	// Hash both the first and the last bytes of the key. The shards of one index differ only in the
-	// first four bytes of their IDs, and the shards of different indexes may differ only in the
-	// second half.
+	// Hash both the first and the last bytes of the key, so that the records of secondary indexes
+	// spread over all elements of q.shards. The IDs of one tag's records differ only in their first
+	// four bytes, and the IDs of different tags' records may differ only in their second half.
 	h := binary.LittleEndian.Uint64(key[:]) ^ binary.LittleEndian.Uint64(key[56:])
 	h ^= h >> 32
 	return &q.shards[(h^h>>7)%uint64(len(q.shards))]

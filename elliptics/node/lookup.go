@@ -50,8 +50,8 @@ func (r *request) describe(info engine.Info, position func() (file string, offse
 	}
 }
 
-// pieceSize is the size of the pieces in which a long record is read. externalPiece is the size for
-// external clients, which yield after each piece.
+// pieceSize is the size of the pieces in which a long record is read. externalPiece is the smaller
+// size for external clients, which let other requests run after each piece.
 const (
 	pieceSize     = 1 << 20
 	externalPiece = 256 << 10

@@ -30,14 +30,15 @@ type memory struct {
 // bufferPools has one pool for each size class, shared by all budgets.
 var bufferPools [maxClass]sync.Pool
 
-// buffer must be freed exactly once.
+// buffer holds a payload in pooled memory. It must be freed exactly once.
 type buffer struct {
 	b      []byte // has the requested length
 	class  int
 	owner  *memory
 	holder *conn
-	// ahead is the reply budget of the connection, and the field part is the number of bytes of
-	// this buffer that were charged to that budget; see outbox.allocate.
+	// ahead is the connection's own budget for reply payloads (outbox.ahead), or nil if this buffer
+	// is not charged to it. The field part is the number of bytes that were charged; see
+	// outbox.allocate.
 	ahead *semaphore.Weighted
 	part  int64
 }
@@ -142,10 +143,12 @@ type budgets struct {
 	replies  *memory // reply payloads; external clients use it once they have proved to be fast
 
 	// The remaining budgets are only for external clients that have not yet proved to be fast, so
-	// that such clients compete only with each other. The field small is the budget for the first
-	// bytes of a request, so that a waiting request uses no other memory. The rest of a request is
-	// charged to newRequests or, if the payload is larger than hugeRequest, to the field huge.
-	// Replies are charged to newReplies.
+	// that such clients compete only with each other.
+	//
+	// The first firstStep bytes of a request are charged to the field small, and the request holds
+	// no other memory while the node waits for those bytes. Once they have arrived, a larger
+	// payload moves to a full-size buffer. That buffer is charged to newRequests or, if the payload
+	// is larger than hugeRequest, to the field huge. Replies are charged to newReplies.
 	small, newRequests, huge, newReplies *memory
 }
 

@@ -198,8 +198,9 @@ func (n *Node) monitorIO() *monitorIO {
 	return io
 }
 
-// monitor returns the counters for each command. It reports all of them under disk.outside, because
-// the node has no cache and no server-to-server traffic.
+// monitor returns the counters for each command. dnet_ioserv's JSON divides them into "cache" and
+// "disk", and each of those into "outside" (clients) and "internal" (other servers). This node
+// reports everything under disk.outside, because it has no cache and no server-to-server traffic.
 func (s *stats) monitor() map[string]any {
 	type place struct {
 		Outside  monitorCounts `json:"outside"`

@@ -21,7 +21,7 @@ import (
 
 // Node is a running server. It is safe for concurrent use.
 type Node struct {
-	link // for the storage backends
+	link // gives the registry's storage code access to internal operations; see package nodelink
 
 	cfg      Config
 	log      *slog.Logger
@@ -38,7 +38,7 @@ type Node struct {
 	readOnly atomic.Bool // set for the whole node by the STATUS command
 
 	internal, external *budgets // memory for payloads
-	tables             *memory  // memory for changes of index tables, which block other changes
+	tables             *memory  // memory for changes of secondary-index tables, which block other changes while they run
 	internalLane       lane     // buffers for long in-process reads
 	externalLane       lane     // buffers for long reads of external clients
 	disk               chan struct{}
@@ -265,7 +265,7 @@ func (n *Node) shutdown(ctx context.Context) error {
 func (n *Node) closeBackends() error {
 	var errs []error
 	for _, b := range n.backends {
-		b.control.Lock() // nothing reopens the backend after this
+		b.control.Lock() // waits for a running reopenDamaged; later calls see that the node is stopping
 		err := b.close()
 		b.control.Unlock()
 		if err != nil {

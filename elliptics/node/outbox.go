@@ -16,8 +16,8 @@ import (
 // queues a packet while nothing is being sent becomes the sender, and also sends the packets that
 // others queue meanwhile, in batches (flat combining).
 //
-// Its size is limited by admit and by the memory budgets. A client that does not read for
-// sendTimeout is disconnected.
+// The size of the queue is limited by the method admit and by the memory budgets. A client that
+// does not read for sendTimeout is disconnected.
 type outbox struct {
 	nc     net.Conn
 	step   int    // maximum bytes in one write
@@ -81,9 +81,9 @@ const (
 	externalStep = 256 << 10
 	// A reply of many packets pauses while more than streamBacklog bytes are queued.
 	streamBacklog = 1 << 20
-	// maxAhead limits the reply payloads of one connection, in bytes. It is enough to read one
-	// large payload while another is sent. More would not be faster, and would let a stalled client
-	// hold memory that others need.
+	// maxAhead limits the reply payloads of one connection, in bytes. The limit is high enough to
+	// read one large payload from the disk while another is being sent. More would not be faster,
+	// and would let a stalled client hold memory that others need.
 	maxAhead   = 8 << 20
 	freshAhead = 512 << 10
 	// maxKeptBuffer is the largest batch buffer that is kept for reuse.
@@ -148,7 +148,8 @@ func (o *outbox) finish() {
 	o.mu.Unlock()
 }
 
-// packet is a header, an optional structure, and an optional payload. The outbox sets Header.Size.
+// packet is a packet to send. It consists of a header, an optional protocol structure such as a
+// wire.IOAttr, and an optional payload. The outbox sets Header.Size.
 type packet struct {
 	hdr  *wire.Header // nil if the stream includes the header
 	body appender     // optional
@@ -249,7 +250,7 @@ func (o *outbox) putAnswers(row []byte, n int) {
 	}
 	o.pace.reset()
 	for o.sendQueued() {
-		if o.backlog() > 0 { // packets of other requests, which may be large
+		if o.backlog() > 0 { // other requests have queued packets, which may take long to send
 			go o.send()
 			return
 		}

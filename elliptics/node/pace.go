@@ -25,7 +25,7 @@ var processStart = time.Now()
 // clock returns a monotonic time in nanoseconds.
 func clock() int64 { return int64(time.Since(processStart)) + 1 }
 
-// reset restores the full budget.
+// reset restores the remaining waiting time to its maximum, paceGrace.
 func (p *pace) reset() { p.budget = paceGrace }
 
 // resume starts the clock, because the node begins to wait for the client.
@@ -39,7 +39,7 @@ func (p *pace) pause(n int) {
 	p.due.Store(0)
 }
 
-// late reports whether the client has exceeded its budget.
+// late reports whether the node is waiting for the client and the allowed waiting time is used up.
 func (p *pace) late() bool {
 	due := p.due.Load()
 	return due != 0 && clock() > due

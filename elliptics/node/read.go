@@ -24,8 +24,9 @@ func (c *conn) maxBuffered() uint64 {
 // read executes READ. The ID in the I/O attribute selects the record; the ID in the header has
 // selected the backend and the key lock.
 //
-// Checksums are verified before anything is sent. A client that verifies data itself (NOCSUM) gets
-// the bytes on disk, with zeros for lost parts, unless the record is too large to buffer.
+// Checksums are verified before anything is sent. A client that verifies the data itself can skip
+// that step with wire.IONoChecksum. It then gets the bytes as they are on disk, with zeros for lost
+// parts. A record that is too large to buffer is always verified.
 func read(r *request) wire.Status {
 	if !r.hasAttr {
 		return wire.ErrInvalid
@@ -85,9 +86,9 @@ func (r *request) readStored(io *wire.IOAttr) (packet, wire.Status) {
 		return packet{}, n.statusOf(r, err)
 	}
 	if io.Flags&wire.IOChecksum != 0 {
-		// For an empty record, dnet_ioserv sends the checksum of the bytes that happen to follow it
-		// on disk. Send 64 zero bytes instead, which is what dnet_ioserv expects in a
-		// compare-and-swap.
+		// For an empty record, send 64 zero bytes as the checksum, because that is the value that
+		// dnet_ioserv expects in a compare-and-swap. dnet_ioserv itself sends the checksum of the
+		// bytes that happen to follow the record on disk.
 		io.Parent = [64]byte{}
 		if size > 0 {
 			io.Parent = sha512.Sum512(p.data.b)

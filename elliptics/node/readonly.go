@@ -13,7 +13,7 @@ import (
 
 // openReadOnly opens a data directory on a read-only file system, such as a failing disk or a
 // snapshot. It creates a temporary directory with symbolic links to the files. The writes that
-// opening requires, such as updating the index, go to the temporary directory.
+// opening requires, such as updating the engine's index, go to the temporary directory.
 func openReadOnly(path string) (*dataDir, error) {
 	locks, err := openLocks(path, os.O_RDONLY)
 	if err != nil {
@@ -33,8 +33,9 @@ func openReadOnly(path string) (*dataDir, error) {
 	return d, nil
 }
 
-// linkFiles recreates a directory tree, with symbolic links in place of files. It skips locks,
-// sockets, and reserve files, which are recreated anyway.
+// linkFiles recreates a directory tree, with symbolic links in place of files. It skips lock files,
+// sockets, and the files with which the engine reserves disk space, because all of those are
+// recreated when needed.
 func linkFiles(src, dst string) error {
 	return filepath.WalkDir(src, func(path string, e fs.DirEntry, err error) error {
 		if err != nil {
@@ -48,7 +49,7 @@ func linkFiles(src, dst string) error {
 		switch {
 		case path == src:
 			return nil
-		case isDir(path) && !e.IsDir(): // a group with a disk of its own
+		case isDir(path) && !e.IsDir(): // a symbolic link to a directory, as for a group on its own disk
 			if err := os.Mkdir(made, 0o700); err != nil {
 				return err
 			}

@@ -14,9 +14,10 @@ import (
 // slowloris attacks.
 //
 // A client that has not proved to be fast first gets firstStep bytes from a separate budget, and
-// the full buffer only after it has filled those. A request that holds part of a large budget
-// therefore never waits for more memory. While others wait, a slow client loses its buffer: its
-// payload is skipped, and the request fails with ErrAgain.
+// the full buffer only after it has filled those. A request therefore waits for more memory only
+// while it holds that small first buffer, and never while it holds a full-size one. While other
+// requests wait for memory, a slow client loses its buffer: its payload is skipped, and the request
+// fails with ErrAgain.
 
 // firstStep is the size of the first buffer of a client that has not proved to be fast.
 const firstStep = 64 << 10
@@ -177,7 +178,8 @@ func (c *conn) extend() error {
 	return c.setReadDeadline(time.Now().Add(c.node.cfg.receiveTimeout))
 }
 
-// yielded reports whether err was caused by reclaimMemory. If so, it marks the client as slow.
+// yielded reports whether err means that reclaimMemory has interrupted the read. If so, the client
+// loses the status of a fast client that it earned by sending a large payload.
 func (c *conn) yielded(err error) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -41,9 +41,9 @@ func (n *Node) OpenRecord(ctx context.Context, group uint32, key wire.ID) (*Reco
 	return record, nil
 }
 
-// ReadAt implements io.ReaderAt, and never waits for the disk. It does not verify checksums, like a
-// READ with NOCSUM. It fails once compaction has moved the record or its backend has closed;
-// OpenRecord may then find the record again.
+// ReadAt implements io.ReaderAt, and never waits for the disk. Like a READ with wire.IONoChecksum,
+// it does not verify checksums. It fails once compaction has moved the record or its backend has
+// closed; OpenRecord may then find the record again.
 func (r *Record) ReadAt(p []byte, offset int64) (int, error) {
 	store := r.backend.acquire()
 	if store == nil {

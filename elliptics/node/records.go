@@ -11,7 +11,7 @@ import (
 )
 
 // This file is the in-process API of a node. It shares its code with the requests of connected
-// clients, so everyone sees the changes of a record in the same order.
+// clients, so in-process callers and clients see the changes of a record in the same order.
 //
 // A disk may hang. Disk I/O therefore runs on another goroutine, and the caller returns when its
 // context ends.
@@ -138,7 +138,7 @@ func (n *Node) Write(ctx context.Context, group uint32, flags wire.Flags, io wir
 	return func(ctx context.Context) error { return n.awaitCommit(ctx, commit) }, nil
 }
 
-// WriteRecord is Write without flags.
+// WriteRecord is like Write with no header flags, so it cannot use reserved disk space.
 func (n *Node) WriteRecord(ctx context.Context, group uint32, io wire.IOAttr, data [][]byte, done func()) (wait func(context.Context) error, err error) {
 	return n.Write(ctx, group, 0, io, data, done)
 }
@@ -254,13 +254,13 @@ func (r *request) await(ctx context.Context, do func() error) error {
 			err = context.Cause(ctx)
 		}
 		if err != nil && errors.Is(err, context.Cause(ctx)) {
-			err = context.Canceled // finish would take an unknown cause for a disk error
+			err = context.Canceled // r.finish would report a custom cause of cancellation as a disk error
 		}
 		ended <- r.finish(err)
 	})
 	select {
 	case err := <-ended:
-		if err != nil && ctx.Err() != nil { // finish has reduced the context's error to a status
+		if err != nil && ctx.Err() != nil { // r.finish has replaced the context's error by a wire.Status, so restore it
 			return context.Cause(ctx)
 		}
 		return err

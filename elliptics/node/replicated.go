@@ -193,10 +193,12 @@ func (r *request) replicated() (s wire.Status, done bool) {
 }
 
 // readReplicated is like readStored, for a replicated group. It always verifies checksums, and
-// restores a corrupted record from another member. It restores a missing record only for a NOCSUM
-// read, which is how chunks are read. Restoring other missing records would be wasted work: after
-// the read barrier only chunks can be missing on this member, and tools probe thousands of records
-// that do not exist.
+// restores a corrupted record from another member.
+//
+// It restores a missing record only if the read has the flag wire.IONoChecksum, which is how the
+// registry reads chunks. Chunks bypass the Raft log, so they are the only records that this member
+// can lack after a read barrier. Asking other members for any other missing record would be wasted
+// work, and tools look for thousands of records that do not exist.
 func (r *request) readReplicated(by nodelink.Replicator, io *wire.IOAttr) (packet, wire.Status) {
 	asked := *io
 	io.Flags &^= wire.IONoChecksum

@@ -25,8 +25,8 @@ func (c *conn) checkVersion(r *request) bool {
 
 // reverseLookup executes REVERSE_LOOKUP, the handshake. It replies in the client's protocol
 // version, with the node's address and the IDs of all enabled backends. A 2.26 client also gets the
-// number of index shards. A 3.0 client gets its own value back, which means that there are no
-// indexes.
+// number of index shards. For a 3.0 client, the reply repeats the number that the client sent,
+// which tells it that there are no secondary indexes.
 func reverseLookup(r *request) wire.Status {
 	n := r.conn.node
 	c := r.conn

@@ -56,8 +56,9 @@ const (
 )
 
 // yieldToOwn gives priority to in-process requests. If there was an in-process request recently,
-// yieldToOwn sleeps in proportion to the request's working time. The caller keeps its slot, so the
-// pause throttles all external clients.
+// yieldToOwn sleeps in proportion to workedNanos, the time for which the calling external request
+// has just worked. The caller keeps its CPU slot or read buffer meanwhile, so the pause throttles
+// all external clients.
 func (n *Node) yieldToOwn(workedNanos int64) {
 	if clock()-n.ownRequest.Load() > int64(ownPriorityTime) {
 		return

@@ -135,9 +135,9 @@ func (n *Node) checkConditions(io *wire.IOAttr, old *engine.Snapshot, known *che
 	return nil
 }
 
-// maxCompared is the largest record that a compare-and-swap hashes while holding the striped key
-// lock, which blocks other keys too. A larger record is hashed outside the lock, and is hashed
-// again if it has changed in the meantime.
+// maxCompared is the size of the largest record that a compare-and-swap hashes while it holds the
+// engine's lock for the key. That lock is striped, so holding it blocks other keys too. A larger
+// record is hashed outside the lock, and is hashed again if it has changed in the meantime.
 const maxCompared = 64 << 10
 
 var errChanged = errors.New("the record has changed since it was read")
@@ -314,8 +314,8 @@ func planWrite(old *engine.Info, io *wire.IOAttr) (w writePlan, s wire.Status) {
 }
 
 // reservation returns the reserved size of a record after a write. That is the record's current
-// capacity (room) if the new size fits in it, and otherwise 0, because dnet_ioserv would relocate
-// the record.
+// capacity (room) if the new size fits in it, and otherwise 0. This imitates dnet_ioserv, where a
+// record that outgrows its space is moved and loses its reservation.
 func reservation(room, size uint64) uint64 {
 	if size > room {
 		return 0

@@ -84,8 +84,8 @@ func (s *BackendStatus) decode(src []byte) {
 // BACKEND_CONTROL replies, which list the requested one.
 type BackendStatuses struct {
 	Backends []BackendStatus
-	// Room is the number of zeroed entries that follow: a server sizes its reply by its highest
-	// backend number.
+	// Room is the number of all-zero entries that follow Backends in the encoding. A server sends
+	// this padding because it allocates an entry for every backend number up to its highest one.
 	Room int
 }
 

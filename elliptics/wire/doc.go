@@ -9,6 +9,10 @@
 // All integers are little-endian, except the port and the IP address inside an [Addr]. Structures
 // are packed. The protocol is that of Elliptics 2.26; 2.27 and 3.0 differ in the handshake version
 // only (see [Version]).
+//
+// The documentation of package elliptics explains backends, the ring, and the objects, tags,
+// tables, and shards of secondary indexes. A large record can be written in steps: a prepare
+// reserves its space, plain writes fill in its parts, and a commit makes it visible.
 package wire
 
 import (

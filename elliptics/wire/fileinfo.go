@@ -1,7 +1,6 @@
 package wire
 
-// FileInfoSize is the length of a FileInfo with an empty path, in bytes: the address and the
-// structure.
+// FileInfoSize is the length in bytes of an encoded FileInfo without its path.
 const FileInfoSize = AddrSize + 112
 
 // FileInfo is the payload of LOOKUP and WRITE replies: the location and attributes of a record.
@@ -10,13 +9,13 @@ type FileInfo struct {
 	Checksum    [64]byte
 	RecordFlags uint64
 	Size        uint64 // size of the record; unreliable in WRITE replies
-	Offset      uint64 // offset of the data in the blob file
+	Offset      uint64 // offset of the record's data in the file Path
 	Timestamp   Time
-	Path        string // path of the blob file on the server; empty if the reply came from its cache
+	Path        string // the server's data file that holds the record; empty if the reply came from its cache
 }
 
-// Append writes f to dst: address, structure and NUL-terminated path. An empty path is written as
-// one NUL with length 0, as in replies from a cache.
+// Append writes f to dst: the address, the other fixed-size fields, and the NUL-terminated path. An
+// empty path is written as one NUL with length 0, as in replies from a cache.
 func (f *FileInfo) Append(dst []byte) []byte {
 	dst = append(dst, f.Addr[:]...)
 	flen := uint32(0)

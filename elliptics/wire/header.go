@@ -60,14 +60,14 @@ type Flags uint64
 // then never end.
 const (
 	FlagNeedAck       Flags = 1 << 0 // request: send a final acknowledgement
-	FlagMore          Flags = 1 << 1 // reply: further packets of this transaction follow
+	FlagMore          Flags = 1 << 1 // reply: further packets of the same reply follow
 	FlagDirect        Flags = 1 << 3 // process on this node, do not forward to the owner
 	FlagNoLock        Flags = 1 << 4 // do not take the per-key lock
 	FlagChecksum      Flags = 1 << 5 // LOOKUP, WRITE: fill FileInfo.Checksum
 	FlagNoCache       Flags = 1 << 6 // LOOKUP: skip the server's cache
 	FlagDirectBackend Flags = 1 << 7 // use Header.Backend instead of the owner of the id
 	FlagTrace         Flags = 1 << 8 // log everything about this request
-	FlagReply         Flags = 1 << 9 // the packet answers a transaction of the receiver
+	FlagReply         Flags = 1 << 9 // the packet is a reply to a request that the receiver has sent
 
 	// FlagDropNotification, with NOTIFY, ends a subscription.
 	FlagDropNotification Flags = 1 << 32
@@ -84,13 +84,13 @@ const (
 // Header precedes every payload, in both directions.
 type Header struct {
 	ID      ID      // object id: used for routing, the key lock and conditional commands
-	Group   uint32  // destination group; echoed
+	Group   uint32  // destination group; copied into the reply
 	Status  Status  // replies: 0 or a negative errno
-	Command Command // echoed; READ in the per-key answers of BULK_READ
+	Command Command // copied into the reply, except that the per-key replies to BULK_READ have READ
 	Backend int32   // request with FlagDirectBackend: the backend to use; reply: the backend that replied, or -1
 	TraceID uint64  // correlation id for logs
 	Flags   Flags
-	Trans   uint64 // transaction number chosen by the sender; echoed
+	Trans   uint64 // transaction number chosen by the sender; copied into the reply
 	Size    uint64 // payload length in bytes; untrusted
 }
 

@@ -17,7 +17,8 @@ const (
 	indexMore      IndexFlags = 8 // another block follows
 )
 
-// Flags of an entry of INDEXES_INTERNAL. An entry has exactly one of the first three.
+// These are the flags of an entry of INDEXES_INTERNAL, the command that changes a tag's shard. An
+// entry has exactly one of EntryInsert, EntryRemove, and EntryDropAll.
 const (
 	EntryInsert  uint64 = 1
 	EntryRemove  uint64 = 2
@@ -37,7 +38,7 @@ type IndexRequest struct {
 	ID                ID
 	Group             uint32 // 0 in INDEXES_INTERNAL
 	Flags             IndexFlags
-	Shard, ShardCount uint32 // INDEXES_INTERNAL only, as in the entries
+	Shard, ShardCount uint32 // only in INDEXES_INTERNAL, where they repeat the values in Entries
 	Entries           []IndexEntry
 }
 
@@ -166,13 +167,15 @@ type IndexReply struct {
 	Entries []IndexResult
 }
 
-// IndexResult is the result for an index shard, or an object that was evicted from it.
+// IndexResult is one entry of an IndexReply. It holds either the ID of an index shard with the
+// status of its change, or the ID of an object that was evicted from a shard.
 type IndexResult struct {
 	ID     ID
 	Status int32 // 0, a negative errno number, or IndexPushedOut
 }
 
-// IndexPushedOut is the status of an object that was evicted from a capped collection.
+// IndexPushedOut is the status of an object that was evicted from an index shard, because an
+// insertion with EntryCapped exceeded the shard's limit.
 const IndexPushedOut = 1
 
 const (

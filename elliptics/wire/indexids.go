@@ -21,8 +21,9 @@ func (id ID) IndexShard(shard, count uint32) ID {
 	return base
 }
 
-// ShardOf returns the number of the shard in which every tag stores an object. The receiver is the
-// id of the object's table, and count is the number of shards per tag.
+// ShardOf returns the number of the shard that lists an object. The number is the same for all tags
+// of the object. The receiver must be the result of ObjectTable for the object, and count is the
+// number of shards per tag.
 func (id ID) ShardOf(count uint32) uint32 {
 	if count == 0 {
 		return 0

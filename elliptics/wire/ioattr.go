@@ -2,7 +2,7 @@ package wire
 
 import "time"
 
-// IOAttrSize is the length of the attribute structure in bytes.
+// IOAttrSize is the length of an encoded IOAttr in bytes.
 const IOAttrSize = 208
 
 // IOFlags are the flags of a storage request inside its IOAttr.

@@ -25,7 +25,8 @@ const (
 // IteratorFlags select the records of an iterator and the fields to send.
 type IteratorFlags uint64
 
-// Iterator flags. Move and Overwrite belong to IteratorServerSend.
+// These are the iterator flags. IteratorMove and IteratorOverwrite apply only to iterators of the
+// type IteratorServerSend.
 const (
 	IteratorData      IteratorFlags = 1 << 0 // include the records' data
 	IteratorKeyRange  IteratorFlags = 1 << 1 // only keys within Ranges

@@ -3,9 +3,9 @@ package wire
 // Version is the protocol version of a handshake. Only the first two numbers are compared.
 type Version [4]int32
 
-// The versions a client tries, in this order: 2.26 and 2.27 servers accept only the first, 3.0
-// servers only the second. A server closes the connection without a reply if the version differs
-// from its own.
+// These are the versions that a client tries, in this order. Servers of 2.26 and 2.27 accept only
+// Version226, and servers of 3.0 accept only Version300. A server closes the connection without a
+// reply if the version differs from its own.
 var (
 	Version226 = Version{2, 26, 11, 1}
 	Version300 = Version{3, 0, 0, 1}
@@ -18,7 +18,8 @@ func (v Version) Same(w Version) bool { return v[0] == w[0] && v[1] == w[1] }
 type Handshake struct {
 	Version Version
 	// IndexShards is the number of shards of each secondary index. A client sends 0. A server with
-	// indexes replies with its number of shards; a server without them echoes the request.
+	// indexes replies with its number of shards; a server without indexes returns the value that
+	// the client sent.
 	IndexShards int32
 }
 
@@ -46,7 +47,7 @@ func HandshakeOf(id ID) Handshake {
 type BackendIDs struct {
 	Backend  uint32
 	Group    uint32
-	Disabled bool // in an UPDATE_IDS push: the backend was disabled; Group and IDs are empty
+	Disabled bool // only in UpdateIDs: the backend was disabled; Group and IDs are empty
 	IDs      []ID
 }
 
@@ -89,8 +90,8 @@ func (r *Routes) Decode(src []byte) error {
 	return nil
 }
 
-// UpdateIDs is the payload of the UPDATE_IDS push: a backend of the sending node was enabled,
-// disabled, or changed its ids. It expects no reply.
+// UpdateIDs is the payload of UPDATE_IDS, which a node sends unasked when one of its backends was
+// enabled or disabled, or has changed its ids. The node expects no reply.
 type UpdateIDs struct {
 	Backends []BackendIDs
 }

@@ -10,7 +10,7 @@ type Status int32
 const (
 	OK                 Status = 0
 	ErrPermission      Status = -1   // EPERM: plain write to a committed record; wrong cookie
-	ErrNotFound        Status = -2   // ENOENT: missing, uncommitted, empty record looked up, plain write without prepare
+	ErrNotFound        Status = -2   // ENOENT: missing or uncommitted record; lookup of an empty record; plain write without a prepare
 	ErrIO              Status = -5   // EIO: disk error
 	ErrNoRoute         Status = -6   // ENXIO: client side: no route to the group, or too few groups succeeded
 	ErrTooBig          Status = -7   // E2BIG: read at or past the end; plain write beyond the reserved size

@@ -49,12 +49,12 @@ func (r *release) archive(t target) error {
 		if err != nil {
 			return err
 		}
-		for _, f := range files { // Glob sorts
+		for _, f := range files { // Glob sorts its result, which keeps the archive reproducible
 			members = append(members, member{dir + filepath.ToSlash(filepath.Join(filepath.Dir(pattern), filepath.Base(f))), 0o644, f})
 		}
 	}
 	return writeFile(r.result(t.String()+".tar.gz"), func(f io.Writer) error {
-		z := gzip.NewWriter(f) // the best compression takes three times as long for 0.4%
+		z := gzip.NewWriter(f) // the default level, because the best level takes three times as long and saves only 0.4%
 		w := tar.NewWriter(z)
 		for _, m := range members {
 			b, err := os.ReadFile(m.from)

@@ -23,7 +23,7 @@ func (r *release) chart() error {
 			return err
 		}
 		w := tar.NewWriter(z)
-		err = filepath.WalkDir(chartDir, func(path string, d fs.DirEntry, err error) error { // in lexical order
+		err = filepath.WalkDir(chartDir, func(path string, d fs.DirEntry, err error) error { // WalkDir's lexical order keeps the archive reproducible
 			if err != nil || d.IsDir() {
 				return err
 			}

@@ -24,7 +24,7 @@ const (
 	imageUser   = 65532 // the conventional non-root user of distroless images
 	imageConfig = "/etc/elliptics-registry/config.yml"
 	imageData   = "/var/lib/elliptics-registry"
-	imageMemory = "/var/lib/elliptics-registry-known/registry" // in the container's writable layer
+	imageMemory = "/var/lib/elliptics-registry-known/registry" // the marker file for --remember; outside the data volume, in the container's writable layer
 )
 
 // image creates the container image for the Linux targets: one archive per architecture, for
@@ -151,7 +151,8 @@ func (r *release) addBase(w *tar.Writer) error {
 	if err := addFile(w, "etc/group", 0o644, []byte(group), r.date); err != nil {
 		return err
 	}
-	// The configuration belongs to the container's user, so that "init" can replace it in a volume.
+	// The configuration belongs to the container's user, so that the command "elliptics-registry
+	// init" can replace the file when its directory is a volume.
 	config, err := os.ReadFile("deploy/container/config.yml")
 	if err != nil {
 		return err
@@ -191,7 +192,8 @@ func (r *release) layer(add func(*tar.Writer) error) (v1.Layer, error) {
 		tarball.WithMediaType(types.OCILayer), tarball.WithCompressedCaching)
 }
 
-// layout creates an OCI image layout with the images from add, named after this release.
+// layout creates an OCI image layout in dir. The function add appends the images, and receives an
+// option that names them after this release.
 func (r *release) layout(dir string, add func(layout.Path, layout.Option) error) error {
 	l, err := layout.Write(dir, empty.Index)
 	if err != nil {
@@ -203,8 +205,8 @@ func (r *release) layout(dir string, add func(layout.Path, layout.Option) error)
 	}))
 }
 
-// describeForDocker adds the index file that `docker load` and docker-archive: need, in addition to
-// that of the layout.
+// describeForDocker adds the file manifest.json to an OCI image layout. `docker load` and the
+// transport docker-archive: need this file in addition to the layout's index.json.
 func describeForDocker(dir string, img v1.Image, ref string) error {
 	manifest, err := img.Manifest()
 	if err != nil {

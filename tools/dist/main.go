@@ -108,8 +108,8 @@ func parseTargets(s string) ([]target, error) {
 	return list, nil
 }
 
-// marker is a file in each directory that this program has created. It deletes the contents of no
-// other directory.
+// marker is the name of a file that this program puts into each output directory that it creates.
+// The program refuses to empty a directory that lacks this file.
 const marker = ".dist"
 
 func emptyDir(dir string) error {

@@ -2,8 +2,8 @@ package main
 
 import "strings"
 
-// manual returns the documents for users with everything that they link to, as paths in the
-// repository.
+// manual returns the paths of the user documentation, and of all files that it links to, relative
+// to the root of the repository.
 func manual() ([]string, error) {
 	list, err := output("git", "ls-files", ":(glob)*.md", "LICENSE", "docs", "examples",
 		"deploy/compose", "deploy/cron", "deploy/helm", "deploy/kubernetes", "deploy/monitoring", ":!*_test.*")

@@ -60,8 +60,8 @@ func findRelease() (*release, error) {
 var described = regexp.MustCompile(`^(v\d+\.\d+\.\d+\S*)-(\d+)-g[0-9a-f]+(-dirty)?$`)
 
 // versionOf returns the version of a commit from the output of git describe, TAG-N-gHASH, which is
-// empty before the first tag. A tagged commit has the tag as its version. Others have a version
-// that sorts after the previous tag.
+// empty before the first tag. A tagged commit has the tag as its version. Any other commit has a
+// version that sorts after the previous tag.
 func versionOf(describe, commit string, date time.Time, dirty bool) string {
 	stamp := date.Format("20060102150405") + "-" + commit[:12]
 	version := "v0.0.0-" + stamp

@@ -72,8 +72,9 @@ func (d *disk) inode(path string) uint64 {
 	return info.Sys().(*syscall.Stat_t).Ino
 }
 
-// before saves the old content before n bytes are written at off or, if n < 0, before the file is
-// truncated at off. It ignores removed files.
+// before must be called before a file is modified. It saves the content that is about to change, so
+// that a power loss can restore it. The change is a write of n bytes at off or, if n < 0, a
+// truncation at off. The method ignores files that have been removed.
 func (d *disk) before(ino uint64, path string, off, n int64) {
 	f, err := os.Open(d.real(path))
 	if err != nil {
@@ -93,7 +94,7 @@ func (d *disk) before(ino uint64, path string, off, n int64) {
 	if n < 0 {
 		end = c.size
 	}
-	for at := off / block * block; at < end; at += block { // these blocks are dirty again
+	for at := off / block * block; at < end; at += block { // blocks that a failed sync dropped become dirty again
 		if b := d.dropped[ino][at]; b != nil {
 			c.blocks[at] = b
 			delete(d.dropped[ino], at)
@@ -167,7 +168,8 @@ func (d *disk) eachFile(do func(path string, ino uint64, size int64) error) erro
 	})
 }
 
-// keep saves a hard link to a file that is about to be removed.
+// keep creates a hard link to a file that is about to be removed, so that a power loss can undo the
+// removal. It returns the path of the link, or "" if it cannot create one.
 func (d *disk) keep(path string) string {
 	d.kept++
 	kept := filepath.Join(d.lost, fmt.Sprint(d.kept))
@@ -224,7 +226,7 @@ func (d *disk) losePower(rng *rand.Rand) error {
 }
 
 func (d *disk) undo(c change) error {
-	if !d.exists(c.dir) { // the directory's removal has survived
+	if !d.exists(c.dir) { // the directory itself was removed, and the power loss has not undone that
 		return nil
 	}
 	made, gone := d.real(filepath.Join(c.dir, c.made)), d.real(filepath.Join(c.dir, c.gone))

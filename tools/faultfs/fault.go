@@ -13,11 +13,11 @@ import (
 type fault struct {
 	Ops   string        // any of: create open read write alloc sync rename remove
 	Match string        // a regular expression for the affected paths; empty matches all
-	Errno syscall.Errno // 0 only delays the operation
+	Errno syscall.Errno // the error to inject; if it is 0, the operation is only delayed
 	Share int           // percentage of operations that fail; 0 means all
 	Once  bool
 	Short bool          // a failing write first writes part of its data
-	Delay time.Duration // added to each operation, unless the fault ends first
+	Delay time.Duration // how long each affected operation waits; the wait ends early if the fault ends
 	Below int64         // only reads that start below this offset fail, as with bad sectors; 0: all
 }
 

@@ -10,7 +10,7 @@
 //	unmount      exit, keeping all data except what a failed sync did not write
 //	power SEED   exit as in a power loss: any unsynced data may be lost or torn
 //
-// All users of the file system must have exited before unmount or power.
+// All processes that use the file system must have exited before the command unmount or power.
 package main
 
 import (

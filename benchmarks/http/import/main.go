@@ -1,7 +1,7 @@
-// Command import measures a first copy of many images from CNCF Distribution into a running
-// elliptics-registry, with "elliptics-registry import", regsync, and "skopeo sync". The rounds of
-// the tools are interleaved, each with an empty target, and every image is pulled and verified
-// afterwards. The result is a Markdown table on standard output.
+// Command import measures how long it takes to copy many images from CNCF Distribution into a
+// running elliptics-registry, with "elliptics-registry import", regsync, and "skopeo sync". The
+// rounds of the tools are interleaved, each with an empty target, and every image is pulled and
+// verified afterwards. The result is a Markdown table on standard output.
 //
 //	programs=$(mktemp -d)
 //	go build -o $programs/ ./cmd/elliptics-registry
@@ -52,7 +52,7 @@ var tools = []tool{
 	{"import", func(source, target *registry) ([]string, error) {
 		return []string{"elliptics-registry", "import", "--data", target.data(), "http://" + source.addr}, nil
 	}},
-	{"regsync", func(source, target *registry) ([]string, error) { // regsync copies referrers, as "import" does.
+	{"regsync", func(source, target *registry) ([]string, error) { // regsync is configured to copy referrers, as "import" does.
 		config := fmt.Sprintf("version: 1\ncreds: [{registry: %[1]q, tls: disabled, reqConcurrent: 32}, {registry: %[2]q, tls: disabled, reqConcurrent: 32}]\n"+
 			"defaults: {parallel: 4, referrers: true, skipDockerConfig: true}\nsync:\n", source.addr, target.addr)
 		for i := range *repositories { // regsync works in parallel only across separate entries.

@@ -97,7 +97,8 @@ func (b *Bench) repo(name string) string {
 	return fmt.Sprintf("bench/%s/%s/%s", b.Unique, b.row, name)
 }
 
-// shared returns the repository for measuring tags and manifests.
+// shared returns the repository in which a row creates its tags and manifests. That is the large
+// repository Bench.Grown if it is set, and otherwise a repository of the row's own.
 func (b *Bench) shared(name string) string {
 	if b.Grown != "" {
 		return b.Grown

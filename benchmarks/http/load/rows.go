@@ -76,7 +76,7 @@ func (b *Bench) large(ctx context.Context) (repo string, _ *Blob, err error) {
 }
 
 func pull(ctx context.Context, b *Bench) error {
-	const times = 3 // A single run is too short to measure.
+	const times = 3 // A single pull is too short to measure.
 	return b.pullLarge(ctx, 1, times)
 }
 

@@ -3,8 +3,9 @@ package load
 import "context"
 
 // The rows in this file measure small writes by few clients. With few clients, requests rarely
-// share a sync. The repositories are also too small to slow down a registry that scans them. The
-// rates therefore show how many syncs and round trips each request waits for.
+// share an fsync. The repositories are also so small that even a registry that scans an entire
+// repository for each request loses little time. The rates therefore show how many syncs and round
+// trips each request waits for.
 
 const (
 	fewClients   = 4
@@ -17,8 +18,8 @@ func fewDeletes(ctx context.Context, b *Bench) error {
 
 func fewMounts(ctx context.Context, b *Bench) error { return b.mountBlobs(ctx, fewClients) }
 
-// fewRepositories copies an image with one layer to new repositories, as a promotion between
-// environments does.
+// fewRepositories copies an image with one layer to new repositories, as a pipeline does when it
+// promotes an image from staging to production.
 func fewRepositories(ctx context.Context, b *Bench) error {
 	from := b.repo("from")
 	image, err := b.one(ctx, from)

@@ -81,15 +81,15 @@ func Load(t testing.TB, dir, name string) []Packet {
 	return packets
 }
 
-// IDs contains the IDs that are derived from a key when it is used as an object and when it is used
-// as a tag.
+// IDs contains the expected secondary-index IDs for one key: ObjectTable and ObjectShard if the key
+// names an object, and IndexShards if it names a tag.
 type IDs struct {
 	Namespace   string
 	Key         string
 	ID          wire.ID
 	ObjectTable wire.ID
-	ObjectShard map[uint32]uint32    // by the number of shards
-	IndexShards map[uint32][]wire.ID // by the number of shards
+	ObjectShard map[uint32]uint32    // the map key is the number of shards per tag
+	IndexShards map[uint32][]wire.ID // the map key is the number of shards per tag
 }
 
 // LoadIDs reads the test data of derived ids.
