@@ -10,8 +10,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 )
 
-// Eviction keeps a fifth of a disk free, but at most maxWantedFree bytes, because a large disk that
-// is shared with other programs has room for pushes long before a fifth of it is free.
+// Eviction moves layers off the disk to keep a fifth of the disk free, but at most maxWantedFree
+// bytes. The cap exists because a large disk that is shared with other programs has room for pushes
+// long before a fifth of it is free.
 const (
 	wantedFreeShare = 5
 	maxWantedFree   = 20 << 30
@@ -28,7 +29,8 @@ func (s *Storage) Spare() (bytes int64) {
 	}
 	for _, st := range s.Node.Stores() {
 		if st.DiskBytes > 0 {
-			// Segments are compacted only if much of them is garbage, so half of it counts as free.
+			// Count only half of the garbage (Bytes-LiveBytes) as free space, because the engine
+			// compacts a segment only if much of that segment is garbage.
 			bytes = min(bytes, st.FreeBytes+(st.Bytes-st.LiveBytes)/2-wantedFree(st.DiskBytes))
 		}
 	}
@@ -74,9 +76,10 @@ func (s *Storage) Free() (bytes int64) {
 	return bytes
 }
 
-// Headroom returns how many bytes a bulk copy may add to this machine's disk. It is positive when
-// eviction begins, and leaves the rest of the disk to pushes. It also works in a command that uses
-// the storage of a running registry.
+// Headroom returns how many bytes a bulk copy may add to this machine's disk. It reserves for
+// pushes half of the space that eviction tries to keep free, so the result is still positive when
+// eviction begins. Headroom queries the file system, so it also works in a command that uses the
+// storage of a running registry.
 func (s *Storage) Headroom() (bytes int64) {
 	free, size, err := engine.DiskUsage(s.Parameters.Embedded)
 	if err != nil {
@@ -88,7 +91,8 @@ func (s *Storage) Headroom() (bytes int64) {
 // Shortage returns how many bytes should be removed from the storage to leave room for pushes. In a
 // cluster, the fullest disk decides.
 func (s *Storage) Shortage(ctx context.Context) (bytes int64) {
-	// The watched status may be older than the last eviction, so it must be confirmed.
+	// The status from Watched was collected in the background, possibly before the last eviction.
+	// If it shows a shortage, confirm the shortage with a fresh status.
 	if s.Cluster != nil && shortageOfPeers(s.Cluster.Watched()) > 0 {
 		bytes = shortageOfPeers(new(s.Cluster.Status(ctx)))
 	}
@@ -107,8 +111,10 @@ func shortageOfPeers(status *cluster.Status) (bytes int64) {
 	return bytes
 }
 
-// CheckEvictedRecords returns an error unless all machines can read the records of evicted blobs.
-// Once eviction has begun, it accepts unreachable machines, whose absence must not fill the disks.
+// CheckEvictedRecords returns an error unless all machines run a version that can read the records
+// of evicted blobs. The version of an unreachable machine may be unknown, which is an error too. If
+// begun is true, eviction has already begun, and an unknown version is accepted: otherwise, one
+// unreachable machine would stop eviction and let the disks fill up.
 func (s *Storage) CheckEvictedRecords(begun bool) error {
 	if s.Cluster == nil {
 		return nil

@@ -33,8 +33,8 @@ func (s *Storage) SaveLastRun(ctx context.Context, run LastRun) error {
 	return s.store.Save(ctx, lastRunKey(run.Command), inline)
 }
 
-// LastRuns returns the last run of each command that has ever run. The function that the caller
-// passes must return the content of the named record, or nil if the record does not exist.
+// LastRuns returns the last run of each command that has ever run. read must return the content of
+// the named record, or nil if the record does not exist.
 func LastRuns(ctx context.Context, read func(ctx context.Context, name string) ([]byte, error)) (runs []LastRun, err error) {
 	for _, command := range commands {
 		inline, err := read(ctx, lastRunKey(command))

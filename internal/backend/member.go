@@ -56,9 +56,10 @@ func openForWriting(ctx context.Context, p config.Parameters, allowReadOnly bool
 	return n, err
 }
 
-// adviseMember replaces the advice in the error for a missing group, if the data directory belongs
-// to a member with peers. Such a member refuses --accept-loss, and has nothing left to export or
-// recover.
+// adviseMember rewrites a node.MissingGroupError if the data directory belongs to a cluster with
+// several members. The original error suggests --accept-loss, which such a member refuses. The
+// usual advice for a damaged member does not apply either, because without the group's directory
+// there is nothing to export or recover.
 func adviseMember(err error) error {
 	missing, ok := errors.AsType[*node.MissingGroupError](err)
 	if !ok || !cluster.Belongs(missing.Dir) || cluster.IsOnlyMember(missing.Dir) {

@@ -14,8 +14,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// Prepare checks or fills a data directory before it begins a new cluster. It may call only
-// NewStore, Erase, and Free.
+// Prepare is a function that checks or fills a data directory just before that directory becomes
+// the first member of a new cluster. Of the methods of Storage, it may call only NewStore, Erase,
+// and Free.
 type Prepare func(context.Context, *Storage) error
 
 // OpenPrepared is like Open. If this machine is about to form a cluster, it first calls prepare,
@@ -43,11 +44,13 @@ func (s *Storage) NewStore() (*store.Records, error) {
 	return store.New(s.groups, opt)
 }
 
-// eraseJobs is high, because concurrent removals share one sync.
+// eraseJobs is the number of records that Erase removes concurrently. It is high because concurrent
+// removals share one disk sync.
 const eraseJobs = 256
 
-// Erase removes all images and records of the embedded node, except for the named record. The data
-// directory must not belong to a cluster, and no store may have cached any other record.
+// Erase removes all images and records of the embedded node, but keeps the record named except. The
+// data directory must not belong to a cluster. Erase bypasses the caches of the stores, so no store
+// may have cached a record that Erase removes.
 func (s *Storage) Erase(ctx context.Context, except string) error {
 	kept := s.groups.ID(format.RecordKey(except))
 	removals, ctx := errgroup.WithContext(ctx)

@@ -56,7 +56,8 @@ func (readOnlyGroups) Write(context.Context, uint32, string, kv.Write) error    
 func (readOnlyGroups) Remove(context.Context, uint32, string) error                       { return nil }
 func (readOnlyGroups) MarkBootstrap(context.Context, uint32, format.Timestamp, int) error { return nil }
 
-// Batch must not reach the embedded store, which would execute the writes in the batch.
+// Batch discards the writes of a batch by sending each request separately, so that the writes go to
+// readOnlyGroups.Write. The promoted method groups.KV.Batch would execute them.
 func (r readOnlyGroups) Batch(ctx context.Context, group uint32, parts []kv.Part) {
 	if slices.ContainsFunc(parts, func(p kv.Part) bool { return p.Write != nil }) {
 		kv.SendEach(ctx, r, group, parts)

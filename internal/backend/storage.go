@@ -60,8 +60,8 @@ func Open(ctx context.Context, p config.Parameters, logger *slog.Logger) (*Stora
 	return open(ctx, p, false, nil, logger)
 }
 
-// open implements Open. With allowReadOnly, the data directory may be on a read-only file system.
-// The function prepare may be nil.
+// open implements Open. If allowReadOnly is true, the data directory may be on a read-only file
+// system. prepare may be nil.
 func open(ctx context.Context, p config.Parameters, allowReadOnly bool, prepare Prepare, logger *slog.Logger) (*Storage, error) {
 	cfg, err := p.ClientConfig(logger)
 	if err != nil {

@@ -61,10 +61,12 @@ func (s *Storage) Unreachable() error {
 }
 
 // Explain returns the error that a command should print. If err is a consequence of unreachable
-// nodes, the result names those nodes instead. Errors about an unbalanced or backfilling group are
-// returned unchanged, because they name their own remedy, and a node that is down may have left
-// permanently. If this machine does not take part in its cluster, the result is the advice from
-// package cluster.
+// nodes, the result names those nodes instead. If this machine does not take part in its cluster,
+// the result is the advice from package cluster.
+//
+// Errors about an unbalanced or backfilling group are returned unchanged, because they name their
+// own remedy. The advice to start the nodes could be wrong for them, because a node that is down
+// may have left its group permanently.
 func (s *Storage) Explain(err error) error {
 	var failed *quorum.Error
 	unavailable := errors.As(err, &failed) || errors.Is(err, quorum.ErrGroupUnavailable) || errors.Is(err, elliptics.ErrNoRoute) || errors.Is(err, elliptics.ErrConnectionReset)

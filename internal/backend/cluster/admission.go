@@ -85,8 +85,9 @@ func (c *Cluster) checkAdmitted(ctx context.Context) (witnessed uint64, refusal 
 				"or run \"cluster recover\" on a separate network to use the clone by itself", c.cfg.Dir, quote(a.address))
 		}
 	}
-	// Ignore members of unrelated clusters, such as a replacement that was started with a wrong
-	// list, if they are a minority. They would otherwise keep the majority from restarting.
+	// Ignore members of unrelated clusters if they are only a minority of this cluster's machines.
+	// An example is a replacement machine that was started with a wrong list of names. Such a
+	// machine refuses this member, and would otherwise keep the majority from restarting.
 	unrelated := func(a answer) bool {
 		return a.hello.Cluster != own.Cluster && a.hello.Predecessor != own.Cluster && (own.Predecessor == 0 || a.hello.Predecessor != own.Predecessor)
 	}

@@ -101,8 +101,8 @@ func (s *Status) nextStep() Step {
 			"The removal continues after five minutes. If you need more time, cancel it with cluster remove --cancel.", quoteAll(silent))}
 	}
 	for _, f := range s.faults() {
-		// A leaving member whose data is not needed requires action only if the quorum depends on
-		// it.
+		// Do not advise repairing a member that is being removed, unless it is a voter and the
+		// cluster has no quorum.
 		names := s.names(func(m *State) bool { return f.affects(m) && (!m.Leaving || s.MayFail < 0 && m.Votes) })
 		if len(names) > 0 {
 			return Step{f.action, names[0], f.advice(names)}

@@ -37,7 +37,7 @@ func (c *Cluster) bootstrap(ctx context.Context) error {
 			if err := c.prepareToForm(ctx); err != nil {
 				return err
 			}
-			continue // The answers may be hours old.
+			continue // Probe again, because prepareToForm may have taken hours.
 		case d.form:
 			c.log.Info("this machine forms a cluster")
 			return c.updateIdentity(func(id *identity) { id.Cluster, id.Bootstrap = newID(), true })
@@ -56,8 +56,9 @@ func (c *Cluster) bootstrap(ctx context.Context) error {
 	}
 }
 
-// prepareToForm calls Config.BeforeForming. From then on, the other machines leave the bootstrap to
-// this one, even if one of them is replaced by a machine with a lower ID.
+// prepareToForm calls Config.BeforeForming. It first sets c.forming, which the other machines see
+// in their probes. They then keep this machine as the bootstrap member, even if a machine with a
+// lower ID appears in the meantime.
 func (c *Cluster) prepareToForm(ctx context.Context) error {
 	c.forming.Store(true)
 	c.setWaiting("")
@@ -76,10 +77,11 @@ type decision struct {
 	refuse string // why the registry cannot start
 }
 
-// decide chooses how a machine gets into a cluster. The machine that already stores images becomes
-// the bootstrap member. If no machine has images, a machine that has begun to form the cluster is
-// chosen, and otherwise the machine with the lowest ID. All machines with the same seeds agree on
-// that choice, because only the chosen machine changes its answers to the probes.
+// decide chooses how a machine gets into a cluster, given its own identity and the answers of the
+// seeds. If no cluster exists yet, the bootstrap member is the machine that already stores images.
+// If no machine has images, it is a machine that has begun to form the cluster, or else the machine
+// with the lowest ID. The choice is the same on all machines with the same seeds, because no
+// machine except the chosen one changes its answer during the bootstrap.
 func decide(own hello, answers []answer) decision {
 	var clusters, withImages, awaited []string
 	var cluster ID

@@ -10,9 +10,9 @@ import (
 // needed because tag timestamps, retention, and garbage collection depend on the clocks.
 const maxSkew = time.Minute
 
-// checkClock returns an error if the clock of this member disagrees with a majority of the voters.
-// The caller passes the status s, and the time at which it requested that status. Collecting a
-// status can take a few seconds, which is negligible compared with maxSkew.
+// checkClock returns an error if the clock of this member disagrees with the clocks of a majority
+// of the voters, as reported in s. requested is the local time at which the caller began to collect
+// s. Collecting a status can take a few seconds, which is negligible compared with maxSkew.
 func (c *Cluster) checkClock(s *Status, requested time.Time) (refusal error) {
 	now := requested.Add(c.cfg.now().Sub(requested) / 2)
 	var skews []time.Duration

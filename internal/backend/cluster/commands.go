@@ -49,7 +49,8 @@ func (c *Cluster) CancelRemoval(ctx context.Context, name string) error {
 
 // changeMember changes the membership entry of the member that an operator has named. If several
 // members have that name, changeMember picks the one for which prefer returns true; see
-// Status.lookup. A member that is behind forwards the command to its path on the leader.
+// Status.lookup. If this member is still catching up with the log (State.Behind), changeMember
+// instead forwards the command to the leader, at the given URL path.
 func (c *Cluster) changeMember(ctx context.Context, path, name string, prefer func(*State) bool, change func(*membership, *member) error) error {
 	s := c.Status(ctx)
 	if leader := s.leaderAhead(); leader != nil {

@@ -44,8 +44,8 @@ func (c *Comparison) coversAnother(otherMembers int) bool {
 	return otherMembers == 0 || len(c.NotCompared) < otherMembers
 }
 
-// undecided returns the names of the members whose records differ from this member's records,
-// except for the members that a majority of the voters has found to be wrong.
+// undecided returns the names of the members whose records differ from this member's records. It
+// omits the members in c.Diverged, which are already known to be the wrong side.
 func (c *Comparison) undecided() []string {
 	return slices.DeleteFunc(slices.Clone(c.Differing), func(name string) bool { return slices.Contains(c.Diverged, name) })
 }
@@ -87,8 +87,9 @@ type compareStep struct {
 	Result  Comparison // only in the response
 }
 
-// Compare makes the member compare all its records with those of the other members. If enforce is
-// true, members that differ from the majority stop.
+// Compare makes the running member compare all its records with those of the other members. If
+// enforce is true, each member whose records differ from the majority's stops taking part in the
+// cluster.
 func (c Control) Compare(ctx context.Context, enforce bool) (Comparison, error) {
 	client, address, err := c.connect()
 	if err != nil {

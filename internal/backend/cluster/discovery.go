@@ -33,7 +33,8 @@ type discovered struct {
 	// unprobed is true if one of these addresses has not been probed yet.
 	announced []string
 	unprobed  bool
-	// These lists hold the running members of related clusters; see Status.Predecessors.
+	// These lists hold the addresses of running members of other clusters that "cluster recover"
+	// has separated from this cluster; see Status.Predecessors.
 	predecessors, successors, siblings []string
 }
 
@@ -82,7 +83,8 @@ func (c *Cluster) needsDiscovery() bool {
 	if f.unprobed || len(f.predecessors)+len(f.successors)+len(f.siblings) > 0 || len(c.members.Members) == 0 || c.store.Member().Leaderless() > discoveryInterval {
 		return true
 	}
-	// A member that answers but cannot reach the cluster may not know this member's new address.
+	// If another member answers but cannot reach the rest of the cluster, it may not know this
+	// member's new address. Discovery announces that address to it.
 	if s := c.Watched(); s != nil && slices.ContainsFunc(s.Machines, func(m State) bool { return m.Error == "" && (m.Isolated || len(m.CannotReach) > 0) }) {
 		return true
 	}
@@ -149,9 +151,10 @@ func (c *Cluster) recordAnswers(answers []answer) (members, relatives []string) 
 		if slices.Contains(c.members.Removed, id) {
 			continue
 		}
-		// As long as a member answers at its current address, any other process with the same ID is
-		// a clone, so keep the current address. The clone's copy of the membership must be ignored
-		// too, because the clone of a sole voter can commit its own address to the membership.
+		// If the member still answers at its current address, keep that address, because any other
+		// process with the same ID is a clone. Return only that address, so that the caller does
+		// not fetch the clone's copy of the membership. That copy can be wrong, because the clone
+		// of a sole voter can commit its own address to it.
 		address := c.addressOf(id)
 		if !slices.Contains(at, address) {
 			c.log.Info("found a machine of the cluster at a new address", "before", address, "address", at[0])
@@ -164,9 +167,9 @@ func (c *Cluster) recordAnswers(answers []answer) (members, relatives []string) 
 	return members, slices.Concat(predecessors, successors, siblings)
 }
 
-// recordPeerMembership queues the addresses in another member's membership for probing. It adopts
-// that membership only if this member has not been able to read its own membership record, because
-// the other member may have diverged.
+// recordPeerMembership handles the membership ms that another member has sent, by queuing its
+// addresses for probing. The other member may have diverged, so this member adopts ms only if it
+// has not been able to read its own membership record.
 func (c *Cluster) recordPeerMembership(ms membership) {
 	if c.membership().Version == 0 && ms.find(c.identity().Member) != nil {
 		c.setMembership(membership{Version: provisionalVersion, Formed: ms.Formed, Members: ms.Members})

@@ -1,9 +1,10 @@
 // Package cluster manages the membership of a Raft cluster whose members are configured with
 // nothing but a list of host names and a shared secret.
 //
-// Bootstrap (bootstrap.go): a new cluster forms only after every listed machine has answered. All
-// of them then choose the same bootstrap member, so a network partition can delay the bootstrap but
-// never creates two clusters.
+// Bootstrap (bootstrap.go): the listed machines are the seeds. A starting machine probes them,
+// which means that it asks each for its identity (the type hello). A new cluster forms only after
+// every seed has answered. All seeds then choose the same bootstrap member, which creates the
+// cluster. A network partition can therefore delay the bootstrap, but never creates two clusters.
 //
 // Reconfiguration (leader.go, plan.go): the desired membership is a replicated record. The leader
 // reconciles Raft's configuration with that record. A new member starts as a learner. Every chunk
@@ -16,10 +17,11 @@
 //
 // Identity (identity.go, admission.go, discovery.go, rejoin.go): a member is identified by a random
 // ID, which is stored in its data directory. The directory can move to any disk or address. If two
-// processes have the same ID, the cluster accepts the process that answers at the member's address.
-// A member whose log cannot be trusted rejoins under a new ID. It first stops voting, and sends the
-// index and the leader's random ID of its last committed entry to a member with a quorum. If the
-// cluster's log lacks that entry, the member has diverged, and does not rejoin.
+// processes have the same ID, the cluster accepts the process that answers at the member's address,
+// and refuses the other process as a clone. A member whose log cannot be trusted, for example
+// because its disk was rolled back to an earlier state, rejoins under a new ID. It first stops
+// voting, and asks a member with a quorum whether the cluster's log contains its last committed
+// entry (consensus.Tip). If not, the member has diverged, and does not rejoin.
 //
 // Status (state.go, status.go, advice.go): a member counts toward the fault tolerance only if it
 // has just completed a read barrier, reaches all other voters, and is in sync.

@@ -101,8 +101,9 @@ func (c *Cluster) checkLog() error {
 	case id.Cluster == 0, owner == 0, owner == id.Member, owner == id.Replaces:
 		return nil
 	case rejoinRequested(c.cfg.Dir) && len(id.Others) > 0:
-		// The rejoin must replace the owner of the log. The member that the file names may be an
-		// intact peer.
+		// The log belongs to a different member ID than the identity file names. Take the ID of the
+		// log's owner, so that the rejoin replaces that member. The ID in the file may belong to a
+		// healthy peer, which must not be removed.
 		return c.updateIdentity(func(id *identity) { id.Member, id.Replaces = owner, 0 })
 	}
 	return fmt.Errorf("%s belongs to another machine, or dates from before a rejoin; restore this machine's current file, or run \"cluster rejoin --export DIRECTORY\"", file)

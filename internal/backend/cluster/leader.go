@@ -19,8 +19,8 @@ const (
 	// drainTime is how long a leaving member keeps serving after its health check has begun to
 	// fail. It is longer than load balancers take to notice the failing check.
 	drainTime = 30 * time.Second
-	// takeoverAfter is how long a voter may be unusable before a spare learner replaces it as a
-	// voter. It is longer than a reboot takes.
+	// takeoverAfter is how long a voter may be unusable (see candidate.usable) before the leader
+	// promotes a learner in its place. It is longer than a reboot takes.
 	takeoverAfter = 2 * time.Minute
 	// transferInterval is the minimum time between attempts to transfer the leadership, because
 	// writes wait during each attempt.
@@ -104,9 +104,10 @@ func (l *leadership) step(ctx context.Context) (idle bool, err error) {
 		_, err := l.store.AnnounceVoters(ctx, l.term, nil)
 		return ms.Formed && ms.staying() == len(ms.Members), err
 	}
-	// A leaving learner that is unreachable or has stopped serves no clients, so it is removed
-	// without draining. proveChunks is skipped too, unless only one member will remain. That member
-	// must first check its disk.
+	// Look for a leaving learner that is unreachable or has stopped. Such a learner serves no
+	// clients, so it is removed without the delay of drain. Its removal does not wait for
+	// proveChunks either, unless only one member will remain. The remaining member will have the
+	// only copy, so it must first check its disk, which proveChunks makes it do.
 	absent := slices.IndexFunc(p.remove, func(id ID) bool { return states[id].Error != "" })
 	if absent < 0 || ms.staying() == 1 {
 		if proven, err := l.proveChunks(ctx, p.voters, members, states); !proven {
@@ -154,8 +155,8 @@ func (l *leadership) updateMembers(ctx context.Context, ms *membership, status *
 	}
 	// Mark the cluster as formed once all seeds have joined. A cluster that grew from a standalone
 	// registry waits for nothing else, so that it keeps serving requests. An empty cluster also
-	// waits until all voters are promoted. The promotion takes only a moment, and ensures that even
-	// the first push is replicated.
+	// waits until the new members have been promoted to voters. The promotion takes only a moment,
+	// and ensures that even the first push is replicated.
 	if !ms.Formed && len(l.missingSeeds()) == 0 && (l.hadImages.Load() || len(status.Voters) == voterCount(ms.staying())) {
 		l.log.Info("the cluster has formed", "machines", ms.staying())
 		return true, l.changeMembership(ctx, func(ms *membership) error { ms.Formed = true; return nil })
@@ -180,7 +181,8 @@ func (l *leadership) updateMembers(ctx context.Context, ms *membership, status *
 	return false, nil
 }
 
-// candidatesOf describes the members of Raft's configuration for planChange.
+// candidatesOf returns the input for planChange: one candidate for each voter and learner in Raft's
+// configuration.
 func (l *leadership) candidatesOf(ms *membership, status *consensus.Status, states map[ID]*State) (members []candidate) {
 	unusable := map[ID]time.Time{}
 	for _, raftID := range slices.Concat(status.Voters, status.Learners) {
@@ -205,10 +207,12 @@ func (l *leadership) candidatesOf(ms *membership, status *consensus.Status, stat
 }
 
 // proveChunks checks that no chunk is lost by a change of the voters. It announces the future
-// voters in the log, and asks each usable member that is not leaving to compare its chunks with the
-// other members. It returns true once all of these members have finished a comparison since the
-// announcement, and they include a majority of the future voters. The caller must collect the
-// members' states again before each call.
+// voters in the log. It then asks each usable member that is not leaving to compare its chunks with
+// the other members, and to fetch the chunks that it lacks.
+//
+// proveChunks does not wait for these comparisons, so the leader calls it repeatedly, each time
+// with newly collected states. It returns true once all of the asked members have finished a
+// comparison since the announcement, and they include a majority of the future voters.
 func (l *leadership) proveChunks(ctx context.Context, voters []ID, members []candidate, states map[ID]*State) (proven bool, err error) {
 	leaving := idsOf(slices.DeleteFunc(slices.Clone(members), func(m candidate) bool { return !m.leaving }))
 	if p := l.proof; p == nil || !slices.Equal(p.voters, voters) || slices.ContainsFunc(leaving, func(id ID) bool { return !slices.Contains(p.leaving, id) }) {
@@ -265,7 +269,8 @@ func (l *leadership) drain(ctx context.Context, ms *membership, leaving []ID) er
 	return nil
 }
 
-// resign transfers the leadership before a shutdown, which spares the clients an election timeout.
+// resign transfers the leadership before a shutdown, so that clients do not have to wait for an
+// election timeout.
 func (c *Cluster) resign() {
 	m := c.store.Member()
 	ctx, cancel := context.WithTimeout(c.ctx, time.Second)

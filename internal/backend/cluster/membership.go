@@ -21,8 +21,8 @@ const (
 	// maxRemoved is the maximum number of IDs in membership.Removed.
 	maxRemoved = 1000
 	// provisionalVersion is the version of a membership that was copied from another member instead
-	// of read from the log. A membership from the log has a higher version as soon as it contains
-	// any member besides the bootstrap member.
+	// of read from the local record. It is low so that the record replaces the copy: the record has
+	// a higher version as soon as it lists any member besides the bootstrap member.
 	provisionalVersion = 1
 	// followInterval is how often a member reads the membership record.
 	followInterval = 200 * time.Millisecond
@@ -119,8 +119,8 @@ func (c *Cluster) memberIDs() (ids []uint64) {
 	return ids
 }
 
-// pendingRemoval implements replicated.Config.Removal. It reads the record, because c.membership
-// lags behind it.
+// pendingRemoval implements replicated.Config.Removal. It reads the stored membership record,
+// because the copy in memory is refreshed only every followInterval.
 func (c *Cluster) pendingRemoval(ctx context.Context) replicated.Removal {
 	ms := c.membership()
 	if b, err := c.store.Metadata(ctx, membershipKey); err == nil {
@@ -284,9 +284,9 @@ func (c *Cluster) changeMembership(ctx context.Context, change func(*membership)
 	}
 }
 
-// add handles a join request by adding the sender to the membership. If the sender had a previous
-// ID, the member with that ID is marked as leaving. So is a stopped member that has the sender's
-// name.
+// add handles a join request by adding the sender to the membership. It marks as leaving the
+// members that the sender replaces: the member with the sender's previous ID, and any stopped
+// member that has the sender's name.
 func (c *Cluster) add(ctx context.Context, j joinRequest) error {
 	ms := c.membership()
 	switch {

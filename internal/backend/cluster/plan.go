@@ -37,9 +37,9 @@ type plan struct {
 // a learner.
 func voterCount(n int) int { return max(0, n-(1-n%2)) }
 
-// planChange returns the next configuration. It never lowers the fault tolerance below the
-// tolerance of the final configuration, and it does not remove a leaving member that is still
-// running until all remaining members are usable.
+// planChange returns the next configuration on the way to the desired membership. An intermediate
+// configuration never lowers the fault tolerance below that of the final configuration. A leaving
+// member that is still running is removed only when all remaining members are usable.
 func planChange(members []candidate) plan {
 	current, pool := make([]candidate, 0, 8), make([]candidate, 0, 8)
 	staying := 0
@@ -103,9 +103,9 @@ func tolerance(voters []candidate) int {
 const minLatencyGain = 10 * time.Millisecond
 
 // betterLeader returns the voter that should lead instead of the current leader, or 0 if there is
-// none. A leader hands over if it is leaving, or if it is much farther from the majority than
-// another voter. If all voters are leaving, the leader stays in office, and promotes other members
-// to replace them.
+// none. A leader hands over if it is leaving, or if its round-trip time to a majority is much
+// longer than that of another voter. If all voters are leaving, the result is 0, because the
+// current leader must first promote other members to replace them.
 func betterLeader(members []candidate) ID {
 	var leader, best candidate
 	for _, m := range members {

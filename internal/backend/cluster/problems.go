@@ -35,7 +35,8 @@ type Report struct {
 	Problems []problem.Problem `json:"problems"`
 }
 
-// ServeReport sets the source of this member's Report. Its context ends after ReportTimeout.
+// ServeReport sets the function that produces this member's Report when another member asks for it.
+// The context that is passed to source ends after ReportTimeout.
 func (c *Cluster) ServeReport(source func(context.Context) Report) { c.report.Store(&source) }
 
 func (c *Cluster) serveReport(w http.ResponseWriter, r *http.Request) {
@@ -49,9 +50,10 @@ func (c *Cluster) serveReport(w http.ResponseWriter, r *http.Request) {
 	reply(w, (*source)(ctx))
 }
 
-// Check returns the problems of the cluster, the problems that the other members report, and all
-// members. The parameter version is this member's version. With starting, Check omits the states
-// that every healthy cluster passes through when it starts.
+// Check returns the problems of the cluster, followed by the problems that the other members report
+// about themselves. It also returns the name and the version of each member. version is the version
+// that this member runs. If starting is true, Check omits the transient problems that every healthy
+// cluster has while it starts.
 func (c *Cluster) Check(ctx context.Context, version string, starting bool) ([]problem.Problem, []problem.Machine) {
 	s := c.Status(ctx)
 	reports := make([]Report, len(s.Machines))
@@ -87,7 +89,8 @@ func IsAboutVersions(p problem.Problem) bool { return p.Code == versionsProblem.
 
 const upgradeAdvice = "Finish the upgrade, one machine at a time."
 
-// reportOf asks a member for its Report. If the request fails, the only problem says why.
+// reportOf asks a member for its Report. If the request fails, the returned Report contains a
+// single problem that describes the failure.
 func (c *Cluster) reportOf(ctx context.Context, id ID, starting bool) (r Report) {
 	c.mu.Lock()
 	address := c.addressOf(id)

@@ -46,7 +46,8 @@ func Recover(ctx context.Context, n *node.Node, dir string, group uint32) (Recov
 	}
 	next := identity{Member: newID(), Cluster: newID(), Bootstrap: true, Predecessor: id.Cluster, Address: id.Address, Secret: id.Secret, Name: id.Name}
 	if id.Predecessor != 0 && len(id.Others) == 0 {
-		// Keep the predecessor if no member has joined since the last recovery.
+		// No member has joined since the last recovery, so this recovery merely repeats it. Keep
+		// the original cluster as the predecessor, so that its members are still recognized.
 		next.Predecessor = id.Predecessor
 	}
 	id.Recovering = true

@@ -19,10 +19,12 @@ import (
 
 // A member rejoins when its log cannot be trusted. It takes a new ID, because Raft assumes that a
 // member never forgets a vote or an entry. It then joins as a learner, and replaces its log and
-// records with a snapshot. It keeps its chunks. Nothing is erased before a cluster with a quorum
-// has accepted the new ID, so the directory can still be exported or recovered if no such cluster
-// exists. A member rejoins without the operator's request only if its history is proved to be a
-// prefix of the cluster's.
+// records with a Raft snapshot. It keeps its chunks.
+//
+// Nothing is erased before a cluster with a quorum has accepted the new ID, so the directory can
+// still be exported or recovered if no such cluster exists. A member rejoins without the operator's
+// request only if its log is proved to be a prefix of the cluster's log, so that the rejoin loses
+// no write.
 
 // rejoinFile is the name of a marker file. If the file exists in a data directory, the member must
 // rejoin at its next start.
@@ -73,7 +75,7 @@ func (c *Cluster) dropRejoinRequest(s *Status) {
 func (c *Cluster) rejoinAfterRollback(ctx context.Context, tip consensus.Tip) (id uint64, err error) {
 	c.log.Warn("this machine has lost writes that it had acknowledged, as after a restore from a snapshot; " +
 		"it stops voting, and rejoins the cluster once the cluster confirms that it has all of this machine's changes")
-	if c.identity().Replaces == 0 { // otherwise an earlier attempt has failed after the proof
+	if c.identity().Replaces == 0 { // if Replaces is set, an earlier attempt has already passed provePrefix
 		if err := c.provePrefix(ctx, tip); err != nil {
 			return 0, err
 		}
@@ -87,8 +89,10 @@ type prefixAnswer struct {
 	Contains bool `json:"contains"` // the result of consensus.Runner.Contains
 }
 
-// provePrefix waits until a member with a quorum has compared the cluster's log with the tip of
-// this member's log. It returns replicated.ErrNotPrefix unless one such member confirms the tip.
+// provePrefix checks that this member's log is a prefix of the cluster's log. It sends tip, which
+// identifies the newest entry that this member's records depend on, to the other members. It
+// retries until a member with a quorum has answered. It returns replicated.ErrNotPrefix unless such
+// a member confirms that the cluster's log contains that entry.
 func (c *Cluster) provePrefix(ctx context.Context, tip consensus.Tip) error {
 	defer c.setWaiting("")
 	for {
@@ -138,8 +142,10 @@ func (c *Cluster) servePrefix(w http.ResponseWriter, r *http.Request) {
 	reply(w, prefixAnswer{contains})
 }
 
-// rejoinWithoutLog rejoins the cluster with a store that has no Raft log. The member has forgotten
-// its votes and entries, and no running member may be able to tell.
+// rejoinWithoutLog rejoins the cluster when the data directory has no Raft log. The member has then
+// forgotten its votes and entries, so it must not continue under its old ID. It cannot rely on
+// checkAdmitted to detect the loss, because the running members may not know which entries it had
+// stored.
 func (c *Cluster) rejoinWithoutLog(ctx context.Context) error {
 	switch found, err := hasRecord(ctx, c.node, c.cfg.Group, format.RecordFile, format.RecordDir, format.RecordList); {
 	case err != nil:

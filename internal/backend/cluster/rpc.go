@@ -131,9 +131,9 @@ func (c *Cluster) whenReady(handler http.HandlerFunc) http.HandlerFunc {
 			return
 		}
 		message := errStarting.Error()
-		// Add what this member is waiting for, except in the answer to a join request. A joining
-		// machine includes that answer in its own description of what it is waiting for, so the
-		// descriptions would nest.
+		// Tell the caller which machines this member is waiting for, except in the answer to a join
+		// request. A joining machine quotes that answer when it describes what it is waiting for
+		// itself, so the descriptions would nest.
 		if awaited := c.Self().Waits; awaited != "" && r.URL.Path != joinPath {
 			message += "; it waits for " + awaited
 		}

@@ -15,8 +15,8 @@ const settingsInterval = 30 * time.Second
 
 // CompareSettings starts comparing this member's configuration with that of the other members, so
 // that State.Differs lists the differences. Such differences would give a client different
-// permissions on different members. The function that the caller passes must return a digest for
-// each named part of the configuration. It is called every settingsInterval.
+// permissions on different members. read is called every settingsInterval, and must return a digest
+// for each named part of the configuration.
 func (c *Cluster) CompareSettings(read func() map[string]string) {
 	c.tasks.Go(func() {
 		for {
@@ -29,9 +29,9 @@ func (c *Cluster) CompareSettings(read func() map[string]string) {
 	})
 }
 
-// SetLoaded sets the digests of the settings that are in effect on this member. They can differ
-// between members whose configuration files are equal: a file that the configuration names may
-// differ, or a member may not have been reloaded.
+// SetLoaded sets the digests of the settings that are in effect on this member. These digests can
+// differ between members even if their configuration files are equal: a file that the configuration
+// refers to may differ, or a member may not have reloaded its configuration.
 func (c *Cluster) SetLoaded(digests map[string]string) { c.loaded.Store(&digests) }
 
 // loadedSuffix marks the entries of State.Differs that come from State.Loaded.
@@ -47,8 +47,9 @@ func compareSettings(machines []State) {
 	compareDigests(machines, loadedSuffix, func(m *State) map[string]string { return m.Loaded })
 }
 
-// compareDigests skips the members that report no digests, such as members that run an earlier
-// version.
+// compareDigests finds the most common digest of each setting. If a member has another digest, it
+// appends the setting's name and suffix to that member's Differs. It skips the members that report
+// no digests, such as members that run an earlier version.
 func compareDigests(machines []State, suffix string, digestsOf func(*State) map[string]string) {
 	var names []string
 	for i := range machines {

@@ -49,13 +49,14 @@ type State struct {
 	Replaces ID     `json:"replaces,omitempty"` // the ID that a rejoining member gives up
 	// Waits describes the machines that the member is waiting for before it can finish starting.
 	Waits string `json:"waits,omitempty"`
-	// Isolated and Behind both mean that the member runs, but has not completed a read barrier. A
-	// member that is behind is in contact with a leader, and is still receiving or applying the
-	// records.
+	// Isolated and Behind both mean that the member runs, but has failed to complete a read
+	// barrier. Behind is set if the member is in contact with a leader, and is still receiving or
+	// applying the records. Otherwise Isolated is set.
 	Isolated bool `json:"isolated,omitempty"`
 	Behind   bool `json:"behind,omitempty"`
 	// Unreachable lists the members to which this member cannot send Raft messages. CannotReach has
-	// the names of the members in that list that are nevertheless taking part in Raft.
+	// the names of those members in that list that are voters and still take part in Raft, which
+	// points to a broken link between two running members.
 	Unreachable []ID     `json:"unreachable,omitempty"`
 	CannotReach []string `json:"cannotReach,omitempty"`
 	// Conflicts are the members whose logs contradict this member's log. A leader with a quorum
@@ -69,9 +70,9 @@ type State struct {
 	Applied uint64 `json:"applied"` // index of the last applied log entry
 	Lag     uint64 `json:"lag"`     // number of entries by which the member is behind the most advanced member
 
-	// Complete means that the member is in sync: it participates in Raft, and its last comparison
-	// of chunks with the other members is still valid. The other fields in this block are copied
-	// from replicated.Progress.
+	// Complete means that the member is in sync: it participates in Raft, and it is known to have
+	// all chunks (replicated.KV.InSync). The other fields in this block are copied from
+	// replicated.Progress.
 	Complete       bool      `json:"complete"`
 	Done           float64   `json:"done"`
 	Left           float64   `json:"secondsLeft,omitempty"`
@@ -108,13 +109,14 @@ type State struct {
 	raft configuration // the member's applied Raft configuration
 }
 
-// configuration holds the voters of a consensus.Status.
+// configuration is a Raft configuration. Its fields are those of the same name in consensus.Status.
 type configuration struct {
 	Voters   []uint64 `json:"voters,omitempty"`
 	Outgoing []uint64 `json:"outgoing,omitempty"`
 }
 
-// stateResponse is a State with the time that the member needed to determine it.
+// stateResponse is the response at statePath. Took is the time that the member needed to determine
+// its State, which the caller subtracts to get the network's round-trip time.
 type stateResponse struct {
 	State
 	Raft configuration `json:"raft"`
@@ -333,11 +335,11 @@ func (c *Cluster) checkSelf(ctx context.Context) State {
 }
 
 const (
-	// leaderSilence is how long a member may miss heartbeats and still be in contact with its
-	// leader.
+	// leaderSilence is how long a member may go without a heartbeat and still count as being in
+	// contact with its leader.
 	leaderSilence = time.Second
-	// firstContact is how long a new member may wait for the leader to add it to Raft's
-	// configuration.
+	// firstContact is how long a new member counts as being in contact with a leader although it
+	// has not heard from one. The leader needs this time to add the member to Raft's configuration.
 	firstContact = 10 * time.Second
 )
 

@@ -38,7 +38,8 @@ type Status struct {
 	EvictedBytes int64 `json:"evictedBytes,omitempty"`
 }
 
-// ReportEviction sets the source of Status.Evicts and Status.EvictedBytes, which must not block.
+// ReportEviction sets the function that provides Status.Evicts and Status.EvictedBytes. The
+// function must not block.
 func (c *Cluster) ReportEviction(source func() (evicts bool, bytes int64)) { c.eviction.Store(&source) }
 
 // Status asks all members for their state.
@@ -68,8 +69,9 @@ func (c *Cluster) Status(ctx context.Context) Status {
 	return s
 }
 
-// leaderAhead returns the leader if the member s.Self is behind it, and otherwise nil. A member
-// that is behind may not know the voters, and cannot change the membership.
+// leaderAhead returns the leader's state if the member s.Self is still catching up with the leader
+// (State.Behind), and otherwise nil. Callers then turn to the leader, because a member that is
+// catching up may not know the current voters, and cannot change the membership.
 func (s *Status) leaderAhead() *State {
 	i := slices.IndexFunc(s.Machines, func(m State) bool { return m.Leads && m.participates() })
 	if self := s.find(s.Self); i < 0 || self == nil || !self.Behind {
@@ -163,8 +165,8 @@ func (s *Status) CheckSelf() error {
 	return fmt.Errorf("this machine does not take part in its cluster (%s). %s", self.condition(), s.Advice())
 }
 
-// IsSplit reports whether a recovered cluster is running beside its predecessor, or beside a
-// sibling.
+// IsSplit reports whether "cluster recover" has left two clusters running at once: a recovered
+// cluster and the original cluster, or two clusters that were recovered from the same original.
 func (s *Status) IsSplit() bool { return len(s.Predecessors)+len(s.Successors)+len(s.Siblings) > 0 }
 
 // find returns the state of a member, or nil.
@@ -216,8 +218,8 @@ func (s *Status) lookup(name string, prefer func(*State) bool) (*State, error) {
 	return nil, fmt.Errorf("%q matches several machines; give the full name, or the ID that \"cluster status --json\" shows", name)
 }
 
-// ErrNotYet is wrapped by those errors of CheckStop that waiting can resolve, as in `"reg2" is not
-// safe to stop: ...`.
+// ErrNotYet is wrapped by an error of CheckStop if the member may become safe to stop later. Its
+// text is part of a sentence, as in `"reg2" is not safe to stop: ...`.
 var ErrNotYet = errors.New("not safe to stop")
 
 // CheckStop returns nil if the cluster keeps its quorum and all images while the named member is
@@ -232,8 +234,9 @@ func (s *Status) CheckStop(name string) error {
 	}
 	voters := s.names(func(o *State) bool { return o.Votes })
 	remaining := s.names(func(o *State) bool { return o.Votes && o != m && o.isReliable() })
-	// A pending removal can leave the named member as the only voter. A broken member is exempt,
-	// because the removal may be waiting for its repair.
+	// While another member is being removed, the named member may be about to become the only
+	// voter, so it must keep running. However, a broken member may be stopped, because the removal
+	// may be waiting until that member has been repaired.
 	isBroken := !m.participates() || m.Full || m.diskFails()
 	mayBeNeeded := !isBroken && len(s.names(func(o *State) bool { return o.Leaving && o != m })) > 0
 	if !s.Formed || s.MayFail < 0 || len(remaining) <= len(voters)/2 || mayBeNeeded {

@@ -33,7 +33,8 @@ func (s *KV) Batch(ctx context.Context, group uint32, parts []kv.Part) {
 		if err == nil {
 			ref, ok = v.routes.Owner(part.id)
 		}
-		// Send the parts one by one, so that each part gets its own error.
+		// If the view could not be read or the key has no owner, send the requests one by one, so
+		// that each gets its own error.
 		if !ok {
 			kv.SendEach(ctx, s, group, parts)
 			return
@@ -51,7 +52,7 @@ func (s *KV) Batch(ctx context.Context, group uint32, parts []kv.Part) {
 	others.Wait()
 }
 
-// keyedPart is a part with the id of its key.
+// keyedPart is one request of a batch, with the id of its key.
 type keyedPart struct {
 	*kv.Part
 	id elliptics.Key

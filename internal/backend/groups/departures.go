@@ -161,8 +161,8 @@ func (s *KV) Leave(ctx context.Context, group uint32, remotes ...string) error {
 	return nil
 }
 
-// leave removes the node with the given address from the ring. The slice argument lists the
-// addresses of all nodes that are being removed. Called with p.lock held.
+// leave removes the node at the address remote from the ring. leaving lists the addresses of all
+// nodes that are being removed. Called with p.lock held.
 func (p *placement) leave(ctx context.Context, remote string, leaving []string) error {
 	v := p.update(ctx, true)
 	var old []wire.ID
@@ -217,8 +217,9 @@ func (p *placement) leave(ctx context.Context, remote string, leaving []string) 
 }
 
 // hasLeavingDisk reports whether the node at an address is connected with an id that Leave has
-// assigned to it. A node that returns with a new disk has other ids, and none of the records that
-// are still to be moved. Called with p.lock held.
+// assigned to it, and so still has the records that must be moved away. Checking the address is not
+// enough, because the node may have returned with a new, empty disk, which has other ids. Called
+// with p.lock held.
 func (p *placement) hasLeavingDisk(places []elliptics.Place, remote string) bool {
 	return slices.ContainsFunc(places, func(pl elliptics.Place) bool {
 		id := p.log[idEntry(pl.ID)]

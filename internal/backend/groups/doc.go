@@ -3,12 +3,18 @@
 //
 // Within a group, keys are partitioned by consistent hashing: a node owns the keys from each of its
 // ids up to the next id on the ring. When nodes join, leave or fail, keys get new owners, but their
-// records stay where they are until the group is rebalanced.
+// records stay where they are until the "merge" command rebalances the group. A group is balanced
+// if every record is on the owner of its key. The routes are the client's current map from ids to
+// connected nodes. A node is missing if the group is known to have it, but it is not connected.
+//
+// A journal is a record that grows by appends, such as a list (see format.IsLog). The copies of a
+// journal are merged, whereas for any other record the newest version wins.
 //
 // The topology log (topology.go), of which every node has a copy, records the ids of the group and
-// the ring for which it was last balanced. A registry logs a ring change before its first write
-// with the new ring. It reads the log when its routes change, every 30 seconds, and before it
-// removes records.
+// the ring for which it was last balanced. It identifies a ring by its fingerprint, a hash of its
+// ids. A registry logs a ring change before its first write with the new ring. It reads the log
+// when its routes change, every 30 seconds, and before it removes records. What it concludes from
+// its routes and the log is its view of the group (view.go).
 //
 // While a group is balanced, requests go only to the owner of a key. Otherwise (unbalanced.go), a
 // read returns the newest version of a record on any node, the union of the entries of a journal,
@@ -26,10 +32,10 @@
 // A leaving node (departures.go) gets the id just below that of another node, so that it owns only
 // one of 2^512 keys. It stays connected while its records are moved.
 //
-// A registry may learn of a new node only after checktimeout, and may return outdated tags until
-// then. Rebalancing therefore waits for three such periods after the last ring change, which is the
-// propagation window.
+// A registry may need as long as the setting checktimeout to learn of a new node, and may return
+// outdated tags until then. Rebalancing therefore waits for three such periods after the last ring
+// change. This wait is the propagation window.
 //
 // The topology log also holds the group's sync state (syncstate.go). Disk markers (markers.go)
-// reveal a node that has lost its records.
+// reveal a node that was wiped, which means that it has lost its records.
 package groups

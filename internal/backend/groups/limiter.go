@@ -28,7 +28,8 @@ func newLimiter(opt Options) *limiter {
 	}
 }
 
-// limiterTimeout bounds the wait for a free slot. A request releases its slot within its time-out.
+// limiterTimeout bounds the wait for a free slot. Slots do become free, because every request has a
+// timeout of its own.
 const limiterTimeout = time.Minute
 
 // acquire waits for a free slot. If err is nil, the caller must call release.

@@ -12,9 +12,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// localNodes caches which nodes are on this machine. A node answers LOOKUP with the file and the
-// offset of a record, so chunks in the page cache can be read without a socket. The caller verifies
-// the data.
+// localNodes caches which nodes are on this machine. Chunks of such a node can be read directly
+// from its files in the page cache, without a socket, because the Elliptics command LOOKUP returns
+// the file and the offset of a record. Such reads bypass the node's checksums, so the caller
+// verifies the data.
 type localNodes struct {
 	mu    sync.Mutex
 	known map[string]localNode // by address

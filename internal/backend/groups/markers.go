@@ -23,8 +23,8 @@ import (
 //     lists a marker that the node does not have, the node was wiped.
 //
 // The order of these steps rules out false alarms: a node that joins has no marker in the log yet.
-// Registries that do not know markers copy the log entry but not the marker, so they cannot hide a
-// wipe.
+// A registry of an older release, which does not know markers, cannot hide a wipe either. It copies
+// only the topology log to the wiped node, so the node's own marker stays missing.
 
 const (
 	// markersKey is the key of a node's own markers, in the registry's namespace.
@@ -67,8 +67,9 @@ func entryID(name string, prefixes []string) (id wire.ID, ok bool) {
 }
 
 // isCurrent reports whether an entry that entriesByNode has returned is still in the log, and
-// describes the node that currently has the entry's id. The second check is needed because another
-// node can take over a released id.
+// describes the node that currently has the entry's id. When a node leaves, its ids are dropped
+// from the log, and another node can take them over. An entry that is older than such a drop
+// describes the previous node.
 func (p *placement) isCurrent(e format.ListEntry) bool {
 	id, _ := entryID(e.Name, []string{markerPrefix, inSyncPrefix + idPrefix, initialSyncPrefix + idPrefix})
 	released := p.log[idEntry(id)]
@@ -116,10 +117,10 @@ func (p *placement) missingMarkers(ctx context.Context, ref elliptics.BackendRef
 	return slices.DeleteFunc(listed, present), nil
 }
 
-// missingHistory detects the wipe of a node that has no disk marker, because it was an older
-// release that marked the node as in sync. The node already had a copy of the topology log at that
-// time. Unless the node was wiped, its copy therefore contains an entry that is older than the
-// in-sync entry. missingHistory returns each in-sync entry for which the node has no older entry.
+// missingHistory detects the wipe of a node that has no disk marker, which is the case if an older
+// release marked the node as in sync. When the node was marked, it already had a copy of the
+// topology log. So unless the node was wiped, its copy contains some entry that is older than the
+// in-sync entry. missingHistory returns each entry of inSync for which the node has no older entry.
 func (p *placement) missingHistory(ctx context.Context, ref elliptics.BackendRef, inSync []format.ListEntry) ([]format.ListEntry, error) {
 	hasHistory := func(mark format.ListEntry) bool {
 		for _, e := range p.nodeLogs[ref] {
@@ -133,9 +134,9 @@ func (p *placement) missingHistory(ctx context.Context, ref elliptics.BackendRef
 	if len(inSync) == 0 {
 		return nil, nil
 	}
-	// The copies of the log were read from all nodes concurrently. This node's copy may therefore
-	// have been read too early, before the entries that another copy shows were written. Read this
-	// node's copy again.
+	// Read this node's copy of the log again before reporting a wipe. All copies were read
+	// concurrently, so another process may have written its entries after this node's copy was
+	// read, but before the copy with the in-sync entry was read.
 	delete(p.nodeLogs, ref)
 	if err := p.readLogs(ctx, p.logSession, []elliptics.BackendRef{ref}); err != nil {
 		return nil, err
@@ -186,10 +187,11 @@ func (v *view) firstIDs() map[elliptics.BackendRef]wire.ID {
 	return ids
 }
 
-// wipeEntries returns the log entries that record the wipe of a node. The first is an entryLost
-// entry, which voids all earlier entries. However, the wiped node has kept its ids, so the topology
-// is still valid. The result therefore repeats the existing topology entries in their original
-// order, so that a balanced group stays balanced. Called with p.lock held.
+// wipeEntries returns the log entries that record the wipe of a node. proof is the result of
+// findWiped. The first returned entry is an entryLost entry, which voids all earlier entries.
+// However, the wiped node has kept its ids, so the topology is still valid. The result therefore
+// repeats the existing topology entries in their original order, so that a balanced group stays
+// balanced. Called with p.lock held.
 func (p *placement) wipeEntries(proof []format.ListEntry) []format.ListEntry {
 	kept := maps.Clone(p.log)
 	delete(kept, entryLost)

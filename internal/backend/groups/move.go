@@ -22,7 +22,8 @@ const (
 	// emptyRecordTTL is how long Sweep keeps the empty records that Move leaves behind. It exceeds
 	// both the longest delay of a request and the time for which a registry may use old routes.
 	emptyRecordTTL = 4 * time.Hour
-	// moveLogInterval is how often entryMoved is written while records are being moved.
+	// moveLogInterval is how often the time of the last move (entryMoved) is written to the
+	// topology log while records are being moved.
 	moveLogInterval = 10 * time.Minute
 )
 
@@ -229,9 +230,9 @@ func copyRecord(ctx context.Context, id wire.ID, rec *elliptics.Record, to *elli
 	}
 }
 
-// compareWith compares rec with the version on the record's owner. The first result is true if the
-// owner has the same or a newer version. Otherwise, the second result says whether the owner's
-// version must be overwritten regardless of timestamps.
+// compareWith compares rec with the version on the record's owner. done is true if the owner has
+// the same or a newer version. Otherwise, over says whether the owner's version must be overwritten
+// regardless of timestamps.
 func compareWith(ctx context.Context, id wire.ID, rec *elliptics.Record, to *elliptics.Session) (done, over bool, err error) {
 	own, err := to.Read(ctx, id, 0, 0)
 	if errors.Is(err, wire.ErrNotFound) {
@@ -254,12 +255,13 @@ func compareWith(ctx context.Context, id wire.ID, rec *elliptics.Record, to *ell
 	case damaged:
 		return false, !format.Damaged(rec.UserFlags, rec.Data), nil
 	case format.RecordKindOf(rec.UserFlags) == format.RecordChunk:
-		// Both chunks are intact, so their content is the same. They were merely written for two
-		// different paths.
+		// Both copies of the chunk are intact, so their content is the same. Their bytes differ
+		// only because a chunk also stores the path of the file for which it was written.
 		return true, false, nil
 	}
 	c := compare(own, rec)
-	// For Paxos state, the version with the greater ballot wins, but it may have the older
-	// timestamp. In that case the owner's version must be overwritten regardless of timestamps.
+	// A record with Paxos state (format.Ballot) is ordered by its ballot numbers, so rec can be the
+	// newer version and still have the older timestamp. In that case the owner's version must be
+	// overwritten regardless of timestamps.
 	return c > 0, c < 0 && own.Timestamp.Compare(rec.Timestamp) > 0, nil
 }

@@ -35,7 +35,8 @@ type placement struct {
 
 	// propagationWindow is how long other registries may take to learn of a ring change.
 	propagationWindow time.Duration
-	// disconnectTimeout is the constant of the same name, except in tests.
+	// disconnectTimeout equals the package constant disconnectTimeout, unless a test has changed
+	// it.
 	disconnectTimeout time.Duration
 
 	current atomic.Pointer[view]
@@ -161,13 +162,15 @@ func (p *placement) viewForWrite(ctx context.Context) (*view, error) {
 // recordPending logs the entries that must precede a write, and returns the resulting view. Called
 // with p.lock held.
 func (p *placement) recordPending(ctx context.Context) (*view, error) {
-	// Read the logs again before logging the ring change, because the apparent change may be a node
-	// with a new disk. In that case no change must be logged. An entryChanged entry would be newer
-	// than the entryLost entry that records the new disk, so it would stay in effect.
+	// Read the logs again before logging the ring change. What looks like a ring change may be a
+	// node with a new disk, which p.update records with an entryLost entry instead. No ring change
+	// must be logged in that case: its entryChanged entry would be newer than the entryLost entry,
+	// so the loss would not void it.
 	v := p.update(ctx, true)
 	readErr := v.readErr
 	if p.isUnconfirmed(v, readErr) {
-		// The write depends on the log, so wait for the log as long as for any other request.
+		// No log could be read within logTimeout. The write cannot proceed without the log, so try
+		// again with the normal request timeout.
 		if readErr = p.readLogs(ctx, p.session, v.backends); readErr == nil || len(p.nodeLogs) > 0 {
 			v = p.update(ctx, false)
 			readErr = v.readErr
@@ -182,16 +185,16 @@ func (p *placement) recordPending(ctx context.Context) (*view, error) {
 	return p.record(ctx, v, v.pending...)
 }
 
-// isUnconfirmed reports whether v shows a ring change although no node's log could be read. Without
-// the log, every node appears to have just joined, and logging that would unbalance the group. A
-// log on a failing disk may never become readable, so the change is then taken as real. Called with
-// p.lock held.
+// isUnconfirmed reports whether v shows a ring change that may not be real, because no node's
+// topology log could be read. Without the log, every node appears to have just joined, and logging
+// that would unbalance the group. However, the result is false if readErr indicates damage or a
+// disk error, because such a log may never become readable. Called with p.lock held.
 func (p *placement) isUnconfirmed(v *view, readErr error) bool {
 	return len(v.pending) > 0 && len(p.nodeLogs) == 0 && readErr != nil && !kv.IsDamage(readErr) && !errors.Is(readErr, wire.ErrIO)
 }
 
-// update builds and stores a new view. With reread, it reads the topology log of every node, even
-// if that log is cached. Called with p.lock held.
+// update builds and stores a new view. If reread is true, it reads the topology log of every node,
+// even if that log is cached. Called with p.lock held.
 func (p *placement) update(ctx context.Context, reread bool) *view {
 	begun := p.now()
 	v := p.buildView(ctx, reread)
@@ -228,7 +231,8 @@ func (p *placement) update(ctx context.Context, reread bool) *view {
 	return v
 }
 
-// buildView reads the logs and compares them with the routes.
+// buildView builds a view by comparing the nodes' topology logs with the current routes. If all is
+// true, it also rereads the logs that are cached.
 func (p *placement) buildView(ctx context.Context, all bool) *view {
 	v := &view{routes: p.client.Routes(p.group)}
 	places := v.routes.Places()
@@ -342,9 +346,10 @@ func (p *placement) evaluate(v *view, places []elliptics.Place) {
 	age := max(p.now().Sub(p.lastChangeSeenAt), p.now().Sub(changed.Timestamp.Time()))
 	v.propagating = max(v.propagating, p.propagationWindow-age)
 	if left := p.propagationWindow*2/3 - age; left > 0 && !matches && balanced.Type != 0 {
-		// Records are written to their owners on both the previous and the current ring. Do that
-		// only for the first two thirds of the propagation window, so that these dual writes end
-		// before the "merge" command looks for misplaced records.
+		// Other registries may still use the previous ring, so write each record to its owners on
+		// both the previous and the current ring. Do that only for the first two thirds of the
+		// propagation window, so that these dual writes end before the "merge" command looks for
+		// misplaced records.
 		v.previousRing, v.dualWrite = p.previousRing(v, places, balanced.Timestamp), left
 	}
 }

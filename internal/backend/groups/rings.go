@@ -34,8 +34,8 @@ const (
 // ringHistory returns the rings with which records may have been written since the group was last
 // balanced. The log stores only fingerprints of these rings, so ringHistory compares the
 // fingerprints with candidate rings. The candidates are the rings before and after each join, and
-// each of these rings with one node left out. The second result is true if a fingerprint matched no
-// candidate. Called with p.lock held.
+// each of these rings with one node left out. unknown is true if the rings cannot be determined,
+// for example because a fingerprint matches no candidate. Called with p.lock held.
 func (p *placement) ringHistory(v *view, present []wire.ID) (rings [][]wire.ID, unknown bool) {
 	balanced := p.log[entryBalanced].Timestamp
 	members := p.members(v)
@@ -96,10 +96,11 @@ func (p *placement) isNew(v *view) bool {
 
 // members returns the known disks of the group in the order in which they joined.
 //
-// An address does not identify a disk, because a server can have several, and can return with a new
-// one. A connected disk announces its ids. The ids of the missing disks are grouped by address, so
-// two such disks can be mistaken for one. That is safe if both joined after the group was last
-// balanced: their logged rings then match no candidate, and ringHistory reports an unknown history.
+// An address does not identify a disk, because a server can have several disks, and can return with
+// a new one. A connected disk announces which ids it has. For a missing disk, the log has only the
+// address of each id, so two missing disks at one address can be mistaken for one. That is safe if
+// both joined after the group was last balanced: the rings that were logged for them then match no
+// candidate ring, and ringHistory reports that the history is unknown.
 func (p *placement) members(v *view) []*member {
 	type disk struct {
 		connected        elliptics.BackendRef

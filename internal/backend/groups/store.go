@@ -95,15 +95,16 @@ func (s *KV) Read(ctx context.Context, group uint32, key string, offset, size ui
 	}
 	v, err := s.read(ctx, s.sessions[group], group, key, offset, size)
 	if kv.IsNotFound(err) && format.IsChunk(key) {
-		// Retry with Salvage. If the node belongs to a Raft cluster member, that kind of read makes
-		// the node ask its peers for the chunk.
+		// Retry with Salvage, which reads without checksums. If the node belongs to a member of a
+		// Raft cluster, such a read makes the node fetch the missing chunk from the other members.
 		return s.Salvage(ctx, group, key, offset, size)
 	}
 	return v, err
 }
 
-// Salvage is like Read, but for damaged records: it returns the damaged bytes as they are, or as
-// zeros. If a value has to be read from several nodes, its checksums are still verified.
+// Salvage is like Read, but for damaged records: it skips the node's checksums, and returns the
+// damaged bytes as they are, or as zeros. The exception is an unbalanced group, in which a value
+// has to be read from several nodes, and its checksums are still verified.
 func (s *KV) Salvage(ctx context.Context, group uint32, key string, offset, size uint64) (kv.Value, error) {
 	return s.read(ctx, s.raw[group], group, key, offset, size)
 }
@@ -200,9 +201,9 @@ func request(ctx context.Context, w kv.Write) elliptics.Write {
 		Reclaim:    kv.Reclaims(ctx),
 	}
 	if w.Append {
-		// Set NOCSUM. Without that flag, dnet_ioserv reads and hashes the whole journal at each
-		// append, which makes damaged entries look valid. The flag is safe because the entries have
-		// their own checksums.
+		// Disable the node's checksum for an append. Otherwise dnet_ioserv reads the whole journal
+		// at each append and computes a new checksum, which makes damaged entries look valid.
+		// Disabling it is safe because each entry has its own checksum.
 		req.Flags |= wire.IOAppend | wire.IONoChecksum
 	}
 	if w.IfNotNewer {

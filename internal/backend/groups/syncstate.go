@@ -61,12 +61,15 @@ func (s *KV) MarkInSync(ctx context.Context, group uint32, lostAt format.Timesta
 // MarkBootstrap implements kv.SyncTracker.
 func (s *KV) MarkBootstrap(ctx context.Context, group uint32, lostAt format.Timestamp, count int) error {
 	err := s.placements[group].mark(ctx, lostAt, bootstrapMark, count)
-	s.Wrote(ctx, group, nil, err) // if the mark is refused, no other write will reveal that the group is full
+	s.Wrote(ctx, group, nil, err) // record a refusal for lack of space, because no other write follows that would reveal it
 	return err
 }
 
-// syncMark is a mark that all groups get in two phases: first without a count, and then with one.
-// Each phase has its own prefix, so a slow process cannot overwrite the entry that has the count.
+// syncMark holds the name prefixes of the topology log entries that set one flag of kv.SyncState,
+// either InSync or Bootstrap. Setting the flag is called marking a group. A new store marks its
+// groups in two phases. It first marks every group with a count of 0, using initialPrefix, and then
+// marks each again with the number of marked groups, using prefix. Because the prefixes differ, a
+// slow process that is still in the first phase cannot overwrite the count.
 type syncMark struct{ initialPrefix, prefix string }
 
 var (
@@ -74,7 +77,9 @@ var (
 	bootstrapMark = syncMark{initialBootstrapPrefix, bootstrapPrefix}
 )
 
-// mark gives a mark to the connected nodes, unless the group has lost records after lostAt.
+// mark sets the flag m (in sync or bootstrap) on the connected nodes, and stores count with it.
+// lostAt is the kv.SyncState.LostAt that the caller has seen. If the group has lost records since
+// then, mark fails with kv.ErrStale.
 func (p *placement) mark(ctx context.Context, lostAt format.Timestamp, m syncMark, count int) error {
 	if _, err := p.viewForWrite(ctx); err != nil {
 		return err
@@ -117,8 +122,8 @@ func (p *placement) syncState(v *view) (state kv.SyncState) {
 	return state
 }
 
-// readMark reports whether a connected node has a mark that is newer than lostAt, and returns the
-// newest count. Called with p.lock held.
+// readMark reports whether the flag m (in sync or bootstrap) was set on a connected node after
+// lostAt. It also returns the count that was last stored with the flag. Called with p.lock held.
 func (p *placement) readMark(v *view, m syncMark, lostAt format.Timestamp) (marked bool, count int) {
 	newest := lostAt
 	for _, pl := range v.routes.Places() {
@@ -132,7 +137,8 @@ func (p *placement) readMark(v *view, m syncMark, lostAt format.Timestamp) (mark
 	return marked, count
 }
 
-// markEntries returns the entries that give a mark to the connected nodes. Called with p.lock held.
+// markEntries returns the topology log entries that set the flag m (in sync or bootstrap) on the
+// connected nodes, and store count with it. Called with p.lock held.
 func (p *placement) markEntries(v *view, m syncMark, count int) (entries []format.ListEntry) {
 	prefix := m.prefix
 	if count == 0 {
@@ -145,9 +151,9 @@ func (p *placement) markEntries(v *view, m syncMark, count int) (entries []forma
 }
 
 // checkDisks looks for nodes that have lost their records, and records such a loss in the topology
-// log. It returns the resulting view with its sync state. The boolean result is false if there may
-// be a loss that is not in the log yet. The caller must then not copy the log to any node, because
-// the copy could hide the loss. Called with p.lock held.
+// log. It returns the resulting view with its sync state. ok is false if there may be a loss that
+// is not in the log yet. The caller must then not copy the log to any node, because the copy could
+// hide the loss. Called with p.lock held.
 func (p *placement) checkDisks(ctx context.Context, v *view) (_ *view, ok bool) {
 	if p.replicated && v.readErr == nil && len(v.backends) > 0 {
 		var proof, entries []format.ListEntry
@@ -157,9 +163,9 @@ func (p *placement) checkDisks(ctx context.Context, v *view) (_ *view, ok bool) 
 		case len(proof) > 0:
 			entries = p.wipeEntries(proof)
 		case !p.hasNewLossEntry() && p.hasNewDisks(ctx):
-			// Date the loss to the time of the evidence. Since then, another process may have
-			// recorded the same loss and marked the group as in sync, and a later entry would void
-			// that mark.
+			// Give the loss entry the time at which the logs were read, not the current time. Since
+			// then, another process may have recorded the same loss and marked the group as in sync
+			// again. A loss entry with a later time would void that process's in-sync entry.
 			entries = []format.ListEntry{p.entryAt(p.logsReadAt, entryLost, "")}
 		}
 		if len(entries) > 0 {

@@ -54,13 +54,15 @@ const (
 	entryMoved = "moved"
 	// entryLost records that the group has lost records. It voids all older entries.
 	entryLost = "lost"
-	// inSyncPrefix marks a node as in sync. It is followed by the name of one of the node's id
-	// entries. The value is kv.SyncState.GroupCount.
+	// inSyncPrefix starts the name of an entry that marks a node as in sync. The prefix is followed
+	// by idPrefix and one of the node's ids. The entry's value is kv.SyncState.GroupCount.
 	inSyncPrefix = "whole:"
 	// initialSyncPrefix is used instead of inSyncPrefix while kv.SyncState.GroupCount is 0.
 	initialSyncPrefix = "first:"
-	// bootstrapPrefix and initialBootstrapPrefix are the same pair for kv.SyncState.BootstrapCount.
-	// They extend initialSyncPrefix, so that older releases also discard them after a wipe.
+	// bootstrapPrefix starts the name of an entry that sets kv.SyncState.Bootstrap for a node. The
+	// entry's value is kv.SyncState.BootstrapCount. While that count is 0, initialBootstrapPrefix
+	// is used instead. Both prefixes begin with initialSyncPrefix, so that older releases, which do
+	// not know them, also discard these entries after a wipe.
 	bootstrapPrefix        = initialSyncPrefix + "bootstrap:"
 	initialBootstrapPrefix = initialSyncPrefix + "prepare:"
 	// entryGroupCount names the entry that preserves kv.SyncState.GroupCount across a wipe. Without
@@ -251,7 +253,8 @@ func (p *placement) readLogs(ctx context.Context, session *elliptics.Session, ba
 // no such record.
 func readLog(ctx context.Context, at *elliptics.Session, key elliptics.Key) ([]byte, error) {
 	rec, err := at.Read(ctx, key, 0, 0)
-	// Damage can be tolerated, because each entry has its own checksum.
+	// If the record is damaged, read it again without the node's checksum. That is safe because
+	// each entry has its own checksum.
 	if kv.IsDamage(err) {
 		rec, err = at.WithIOFlags(wire.IONoChecksum).Read(ctx, key, 0, 0)
 	}

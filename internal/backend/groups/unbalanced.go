@@ -50,9 +50,9 @@ func (v *view) writers(id wire.ID, chunk bool) (list []elliptics.BackendRef) {
 	return append(list, owner)
 }
 
-// writeBoth writes a record to its previous owner and then to its owner. Both nodes must accept the
-// write. The exception is a previous owner whose disk is full, because no other registry can write
-// to that node either.
+// writeBoth writes a record to its owner on the previous ring, and then to its current owner. Both
+// nodes must accept the write, so that registries with either ring see it. The exception is a
+// previous owner whose disk is full, because no other registry can write to that node either.
 func writeBoth(ctx context.Context, sess *elliptics.Session, nodes []elliptics.BackendRef, id wire.ID, w elliptics.Write) error {
 	previous, owner := sess.WithBackend(nodes[0]), sess.WithBackend(nodes[1])
 	_, err := previous.Write(ctx, id, w)
@@ -63,8 +63,9 @@ func writeBoth(ctx context.Context, sess *elliptics.Session, nodes []elliptics.B
 	if _, err = owner.Write(ctx, id, w); !written || w.IfChecksum == nil || !kv.IsConflict(err) {
 		return err
 	}
-	// The owner has reported a conflict, but another registry may just have copied the new version
-	// to the owner. Retry with the checksum of the new data as the condition.
+	// The current owner has reported a conflict, although the previous owner accepted the write.
+	// Another registry may just have copied this very write from the previous owner to the current
+	// owner. Retry with the checksum of the new data as the condition, which succeeds in that case.
 	sum := sha512.Sum512(bytes.Join(w.Data, nil))
 	w.IfChecksum = &sum
 	if _, err = owner.Write(ctx, id, w); kv.IsConflict(err) {
@@ -100,9 +101,8 @@ func (v *view) order(id wire.ID) []elliptics.BackendRef {
 	return list
 }
 
-// retryOnDisconnect calls the function that the caller passes, which sends requests to several
-// nodes. If a node disconnects in the meantime, it calls the function again with a view that lacks
-// that node.
+// retryOnDisconnect calls do, which sends requests to several nodes. If a node disconnects in the
+// meantime, retryOnDisconnect calls do again with a view that lacks that node.
 func (p *placement) retryOnDisconnect(ctx context.Context, v *view, do func(v *view) error) error {
 	for {
 		err := do(v)

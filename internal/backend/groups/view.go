@@ -12,7 +12,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// view is an immutable snapshot of a placement.
+// view is what a process knows about a group at one time: its nodes, whether it is balanced, and
+// its sync state. A view is immutable; placement.update builds a new one.
 type view struct {
 	routes      elliptics.Routes
 	backends    []elliptics.BackendRef // the connected nodes
@@ -26,7 +27,7 @@ type view struct {
 	historyUnknown bool               // ringHistory could not be determined, so a missing node may have any key
 
 	balanced     bool              // every record is on its owner
-	propagating  time.Duration     // ringHistory could not be determined, so any key may be on a missing node
+	propagating  time.Duration     // how much longer other registries may be unaware of the latest ring change
 	previousRing []elliptics.Place // the ring that other registries may still use; nil if there is none
 	dualWrite    time.Duration     // how much longer records are also written to their owners on previousRing
 

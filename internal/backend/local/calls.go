@@ -69,9 +69,9 @@ func (s *KV) Do(ctx context.Context, op, key string, call func(context.Context) 
 	return c.end(call(c.limit()))
 }
 
-// end finishes tracking a call. If err is nil or an expected status, such as wire.ErrNotFound, it
-// is returned unchanged. The method wraps other errors in an *elliptics.Error that names the
-// operation and the key.
+// end finishes tracking a call. If err is nil or an expected status, such as wire.ErrNotFound, end
+// returns it unchanged. Any other error is wrapped in an *elliptics.Error that names the operation
+// and the key.
 func (c *call) end(err error) error {
 	if c.cancel != nil {
 		c.cancel()

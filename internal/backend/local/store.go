@@ -67,7 +67,8 @@ func (s *KV) Groups() []uint32 { return []uint32{s.group} }
 func (s *KV) ID(key string) wire.ID { return wire.HashID(s.opt.Namespace, key) }
 
 func (s *KV) Read(ctx context.Context, _ uint32, key string, offset, size uint64) (kv.Value, error) {
-	// For a partial read of a chunk, package quorum verifies the block checksums itself.
+	// Skip the node's checksums for a partial read of a chunk, because package quorum verifies the
+	// checksums of the chunk's blocks itself.
 	return s.read(ctx, key, s.ID(key), offset, size, size > 0 && format.IsChunk(key))
 }
 

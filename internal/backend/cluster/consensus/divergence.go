@@ -117,8 +117,9 @@ func (m *Member) admit(msg *pb.Message) (bool, error) {
 	}
 	switch msg.GetType() {
 	case pb.MsgHeartbeat:
-		// The commit index in a heartbeat covers only entries that the recipient has acknowledged.
-		// If this member does not have the entry at that index, it has lost acknowledged entries.
+		// A leader's heartbeat never has a commit index above the last entry that the recipient has
+		// acknowledged. So if this member lacks the entry at that index, or has an entry of another
+		// epoch there, it has lost acknowledged entries.
 		if c := msg.GetCommit(); c > m.log.last() || m.log.history.at(c).differs(theirs.epochs.at(c)) {
 			return false, m.loseEntries()
 		}
@@ -150,7 +151,9 @@ func (m *Member) compare(msg *pb.Message, p *peer, theirs *summary) (agree bool,
 	if theirs.has(abridged) {
 		theirs.epochs = own.epochs.upTo(p.lastEpoch.first)
 		if theirs.epochs.last() != p.lastEpoch {
-			// The reply tells the sender to send its whole history.
+			// The sender has sent only its newest epoch, and this member's log lacks that epoch, so
+			// the logs cannot be compared. The reply makes the sender include its whole history in
+			// its next message.
 			reply()
 			return false, nil
 		}
@@ -167,10 +170,10 @@ func (m *Member) compare(msg *pb.Message, p *peer, theirs *summary) (agree bool,
 	if !p.contradicts {
 		return msg.GetType() != msgSummary, nil
 	}
-	// The verdict flag tells this member to stop. However, a member that was rolled back to an
-	// earlier configuration can have a quorum of its own, so both sides can send that flag. In that
-	// case the side with fewer voters stops. If both sides have a leader and the same number of
-	// voters, neither side stops.
+	// The verdict flag tells this member to stop. However, both sides of a conflict can send that
+	// flag, because members that were rolled back to an earlier Raft configuration can form a
+	// quorum of their own. So this member stops only if the sender's configuration has more voters,
+	// or if the numbers are equal and this member has no leader.
 	if theirs.has(verdict) && (theirs.voters > own.voters || theirs.voters == own.voters && !m.hasLeader()) {
 		return false, m.diverge(fmt.Sprintf("its log, committed up to entry %d, contradicts the log of the leader of term %d", own.commit, theirs.term))
 	}
@@ -178,8 +181,9 @@ func (m *Member) compare(msg *pb.Message, p *peer, theirs *summary) (agree bool,
 	return false, nil
 }
 
-// contradictsHorizon reports whether this member has received records in a snapshot that were
-// written by entries which the given leader's log lacks. See the type horizon.
+// contradictsHorizon reports whether this member's records contain changes that the given leader's
+// log lacks. That can happen if the records came from a snapshot, and are newer than this member's
+// committed log; see the type horizon.
 func (m *Member) contradictsHorizon(leader *summary) bool {
 	h := m.log.horizon
 	return h.index > m.log.committed() && leader.leads(m.log.state.hard.GetTerm()) && leader.epochs.at(min(h.index, leader.last)).differs(h.epoch)
@@ -235,8 +239,9 @@ func (m *Member) conflicts() (ids []uint64) {
 	return ids
 }
 
-// mark writes a record under divergedKey that keeps this member stopped across restarts. The record
-// contains the member's ID, so the record has no effect once the directory has been given a new ID.
+// mark stores a divergence mark: a record under divergedKey that keeps this member stopped across
+// restarts. The record contains the member's ID, so it has no effect once the data directory has
+// been given a new ID.
 func (m *Member) mark(reason string) error {
 	sync, err := m.log.records.Put(divergedKey, Record{Index: 1, Data: append(appendNumbers(nil, m.id), reason...)})
 	if err == nil {

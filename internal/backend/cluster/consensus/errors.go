@@ -9,8 +9,9 @@ var (
 	// lost, so it keeps its data, and stops with this error again after every restart.
 	ErrDiverged = errors.New("this member's data has diverged from the cluster's")
 	// ErrLostEntries means that the member no longer has log entries that it acknowledged. The
-	// member stops with this error again after every restart, until it has a new ID. Rejoining
-	// loses nothing only if Runner.Contains confirms the member's Tip.
+	// member stops with this error again after every restart, until it rejoins under a new ID.
+	// Rejoining erases its records, which is safe only if Runner.Contains, called on another
+	// member, returns true for this member's Tip.
 	ErrLostEntries = errors.New("this member's disk has lost log entries that it had acknowledged")
 	// ErrUnknownFormat means that the member has met an entry or a snapshot that only a newer
 	// release can apply. Its text is worded as the end of a sentence that the wrapping error

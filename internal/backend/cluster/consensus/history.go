@@ -143,7 +143,8 @@ type horizon struct {
 
 // saveHistory stores l.horizon and the epochs up to the checkpoint in one record. Later epochs need
 // not be stored, because they can be rebuilt from the log. The record includes the checkpoint's
-// index, and must be written before the state record that contains this checkpoint.
+// index. Call saveHistory before storing a new checkpoint, because loadHistory rejects a history
+// that is older than the stored checkpoint.
 func (l *log) saveHistory() error {
 	stamp, h := l.state.applied.index, l.horizon
 	b := appendNumbers(nil, stamp, h.index, h.epoch.term, h.epoch.first, h.epoch.id)

@@ -62,8 +62,8 @@ func positionOf(m *pb.SnapshotMetadata) position {
 // maxRecent bounds the data in the cache of entries, in bytes.
 const maxRecent = 4 << 20
 
-// reserved provides the common key prefix of the records that store the Raft log and the Raft
-// state.
+// reserved is the hash whose first reservedSize bytes start the key of every record that stores the
+// Raft log or the Raft state.
 var reserved = sha512.Sum512([]byte("consensus"))
 
 const reservedSize = len(Key{}) - 8
@@ -179,7 +179,7 @@ func (l *log) load(index uint64) (e *pb.Entry, previousTerm uint64, err error) {
 }
 
 // append writes entries, replacing any existing entries at or after the index of the first new
-// entry. commitIndex is 0 if it has not changed.
+// entry. commitIndex is Raft's new commit index, or 0 if the commit index has not changed.
 func (l *log) append(entries []*pb.Entry, commitIndex uint64) (synced Sync, err error) {
 	for _, e := range entries {
 		i := e.GetIndex()
@@ -352,7 +352,8 @@ func (l *log) Entries(lo, hi, maxSize uint64) (entries []*pb.Entry, err error) {
 }
 
 // Snapshot implements raft.Storage. The result contains no records. Raft puts it into a MsgSnap,
-// which Member.handle takes as a request to start a snapshot transfer; see startPass.
+// which Member.handle intercepts and treats as a request to start sending the records; see
+// startPass.
 func (l *log) Snapshot() (*pb.Snapshot, error) {
 	return &pb.Snapshot{Metadata: l.applied.metadata()}, nil
 }

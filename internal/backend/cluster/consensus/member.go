@@ -49,8 +49,8 @@ type Member struct {
 	failed         error // why the member has stopped
 	divergenceSync Sync  // syncs the record that Member.mark has written; nil if there is none
 
-	// ahead is the highest log index whose changes may be contained in records that were copied
-	// from other members, by a snapshot or a repair. It can be ahead of the applied index; see
+	// ahead is the highest log index whose changes may be in the local records because a snapshot
+	// or a repair has copied them from another member. It can be higher than the applied index; see
 	// inOrder.
 	ahead atomic.Uint64
 }
@@ -234,10 +234,10 @@ func (m *Member) Written(w Write) {
 // IsLeader reports whether the member believes that it is the leader.
 func (m *Member) IsLeader() bool { return m.raft.BasicStatus().RaftState == raft.StateLeader }
 
-// learnerIndex returns the highest log index that all responsive learners have stored. Proposals
-// are acknowledged only up to this index. The reason is that a single voter commits entries alone,
-// and waiting for the learners ensures a second copy. With several voters, or on a member that is
-// not the leader, there is no limit, and the result is math.MaxUint64.
+// learnerIndex returns the highest log index that all responsive learners have stored. The Runner
+// acknowledges proposals only up to this index. This matters if the group has a single voter: that
+// voter commits entries alone, so only the learners provide a second copy. With several voters, or
+// on a member that is not the leader, there is no limit, and the result is math.MaxUint64.
 func (m *Member) learnerIndex() uint64 {
 	index := uint64(math.MaxUint64)
 	if c := m.log.applied.members; len(c.GetVoters()) != 1 || len(c.GetLearners()) == 0 || !m.IsLeader() {
@@ -261,8 +261,8 @@ func (m *Member) Advance() (Work, error) {
 				return err
 			}
 		}
-		// Any proposed membership change is in the log by now, so log.lastChange tracks it instead
-		// of this flag.
+		// Clear the flag for a proposed membership change. Any such change is in the log by now,
+		// where log.lastChange tracks it.
 		m.requests.changing = false
 		m.requests.expire(m.ticks, m.log.last())
 		m.advanceTransfers()
@@ -436,8 +436,8 @@ type confChange interface {
 	pb.ConfChangeI
 }
 
-// applyMembership decodes a membership entry into an empty message of the entry's type, and applies
-// it.
+// applyMembership applies a log entry that changes the membership. It decodes the entry into the
+// message into, which must be empty and match the entry's type.
 func (m *Member) applyMembership(e *pb.Entry, into confChange) error {
 	if err := proto.Unmarshal(e.GetData(), into); err != nil {
 		return fmt.Errorf("log entry %d: %w", e.GetIndex(), err)

@@ -3,9 +3,8 @@ package consensus
 import "slices"
 
 // A log holds the votes and acknowledgements of one member. Raft is unsafe if that member continues
-// without the log, or if another member continues with it. The caller stores the member's ID
-// separately from the log, so it uses the functions in this file to check that the two belong
-// together.
+// without the log, or if another member continues with it. Package cluster stores the member's ID
+// in a separate file, so it uses HasLog and Owner to check that the ID and the log belong together.
 
 // HasLog reports whether the records include a log, even an empty or damaged one.
 func HasLog(records Records) bool {
@@ -20,8 +19,8 @@ func Owner(records Records) uint64 {
 	if r, err := records.Get(stateKey); err != nil || s.decode(r.Data) != nil {
 		return 0
 	}
-	// Recover gives the log to a new member, and does not update the owner. The previous owner is
-	// then no longer in the configuration.
+	// Ignore a stored owner that is not in the Raft configuration. Such an owner is outdated,
+	// because Recover gives the log to a new member without updating the owner record.
 	owner, members := storedOwner(records), s.applied.members
 	if !slices.Contains(slices.Concat(members.GetVoters(), members.GetVotersOutgoing(), members.GetLearners()), owner) {
 		return 0
@@ -29,7 +28,8 @@ func Owner(records Records) uint64 {
 	return owner
 }
 
-// storedOwner returns 0 if the record is missing or damaged.
+// storedOwner returns the member ID that claimLog has stored, or 0 if the record is missing or
+// damaged.
 func storedOwner(records Records) (id uint64) {
 	if r, err := records.Get(ownerKey); err == nil {
 		_, _ = parseNumbers(r.Data, &id)

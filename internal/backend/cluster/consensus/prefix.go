@@ -6,15 +6,15 @@ import (
 )
 
 // A member that has lost acknowledged entries must rejoin under a new ID, which erases its records.
-// A short log does not prove that this is safe: if the other members were rolled back too, the log
-// can hold entries that they lack. The member therefore takes its Tip to a member with a quorum,
-// which calls Contains.
+// That is safe only if its log is a prefix of the group's log. Being shorter is not enough: if the
+// other members were rolled back too, this member's log can hold entries that they lack. The member
+// therefore sends its Tip to a member with a quorum, which checks it with Runner.Contains.
 
 // Tip identifies the newest log entry that a member's records may depend on. Members send it to
 // each other as JSON.
 type Tip struct {
 	Index uint64 `json:"index"`
-	// Epoch is the random ID of the leadership that wrote the entry, or 0 if it is unknown.
+	// Epoch is the random ID of the epoch that contains the entry, or 0 if it is unknown.
 	Epoch uint64 `json:"epoch"`
 }
 
@@ -53,8 +53,9 @@ func (r *Runner) Contains(ctx context.Context, t Tip) (bool, error) {
 	return <-contains, nil
 }
 
-// AsDiverged waits until the member has stopped, and returns a runner that has stopped with
-// ErrDiverged instead. The member then stays diverged across restarts.
+// AsDiverged waits until the member has stopped, and then changes the reason for the stop to
+// ErrDiverged. It returns a new, stopped runner that reports this error. The member stays diverged
+// across restarts.
 func (r *Runner) AsDiverged(reason string) *Runner {
 	r.goroutines.Wait()
 	diverged := r.member.diverge(reason)
@@ -62,12 +63,15 @@ func (r *Runner) AsDiverged(reason string) *Runner {
 	return start(r.member, r.network, diverged)
 }
 
-// lostEntriesReason distinguishes the mark of Member.loseEntries from other divergence marks. An
-// older release takes the mark for a divergence, and so keeps the member's data too.
+// lostEntriesReason is the text that Member.loseEntries stores with Member.mark. storedDivergence
+// recognizes this text, and returns ErrLostEntries instead of ErrDiverged. An older release treats
+// the record as an ordinary divergence, so it also stays stopped and keeps the member's data.
 const lostEntriesReason = "it has lost log entries that it had acknowledged"
 
-// loseEntries keeps this member stopped across restarts, because the members that know of the lost
-// entries may forget them. It returns the error with which the member stops.
+// loseEntries stores the fact that this member has lost acknowledged entries, so that it stays
+// stopped across restarts. The loss might not be detected a second time, because the other members
+// can forget what this member had acknowledged. loseEntries returns the error with which the member
+// stops.
 func (m *Member) loseEntries() error {
 	if err := m.mark(lostEntriesReason); err != nil {
 		return fmt.Errorf("%w (this could not be stored: %w)", ErrLostEntries, err)

@@ -24,8 +24,8 @@ type Records interface {
 	Info(Key) (Record, error)
 	// Put replaces a record and starts a sync, without waiting for it. It must not retain the data.
 	Put(Key, Record) (Sync, error)
-	// Apply is like Put, but starts no sync. If the boolean argument is true, Apply appends r.Data
-	// to the record's existing data.
+	// Apply is like Put, but starts no sync. If more is true, Apply appends r.Data to the record's
+	// existing data.
 	Apply(key Key, r Record, more bool) error
 	// Erase deletes a record without leaving a tombstone. It starts no sync.
 	Erase(Key) error

@@ -30,9 +30,9 @@ type Recovery struct {
 }
 
 // Recover makes cfg.ID the only voter of a new group that starts from a member's records. It
-// applies all entries of the old log, committed or not, and starts a new log. If reading a log
-// entry, a record, or the Raft state fails with an error for which isDamage returns true, Recover
-// skips that item. Any other error stops Recover. Recover never reads Record.Data in the results of
+// applies all entries of the old log, committed or not, and starts a new log. Recover skips a log
+// entry, a record, or the Raft state if reading it fails with an error for which isDamage returns
+// true. Any other error stops Recover. Recover never reads Record.Data in the results of
 // cfg.Records.Scan, so Scan can omit it.
 //
 // The caller must make sure that no other member of the old group will talk to this member again.

@@ -2,8 +2,9 @@ package consensus
 
 import "cmp"
 
-// RepairRecord replaces a damaged record with another member's copy. RepairRecord fails with
-// ErrCatchingUp if this member may have a later version of the record.
+// RepairRecord replaces the damaged record k with r, the copy of another member whose applied index
+// is peerApplied. It fails with ErrCatchingUp if the other member is behind, so that r may be older
+// than the damaged record.
 func (m *Member) RepairRecord(k Key, r Record, peerApplied uint64) error {
 	if IsReserved(&k) {
 		return errReserved

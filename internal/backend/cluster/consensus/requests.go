@@ -152,8 +152,8 @@ func (m *Member) accept(term uint64, data []byte) error {
 	return ignoreBenign(err)
 }
 
-// expire drops the IDs of old accepted proposals, to bound the leader's memory use. The second
-// argument is the index of the last entry in the log.
+// expire drops the IDs of old accepted proposals, to bound the leader's memory use. last is the
+// index of the last entry in the log.
 func (r *requests) expire(tick int, last uint64) {
 	if tick-r.rotated < dedupTicks {
 		return
@@ -164,8 +164,8 @@ func (r *requests) expire(tick int, last uint64) {
 }
 
 // detectsDuplicate reports whether the leader of the given term would recognize a repeated proposal
-// as a duplicate. The last argument is the proposer's applied index. A member never repeats a
-// proposal that it has applied, so the leader only has to remember the proposals after that index.
+// as a duplicate. applied is the proposer's applied index. A member never repeats a proposal that
+// it has applied, so the leader only has to remember the proposals after that index.
 func (r *requests) detectsDuplicate(term, applied uint64) bool {
 	return r.term != term || applied >= r.expiredEnd
 }

@@ -83,9 +83,10 @@ const (
 	installStep = 256
 	// markTimeout bounds the wait for the sync of the record that Member.mark writes.
 	markTimeout = 10 * time.Second
-	// handOverAfter is how long a leader waits for one sync before it transfers the leadership.
-	// Such a leader cannot apply entries, so it soon refuses proposals, but its heartbeats prevent
-	// an election.
+	// handOverAfter is how long a leader waits for one disk sync before it transfers the
+	// leadership. A leader with a hung disk cannot apply entries, so it soon refuses proposals. It
+	// must hand over by itself, because it still sends heartbeats, which keep the other members
+	// from starting an election.
 	handOverAfter = 10 * time.Second
 )
 
@@ -99,8 +100,8 @@ func Run(cfg Config, network Network) (*Runner, error) {
 	return start(m, network, m.failed), nil
 }
 
-// start returns a runner for a member. If failure is not nil, the runner has already stopped with
-// it.
+// start returns a runner for a member. If failure is not nil, the runner has already stopped, and
+// its Err method wraps failure.
 func start(m *Member, network Network, failure error) *Runner {
 	r := &Runner{
 		member: m, network: network, events: make(chan func(*Member), maxEvents), writes: make(chan Write, maxWrites), written: make(chan Write, maxWrites),
@@ -181,9 +182,11 @@ func (r *Runner) ReadBarrier(ctx context.Context) error {
 }
 
 // ReadBarrierAsOf waits until the local records include every change that was acknowledged before
-// t, and until reads of these records are monotonic. It skips the round trip to the leader if a
-// call of Change or ReadBarrier started after t and has succeeded. This is not a lease: the clock
-// only orders events within this process.
+// t. It also waits while a snapshot or a repair has left some records ahead of the others (see
+// inOrder).
+//
+// It skips the round trip to the leader if a call of Change or ReadBarrier started after t and has
+// succeeded. This is not a lease: the clock only orders events within this process.
 func (r *Runner) ReadBarrierAsOf(ctx context.Context, t time.Time) error {
 	if c := r.confirmed.Load(); c != nil && c.After(t) && r.member.inOrder(r.Status().Applied) && r.ctx.Err() == nil {
 		return nil
@@ -191,7 +194,7 @@ func (r *Runner) ReadBarrierAsOf(ctx context.Context, t time.Time) error {
 	return r.ReadBarrier(ctx)
 }
 
-// confirm records the start time of a successful call.
+// confirm advances r.confirmed to began, the start time of a successful proposal or read.
 func (r *Runner) confirm(began time.Time) {
 	for {
 		old := r.confirmed.Load()
@@ -252,8 +255,8 @@ func (r *Runner) InstallSnapshotPart(ctx context.Context, p SnapshotPart) error 
 		return err
 	}
 	return r.Do(ctx, func(m *Member) error {
-		// If log entries were applied during the scan, the list of obsolete keys may be out of
-		// date. In that case, install the whole part again with a new scan.
+		// If log entries were applied while obsoleteKeys was scanning the records, its result may
+		// be out of date. In that case, install the whole part again with a new scan.
 		if m.log.applied.index != applied {
 			return m.InstallSnapshotPart(p)
 		}
@@ -406,7 +409,8 @@ func (r *Runner) handle(work Work) (more bool) {
 	return more
 }
 
-// release delivers the delayed answers whose log entries the learners have now stored.
+// release answers the applied proposals in r.held whose log entries the learners have now stored;
+// see learnerIndex.
 func (r *Runner) release() {
 	if len(r.held) == 0 {
 		return

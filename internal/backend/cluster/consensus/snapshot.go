@@ -76,8 +76,9 @@ func (m *Member) InstallSnapshotPart(p SnapshotPart) error {
 	return m.installPart(&p, 0, obsolete)
 }
 
-// obsoleteKeys returns the keys of the local records that a part removes. It reads the part's whole
-// range, so a Runner calls it outside the member's goroutine.
+// obsoleteKeys returns the keys of the local records that must be removed when the snapshot part p
+// is installed; see SnapshotPart.Index. It scans the part's whole key range, which is slow, so a
+// Runner calls it outside the member's goroutine.
 func obsoleteKeys(records Records, p *SnapshotPart) (obsolete []Key, err error) {
 	if p.Index == 0 {
 		return nil, nil
@@ -176,8 +177,9 @@ func (m *Member) checkPart(p *SnapshotPart) (c partContext, err error) {
 		// current leader's log agrees with its own.
 		return refuse("its sender is not this member's leader")
 	case c.parts > 0 && c.transferPosition != m.received, c.base > m.log.applied.index:
-		// Installed parts are not synced to disk, so parts that arrived before a restart may have
-		// been lost.
+		// The part continues a transfer whose earlier parts this member has not installed since it
+		// started. Parts that arrived before a restart do not count, because they were not synced
+		// to disk and may have been lost.
 		return refuse("this member does not have the preceding parts")
 	}
 	return c, nil
@@ -195,7 +197,8 @@ func (m *Member) hasAllParts(msg *pb.Message) bool {
 // before storing a record that may reflect entries after the applied index.
 func (m *Member) markAhead(index uint64) { m.ahead.Store(max(m.ahead.Load(), index)) }
 
-// inOrder reports whether the records reflect a prefix of the log, given the applied index. If they
-// do not, one read could see a change, and the next read could miss an earlier change to another
-// record. The method is safe for concurrent use.
+// inOrder reports whether the records are exactly the result of the log up to the given applied
+// index. If they are not, some records are ahead of the others: one read could see a change, and
+// the next read could miss an earlier change to another record. The method is safe for concurrent
+// use.
 func (m *Member) inOrder(applied uint64) bool { return m.ahead.Load() <= applied }

@@ -73,9 +73,9 @@ func (s *summary) contradicts(other *summary) bool {
 }
 
 // bindingIndex returns the index up to which the log that s describes must agree with the committed
-// entries of the other log. That is normally the commit index of s. If s comes from a leader whose
-// term is not older than other.term, it is the last index of s (Leader Completeness; thesis,
-// section 3.6.1).
+// entries of the other log. That is normally the commit index of s. However, if s comes from the
+// leader of other.term or of a later term, it is the last index of s, because such a leader has
+// every committed entry (Leader Completeness; thesis, section 3.6.1).
 func (s *summary) bindingIndex(other *summary) uint64 {
 	if s.leads(other.term) {
 		return s.last

@@ -42,8 +42,8 @@ type Client struct {
 	http  *http.Transport
 }
 
-// NewClient returns a client. For each request, the client calls the given function to get the
-// Greeting that identifies this process.
+// NewClient returns a client. For each request, the client calls self to get the Greeting that
+// identifies this process.
 func NewClient(secrets *Secrets, self func() Greeting) *Client {
 	return &Client{secrets: secrets, self: self}
 }
@@ -89,10 +89,10 @@ func (c *Client) call(ctx context.Context, to uint64, address, path string, body
 	if to != 0 {
 		r.Header.Set(toHeader, strconv.FormatUint(to, 16))
 	}
-	// The Expect header lets the server refuse a request before the body is sent, but it costs a
-	// round trip. Omit the header for chunks and snapshot parts. They go to a known member, and if
-	// that member refuses this process, the stream of Raft messages to it fails too and reveals the
-	// refusal.
+	// The Expect header lets the server refuse a request before the body is sent, so the client
+	// reliably gets the reason, but the header costs a round trip. Omit it for chunks and Raft
+	// snapshot parts. They go to a known member, and if that member refuses this process, the
+	// stream of Raft messages to it fails too and reports the reason.
 	if isTransfer := to != 0 && r.ContentLength > 0; body != nil && body != http.NoBody && !isTransfer {
 		r.Header.Set("Expect", "100-continue")
 	}

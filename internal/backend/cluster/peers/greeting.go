@@ -15,7 +15,8 @@ const (
 	FormatInitial Format = 1
 	// FormatLargeMessages raises the message size limit, so that a message can hold any log entry.
 	FormatLargeMessages Format = 2
-	// FormatEvictedRecords understands the records of blobs that are only in the bucket.
+	// FormatEvictedRecords means that the process can read the records of evicted blobs, which are
+	// only in the bucket.
 	FormatEvictedRecords Format = 3
 	// CurrentFormat is the newest format that this version understands.
 	CurrentFormat = FormatEvictedRecords

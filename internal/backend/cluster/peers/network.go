@@ -74,9 +74,9 @@ type member struct {
 	ctx    context.Context // canceled when the member is removed or its address changes
 	cancel context.CancelFunc
 	main   *stream
-	// bulk is a second stream, which is opened as soon as a message exceeds largeMessage. From then
-	// on it carries all log entries. Heartbeats therefore do not wait behind a large entry, and
-	// entries stay in order.
+	// bulk is a second stream, which is opened as soon as a message exceeds largeMessage, so that
+	// heartbeats do not wait behind large entries. From then on it carries all log entries, even
+	// small ones, so that the entries stay in order.
 	bulk atomic.Pointer[stream]
 }
 

@@ -68,7 +68,8 @@ func (s *Server) Serve(l net.Listener) error {
 		return l.Close()
 	}
 	defer s.conns.all.Done()
-	// Load the credentials before accepting connections, so that closeRevoked cannot miss a reload.
+	// Load the credentials before accepting connections. closeRevoked watches these credentials for
+	// a change of the secrets, so it then notices every change that could affect a connection.
 	creds := s.Secrets.creds.Load()
 	s.conns.all.Go(func() { s.conns.closeRevoked(s.ctx, s.Secrets, creds) })
 	err := s.http.Serve(tls.NewListener(listener{l}, &tls.Config{

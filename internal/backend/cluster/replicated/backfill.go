@@ -33,8 +33,8 @@ type backfill struct {
 
 	mu        sync.Mutex
 	requested uint64 // number of times that a comparison has been requested
-	// finished is the value that the field requested had when the most recently completed
-	// comparison began.
+	// finished is the number of requests that completed comparisons have satisfied. A comparison
+	// satisfies only the requests that were made before it began.
 	finished    uint64
 	last        comparisonResult
 	lastContact time.Time // when this member last had contact with a leader
@@ -47,7 +47,8 @@ type backfill struct {
 
 	fetched atomic.Uint64 // bytes fetched since the start of the process
 
-	// checkedVersion is the Removal.Version for which KV.rescueCopies has last finished. Only the
+	// checkedVersion is the membership version (Removal.Version) for which KV.rescueCopies has last
+	// finished, so that the disk is checked only once for each removal of a member. Only the
 	// goroutine of runBackfill uses it.
 	checkedVersion uint64
 }
@@ -100,8 +101,8 @@ type Progress struct {
 	// Missing is the number of missing chunks that the running comparison has found but has not
 	// fetched yet.
 	Missing uint64
-	// Awaited is the number of damaged or missing values for which a removal is waiting, because an
-	// unreachable member may have their only intact copy.
+	// Awaited is the number of damaged or missing records and chunks whose only intact copy may be
+	// on an unreachable member. The pending removal of a member waits for these copies.
 	Awaited uint64
 	// Fetched is the number of bytes that were backfilled since the process started.
 	Fetched uint64

@@ -82,7 +82,8 @@ func (s *KV) changeOf(key string, w *kv.Write) consensus.Change {
 	}
 }
 
-// changeAll proposes changes of different records together, and returns an error for each.
+// changeAll proposes changes of different records together, and returns one error for each change.
+// key is used only for tracing and in errors.
 func (s *KV) changeAll(ctx context.Context, key string, changes []consensus.Change) []error {
 	var outcomes []consensus.Outcome
 	err := s.own.Do(ctx, "write", key, func(ctx context.Context) (err error) {

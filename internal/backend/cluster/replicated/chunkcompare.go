@@ -18,8 +18,10 @@ import (
 )
 
 const (
-	// abandonedAfter is the age at which a chunk is discarded if isAbandoned is true for it, and no
-	// record names it. No upload takes that long. It is shorter than chunkTombstoneLifetime.
+	// abandonedAfter is the minimum age at which a chunk can be discarded as garbage. The chunk is
+	// discarded only if isAbandoned is true for it and no record refers to it. No upload takes this
+	// long. The value is shorter than chunkTombstoneLifetime, so that a leftover copy of a removed
+	// chunk counts as garbage before the chunk's tombstone expires.
 	abandonedAfter = 7 * 24 * timescale.Hour
 )
 
@@ -129,9 +131,9 @@ type listedChunk struct {
 	holders []uint64
 }
 
-// mergeLists merges the chunk IDs of all lists and removes the merged IDs from the lists. It stops
-// as soon as it reaches the end of the current page of a list that has further pages. The boolean
-// result is false when all lists have ended.
+// mergeLists merges the chunk IDs of all lists, and removes the merged IDs from the lists. It stops
+// when a list needs its next page, because that page could contain the next ID in order. more is
+// false when all lists have ended.
 func mergeLists(lists []*chunkList) (found []listedChunk, more bool) {
 	end := lastID
 	for _, l := range lists {
@@ -164,10 +166,11 @@ func mergeLists(lists []*chunkList) (found []listedChunk, more bool) {
 	}
 }
 
-// isAbandoned reports whether a majority of the voters is in sync and still lacks a chunk. That
-// suggests that the chunk was never acknowledged, or was removed while its holders were
-// unreachable. It is not a proof, because the majority may have been rolled back. If the cluster
-// has a single voter, no chunk is considered abandoned.
+// isAbandoned reports whether a majority of the voters is in sync and still lacks a chunk. holders
+// are the members that have the chunk. A true result suggests that the chunk was never
+// acknowledged, or was removed while its holders were unreachable. It is not a proof, because the
+// disks of the majority may have been rolled back. If the cluster has a single voter, no chunk is
+// considered abandoned.
 func isAbandoned(holders []uint64, lists []*chunkList, self uint64, voters int) bool {
 	lack := 0
 	for _, l := range lists {
@@ -178,8 +181,10 @@ func isAbandoned(holders []uint64, lists []*chunkList, self uint64, voters int) 
 	return lack > max(1, voters/2)
 }
 
-// reconcileChunks fetches the listed chunks that this member lacks, and discards old abandoned
-// chunks that no record names. It returns the chunks for which all listed copies are damaged.
+// reconcileChunks fetches the chunks in found that this member lacks. It also erases the local
+// chunks that are garbage: abandoned (see isAbandoned), older than abandonedAfter, and not referred
+// to by any record. It returns the missing chunks whose copies on the other members are all
+// damaged.
 func (s *KV) reconcileChunks(
 	ctx context.Context, found []listedChunk, abandoned func(listedChunk) bool, isGarbage func(header []byte) bool,
 ) (lost []wire.ID, err error) {
@@ -241,10 +246,10 @@ func (s *KV) chunkHeader(ctx context.Context, id wire.ID) []byte {
 	return slices.Clone(v.Data)
 }
 
-// fetchListed fetches a chunk from a member that has it, and stores the chunk. It skips a chunk
-// that is unwanted, or that was removed after it was listed. It fails with wire.ErrChecksum if all
-// copies are damaged. It sends no hedged requests, because they would double the load on a slow
-// link.
+// fetchListed fetches a chunk from a member that has it, and stores the chunk. It stores nothing if
+// unwanted returns true for the chunk, or if the chunk was removed after it was listed. It fails
+// with wire.ErrChecksum if all copies are damaged. It sends no hedged requests, because they would
+// double the load on a slow link.
 func (s *KV) fetchListed(ctx context.Context, listed listedChunk, unwanted func(Chunk) bool) (failed error) {
 	for _, i := range rand.Perm(len(listed.holders)) {
 		fetch, cancel := context.WithTimeout(ctx, chunkTimeout)

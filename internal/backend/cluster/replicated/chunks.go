@@ -35,7 +35,7 @@ type Peers interface {
 	consensus.Network
 	// Format returns the format that another member has advertised, or 0 if it is unknown.
 	Format(member uint64) peers.Format
-	// SendChunk calls Store.StoreChunk on another member, with size bytes from data.
+	// SendChunk calls KV.StoreChunk on another member, with size bytes from data.
 	SendChunk(ctx context.Context, to uint64, id wire.ID, a Attributes, data io.Reader, size int64) error
 	// FetchChunk calls KV.LocalChunk on another member. If that call fails with wire.ErrNotFound or
 	// wire.ErrChecksum, FetchChunk returns the same error.
@@ -111,8 +111,9 @@ func (s *KV) StoreChunk(ctx context.Context, id wire.ID, c Chunk) error {
 	return s.putChunk(ctx, id, c.Attributes, [][]byte{c.Data}, len(c.Data) >= coldSize, func() {})
 }
 
-// putChunk stores a chunk locally, and returns when the chunk is durable. It calls written() after
-// it has written the chunk and before it waits for the sync.
+// putChunk stores a chunk locally, and returns when the chunk is durable. If cold is true, the
+// chunk is dropped from the page cache. putChunk calls written after it has written the chunk and
+// before it waits for the sync.
 func (s *KV) putChunk(ctx context.Context, id wire.ID, a Attributes, data [][]byte, cold bool, written func()) error {
 	old, err := s.records.Get(ctx, id, false)
 	if err != nil || !old.Exists && old.Index > 0 { // the chunk was removed in the meantime

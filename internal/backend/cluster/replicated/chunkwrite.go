@@ -15,8 +15,8 @@ import (
 const (
 	// learnerTimeout is how long a write waits for learners after the only voter has the chunk.
 	learnerTimeout = 2 * time.Second
-	// quorumRecheck applies while a chunk write waits for the future voters of a membership change.
-	// It is how often the write checks whether that change is still pending.
+	// quorumRecheck is how often a chunk write that waits during a change of the voters checks
+	// whether that change is still pending.
 	quorumRecheck = 500 * time.Millisecond
 )
 
@@ -75,9 +75,10 @@ func (s *KV) writeChunk(ctx context.Context, id wire.ID, a Attributes, data [][]
 		if confirmed, err = w.await(ctx, q); err != nil {
 			return err
 		}
-		// This member may not know of a recent change of the voters yet, so wait for a read barrier
-		// and check the quorum again. If chunkQuorum still does not show a change after the
-		// barrier, the leader announced that change only after the chunk was stored.
+		// The quorum q has stored the chunk, but this member may not know of a recent change of the
+		// voters yet. So wait for a read barrier, and check the quorum again in the next iteration.
+		// A change that is still not visible after the barrier was announced after the chunk was
+		// stored, so the future voters will fetch the chunk in their chunk comparison.
 		if confirmed {
 			if err := s.Member().ReadBarrierAsOf(ctx, time.Now()); err != nil {
 				return statusOf(err)
@@ -124,8 +125,9 @@ func (w *chunkWrite) start(queued context.Context, member uint64) bool {
 		}
 		if err != nil {
 			<-w.returned
-			// Notify the member, because its latest comparison may have run before any other member
-			// had this chunk.
+			// Report the missed chunk a second time, now that writeChunk has returned. The
+			// comparison that the first report triggered may have run before any other member had
+			// stored the chunk.
 			s.miss(member)
 		}
 	})
@@ -137,8 +139,8 @@ func (w *chunkWrite) start(queued context.Context, member uint64) bool {
 	return true
 }
 
-// withSlot calls write() once fewer than maxSending chunks are on their way to the given member.
-// Canceling the given context ends the wait for a slot, but does not cancel a write that has begun.
+// withSlot calls write once fewer than maxSending chunks are on their way to the given member.
+// Canceling queued ends the wait for a slot, but does not cancel a write that has begun.
 func (s *KV) withSlot(queued context.Context, member uint64, write func(context.Context) error) error {
 	slots := s.chunks.slots(member)
 	if err := slots.Acquire(queued, 1); err != nil {

@@ -23,7 +23,7 @@ const (
 	// pass over a million records takes about 40 minutes.
 	defaultCompareInterval = 5 * time.Second
 	// These are the pauses after a pass over all records, as multiples of Config.CompareInterval.
-	// The longer pause applies if all members took part in the pass.
+	// The shorter pause applies if some member could not be compared.
 	pauseAfterPartialPass, pauseAfterPass = 12, 120
 	// digestTimeout limits the time that members have to produce their digests of one range.
 	digestTimeout = 10 * time.Second
@@ -107,8 +107,9 @@ func (s *KV) CompareNextRange(ctx context.Context, pass *Comparison, enforce boo
 	return nil
 }
 
-// reportOutvoted asks the other members that differ from the majority to check themselves. Each of
-// them repeats the comparison, because a member never stops only because one peer says so.
+// reportOutvoted asks each other member whose records differ from the majority's to compare the
+// range again (KV.CheckRange). A member stops only if its own comparison shows that it has
+// diverged, never because one peer says so.
 func (s *KV) reportOutvoted(ctx context.Context, v verdict, first wire.ID) {
 	ctx, cancel := context.WithTimeout(ctx, 3*digestTimeout)
 	defer cancel()
@@ -137,9 +138,9 @@ func (s *KV) stopDiverged(example wire.ID) error {
 	return s.Member().Diverged("record " + example.Short() + " differs from the majority's")
 }
 
-// compareRange compares the range that starts at an ID, and also returns the members that sent no
-// digest. Because a difference can stop a member, compareRange reports a difference only if a
-// second round of digests confirms it.
+// compareRange compares the records in the range of IDs that starts at first. absent lists the
+// members that sent no digest. Because a difference can stop a member, compareRange reports a
+// difference only if a second comparison with new digests confirms it.
 func (s *KV) compareRange(ctx context.Context, first wire.ID) (v verdict, absent []uint64, err error) {
 	v, absent, err = s.compareOnce(ctx, first)
 	if err != nil || len(v.differing) == 0 {

@@ -37,9 +37,9 @@ type Digest struct {
 	Entries []DigestEntry
 }
 
-// DigestEntry identifies the version of one record. Its metadata fields describe only the record's
-// latest change. So if two copies of a list differ only in an earlier append, their entries differ
-// only in Sum.
+// DigestEntry identifies the version of one record. Index, Timestamp, and Flags describe only the
+// record's latest change. If two copies of a list record differ in the content of an earlier
+// append, only Sum reveals the difference.
 type DigestEntry struct {
 	ID                     wire.ID
 	Index                  uint64 // log index of the entry that last changed the record
@@ -108,8 +108,9 @@ func (s *KV) Digest(ctx context.Context, first wire.ID) (*Digest, error) {
 			return false
 		}
 		e := DigestEntry{ID: id, Index: max(r.Index, beforeLog)}
-		// A record that ForgetID has emptied is treated as removed, because another member may have
-		// stored a chunk under the same ID.
+		// Treat a record that ForgetID has emptied as removed. Another member may have stored a
+		// chunk under the same ID. Digests omit chunks, so the empty record would look like a
+		// difference.
 		if r.Exists && r.UserFlags != format.FlagsMoved {
 			e.Live = true
 			e.Timestamp = uint64(kv.TimestampOf(r.Timestamp))

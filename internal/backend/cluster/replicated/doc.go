@@ -5,11 +5,13 @@
 // barrier, unless the member has no quorum and the caller permits stale reads (stale.go).
 //
 // Chunks bypass the log. Write returns when a quorum has stored the chunk, and only then does the
-// caller write the records that refer to it. A member fetches the chunks that it has missed in the
-// background (Backfill), or immediately if a client needs one.
+// caller write the records that refer to it. A member fetches a chunk that it has missed as soon as
+// a client needs that chunk. It also runs chunk comparisons in the background (Backfill): it lists
+// the chunks of all members, and fetches those that it lacks.
 //
 // A member repairs damaged data from its peers (repair.go), reads its whole disk every 30 days
-// (verify.go), and compares its records with those of its peers (compare.go).
+// (verify.go), and compares its records with those of its peers (compare.go). A pass is one run of
+// such a check over the whole range of IDs.
 //
 // Writes of tools that connect to the member's node are replicated in the same way (requests.go).
 package replicated

@@ -50,8 +50,8 @@ func (s *KV) checkReceivable(size int64) error {
 	return nil
 }
 
-// OldestFormat returns the oldest format that a member has advertised, and whether every member has
-// advertised one.
+// OldestFormat returns the oldest protocol version that any member has advertised. allReached is
+// false if the version of some member is unknown, because that member has not been reached.
 func (s *KV) OldestFormat() (oldest peers.Format, allReached bool) {
 	oldest, allReached = peers.CurrentFormat, true
 	for _, member := range s.others() {

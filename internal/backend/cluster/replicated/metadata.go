@@ -19,8 +19,8 @@ func metadataKey(name string) consensus.Key {
 	return consensus.Key(sha512.Sum512([]byte("note:" + name)))
 }
 
-// lostData is the content of a record that was damaged on every member, and whose bytes were not
-// kept.
+// lostData is the placeholder that repairOrKeep stores in a record that is damaged on every member,
+// if it does not keep the damaged bytes.
 const lostData = "lost"
 
 func (s *KV) isRebuildable(id wire.ID) bool {

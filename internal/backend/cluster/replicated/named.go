@@ -13,10 +13,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// garbageTest returns a function that reports whether no record names the chunk with the given
-// header. The result is false if that cannot be proved. The function is safe for concurrent use,
-// and reads the records at its first call. It is meant for chunks that are too old to belong to a
-// running upload.
+// garbageTest returns a function that reports whether a chunk, identified by its header, is garbage
+// because no record refers to it. The result is false if that cannot be proved. The function reads
+// all records once, at its first call, and is safe for concurrent use. Use it only for chunks that
+// are too old to belong to a running upload, because such an upload has no record yet.
 func (s *KV) garbageTest(ctx context.Context) func(header []byte) bool {
 	named := sync.OnceValues(func() ([]uint64, error) {
 		extents, err := s.namedExtents(ctx)
@@ -36,10 +36,12 @@ func (s *KV) garbageTest(ctx context.Context) func(header []byte) bool {
 	}
 }
 
-// shortID abbreviates an extent ID to save memory. A collision can only keep garbage.
+// shortID abbreviates the ID of an extent (a sequence of chunks; see format.Extent) to save memory.
+// A collision is harmless: it only makes an unreferenced chunk look referenced.
 func shortID(id format.ContentID) uint64 { return binary.BigEndian.Uint64(id[:]) }
 
-// namedExtents returns the sorted short IDs of all extents that the cluster's records name.
+// namedExtents returns the sorted short IDs of all extents (sequences of chunks) that the cluster's
+// records refer to.
 func (s *KV) namedExtents(ctx context.Context) (extents []uint64, err error) {
 	member := s.Member()
 	// A scan is not atomic, so it can miss both the old and the new name of a record that is being
@@ -56,7 +58,8 @@ func (s *KV) namedExtents(ctx context.Context) (extents []uint64, err error) {
 			extents, unreadable = appendExtents(extents, data)
 			return unreadable == nil
 		})
-		// A member that has stopped may be erasing its records to rejoin the cluster.
+		// Discard the result if the Raft member has stopped, because it may be erasing its records
+		// to rejoin the cluster, and the scan would then be incomplete.
 		if err := cmp.Or(err, unreadable, member.Err()); err != nil {
 			return nil, err
 		}

@@ -56,8 +56,8 @@ func (o *Offline) Check() (Recovery, error) {
 	return o.report(r)
 }
 
-// Recover turns the replica into a new cluster whose only member has the given ID. It also replaces
-// the content of the metadata record with the given name (note) by the given text.
+// Recover turns the replica into a new cluster whose only member has the given ID. It also stores
+// text as the new content of the metadata record whose name is note.
 func (o *Offline) Recover(id uint64, note string, text []byte) (Recovery, error) {
 	r, err := consensus.Recover(consensus.Config{ID: id, Records: withoutData{o.records}}, kv.IsDamage)
 	if err != nil {
@@ -128,17 +128,19 @@ func (s *KV) runOrSalvage() error {
 // repairOrKeep repairs a damaged record that keeps the member from applying the log or from sending
 // a snapshot.
 //
-// If no member has a good copy, repairOrKeep stores the damaged bytes again, so that the engine's
-// checksum is valid. The registry's records and journals have checksums of their own, so readers
-// still find the damage, and fsck can still salvage a journal, exactly as in a standalone registry.
-// A rebuildable metadata record has no such checksum, so it is replaced with lostData.
+// If no member has a good copy, repairOrKeep writes the damaged bytes again, so that the engine's
+// checksum matches them and Raft can continue. That hides nothing, because the registry's records
+// and list entries have checksums of their own. Readers still find the damage, and fsck can still
+// salvage the intact entries of a list, exactly as in a standalone registry. A metadata record in
+// Config.Rebuildable has no checksum of its own, so it is replaced with lostData instead.
 func (s *KV) repairOrKeep(ctx context.Context, id wire.ID) error {
 	err := s.repair(ctx, id)
 	if !kv.IsDamage(err) {
 		return err
 	}
 	state, failed := s.records.Get(ctx, id, true)
-	// The record was replaced in the meantime, or the error is a disk error that may be temporary.
+	// Do nothing more unless the record is still damaged. It may have been replaced in the
+	// meantime, or the read may have failed with a temporary disk error.
 	if !kv.IsDamage(failed) {
 		return failed
 	}

@@ -8,8 +8,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
 
-// lastCopyRetry is how long a removal waits for an unreachable member that may have the only intact
-// copy of a value. The wait is limited, because the operator may be removing a member that is gone.
+// lastCopyRetry is how long the removal of a member waits for an unreachable member that may have
+// the only intact copy of a record or a chunk. The wait is limited, because the operator may be
+// removing a member that will never return.
 const lastCopyRetry = 5 * time.Minute
 
 // Removal describes a pending removal of other members. It is the zero value if no member is
@@ -22,10 +23,11 @@ type Removal struct {
 	Version uint64
 }
 
-// rescueCopies is the last step of a chunk comparison. Leaving members wait for that comparison, so
-// this is the last chance to fetch their copies. It tries again to fetch the given lost chunks, and
-// returns those that are still missing. If no other member will remain, it also checks the whole
-// disk once, and replaces damaged values.
+// rescueCopies is the last step of a chunk comparison, and does nothing unless other members are
+// being removed. The removal waits for the comparison, so this is the last chance to fetch data
+// from the leaving members. rescueCopies tries again to fetch the chunks in lost, and returns those
+// that are still missing. If this member will be the only one left, it also checks its whole disk
+// once, and replaces damaged records and chunks.
 func (s *KV) rescueCopies(ctx context.Context, lost []wire.ID) (stillLost []wire.ID, err error) {
 	var removal Removal
 	if s.removal != nil {
@@ -46,8 +48,9 @@ func (s *KV) rescueCopies(ctx context.Context, lost []wire.ID) (stillLost []wire
 			return nil, err
 		}
 	}
-	// Without a quorum, the removal cannot proceed, and the unreachable members may still return.
-	// So wait for a quorum, and then try once more.
+	// If some copies may be on members that have not answered, wait for a quorum and then try once
+	// more. Without a quorum the removal cannot proceed anyway, and the unreachable members may
+	// return in the meantime.
 	if unanswered := s.replaceDamaged(ctx, slices.Concat(lost, damaged), lastCopyRetry); len(unanswered) > 0 {
 		if err := s.awaitQuorum(ctx); err != nil {
 			return nil, err
@@ -69,7 +72,7 @@ func (s *KV) rescueCopies(ctx context.Context, lost []wire.ID) (stillLost []wire
 
 // findAllDamage reads all records and chunks, and returns the IDs of the unreadable ones.
 func (s *KV) findAllDamage(ctx context.Context) (damaged []wire.ID, err error) {
-	for prefix := range uint16(256) { // in steps, because a scan keeps obsolete files of the index on disk
+	for prefix := range uint16(256) { // in steps, because one long scan would keep the engine from deleting obsolete index files
 		first, _ := boundsOf(prefix << 8)
 		_, last := boundsOf(prefix<<8 | 0xff)
 		found, err := s.findDamage(ctx, first, last)

@@ -120,9 +120,9 @@ func (s *KV) storeFetched(ctx context.Context, id wire.ID, c Chunk, damaged bool
 	return err
 }
 
-// fetchChunk gets a chunk from another member. The boolean argument is true if the local copy is
-// damaged, and false if the local copy is missing. If a member has not answered within the given
-// delay, fetchChunk also asks the next member.
+// fetchChunk gets a chunk from another member. damaged is true if the local copy is damaged, and
+// false if the local copy is missing. If a member has not answered within the given delay,
+// fetchChunk also asks the next member.
 func (s *KV) fetchChunk(ctx context.Context, id wire.ID, damaged bool, delay time.Duration) (Chunk, error) {
 	others := s.others()
 	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
@@ -139,8 +139,9 @@ func (s *KV) fetchChunk(ctx context.Context, id wire.ID, damaged bool, delay tim
 			failed = a.err
 		}
 	}
-	// A member that did not answer may have the chunk even if a majority lacks it, because that
-	// majority may have been rolled back.
+	// Do not report the chunk as lost while any member has not answered. That member may have the
+	// chunk even if a majority lacks it, because the disks of that majority may have been rolled
+	// back.
 	if failed != nil {
 		return Chunk{}, maybeElsewhere(failed)
 	}
@@ -286,8 +287,8 @@ func (s *KV) repairLater(id wire.ID) {
 	})
 }
 
-// readRepaired reads a record with the function that the caller passes. If that function finds the
-// record damaged, readRepaired repairs the record and calls the function again.
+// readRepaired calls read to read the record with the given ID. If the record is damaged,
+// readRepaired repairs it and calls read again.
 func (s *KV) readRepaired(ctx context.Context, id wire.ID, read func() (kv.Value, error)) (kv.Value, error) {
 	v, err := read()
 	if !s.recordRead(id, err) {

@@ -23,8 +23,8 @@ const (
 	// leaderPollInterval is how often a read that permits stale data checks whether an election has
 	// ended.
 	leaderPollInterval = 10 * time.Millisecond
-	// localChunkTimeout is how long ReadLocal waits for other members. It is shorter than a tool
-	// waits for ReadLocal.
+	// localChunkTimeout is how long ReadLocal waits for a chunk from other members. It is shorter
+	// than the timeout of the tool that calls ReadLocal, so that the tool still gets an answer.
 	localChunkTimeout = 20 * time.Second
 )
 
@@ -37,8 +37,8 @@ func (s *KV) readBarrier(ctx context.Context, key string) error {
 		return nil
 	}
 	err := s.own.Do(ctx, "settle", key, func(ctx context.Context) error {
-		// Do not fail early if this member is the only voter, because it can still serve reads from
-		// its cache.
+		// Skip the early failure if this member is the only voter. Even if its disk hangs, it can
+		// complete a read barrier and serve reads from its cache.
 		if err := s.checkAvailable(); err != nil && !s.isOnlyVoter() {
 			return err
 		}
@@ -135,8 +135,9 @@ func refuseAfterStaleRead(ctx context.Context) error {
 func (s *KV) CheckQuorum(ctx context.Context) error { return s.readBarrier(ctx, "") }
 
 // ReadLocal is like Read, but does not wait for a read barrier, so the result may be out of date.
-// It also works on a member that has stopped or diverged. A chunk that only an unreachable member
-// may have is not found, so that an export can skip the chunk's image and save the other images.
+// It also works on a member that has stopped or diverged. If only an unreachable member could have
+// a chunk, ReadLocal returns wire.ErrNotFound, so that an export can skip the chunk's image and
+// save the other images.
 func (s *KV) ReadLocal(ctx context.Context, key string, offset, size uint64) (kv.Value, error) {
 	if !format.IsChunk(key) {
 		return s.own.Read(ctx, s.group, key, offset, size)

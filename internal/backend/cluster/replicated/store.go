@@ -35,9 +35,9 @@ type Config struct {
 	Logger    *slog.Logger
 	Tasks     *task.Runner // receives the results of the background work; optional
 	// Rejoin is called when the member has stopped with consensus.ErrLostEntries. The function must
-	// get a new ID accepted by the cluster, call EraseRecords, and return that ID. It must return
-	// ErrNotPrefix instead unless the cluster's log contains the tip. If Rejoin is nil, the member
-	// stays stopped.
+	// get a new ID accepted by the cluster, call EraseRecords, and return that ID. If the cluster's
+	// log does not contain the entry that the Tip identifies, rejoining could lose writes, so the
+	// function must return ErrNotPrefix instead. If Rejoin is nil, the member stays stopped.
 	Rejoin func(context.Context, consensus.Tip) (id uint64, err error)
 	// VerifyInterval is the pause between two steps of the member's check of its own disk. A full
 	// check takes 65,536 steps. The default is 40 s.
@@ -51,8 +51,8 @@ type Config struct {
 	// OnlyMember reports whether the cluster has no other member. The function must not depend on
 	// the log, which may be damaged. If OnlyMember is nil, other members are assumed to exist.
 	OnlyMember func() bool
-	// Removal describes the removal of other members, according to the applied membership. This
-	// field is optional.
+	// Removal reports whether other members are being removed from the cluster, according to the
+	// membership that this member has applied. This field is optional.
 	Removal func(context.Context) Removal
 	// Rebuildable names the metadata records that the caller rewrites if KV.Metadata reports them
 	// as lost.

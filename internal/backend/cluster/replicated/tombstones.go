@@ -70,8 +70,9 @@ func (s *KV) sweepOnce(ctx context.Context, records, chunks time.Duration) error
 // twice as long.
 const logRetention = 12 * time.Hour
 
-// expireLog periodically discards old log entries. In a quiet cluster, the log would otherwise keep
-// a copy of each purged manifest or small blob for months.
+// expireLog periodically discards old log entries, so that deleted data does not remain in the Raft
+// log. Log entries contain manifests and small blobs, and in a quiet cluster it can take months
+// until new entries overwrite them.
 func (s *KV) expireLog() {
 	for applied := s.Member().Status().Applied; sleep.For(s.ctx, logRetention) == nil; applied = s.Member().Status().Applied {
 		s.tasks.Task("raft-log-expiry").Report(s.ctx, s.Member().DiscardEntries(s.ctx, applied))

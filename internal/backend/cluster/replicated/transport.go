@@ -23,8 +23,8 @@ const (
 	recordPath = "/records/"
 	missedPath = "/missed"
 
-	// Members that run an older release answer these paths with 404. Such members are reported as
-	// not compared.
+	// digestPath and checkRangePath serve the comparison of records. A member that runs an older
+	// release answers them with 404, and is then listed in Comparison.NotCompared.
 	digestPath     = "/compare/digest/"
 	checkRangePath = "/compare/check/"
 

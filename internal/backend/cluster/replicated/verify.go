@@ -15,15 +15,16 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// Damage to data that is never pulled would go unnoticed until no good copy is left, so each member
-// checks its own disk. IDs are hashes: their first two bytes split the data into 65,536 even
-// slices. At one slice every 40 seconds, a pass takes 30 days and reads 0.4 MB/s for each stored
+// defaultVerifyInterval is the default for Config.VerifyInterval. Each member checks its own disk,
+// because damage to data that is never pulled would otherwise go unnoticed until no good copy is
+// left. IDs are hashes, so their first two bytes split the data into 65,536 even slices. At one
+// slice every 40 seconds, checking the whole disk takes 30 days and reads 0.4 MB/s for each stored
 // terabyte.
 const defaultVerifyInterval = 40 * time.Second
 
 // verify checks one slice of the ID space (see boundsOf) per interval, until the store is closed.
 // It derives the first slice from the clock, so no state needs to be stored. Slices that were due
-// while the member was down are checked in the next pass.
+// while the member was down are skipped until their next turn.
 func (s *KV) verify(interval time.Duration) {
 	ticks := time.NewTicker(interval)
 	defer ticks.Stop()
@@ -67,9 +68,10 @@ func (s *KV) findDamage(ctx context.Context, first, last wire.ID) (damaged []wir
 	return damaged, err
 }
 
-// replaceDamaged replaces each damaged or missing value with another member's copy, and logs the
-// values that it cannot replace. While a member that may have a copy does not answer, it retries,
-// but at most for retryFor in total. It returns the values for which it gave up on such a member.
+// replaceDamaged replaces each damaged or missing record or chunk with another member's copy, and
+// logs those that it cannot replace. If a member that may have a copy does not answer,
+// replaceDamaged retries, but at most for retryFor in total. It returns the IDs for which such a
+// member never answered.
 func (s *KV) replaceDamaged(ctx context.Context, damaged []wire.ID, retryFor time.Duration) (unanswered []wire.ID) {
 	var deadline time.Time // set at the first failure
 	for i := 0; i < len(damaged) && ctx.Err() == nil; {
