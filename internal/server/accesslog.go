@@ -9,8 +9,8 @@ import (
 )
 
 // accessLog writes a line for each request. It omits the query string, because the query string of
-// an upload URL contains a token. Only the ns parameter, which names an image's upstream registry,
-// is logged.
+// an upload URL contains a token. The only query parameter that it logs is ns, which names an
+// image's upstream registry.
 type accessLog struct{ log *slog.Logger }
 
 func (accessLog) begun(*exchange) {}

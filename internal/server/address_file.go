@@ -11,8 +11,8 @@ import (
 // running registry. A killed registry leaves the file behind, and the next start replaces the file.
 const listeningFile = "registry.json"
 
-// Listening is the address on which a running registry actually listens. Tools read it because they
-// may not know the registry's configuration and flags.
+// Listening is the address on which a running registry actually listens. Commands read this address
+// from the data directory, because they may not know the registry's configuration and flags.
 type Listening struct {
 	Network string `json:"network"` // "tcp" or "unix"
 	Address string `json:"address"`
@@ -41,7 +41,7 @@ func (s *Server) announce(dir string, addr net.Addr) {
 		s.announced = filepath.Join(dir, listeningFile)
 		err = os.WriteFile(s.announced, append(b, '\n'), 0o644)
 	}
-	if err != nil { // such as a full disk
+	if err != nil { // This can happen on a full disk, for example.
 		s.log.Warn("cannot store the registry's address: health needs --listen", "error", err)
 	}
 }

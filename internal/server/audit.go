@@ -8,8 +8,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/api"
 )
 
-// audit records changes of images in the audit log. It writes no audit record for a pushed layer,
-// because a layer is only a part of an image.
+// audit writes an audit record for an event that changes an image. It skips pulls. It also skips
+// pushes and mounts of blobs, because the push of the manifest is recorded instead.
 func audit(to *access.Audit, r *http.Request, e api.Event) {
 	if e.Action == api.ActionPull || e.Blob && e.Action != api.ActionDelete {
 		return
@@ -18,7 +18,7 @@ func audit(to *access.Audit, r *http.Request, e api.Event) {
 	to.Write(access.Record{Action: e.Action, User: e.User, Client: x.client, Repository: e.Repository, Tags: e.Tags, Digest: e.Digest, Rule: e.Rule, Request: x.id})
 }
 
-// auditRefusal records a request that a policy has forbidden in the audit log.
+// auditRefusal writes an audit record for a request that a policy has forbidden.
 func auditRefusal(to *access.Audit, r *http.Request, e api.Event, reason string) {
 	x := exchangeOf(r)
 	to.Write(access.Record{Action: e.Action, Denied: true, User: e.User, Client: x.client, Repository: e.Repository, Tags: e.Tags, Digest: e.Digest, Reason: reason, Request: x.id})

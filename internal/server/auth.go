@@ -29,7 +29,7 @@ import (
 )
 
 // logins holds the authentication methods that the configuration's auth section sets up, such as an
-// htpasswd file and OIDC issuers. They can be created before the storage is opened.
+// htpasswd file and OIDC issuers. These methods can be set up before the storage is opened.
 type logins struct {
 	sources   []access.Source
 	passwords *access.Passwords                                 // one of sources; nil without auth.htpasswd
@@ -59,8 +59,8 @@ func newLogins(c *config.Config, log *slog.Logger) (l logins, err error) {
 	return l, err
 }
 
-// tokens returns the token store. A token is valid only if it belongs to a robot account or to a
-// user who still exists.
+// tokens returns the store for robot tokens and personal tokens. The store accepts a token only if
+// the token belongs to a robot or to a user who still exists.
 func (l *logins) tokens(s *config.Settings, records *store.Records, log *slog.Logger) *tokens.Store {
 	exists := func(ctx context.Context, id access.Identity) error {
 		for _, source := range l.sources {
@@ -152,10 +152,10 @@ func newExternalTokens(c *config.Config, log *slog.Logger) (func(*http.Request, 
 		case errors.As(err, &challenge):
 			h := header{}
 			challenge.SetHeaders(r, h)
-			// If known is true, this package's own verifier has found the token valid, so the token
-			// only lacks the permission. Distribution calls the same token invalid, because it
-			// cannot verify a token without a certificate chain. Correct the error code in its
-			// challenge.
+			// If known is true, bundleTokens has verified the token, so the request fails only
+			// because the token lacks a permission. Distribution cannot verify a token without a
+			// certificate chain, so its challenge wrongly says that the token is invalid. Correct
+			// that error code.
 			if known {
 				h.Header().Set("WWW-Authenticate", strings.Replace(h.Header().Get("WWW-Authenticate"), "invalid_token", "insufficient_scope", 1))
 			}
@@ -170,8 +170,9 @@ func newExternalTokens(c *config.Config, log *slog.Logger) (func(*http.Request, 
 	}, nil
 }
 
-// tokenChecks returns two token verifiers: Distribution's verifier, and this package's own verifier
-// for tokens without a certificate chain.
+// tokenChecks returns two verifiers for the tokens of an external token server. The first is
+// Distribution's verifier. The second handles tokens without a certificate chain, which
+// Distribution cannot verify.
 func tokenChecks(t *config.Token, parameters map[string]any) (_ auth.AccessController, _ *bundleTokens, err error) {
 	var bundle *bundleTokens
 	if t.RootCertBundle != "" {
@@ -221,9 +222,9 @@ func knownKeys(text []byte) []byte {
 	return text
 }
 
-// plainFile returns the path of a file that Distribution can read. That is the original path if
-// convert leaves the content unchanged, and otherwise the path of a temporary copy. The caller must
-// call cleanUp.
+// plainFile applies convert to the content of a file, and returns the path of a file that holds the
+// result, for Distribution to read. If convert changes nothing, that is the original path.
+// Otherwise it is the path of a temporary file. The caller must call cleanUp.
 func plainFile(file string, convert func([]byte) []byte) (plain string, cleanUp func(), err error) {
 	cleanUp = func() {}
 	raw, err := os.ReadFile(file)

@@ -33,8 +33,9 @@ func (s *Server) startBackup(ctx context.Context) (stop func()) {
 		defer close(announced)
 		ctx, cancel := context.WithTimeout(running, announceTimeout)
 		defer cancel()
-		// The error is ignored. If the storage has no quorum, the final backup fails too, and logs
-		// the cause.
+		// Ask the other cluster members to keep running until this member has made its final
+		// backup. The error is ignored, because if the storage has no quorum, the final backup
+		// fails too, and logs the cause.
 		_ = b.AnnounceStop(ctx)
 	})
 	return func() {

@@ -62,15 +62,15 @@ func unavailable(err error) string {
 	return backend.Reason(err)
 }
 
-// newBackup creates the backup to the bucket b, but does not start it. b is nil if no bucket is
-// configured. In that case, newBackup fails if a single server has evicted layers to a bucket,
-// because it could not serve these layers.
+// newBackup sets up the backup to the bucket b, but does not start the backup. b is nil if no
+// bucket is configured. Without a bucket, newBackup fails on a single server that has evicted
+// layers earlier, because the server could not serve these layers.
 func (s *Server) newBackup(ctx context.Context, b *layout.Bucket) error {
 	h, standalone := s.host, s.storage.Cluster == nil && s.storage.Node != nil
 	if standalone && b == nil {
-		// Ignore the error. If the storage cannot be read, the status is empty, and the registry
-		// starts without the restrictions below. That does no harm, because requests that need the
-		// storage then fail anyway.
+		// Ignore the error. If the storage cannot be read, the status is empty, so the two checks
+		// below have no effect. That does no harm, because requests that need the storage then fail
+		// anyway.
 		status, _ := bucket.ReadStatus(ctx, h.store)
 		if status.Evicts {
 			return fmt.Errorf(`some layers are only in the bucket; restore the configuration's bucket section, with the url %s and with bucket.local`, status.URL)
@@ -93,7 +93,7 @@ func (s *Server) newBackup(ctx context.Context, b *layout.Bucket) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, firstStatusTimeout)
 	defer cancel()
-	_ = h.backup.Refresh(ctx) // The status shows the error.
+	_ = h.backup.Refresh(ctx) // The status of the backup reports any error.
 	return nil
 }
 

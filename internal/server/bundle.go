@@ -47,10 +47,10 @@ func newBundleTokens(t *config.Token) (*bundleTokens, error) {
 	return b, nil
 }
 
-// authorize verifies the request's bearer token. It returns the token's subject as user, and
-// allowed is true if the token grants all of the given permissions. verified is false if this
-// verifier does not handle the token or finds it invalid. The caller must then pass the request to
-// Distribution's verifier.
+// authorize verifies the request's bearer token, and returns the token's subject as user. allowed
+// is true if the token grants all of the given permissions. verified is false if the token is
+// invalid, or is of a kind that bundleTokens does not handle. If verified is false, the caller must
+// pass the request to Distribution's verifier.
 func (b *bundleTokens) authorize(r *http.Request, permissions []api.Access) (user string, allowed, verified bool) {
 	if b == nil {
 		return "", false, false

@@ -16,8 +16,8 @@ var (
 )
 
 // maxExpiryWarning is how long before its expiry a certificate from a file is reported as a
-// problem. A short-lived certificate is reported only in the last sixth of its lifetime, because
-// renewal tools normally replace it before then.
+// problem. For a short-lived certificate, the period is shortened to the last sixth of its
+// lifetime, because renewal tools normally replace a certificate before that point.
 const maxExpiryWarning = 14 * 24 * time.Hour
 
 func (s *Server) certificateProblems(context.Context) ([]problem.Problem, error) {

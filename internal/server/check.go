@@ -13,9 +13,10 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
-// Check returns the errors that New would return before it opens the storage. It also returns
-// mistakes in the list of cluster machines and in the signatures section, which New only logs.
-// Check neither listens nor changes anything.
+// Check validates the settings without starting a registry. It detects the errors that New would
+// return before opening the storage. It also treats mistakes in the list of cluster machines and in
+// the signatures section as errors, although New only logs them. Check neither listens nor changes
+// anything.
 func Check(s *config.Settings) error {
 	if _, err := newHostParts(s, slog.New(slog.DiscardHandler)); err != nil {
 		return err
@@ -43,8 +44,8 @@ func Check(s *config.Settings) error {
 }
 
 // checkMachines returns an error if the configured list of cluster machines has an entry with port
-// 0, or a duplicate entry. Either mistake makes the cluster smaller than its operator believes. A
-// registry still starts with these mistakes, whereas the errors of cluster.Check prevent a start.
+// 0, or a duplicate entry. Either mistake makes the cluster smaller than its operator believes.
+// Unlike the errors of cluster.Check, these mistakes do not prevent the registry from starting.
 func checkMachines(machines []string) error {
 	seen := make(map[string]bool)
 	for _, machine := range machines {
@@ -65,8 +66,8 @@ func checkMachines(machines []string) error {
 	return nil
 }
 
-// Warnings returns the warnings that a start would log about the files that the configuration
-// names, such as ignored htpasswd lines or an expired certificate.
+// Warnings returns the warnings that a starting registry would log about the files that the
+// configuration names. Examples are ignored htpasswd lines and an expired certificate.
 func Warnings(s *config.Settings) []string {
 	var w warnings
 	log := slog.New(&w)

@@ -12,9 +12,9 @@ import (
 )
 
 // clockIsSet returns a check that refuses writes while the system time is earlier than
-// images.ClockFloor, the earliest plausible time. This happens on a machine without a clock battery
-// before it has synchronized its clock. Records with such old timestamps would lose every
-// last-write-wins comparison, and would look old enough for garbage collection.
+// images.ClockFloor, the earliest plausible time. A machine without a clock battery has such a time
+// until it synchronizes its clock. Records that it wrote would have very old timestamps. They would
+// lose every last-write-wins comparison, and would look old enough for garbage collection.
 func clockIsSet(now func() time.Time) check {
 	return func(r *http.Request) *api.Problem {
 		changes := r.Method != http.MethodGet && r.Method != http.MethodHead && r.Method != http.MethodOptions

@@ -8,11 +8,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/web"
 )
 
-// The health check, the metrics, and the web page show the same cluster status. The status passed
-// to the functions in this file is nil until this member has polled its peers for the first time.
+// The health check, the metrics, and the web page show the same cluster status. The functions in
+// this file convert that status for each of them. Their argument is nil until this member has
+// queried the state of the other members for the first time.
 
 // clusterNumbers converts the cluster status to the values of the cluster metrics. known is false
-// if s is nil, which means that this member has not polled its peers yet.
+// if s is nil, which means that this member has not queried the other members yet.
 func clusterNumbers(s *cluster.Status) (c metrics.Cluster, known bool) {
 	if s == nil {
 		return c, false
@@ -46,8 +47,8 @@ func clusterNumbers(s *cluster.Status) (c metrics.Cluster, known bool) {
 	return c, true
 }
 
-// clusterReasons describes the problems of a cluster. The health check is public, so the messages
-// contain no machine names.
+// clusterReasons describes the problems of a cluster for the response of /readyz. That endpoint is
+// public, so the messages contain no machine names.
 func clusterReasons(s *cluster.Status) (problems []string) {
 	c, known := clusterNumbers(s)
 	switch {

@@ -47,8 +47,9 @@ func commonSettings(running *config.Settings) map[string]string {
 }
 
 // loadedSettings returns digests of the settings that are in effect in this process, which may
-// differ from the current configuration file. The policy and the trusted keys are taken from the
-// last successful reload, and the other sections from the start of the process.
+// differ from the current configuration file. A reload replaces only the policy and the trusted
+// keys, so these come from the last successful reload. The other sections come from the settings
+// with which the process started.
 func loadedSettings(started, reloaded *config.Settings, trust *signature.TrustStore) map[string]string {
 	c := started.Config
 	auth := c.Auth

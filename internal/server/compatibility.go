@@ -18,16 +18,17 @@ import (
 // compatibilityTimeout limits how long a request waits for the compatibility check.
 const compatibilityTimeout = 10 * time.Second
 
-// isRefused reports whether err means that this registry must not serve the stored images. Either
-// the images need a conversion from an older format, or their origin (pushes, or a particular
-// upstream registry) does not match the configuration.
+// isRefused reports whether err means that this registry must not serve the stored images. There
+// are two such cases. The images may need a conversion from an older format. Or their origin may
+// not match the configuration, as when a pull-through cache finds images that were pushed or that
+// came from a different upstream registry.
 func isRefused(err error) bool {
 	return errors.Is(err, upgrade.ErrNeeded) || errors.Is(err, images.ErrOrigin)
 }
 
-// compatibilityCheck checks whether this registry may serve the images in the storage. It repeats
-// the check for each request until the check has succeeded once. Requests that arrive during a
-// check share its result.
+// compatibilityCheck checks whether this registry may serve the images in the storage. Every
+// request runs the check until it has succeeded once. Requests that arrive while the check is
+// running share its result.
 type compatibilityCheck struct {
 	run   func(context.Context) error
 	known atomic.Bool

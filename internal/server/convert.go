@@ -15,10 +15,10 @@ import (
 // conversionReportInterval is how often the progress of a conversion is reported.
 const conversionReportInterval = 5 * time.Second
 
-// convert migrates the images in the data directory if they are still in the format of the
+// convert migrates the images in the data directory if they are still in the storage format of the
 // registry's first versions. It does nothing if the registry is read-only or uses external
-// Elliptics nodes. The operator must then run the conversion, and the registry refuses to serve
-// until that is done.
+// Elliptics nodes. In these two cases, the operator must run the conversion separately, and the
+// registry refuses to serve until the conversion is done.
 func (s *Server) convert(ctx context.Context, settings *config.Settings) error {
 	if s.storage.Node == nil || options.ReadOnly(s.config) {
 		return nil

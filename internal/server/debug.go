@@ -37,8 +37,8 @@ type debugState struct {
 // debugStorageTimeout limits how long /debug/health waits for the storage.
 const debugStorageTimeout = 5 * time.Second
 
-// newDebugServer listens on http.debug.addr, or returns nil if that is not set. The fields metrics
-// and ready must be set before serve is called.
+// newDebugServer listens on http.debug.addr, or returns nil if that key is not set. The caller must
+// set the result's fields metrics and ready before requests reach its handlers.
 func newDebugServer(settings *config.Settings, checks *health.Registry, state debugState, log *slog.Logger) (*debugServer, error) {
 	c := settings.Config
 	if c.HTTP.Debug.Addr == "" {
@@ -61,8 +61,8 @@ func newDebugServer(settings *config.Settings, checks *health.Registry, state de
 		if len(failing) > 0 {
 			status = http.StatusServiceUnavailable
 		}
-		// List the missing groups without changing the HTTP status, because the registry still
-		// works if a minority of the groups is missing.
+		// List the unreachable groups in the response without changing the HTTP status, because the
+		// registry still works if only a minority of the groups is unreachable.
 		for _, g := range state.missingGroups() {
 			failing[fmt.Sprintf("group %d", g)] = "no reachable node has it"
 		}

@@ -23,7 +23,7 @@ type requests struct {
 	mu                      sync.Mutex
 	all, uploads, downloads int
 	idle                    chan struct{} // closed when no request is left; nil unless wait was called
-	watch                   *terminal     // nil without a terminal
+	watch                   *terminal     // prints the progress of a shutdown; may be nil
 }
 
 func (q *requests) begun(x *exchange) { q.add(x.request.Method, 1) }
@@ -75,8 +75,8 @@ func (q *requests) logProgress(log *slog.Logger, level slog.Level, message strin
 	downloads := q.downloads
 	q.mu.Unlock()
 	args = append(args, "requests", all, "uploads", uploads, "downloads", downloads)
-	// Print the progress on the terminal, unless it is logged as a warning, which the terminal
-	// shows anyway.
+	// Print the progress on the terminal too. Skip warnings and errors, because the terminal
+	// already shows log messages of these levels.
 	if q.watch != nil && level < slog.LevelWarn {
 		q.watch.waiting(all, uploads, downloads)
 	}

@@ -25,8 +25,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/options"
 )
 
-// newFollowers creates one follower for each source registry, to copy repositories from that
-// registry. It does not start the followers. A read-only registry gets none.
+// newFollowers creates a follow.Follower for each source registry, which copies repositories from
+// that source. It does not start them. It creates none if the registry is read-only.
 func (s *Server) newFollowers(sources []follow.Options) error {
 	h := s.host
 	if options.ReadOnly(s.config) {
@@ -129,7 +129,8 @@ func (h *host) startFollowers(ctx context.Context) (stop func()) {
 	return func() { cancel(); wg.Wait() }
 }
 
-// followStatus returns the last known status of the copying from each source registry.
+// followStatus returns the last known replication status for each source registry that this
+// registry follows.
 func (h *host) followStatus() (list []follow.Status) {
 	for _, f := range h.followers {
 		list = append(list, f.Status())
@@ -137,11 +138,10 @@ func (h *host) followStatus() (list []follow.Status) {
 	return list
 }
 
-// checkUpload returns a function that refuses blob uploads to a repository that is copied from
-// another registry. The store would refuse the manifest of such a push in any case, so the early
-// refusal only spares the client from sending its layers. The function reads from the store only if
-// the configuration's follow section matches the repository, so that other uploads need no extra
-// read.
+// checkUpload returns a function that refuses blob uploads to a repository that this registry
+// copies from a source registry. The store would refuse the manifest of such a push in any case, so
+// the early refusal only spares the client from sending its layers. To keep other uploads fast, the
+// function reads from the store only if the configuration's follow section matches the repository.
 func (h *host) checkUpload(c *config.Config) func(context.Context, string) error {
 	return func(ctx context.Context, repository string) error {
 		if !slices.ContainsFunc(c.Follow, func(f config.FollowedRegistry) bool { return f.Selects(repository) }) {

@@ -16,10 +16,11 @@ func HasDistributionImages(dir string) bool {
 	return err == nil
 }
 
-// foreignImages returns a warning if it finds images in another registry's file format, which the
-// operator probably expects this registry to serve. It looks in the data directory and in
-// distributionRoot, the root directory of Distribution's filesystem driver. It returns "" if it
-// finds none, or if the registry has no data directory.
+// foreignImages returns a warning if it finds images in another registry's file format. The
+// operator probably expects this registry to serve them, but they must be imported first.
+// foreignImages looks in the data directory and in distributionRoot, the root directory of
+// Distribution's filesystem driver. It returns "" if it finds no such images, or if the registry
+// has no data directory.
 func foreignImages(dataDir, distributionRoot string) string {
 	if dataDir == "" {
 		return ""
@@ -28,8 +29,8 @@ func foreignImages(dataDir, distributionRoot string) string {
 	if HasDistributionImages(dataDir) {
 		return fmt.Sprintf("%s contains images of registry:2 or registry:3, %s%[1]s (and then move %[3]s elsewhere)", dataDir, advice, filepath.Join(dataDir, "docker"))
 	}
-	// The remaining checks find only weak evidence of a mistake. Skip them if the data directory
-	// already holds a store, so that they warn only on the first start.
+	// What the remaining checks find is less likely to be a mistake, so warn about it only on the
+	// first start. If the data directory already holds a store, this is not the first start.
 	if groups, _ := node.Groups(dataDir); len(groups) > 0 {
 		return ""
 	}

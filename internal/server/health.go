@@ -57,8 +57,8 @@ func registerChecks(ctx context.Context, c *config.Config, registry *health.Regi
 		name := publicURL(h.URI)
 		check := checks.HTTPChecker(h.URI, status, h.Timeout, h.Headers).Check
 		start(name, h.Threshold, h.Interval, func(ctx context.Context) error {
-			// The errors of check quote the complete URL, which may contain credentials. Replace
-			// that URL with the check's public name.
+			// The errors of the HTTP check quote the complete URL, which may contain credentials.
+			// Replace that URL with name, from which publicURL has removed the credentials.
 			err := check(ctx)
 			if errors.As(err, new(*url.Error)) {
 				return fmt.Errorf("%s: %w", name, httperr.WithoutURL(err))

@@ -51,8 +51,8 @@ type host struct {
 	followers []*follow.Follower
 	backup    *bucket.Backup // nil without a bucket
 	// drill is the message that explains why the registry is read-only, if its data comes from a
-	// trial restore (a drill). It is set only if no bucket is configured, because the backup
-	// otherwise provides the message.
+	// trial restore (a drill). The field is used only if no bucket is configured. With a bucket,
+	// the message comes from the status of the backup.
 	drill   string
 	audit   *access.Audit
 	event   func(method string, e api.Event) // called for each pull and change; set before requests arrive
@@ -104,8 +104,8 @@ func newHostParts(s *config.Settings, log *slog.Logger) (p hostParts, err error)
 	if p.logins, err = newLogins(c, log); err != nil {
 		return p, err
 	}
-	// Validation of the configuration file has already made this check. Repeat it, because the flag
-	// --listen may have changed http.addr since then.
+	// The validation of the configuration file has already checked whether http.host is needed.
+	// Check again, because the flag --listen may have changed http.addr since then.
 	if s.Policy.Access != nil && config.NeedsHost(c) {
 		return p, fmt.Errorf("http.host: missing; with policy.access, clients of %s need this setting to log in", c.HTTP.Addr)
 	}
@@ -120,8 +120,9 @@ func newHostParts(s *config.Settings, log *slog.Logger) (p hostParts, err error)
 	return p, nil
 }
 
-// newHost creates a host on the storage, with a mirror if one is configured. It fails if the
-// storage is known to be incompatible.
+// newHost creates the registry's components that depend on the opened storage, including a
+// pull-through cache if one is configured. It fails if checkCompatibility finds that this registry
+// must not serve the stored images.
 func newHost(ctx context.Context, s *config.Settings, parts hostParts, opened *backend.Storage, log *slog.Logger) (_ *host, err error) {
 	h := &host{records: opened.Store(), audit: parts.audit, closers: []func(){parts.logins.close}}
 	defer func() {

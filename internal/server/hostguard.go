@@ -16,8 +16,9 @@ import (
 )
 
 // A registry on loopback without authentication is open to all local programs, including browsers.
-// A website can reach it by making its own name resolve to 127.0.0.1 (DNS rebinding). Such requests
-// carry the website's name in the Host header, which is how hostGuard detects them.
+// A malicious website can reach it from the user's browser by making the site's own host name
+// resolve to 127.0.0.1 (DNS rebinding). hostGuard detects such requests, because they carry the
+// website's name in the Host header.
 
 // authenticates reports whether the registry restricts access in any way: with logins, with
 // required client certificates, or with access rules.
@@ -35,7 +36,8 @@ var localNames = []string{
 	"host.lima.internal", "host.minikube.internal", "host.orb.internal", "host.k3d.internal", "host.rancher-desktop.internal",
 }
 
-// hostGuard checks the Host and Origin of requests.
+// hostGuard checks the Host and Origin headers of requests, to refuse requests that another website
+// has made a browser send.
 type hostGuard struct {
 	names  []string // lower case
 	cors   bool     // the configuration allows other origins
@@ -65,7 +67,7 @@ func newHostGuard(s *config.Settings, addr net.Addr, log *slog.Logger) *hostGuar
 	return g
 }
 
-// hostName returns a Host in lower case without its port.
+// hostName returns the value of a Host header in lower case and without its port.
 func hostName(host string) string {
 	if name, _, err := net.SplitHostPort(host); err == nil {
 		host = name

@@ -28,9 +28,9 @@ func protocols(c *config.Config) *http.Protocols {
 }
 
 // applicationProtocols returns the protocols for the TLS handshake (ALPN), in order of preference.
-// HTTP/1.1 comes first, because with HTTP/1.1 pushes are faster over links with high latency and
-// need less memory. Each layer gets its own TCP connection, instead of a share of one flow-control
-// window. A client that offers only HTTP/2 still gets HTTP/2.
+// HTTP/1.1 comes first, because its pushes need less memory and are faster over links with high
+// latency. The reason is that each layer gets its own TCP connection, whereas with HTTP/2 all
+// layers share one flow-control window. A client that offers only HTTP/2 still gets HTTP/2.
 func applicationProtocols(c *config.Config) []string {
 	if c.HTTP.HTTP2.Disabled {
 		return []string{"http/1.1"}

@@ -13,10 +13,11 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 )
 
-// LocalStatusPath is the URL path that serves the registry's status to local commands. A client
-// proves that it can read the data directory by sending the key from ReadStatusKey as its password.
-// It then needs no user account, and the storage need not be working. Like the health check paths,
-// this path is not affected by http.prefix.
+// LocalStatusPath is the URL path that serves the registry's status to commands on the same
+// machine. A client authenticates by sending the key from ReadStatusKey as its password, which
+// proves that it can read the data directory. The request therefore needs no user account, and
+// works even if the storage does not. Like the health check paths, this path is not affected by
+// http.prefix.
 const LocalStatusPath = "/statusz"
 
 // statusKeyFile is the file in the data directory with the secret for LocalStatusPath. Each start
@@ -61,7 +62,8 @@ func (s *Server) serveLocalStatus(w http.ResponseWriter, r *http.Request) {
 	(&localStatus{key: s.statusKey, check: s.monitor.check}).ServeHTTP(w, r)
 }
 
-// blockedStatus returns the local status of a registry whose startup is blocked by an error.
+// blockedStatus returns the handler for LocalStatusPath while an error blocks the startup. The
+// handler reports that error as the registry's only problem.
 func (s *Server) blockedStatus(reason string, err error) *localStatus {
 	p := Unavailable.New(reason+": "+err.Error(),
 		"Remove the cause of the error, and the registry starts on its own. If you change its configuration or environment, restart it.")

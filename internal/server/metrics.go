@@ -19,8 +19,9 @@ import (
 )
 
 const (
-	// usageInterval and checksInterval are the maximum ages of metrics that are read from the
-	// storage. A scrape that finds older values starts a refresh.
+	// usageInterval is the maximum age of the metrics about repository sizes and quotas.
+	// checksInterval is the maximum age of the metrics about fsck and scrub. Both are read from the
+	// storage, and a scrape that finds older values starts a refresh.
 	usageInterval  = 10 * time.Minute
 	checksInterval = time.Minute
 	// readRetryInterval is the delay before a failed refresh is retried.
@@ -103,8 +104,9 @@ func (n *registryMetrics) event(method string, e api.Event) {
 	}
 }
 
-// lastChecks returns the cached results of the last fsck and scrub runs. Every scrape calls it, so
-// it also starts the refresh of outdated values.
+// lastChecks returns the cached results of the last fsck and scrub runs. Because every scrape calls
+// lastChecks, it is also the place that starts the background refresh of these results and of the
+// usage metrics.
 func (n *registryMetrics) lastChecks() []metrics.Check {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -7,13 +7,13 @@ import (
 )
 
 const (
-	// pushShare and maxPushShare determine how much disk space the mirror cache leaves free for
-	// pushes. It leaves 1/pushShare of each disk, but at most maxPushShare bytes.
+	// pushShare and maxPushShare determine how much disk space the pull-through cache leaves free
+	// for pushes. It leaves 1/pushShare of each disk, but at most maxPushShare bytes.
 	pushShare    = 50
 	maxPushShare = 8 << 30
 	// If the storage has refused a write for lack of space within the last refusedTime, the cache
-	// tries to free at least refusedBytes. When the disks are on other machines, such a refusal is
-	// the only sign that they are full.
+	// tries to free at least refusedBytes. This matters when the disks are on other machines,
+	// because a refused write is then the only sign that they are full.
 	refusedTime  = time.Minute
 	refusedBytes = 1 << 30
 )

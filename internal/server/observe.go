@@ -25,7 +25,7 @@ type exchange struct {
 	began      time.Time
 
 	// The following fields are set when the request ends.
-	status  int    // sent to the client
+	status  int    // the HTTP status that was sent to the client
 	digest  string // the digest of the manifest that was sent or stored, or ""
 	in, out int64
 	took    time.Duration

@@ -72,7 +72,7 @@ func (s *Server) newPages(parts hostParts) *web.Handler {
 	return web.New(opt)
 }
 
-// SearchIndexBytes estimates the memory of the search index.
+// SearchIndexBytes estimates how many bytes of memory the search index uses.
 func (s *Server) SearchIndexBytes() int64 { return s.search.Bytes() }
 
 // cluster returns the state of the storage for the web pages.

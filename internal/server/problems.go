@@ -14,8 +14,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
 )
 
-// problemSources returns the checks whose results make up the registry's status. A feature that can
-// have problems adds its check to this list.
+// problemSources returns the checks that detect problems. Together, their results are the
+// registry's status, which the command "status" shows. A feature that can have problems adds its
+// check to this list.
 func (s *Server) problemSources() []problem.Source {
 	return []problem.Source{
 		{Name: "the storage", Check: s.storageProblems},
@@ -39,20 +40,20 @@ func (s *Server) problemSources() []problem.Source {
 
 const (
 	// statusTimeout limits how long a request for the status waits for the checks. In a cluster, it
-	// leaves enough time to poll the state of all members, and then to wait up to
+	// leaves enough time to query the state of all members, and then to wait up to
 	// cluster.ReportTimeout for their lists of problems.
 	statusTimeout = 12 * time.Second
-	// recentTimeout limits how long a web page or a metrics scrape waits for the checks that are
-	// run again because their cached results are too old.
+	// recentTimeout limits how long a web page or a metrics scrape waits for the status. They
+	// normally get cached results, and wait only for checks whose cached results are too old.
 	recentTimeout = 250 * time.Millisecond
 )
 
 // gracePeriods holds how long each kind of temporary condition may last before it is reported as a
 // problem. Tests shorten these periods.
 type gracePeriods struct {
-	startup time.Duration // conditions that are normal just after a start
-	task    time.Duration // a failing background task
-	scan    time.Duration // images await a scan, but no scan result arrives
+	startup time.Duration // for conditions that are normal just after a start
+	task    time.Duration // for a background task that keeps failing
+	scan    time.Duration // for images that await a scan while no scan result arrives
 }
 
 // monitor computes the status of the registry.
@@ -64,7 +65,7 @@ type monitor struct {
 	local, shared *problem.Monitor
 	started       time.Time
 	grace         gracePeriods
-	members       atomic.Pointer[[]problem.Machine] // the result of the last check of the cluster
+	members       atomic.Pointer[[]problem.Machine] // the cluster's members, as clusterProblems last saw them
 }
 
 func (s *Server) newMonitor() *monitor {

@@ -20,8 +20,8 @@ var (
 	willRefuse    = problem.Define("pull-rule-will-refuse", problem.Warning)
 )
 
-// The checks in this file have to read the storage, so they also update the related metrics from
-// the same data.
+// The checks in this file have to read the storage. To avoid a second read, they also update the
+// related metrics from the data that they have read.
 
 // tokenProblems reports the tokens that expire soon. A token with a short lifetime is reported only
 // in the last third of that lifetime.
@@ -49,14 +49,13 @@ func (s *Server) tokenProblems(ctx context.Context) ([]problem.Problem, error) {
 }
 
 // abandonedScans is how long after the last vulnerability scan the registry assumes that scanning
-// was discontinued on purpose, and stops warning about it. The registry makes this assumption only
-// if it has neither access rules nor pull rules. If it has such rules, they show whether scans are
-// still wanted.
+// was stopped on purpose, and stops warning about it. It never assumes this if it has access rules
+// or pull rules, because these rules show whether the operator still wants scans.
 const abandonedScans = 30 * 24 * time.Hour
 
 // scanProblems reports a problem if images await a vulnerability scan, but scan results have
-// stopped arriving. It ignores repositories in which no rule grants the scan permission. It reports
-// nothing if the registry has never had a scanner.
+// stopped arriving. If there are access rules, it ignores repositories for which no rule grants the
+// scan permission. It reports nothing if no image has ever been scanned.
 func (s *Server) scanProblems(ctx context.Context) ([]problem.Problem, error) {
 	began, err := scans.New(s.host.store).Began(ctx)
 	if err != nil || began.IsZero() {

@@ -36,8 +36,9 @@ const (
 	maxCheckAge = 45 * 24 * time.Hour
 )
 
-// storageProblems reports the problems of the storage. It starts from the same state as /readyz,
-// and adds remedies and the addresses of unreachable nodes, which that public endpoint omits.
+// storageProblems reports the problems of the storage. It is based on the same state as /readyz,
+// but adds remedies and the addresses of unreachable nodes. /readyz omits these, because it is
+// public.
 func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _ error) {
 	const freeSpace = `Enlarge the disk, or delete images and run "garbage-collect --now".`
 	c := s.ready.condition(ctx)
@@ -62,8 +63,8 @@ func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _
 		case groupFull:
 			list = append(list, storageFull.New(fmt.Sprintf("The disk of group %d is full.", g.Group), freeSpace))
 		case groupBackfilling:
-			// The groups of a newly created storage also begin in this state. Do not report it just
-			// after a start, unless something blocks the backfill.
+			// Every group of a newly created storage also begins as backfilling. So do not report
+			// this state just after a start, unless something blocks the backfill.
 			if s.monitor.isStarting() && c.backfillObstacle == "" {
 				continue
 			}
@@ -81,12 +82,12 @@ func (s *Server) storageProblems(ctx context.Context) (list []problem.Problem, _
 	return list, nil
 }
 
-// newContentCheck returns a check that reports a problem once this process has found content
-// without an intact copy. The problem ends when a later run of fsck has completed, because
-// maintenanceProblems then reports any damage that remains.
+// newContentCheck returns a check that reports a problem once this process has quarantined content,
+// because no replica had an intact copy. The check stops reporting the problem when a later run of
+// fsck has completed, because maintenanceProblems then reports any damage that remains.
 func (s *Server) newContentCheck() func(context.Context) ([]problem.Problem, error) {
 	var known uint64      // the number of quarantined records at the last check
-	var noticed time.Time // when known last rose; zero if fsck has run since then
+	var noticed time.Time // when that number last rose; zero if fsck has run since then
 	return func(ctx context.Context) ([]problem.Problem, error) {
 		if n := s.host.records.Stats().Quarantined; n > known {
 			known = n

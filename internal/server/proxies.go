@@ -62,10 +62,10 @@ func (t trustedProxies) client(r *http.Request) string {
 	return address
 }
 
-// unconfirmed returns the client address that the connection's peer claims in X-Forwarded-For, or
-// "" if there is none. The address is unverified, but the peer may be a proxy that the operator has
-// not configured. If http.trustedproxies is set, unconfirmed always returns "", because the
-// operator has then listed all proxies.
+// unconfirmed returns the last client address in the X-Forwarded-For header, or "" if there is
+// none. The address cannot be trusted, but it is useful if the request comes from a proxy that the
+// operator has not listed in http.trustedproxies. If that key is set, unconfirmed always returns
+// "", because the operator is then assumed to have listed all proxies.
 func (t trustedProxies) unconfirmed(r *http.Request) string {
 	if len(t.networks) > 0 || t.unix {
 		return ""

@@ -20,8 +20,8 @@ import (
 )
 
 // newPullRules returns the checker that applies the rules in policy.pull to the images in store.
-// The parameter served is what the API reads from: either the same store or a pull-through cache on
-// top of it. A cache tells the checker which repositories are mirrored.
+// served is what the API reads from: either store itself or a pull-through cache on top of it. If
+// it is a cache, the checker asks it which repositories are mirrored.
 func newPullRules(s *config.Settings, trust *signature.TrustStore, store *images.Store, served api.ImageStore) *pullrules.Checker {
 	var opt pullrules.Options
 	if cache, ok := served.(interface{ Mirrored(string) (string, error) }); ok {
@@ -47,9 +47,9 @@ func loadTrust(s *config.Settings, log *slog.Logger) (*signature.TrustStore, err
 // checkPull returns the callback api.Options.CheckPull, which applies the pull rules.
 func checkPull(checker *pullrules.Checker, authorizer *access.Authorizer, log *slog.Logger) func(*http.Request, api.Pull) error {
 	return func(r *http.Request, p api.Pull) error {
-		// Do not apply pull rules to the reads that belong to a push. A pushing client first sends
-		// a HEAD request for the manifest, and may read the manifest back afterwards. At that time,
-		// the image cannot have a signature or a scan result yet.
+		// Do not apply pull rules to the reads that a client makes as part of a push, because a new
+		// image cannot have a signature or a scan result yet. Such a client sends a HEAD request
+		// for the manifest before the push, and may read the manifest back afterwards.
 		if !checker.HasRules() || p.Grant.Pusher && (r.Method == http.MethodHead || isReadBack(r, p)) {
 			return nil
 		}
@@ -62,9 +62,10 @@ func checkPull(checker *pullrules.Checker, authorizer *access.Authorizer, log *s
 			return r.Context().Err()
 		}
 		v := violations[0]
-		// Challenge an anonymous client before refusing the pull. Many clients send their
-		// credentials only after a challenge, which a public repository does not normally send.
-		// Scanners and clients that are exempt from the rule would then never be recognized.
+		// Before refusing an anonymous client, ask it to log in with a WWW-Authenticate challenge.
+		// Many clients send their credentials only after a challenge, and a public repository
+		// normally sends none. Without this step, the registry would never recognize scanners and
+		// other clients that are exempt from the rule.
 		if challenge := authorizer.Challenge(r, p.Repository); challenge != nil && v.Blocks() {
 			message := fmt.Sprintf("the pull rule %q serves this image only to exempt clients: %s", v.Rule, v.Reason)
 			return &api.Refusal{Status: http.StatusUnauthorized, Header: challenge, Message: message}
@@ -88,10 +89,12 @@ func checkPull(checker *pullrules.Checker, authorizer *access.Authorizer, log *s
 const readBackPeriod = 10 * time.Minute
 
 // isReadBack reports whether a client requests, by digest, a manifest that the same user has just
-// pushed. "oras copy" does this before it copies the image's signature. Pull rules need not apply,
-// because the client already has the manifest. The request counts only if its Accept header names
-// exactly the manifest's media type. Container runtimes accept several types, so their pulls stay
-// subject to the rules even if they use the same login.
+// pushed. "oras copy" does this before it copies the image's signature. Pull rules need not apply
+// to such a request, because the client already has the manifest.
+//
+// A request counts as a read-back only if its Accept header names just the manifest's media type.
+// Container runtimes list several types in that header, so their pulls stay subject to the rules
+// even if they log in as the user who pushed.
 func isReadBack(r *http.Request, p api.Pull) bool {
 	m := p.Manifest
 	isOwn := p.Grant.User != "" && m.By == images.Author(p.Grant.User) && time.Since(m.Pushed) < readBackPeriod
@@ -101,8 +104,9 @@ func isReadBack(r *http.Request, p api.Pull) bool {
 // pullRefusal returns the error that a client gets when a pull rule blocks its pull. If the verdict
 // may still change, the error is a 503, so that the client retries.
 func pullRefusal(ctx context.Context, v pullrules.Violation) error {
-	// This cluster member has no quorum, and has used local data that may be out of date. Another
-	// member may have the signature that the rule requires.
+	// If this cluster member has no quorum, the rule was checked against local data that may be out
+	// of date. Another member may have the signature that the rule requires, so let the client
+	// retry.
 	if cause := kv.StaleReadsOf(ctx).Used(); cause != nil {
 		return api.Unavailable(fmt.Sprintf("the pull rule %q cannot be checked: %v", v.Rule, cause), nil)
 	}

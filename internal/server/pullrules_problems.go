@@ -10,8 +10,9 @@ import (
 
 var servesUnscanned = problem.Define("pull-rule-unscanned", problem.Warning)
 
-// unscannedProblems reports images that have no vulnerability scan result, and that can be pulled
-// only because an enforced rule on the severity of vulnerabilities accepts unscanned images.
+// unscannedProblems reports images that have no vulnerability scan result, although an enforced
+// pull rule limits the severity of their vulnerabilities. These images can be pulled only because
+// that rule accepts unscanned images.
 func (s *Server) unscannedProblems(ctx context.Context) ([]problem.Problem, error) {
 	list, err := s.host.pullRules.Unscanned(ctx)
 	if err != nil || len(list) == 0 {

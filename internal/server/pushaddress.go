@@ -12,8 +12,9 @@ import (
 )
 
 // PushAddress returns the address that Docker on this machine should push to. It prefers localhost,
-// for which Docker allows plain HTTP by default. With TLS, it picks a name that the certificate
-// covers, if there is one. The registry must listen on TCP.
+// for which Docker allows plain HTTP by default. With TLS, it picks a host name that the
+// certificate covers, if there is such a name. PushAddress may only be called if the registry
+// listens on TCP.
 func (s *Server) PushAddress(c *config.HTTP) string {
 	return pushAddress(c, s.listener.Addr().(*net.TCPAddr))
 }

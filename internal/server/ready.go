@@ -55,13 +55,14 @@ type Condition struct {
 	Needed  int          `json:"groups_needed"` // the quorum size
 	Groups  []GroupState `json:"groups"`
 	Reasons []string     `json:"reasons,omitempty"` // why the status is not ok
-	// FailingTasks names the background tasks that have failed for over a minute. They do not
-	// affect Status, because requests do not depend on them.
+	// FailingTasks names the background tasks that have been failing for over a minute. These
+	// failures do not affect Status, because requests do not depend on the tasks.
 	FailingTasks []string `json:"failing_tasks,omitempty"`
 
 	backfillObstacle string // why a needed backfill cannot proceed, or ""
-	// noQuorum is true if this cluster member cannot confirm its data with a quorum. The metrics
-	// then report the registry as not ready, even if it still serves stale pulls.
+	// noQuorum is true if this cluster member cannot reach a quorum to confirm that its data is up
+	// to date. The metrics then report the registry as not ready, even if it still serves pulls
+	// from its possibly outdated data.
 	noQuorum bool
 }
 
@@ -280,9 +281,9 @@ const (
 )
 
 // parameterQuorum is a query parameter that makes /readyz fail on a cluster member without a
-// quorum, even if that member still serves stale reads. Kubernetes probes need this. During a
-// rolling restart, Kubernetes stops the next pod as soon as the other pods are ready, so a pod must
-// not count as ready while the cluster has no quorum.
+// quorum, even if that member still serves pulls from its local data. It is meant for Kubernetes
+// readiness probes. During a rolling restart, Kubernetes stops the next pod as soon as the other
+// pods are ready, so a pod must not count as ready while the cluster has no quorum.
 const parameterQuorum = "quorum"
 
 var healthPaths = []string{pathLive, pathReady, pathStartup}

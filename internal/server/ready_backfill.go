@@ -22,8 +22,9 @@ func backfillObstacle(probes []quorum.Probe, refusingGroups []uint32, readOnlyRe
 			return fmt.Sprintf("the backfill waits until group %d accepts writes", p.Group)
 		}
 	}
-	// This case comes after the loop above, because its message recommends "scrub --accept-loss",
-	// which works only if every node is running. The operator must learn of a missing node first.
+	// Check for a lost majority only after the loop above has found no unreachable node. The
+	// message below recommends "scrub --accept-loss", which works only if every node is running, so
+	// the operator must learn of an unreachable node first.
 	if quorum.MajorityLost(probes) {
 		return "no backfill can run, because too many groups have new or wiped disks; " +
 			"mount the old disks or, if they are gone permanently, run 'elliptics-registry scrub --accept-loss'"

@@ -48,8 +48,8 @@ var errNoGroups = errors.New("cannot check whether the groups are empty")
 
 // checkOpened blocks until it is safe to serve from the opened storage. If the storage is empty
 // although the bucket b holds a backup, checkOpened fails, so that clients do not see an empty
-// registry. The exception is a single server that is configured to restore the backup. b is nil if
-// no bucket is configured.
+// registry. On a single server with bucket.restore, it restores the backup instead of failing. b is
+// nil if no bucket is configured.
 func (s *Server) checkOpened(ctx context.Context, b *layout.Bucket) error {
 	if s.storage.Node != nil && s.storage.Cluster == nil {
 		return s.prepare(ctx, s.storage, b)
@@ -59,8 +59,9 @@ func (s *Server) checkOpened(ctx context.Context, b *layout.Bucket) error {
 	}
 	// The storage is a running cluster or a set of Elliptics groups. Other processes already use
 	// it, so this process cannot restore a backup into it, and can only tell the operator what to
-	// do. A cluster can be empty at this point if it was formed without this bucket, or by an
-	// earlier version.
+	// do. A member normally checks the bucket in Server.prepare before it bootstraps a cluster. The
+	// cluster can still be empty here if it was formed without this bucket, or by an earlier
+	// version.
 	remedy := `empty the data directories of all machines, and start them with --restore (bucket.restore)`
 	if s.storage.Cluster == nil {
 		remedy = fmt.Sprintf(`run "restore %s --claim --tokens" with this configuration`, b)
@@ -86,10 +87,12 @@ func (s *Server) checkOpened(ctx context.Context, b *layout.Bucket) error {
 	})
 }
 
-// prepare checks a data directory against the bucket b, which may be nil, before a single server
-// serves from the directory or a member bootstraps a cluster with it. If the directory is empty and
-// the bucket holds a backup, prepare restores the backup if bucket.restore is set, and fails
-// otherwise. It waits while the bucket is unavailable.
+// prepare checks that a data directory is not empty while the bucket b holds a backup. It runs
+// before a single server serves from the directory, and before a member bootstraps a cluster with
+// it. b may be nil.
+//
+// If the directory is empty and the bucket holds a backup, prepare restores the backup if
+// bucket.restore is set, and fails otherwise. It waits while the bucket is unavailable.
 func (s *Server) prepare(ctx context.Context, storage *backend.Storage, b *layout.Bucket) error {
 	return s.awaitStore(ctx, storage, func(records *store.Records, store *images.Store) error {
 		if upgrade.Check(ctx, records) != nil {

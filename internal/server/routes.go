@@ -36,12 +36,13 @@ func (s *Server) routes(checks *health.Registry) http.Handler {
 		table[root] = table[root+"/ui"]
 		table[root+"/{$}"] = table[root+"/ui"]
 	}
-	// If http.host has a path, the links in the web pages begin with that path. A proxy normally
-	// strips the path. Serve the pages below that path too, for a browser that bypasses the proxy.
+	// If http.host has a path, the links in the web pages begin with that path, and a proxy
+	// normally strips it from requests. Serve the pages below that path too, so that the links also
+	// work in a browser that bypasses the proxy.
 	if host, err := url.Parse(c.HTTP.Host); err == nil && strings.Trim(host.Path, "/") != "" {
 		table[literal(host.Path)+"/ui/"] = gate(http.StripPrefix(strings.TrimRight(host.Path, "/"), s.pages), known)
 	}
-	alive := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}) // load balancers use it as a health check
+	alive := http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}) // Load balancers request "/" as a health check.
 	table["/{$}"] = gate(s.toPages(alive), known)
 	if h.authorizer.IssuesTokens() {
 		table[root+access.TokenPath] = ready(withHeader(c.HTTP.Headers, h.authorizer))

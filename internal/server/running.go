@@ -26,8 +26,8 @@ var (
 	runningRefused     = problem.Define("running-image-refused", problem.Warning)
 )
 
-// runningOptions returns the options for the HTTP endpoints through which clients report the images
-// that are running in their environments.
+// runningOptions returns the options for the HTTP endpoints through which clients report which
+// images are running in an environment, such as a Kubernetes cluster.
 func (s *Server) runningOptions(parts hostParts) web.RunningOptions {
 	opt := web.RunningOptions{Store: s.host.store, Hosts: slices.Concat(s.config.HTTP.TLS.LetsEncrypt.Hosts, s.settings.Storage.Hosts)}
 	if parts.url != nil {
@@ -45,9 +45,9 @@ func (s *Server) runningOptions(parts hostParts) web.RunningOptions {
 	return opt
 }
 
-// mirroredRepository returns the local name of the repository that caches the given path of the
-// given upstream registry. It returns "" if that repository is not mirrored. If upstream is empty,
-// path is interpreted as a repository name in a request to this registry.
+// mirroredRepository returns the name of the local repository that caches the repository path of
+// the registry upstream. It returns "" if the pull-through cache does not serve that repository. If
+// upstream is empty, path is the repository name as a client of this registry would write it.
 func (h *host) mirroredRepository(ctx context.Context, upstream, path string) string {
 	known := h.registries != nil
 	if known && upstream != "" {
@@ -60,9 +60,10 @@ func (h *host) mirroredRepository(ctx context.Context, upstream, path string) st
 	return name
 }
 
-// runningProblems checks the lists of running images that clients have reported. It reports lists
-// that are out of date or have shrunk suspiciously. It also reports running images that could not
-// be pulled again, because they were deleted or a pull rule refuses them.
+// runningProblems checks the lists of running images, which clients send for each environment, such
+// as a Kubernetes cluster. It reports a problem for lists that are out of date or have shrunk
+// suspiciously. It also reports running images that could not be pulled again, because they were
+// deleted or a pull rule refuses them.
 func (s *Server) runningProblems(ctx context.Context) (list []problem.Problem, err error) {
 	l, err := running.Read(ctx, s.host.store)
 	switch {
@@ -93,9 +94,9 @@ func (s *Server) runningProblems(ctx context.Context) (list []problem.Problem, e
 			`Check the input and the permissions of "running report". If the images no longer run, run "running confirm URL ENVIRONMENT".`))
 	}
 
-	// Leave out mirrored images, because neither problem can affect them. If a mirrored image is
-	// deleted, the next pull fetches it from upstream again. Pull rules do not refuse mirrored
-	// images.
+	// The next two checks look for deleted and for refused images. Leave out mirrored images,
+	// because neither problem can affect them: the next pull fetches a deleted image from upstream
+	// again, and pull rules do not refuse mirrored images.
 	pushed := slices.DeleteFunc(l.All(), func(i running.Image) bool { return s.host.mirroredRepository(ctx, "", i.Repository) != "" })
 	deleted, err := s.deletedRunningImages(ctx, pushed)
 	if err != nil {
@@ -126,8 +127,8 @@ func (s *Server) deletedRunningImages(ctx context.Context, list []running.Image)
 }
 
 // refusedRunningImages returns a description of each image in list that a pull rule would refuse to
-// a client that is not exempt from the rule. list holds images that clients have reported as
-// running.
+// serve, assuming that the client is not exempt from the rule. list holds images that clients have
+// reported as running.
 func (s *Server) refusedRunningImages(ctx context.Context, list []running.Image) (refused []string, err error) {
 	rules := s.host.store.Rules()
 	for _, image := range list {

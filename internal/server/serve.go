@@ -72,12 +72,14 @@ const (
 	idleTimeout   = 2 * time.Minute
 )
 
-// New starts listening and opens the storage. Requests that arrive before Run is called wait. If
-// the startup takes long, they receive a 503 that reports its progress. Unreachable storage is not
-// an error: the registry responds with 503 until the storage is available. Canceling ctx after New
-// has returned does not close the server, because requests in progress must be able to finish. The
-// packages of CNCF Distribution do not write to log, but to the global logger that Logging
-// configures.
+// New starts listening and opens the storage. Requests that arrive before Run is called have to
+// wait. If the startup takes longer than startWait, they instead receive a 503 that reports its
+// progress. Unreachable storage is not an error: the registry responds with 503 until the storage
+// is available.
+//
+// Canceling ctx after New has returned does not close the server, because requests in progress must
+// be able to finish. The packages of CNCF Distribution ignore the argument log, and write to the
+// global logger that Logging configures.
 func New(ctx context.Context, s *config.Settings, log *slog.Logger) (_ *Server, err error) {
 	if len(s.Ignored) > 0 {
 		log.Warn("the configuration file is from docker-registry; unsupported keys are ignored, see elliptics-registry convert-config",
@@ -306,7 +308,7 @@ func (s *Server) close() error {
 		errs = append(errs, s.http.Close())
 	}
 	if s.listener != nil {
-		_ = s.listener.Close() // already closed if it served
+		_ = s.listener.Close() // Serve has already closed it, if Serve was called.
 	}
 	if s.announced != "" {
 		_ = os.Remove(s.announced) // If this fails, the next start replaces the file.

@@ -47,8 +47,8 @@ func newSignIn(c *config.Config, parts hostParts, a *access.Authorizer, stored *
 	if parts.logins.issuers == nil {
 		return nil
 	}
-	// An empty URL suffices if http.host is not set. Only browser sign-in uses the URL, and browser
-	// sign-in requires http.host.
+	// If http.host is not set, an empty URL suffices. Only browser sign-in uses the URL, and
+	// browser sign-in cannot be enabled without http.host.
 	host := new(url.URL)
 	if parts.url != nil {
 		host = parts.url

@@ -23,8 +23,8 @@ func servesStale(p *config.Parameters) bool {
 }
 
 // tolerateStale returns a context that lets a cluster member read its local data without a quorum,
-// if the member is configured to serve such stale reads. It is meant for a check that must not fail
-// merely because the quorum is missing.
+// if the member is configured to serve such stale reads. It is meant for startup checks and health
+// checks, which must not fail merely because the quorum is missing.
 func tolerateStale(ctx context.Context, p *config.Parameters) context.Context {
 	if !servesStale(p) {
 		return ctx
@@ -50,9 +50,10 @@ func withStaleReads(next http.Handler, p *config.Parameters) http.Handler {
 }
 
 // mayBeStale reports whether a cluster member without a quorum may answer a request from its local
-// data. That is always true for logins and for pulls by digest. With includeTags, it is also true
-// for pulls by tag and for listings of tags and referrers. A follower registry's pull by tag is
-// excluded, because an outdated answer could move the follower's tag back to an older image.
+// data. That is always true for logins and for pulls by digest. If includeTags is true, it is also
+// true for pulls by tag and for listings of tags and referrers. It is never true when a follower
+// registry pulls by tag, because an outdated answer could move the follower's tag back to an older
+// image.
 //
 // Only the end of the URL path is examined, because the beginning depends on http.prefix and on the
 // base path of a mirrored registry.
@@ -72,8 +73,10 @@ func mayBeStale(r *http.Request, includeTags bool) bool {
 	return kind != "uploads" && reference == "v2"
 }
 
-// staleResponse adds staleWarning to a response that is based on stale reads. It replaces a 404
-// with a 503, because the rest of the cluster may have the content, and clients do not retry a 404.
+// staleResponse is an http.ResponseWriter for requests that a cluster member may answer from its
+// local data without a quorum. If the member has done so, staleResponse adds the header
+// staleWarning. It then also replaces a 404 with a 503, because the rest of the cluster may have
+// the content, and clients do not retry a 404.
 type staleResponse struct {
 	http.ResponseWriter
 	request  *http.Request

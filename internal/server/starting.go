@@ -39,7 +39,8 @@ func newStarting(groups []uint32, log *slog.Logger) *starting {
 	return &starting{groups: groups, log: log, waited: waited, serves: make(chan struct{})}
 }
 
-// report records how many bytes of its data the embedded node has read.
+// report publishes the progress of the startup while the embedded node reads the data of a group.
+// The node has read done of total bytes.
 func (s *starting) report(group uint32, done, total int64) {
 	s.say(fmt.Sprintf("the registry is starting: group %d has read %d%% of its data", group, done*100/max(total, 1)))
 }
@@ -67,9 +68,10 @@ func (s *starting) condition(context.Context) Condition {
 	return Condition{Status: statusUnavailable, Needed: len(s.groups)/2 + 1, Groups: []GroupState{}, Reasons: []string{s.reason()}}
 }
 
-// before returns a handler for use from the beginning of startup. Until startWait has passed, it
-// makes requests wait, and after that it responds with 503. Only /livez succeeds immediately. Once
-// the registry is serving, it passes all requests to the handler that finalHandler returns.
+// before returns the handler that the HTTP server uses from the beginning of startup. Until
+// startWait has passed, the handler makes requests wait, and after that it responds with 503. Only
+// /livez succeeds immediately. Once the registry is serving, all requests go to the handler that
+// finalHandler returns.
 func (s *starting) before(finalHandler func() http.Handler) http.Handler {
 	checks := healthChecks(s.condition)
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

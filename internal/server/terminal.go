@@ -19,7 +19,7 @@ const (
 	maxVisits = 1000
 )
 
-// terminal prints a line for each push, pull, and deletion.
+// terminal is an observer that prints a line for each push, pull, and deletion.
 type terminal struct {
 	out io.Writer
 	now func() time.Time
@@ -115,9 +115,9 @@ func (t *terminal) ended(x *exchange) {
 	}
 }
 
-// manifest records a successful manifest request in v, which groups one client's requests into a
-// push or a pull. A push by tag completes the push, so it is printed immediately, and v is reset
-// for the client's next requests.
+// manifest records the successful manifest request x in v. A manifest that is pushed with a tag is
+// the last step of a push. In that case, the push is printed immediately, and v is reset for the
+// client's next requests.
 func (v *visit) manifest(x *exchange, t *terminal) {
 	reference := baseName(x.request.URL.Path)
 	byDigest := strings.Contains(reference, ":")
@@ -126,7 +126,7 @@ func (v *visit) manifest(x *exchange, t *terminal) {
 		if tags := x.request.URL.Query()["tag"]; len(tags) > 0 {
 			reference, byDigest = tags[0], false
 		}
-		if byDigest { // usually an image of an index that is pushed afterwards
+		if byDigest { // This is usually one platform's image, whose index follows.
 			v.pushed = reference
 			return
 		}

@@ -23,7 +23,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 )
 
-// tracesTimeout limits how long a shutdown waits for the collector.
+// tracesTimeout limits how long a shutdown waits for the OpenTelemetry collector to accept the last
+// traces.
 const tracesTimeout = 5 * time.Second
 
 // tracingWanted reports whether the environment configures tracing. Tracing is off by default,

@@ -30,9 +30,9 @@ const (
 	ActionUserRemove  = "user rm"
 )
 
-// Record is a line of the audit log. It describes an action that was performed or denied. A field
-// must never contain a secret. An unverified user name is treated as a secret, because it may be a
-// password typed into the wrong field.
+// Record is a line of the audit log. It describes an action that was performed or denied. No field
+// may contain a secret. That includes a user name that matches no known user, because it may be a
+// password that was typed into the wrong field.
 type Record struct {
 	Time       time.Time     `json:"time"` // default: now
 	Action     string        `json:"action"`
@@ -49,7 +49,7 @@ type Record struct {
 	Reason     string        `json:"reason,omitempty"`     // why the action was denied or failed
 	Request    string        `json:"request,omitempty"`    // request ID in the access log
 
-	Environment string `json:"environment,omitempty"` // the name of a list of running images
+	Environment string `json:"environment,omitempty"` // the environment whose list of running images is changed
 }
 
 // Audit writes the audit log. A nil *Audit writes nothing.

@@ -8,8 +8,9 @@ import (
 	"syscall"
 )
 
-// openLog opens a log file for appending. If a command that runs as root creates the file, openLog
-// hands the file over to the owner of the directory, so that the registry can write to it too.
+// openLog opens a log file for appending. If the process runs as root and creates the file, openLog
+// makes the directory's owner the owner of the file. The registry, which runs as another user, can
+// then write to the file too.
 func openLog(path string) (*os.File, error) {
 	if os.Geteuid() == 0 {
 		// Create the file with O_EXCL, which does not follow symbolic links. The directory's owner

@@ -76,9 +76,9 @@ func (a *Audit) Backward(before time.Time, each func(Record) bool) error {
 	return nil
 }
 
-// offsetOfTime uses binary search to find an offset in the log f after which no record is older
-// than the time before. It adds one block as a margin, because the records of different processes
-// may be slightly out of order.
+// offsetOfTime finds, by binary search, an offset in the log f that comes after all records older
+// than before. It adds one block to the offset as a margin, because the records of different
+// processes may be slightly out of order.
 func offsetOfTime(f io.ReaderAt, size int64, before time.Time) int64 {
 	low, high := int64(0), size
 	for high-low > auditReadBlock {

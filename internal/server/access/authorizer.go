@@ -24,8 +24,8 @@ type Options struct {
 	// Rules are the access rules. If they are nil, every user has full access, and clients send
 	// their password with each request.
 	Rules *policy.Access
-	// Sources are tried in order to verify a password. A *Passwords source must be last, so that
-	// tokens are not throttled as wrong passwords.
+	// Sources are tried in order to verify a password. A *Passwords source must be last, because it
+	// would count a token as a wrong password, and rate-limit the client.
 	Sources []Source
 	// External checks the tokens of another token server. If nil, the Authorizer issues tokens
 	// itself.
@@ -103,8 +103,9 @@ func (a *Authorizer) SetRules(rules *policy.Access) error {
 	return nil
 }
 
-// IssuesTokens reports whether the server must route token requests to ServeHTTP. That is the case
-// if there are rules and no external token server.
+// IssuesTokens reports whether the Authorizer issues bearer tokens itself, so that the server must
+// route token requests to ServeHTTP. That is the case if there are access rules and no external
+// token server.
 func (a *Authorizer) IssuesTokens() bool {
 	return a != nil && a.opt.Rules != nil && a.opt.External == nil
 }
@@ -141,8 +142,8 @@ type authentication struct {
 }
 
 // Identify authenticates a request by its password. It refuses the bearer tokens that ServeHTTP
-// issues, because each of them is valid only for the API requests in its scopes. If the client is
-// at fault, the error is a *api.Refusal.
+// issues, because such a token is valid only for the registry API, and only within its scopes. If
+// the client is at fault, the error is a *api.Refusal.
 func (a *Authorizer) Identify(r *http.Request) (Identity, error) {
 	s, err := a.authenticate(r)
 	if err == nil && s.token {
@@ -268,9 +269,9 @@ func (a *Authorizer) Authorize(r *http.Request, access []api.Access) (api.Grant,
 	if err != nil {
 		return api.Grant{}, a.refusal(r, access, err)
 	}
-	// Challenge a request for /v2/ or for the catalog if it has no credentials, even if anonymous
-	// access is allowed. The response depends on the user, and some clients send their credentials
-	// only after a challenge.
+	// If a request for /v2/ or for the catalog has no credentials, ask the client to log in, even
+	// if anonymous access is allowed. The response depends on the user, and some clients send their
+	// credentials only after such a challenge.
 	if !s.header && !isForRepository(access) {
 		return api.Grant{}, a.refusal(r, access, errScheme)
 	}
@@ -278,8 +279,9 @@ func (a *Authorizer) Authorize(r *http.Request, access []api.Access) (api.Grant,
 	for _, want := range access {
 		rule, ok := a.permits(s.Identity, want)
 		if !ok {
-			// Report the last access that the request needs for this repository. A push needs both
-			// pull and push access, and its denial should name the push.
+			// The request may need several permissions for this repository. Name the last of them
+			// in the denial. For example, a push needs pull and then push, and its denial should
+			// say "push" even if the client also lacks pull.
 			for _, more := range access {
 				if more.Type == want.Type && more.Name == want.Name {
 					want = more
@@ -321,10 +323,10 @@ func (a *Authorizer) Challenge(r *http.Request, repository string) http.Header {
 // authorizeExternally verifies a token from the external token server.
 func (a *Authorizer) authorizeExternally(r *http.Request, access []api.Access) (s authentication, err error) {
 	s.header = true
-	// Without rules, the token alone decides what is allowed, so check it against the full
-	// repository names, which include the upstream registry of a mirrored repository. Otherwise a
-	// token for the local repository team/app would also give access to the repository team/app of
-	// a mirrored registry.
+	// Without access rules, the token alone decides what is allowed. So check the token against the
+	// full repository names, which for a mirrored repository begin with the upstream registry.
+	// Otherwise a token for the local repository team/app would also give access to the repository
+	// team/app of a mirrored registry.
 	if a.opt.Rules == nil {
 		access = slices.Clone(access)
 		for i := range access {
@@ -410,16 +412,17 @@ var (
 	// errScheme refuses a request without credentials, or with an unsupported scheme.
 	errScheme = errors.New("authentication is required: log in with an account that has the required permission")
 	errScope  = errors.New("the token was requested for a different scope")
-	// errAnonymous refuses a token that was issued to an anonymous client. It has the same message
-	// as errScheme, but its WWW-Authenticate challenge includes an error code. Without that code,
-	// containerd would repeat the request.
+	// errAnonymous denies access to a client whose bearer token was issued without a login. It has
+	// the same message as errScheme, but its WWW-Authenticate challenge includes an error code.
+	// Without that code, containerd would repeat the request.
 	errAnonymous = errors.New(errScheme.Error())
 )
 
 // refusal converts an error that the client has caused into a response that tells the client how to
 // log in.
 func (a *Authorizer) refusal(r *http.Request, access []api.Access, err error) error {
-	// Do not report missing credentials, because every client sends its first request without them.
+	// Do not report missing credentials to Options.Refused, because every client sends its first
+	// request without credentials.
 	if !errors.Is(err, errScheme) {
 		a.opt.Refused(r, err.Error())
 	}
@@ -461,9 +464,9 @@ func (a *Authorizer) challenge(r *http.Request, access []api.Access, reason stri
 	return c
 }
 
-// host returns the URL to which clients send their passwords. If no public address is configured,
-// the URL is derived from the request. Its scheme is then https, unless the client connected
-// directly to this machine.
+// host returns the registry's base URL for the WWW-Authenticate challenge. Clients send their
+// passwords to this URL. If no public address is configured, the URL is derived from the request.
+// Its scheme is then https, unless the client has connected over plain HTTP without a proxy.
 func (a *Authorizer) host(r *http.Request) *url.URL {
 	if h := a.opt.Host; h != nil {
 		if strings.Trim(h.Path, "/") != "" {
@@ -472,13 +475,13 @@ func (a *Authorizer) host(r *http.Request) *url.URL {
 		return h.JoinPath(a.opt.Prefix)
 	}
 	u := &url.URL{Scheme: "https", Host: r.Host}
-	// api.Direct takes the header "Connection: close" as a sign of a proxy. podman and skopeo
-	// always send this header, so hide it from api.Direct.
+	// api.Direct, which detects proxies, takes the header "Connection: close" as a sign of a proxy.
+	// podman and skopeo send this header even on a direct connection, so hide it from api.Direct.
 	kept := r.Clone(r.Context())
 	kept.Close = false
-	// If the client connects through a tunnel, such as ssh -L, the requested host and the local
-	// address are both on loopback, but have different ports. Substitute the local address, so that
-	// api.Direct treats the connection as direct.
+	// If the client connects through a tunnel, such as ssh -L, the Host header and the connection's
+	// local address are both on loopback, but have different ports. api.Direct would take that
+	// difference as a sign of a proxy, so pass it the local address as the host.
 	if local, ok := r.Context().Value(http.LocalAddrContextKey).(*net.TCPAddr); ok && local.IP.IsLoopback() && isLoopback(r.Host) {
 		kept.Host = local.String()
 	}

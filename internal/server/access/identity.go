@@ -34,8 +34,8 @@ type Identity struct {
 const PersonPrefix = "person:"
 
 // PersonOf returns the Identity.Credential of a user who has signed in with an OIDC issuer. The
-// result is derived from the issuer and the subject claim, which unlike user names are never
-// reassigned.
+// result is derived from the issuer and the subject claim, because an issuer may reassign a user
+// name to another person, but never a subject.
 func PersonOf(issuer, subject string) string {
 	sum := sha256.Sum256([]byte(issuer + "\x00" + subject))
 	return PersonPrefix + hex.EncodeToString(sum[:16])
@@ -61,8 +61,8 @@ var (
 	// next Source is then tried.
 	ErrUnknown = errors.New("no such login")
 	// ErrRefused is returned for a wrong, expired, or revoked login, wrapped with a reason for the
-	// log. No other Source is tried after this error. Any other error means that the login cannot
-	// be checked at the moment.
+	// log. No other Source is tried after this error. If a Source returns an error other than
+	// ErrUnknown and ErrRefused, it cannot check the login at the moment.
 	ErrRefused = errors.New("wrong user or password")
 )
 

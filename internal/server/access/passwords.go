@@ -17,7 +17,8 @@ import (
 )
 
 // Passwords is the Source for an htpasswd file, and reloads the file after each change. It must be
-// the last Source in Options.Sources, so that tokens are not throttled as wrong passwords.
+// the last Source in Options.Sources, because it would count a token as a wrong password, and
+// rate-limit the client.
 type Passwords struct {
 	file     string
 	log      *slog.Logger
@@ -121,8 +122,9 @@ func (p *Passwords) Credential(user string) (string, error) {
 const debounceDelay = time.Second
 
 // Removed reports whether a user who existed at the time since has been removed from the htpasswd
-// file afterwards. It returns false if the file has no users, or was last written before that time.
-// In these cases the user is probably missing because the registry is reading the wrong file.
+// file afterwards. A missing user does not count as removed if the file has no users, or was last
+// written before since, because the registry is then probably reading the wrong file. The user also
+// does not count as removed until the file has been unchanged for debounceDelay.
 func (p *Passwords) Removed(user string, since time.Time) bool {
 	users, err := p.current()
 	if err != nil || len(users) == 0 || users[user] != nil {

@@ -16,8 +16,8 @@ import (
 	"golang.org/x/crypto/bcrypt"
 )
 
-// limit configures a leaky bucket for wrong passwords. The field burst is the number of wrong
-// passwords allowed at once. One more is allowed after each interval.
+// limit configures a leaky bucket that rate-limits wrong passwords. A client may send up to burst
+// wrong passwords at once, and then one more per interval.
 type limit struct {
 	burst    float64
 	interval time.Duration
@@ -29,15 +29,15 @@ var (
 )
 
 const (
-	// proxyFactor applies to an address that sends forwarding headers but is not a trusted proxy.
-	// Each client that these headers name gets the normal limits on wrong passwords. Because the
-	// sender can invent any number of such clients, all of them together are also limited to
-	// proxyFactor times the normal limits.
+	// proxyFactor applies to an address that names its clients in forwarding headers, but is not a
+	// trusted proxy. Each named client gets the normal limits on wrong passwords. The sender could
+	// invent any number of clients to evade these limits, so all of its clients together are also
+	// limited to proxyFactor times the normal limits.
 	proxyFactor = 10
 	// refusalDelay is how long the refusal of a login takes. It is longer than a bcrypt comparison,
 	// so that response times do not reveal which users exist.
 	refusalDelay = time.Second
-	// maxCheckWait limits how long a password waits to be checked.
+	// maxCheckWait limits how long a login waits for its turn to run a bcrypt comparison.
 	maxCheckWait = 30 * time.Second
 	// proxyWarningInterval is the minimum time between two log messages that suggest setting
 	// http.trustedproxies.
@@ -58,9 +58,8 @@ type throttle struct {
 	log      *slog.Logger
 	accepted *secretCache[struct{}]
 	users    attempts
-	// unknownUsers tracks login attempts with user names that do not exist. Its per-client
-	// counters, which enforce the limit perClient, also count the wrong passwords of existing
-	// users.
+	// unknownUsers tracks login attempts with user names that do not exist. For the limit
+	// perClient, it also counts the wrong passwords of existing users.
 	unknownUsers     attempts
 	checks           chan struct{} // semaphore for bcrypt comparisons
 	lastProxyWarning atomic.Int64  // in Unix seconds
@@ -71,8 +70,9 @@ type throttle struct {
 // attempts tracks wrong passwords.
 type attempts struct {
 	counts counters
-	// wrong contains the wrong passwords that were seen so far. Each wrong password is counted only
-	// once, because programs retry an outdated password for days.
+	// wrong contains the wrong passwords that were seen so far, so that each of them is counted
+	// only once. Otherwise a program that retries an outdated password for days would use up the
+	// limit.
 	wrong *secretCache[struct{}]
 }
 
@@ -203,8 +203,9 @@ func originOf(ctx context.Context) origin {
 	return from
 }
 
-// buckets returns the leaky buckets that are charged for a wrong password from this origin. A
-// client is throttled if any of these buckets is full.
+// buckets returns the leaky buckets that count a wrong password from this origin against the limit
+// l. purpose distinguishes the buckets of different limits. A client is throttled if any of the
+// returned buckets is full.
 func (o origin) buckets(purpose string, l limit) []bucket {
 	list := []bucket{{bucketKeyOf(network(o.address), network(o.forwarded), purpose), l}}
 	if o.forwarded != "" {
@@ -227,8 +228,8 @@ func bucketKeyOf(texts ...string) bucketKey {
 	return bucketKey(s[:])
 }
 
-// network returns the range of addresses that a single subscriber controls: the address itself for
-// IPv4, or its /64 network for IPv6.
+// network returns the range of addresses that a single internet connection typically controls: the
+// address itself for IPv4, or its /64 network for IPv6.
 func network(address string) string {
 	a, err := netip.ParseAddr(address)
 	if err != nil || a.Unmap().Is4() {
@@ -245,9 +246,9 @@ const maxCounters = 20000
 // ready for use.
 type counters struct {
 	mu sync.Mutex
-	// The counters are kept in two generations. When the map in the field recent is full, it
-	// replaces the map in the field older. This drops the entries that were not used in the
-	// meantime.
+	// To bound their memory, the counters are kept in two generations. When recent is full, it
+	// replaces older, and a new map becomes recent. This drops the counters that were only in
+	// older, which have not been increased since the previous replacement.
 	recent, older map[bucketKey]counter
 }
 

@@ -33,7 +33,7 @@ type Scope struct {
 	Actions []string `json:"actions"`
 }
 
-// maxScopes limits the scopes of a token, which must fit into a header.
+// maxScopes limits the number of scopes in a token, because the token must fit into an HTTP header.
 const maxScopes = 50
 
 // parseScopes parses the scopes of Docker's token authentication. Each string may hold several, as
@@ -81,12 +81,13 @@ type claims struct {
 type tokens struct {
 	secret func(context.Context) ([]byte, error)
 	key    atomic.Pointer[[]byte]
-	opened *secretCache[claims] // verified tokens: clients send the same one many times
+	opened *secretCache[claims] // caches verified tokens, because clients reuse a token
 }
 
 // temporaryKey signs tokens if the shared secret does not exist yet and cannot be created, because
-// the storage is full or read-only. This keeps pulls working. Only this process accepts such
-// tokens, and only until the shared secret exists. Clients then request new tokens.
+// the storage is full or read-only. This keeps pulls working. Only this process accepts tokens with
+// this key, and only until the shared secret exists. After that, clients have to request new
+// tokens.
 var temporaryKey = []byte(rand.Text() + rand.Text())
 
 func (t *tokens) signingKey(ctx context.Context) ([]byte, error) {
@@ -116,8 +117,8 @@ func (t *tokens) issue(ctx context.Context, id Identity, scopes []Scope, now tim
 	return t.sign(ctx, nil, id, scopes, now, now.Add(tokenLifetime))
 }
 
-// sign returns a signed JWT with the given audience, identity, and scopes, and its expiry. The
-// token expires at the time until, or earlier if the identity does.
+// sign returns a signed JWT with the given audience, identity, and scopes. It also returns the
+// token's expiry, which is the earlier of until and the identity's expiry.
 func (t *tokens) sign(ctx context.Context, audience jwt.Audience, id Identity, scopes []Scope, now, until time.Time) (token string, expires time.Time, err error) {
 	key, err := t.signingKey(ctx)
 	if err != nil {

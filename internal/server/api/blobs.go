@@ -60,9 +60,9 @@ func (c *call) getBlob() error {
 	return err
 }
 
-// sendSpan sends one range of a blob. The argument open says whether the client requested an
-// open-ended range. The status line is delayed until the first bytes have been read, so that
-// unreadable content still results in an error response.
+// sendSpan sends one range of a blob. open is true if the client has requested an open-ended range
+// (bytes=N-). The status line is delayed until the first bytes have been read, so that unreadable
+// content still results in an error response.
 func (c *call) sendSpan(b *images.Blob, s span, status int, open bool) error {
 	c.w.Header().Set("Content-Length", strconv.FormatInt(s.length, 10))
 	if c.w.head || s.length == 0 {
@@ -181,8 +181,8 @@ func (c *call) mount() (done bool, err error) {
 		if c.query.Get("from") != "" {
 			return false, nil
 		}
-		// A mount that names no source may take the blob from any repository, so it requires
-		// permission to pull from all repositories.
+		// A mount that names no source repository may take the blob from any repository, so it
+		// requires permission to pull from all repositories.
 		if _, err := c.h.opt.Authorize(c.r, []Access{PullAny}); err != nil {
 			return false, nil
 		}

@@ -9,16 +9,17 @@
 // Where the specifications leave a choice, the package decides as follows:
 //
 //   - A path is parsed from its end, because a repository may be named tags/list.
-//   - Location URLs are absolute only if the host is configured, a proxy reports the scheme, the
-//     registry terminates TLS, or the client used an address of the registry. A wrong guess would
-//     turn https into http.
+//   - Location URLs are absolute only if the client's scheme is known, because a wrong guess would
+//     turn https into http. It is known if the host is configured, a proxy reports the scheme, the
+//     registry terminates TLS, or the client has connected directly to the registry's address.
 //   - Accept matters only when a tag points to an index: a client that accepts image manifests but
 //     no index gets the image for linux/amd64.
-//   - Open-ended ranges (bytes=N-) are paced after the first part, because containerd reads 1 MiB
-//     of them and closes the connection.
+//   - The start of an open-ended range (bytes=N-) is sent with short pauses, because containerd
+//     reads only 1 MiB of such a range and then closes the connection.
 //   - Deadlines are extended while a client makes progress. Blob writes continue after their client
 //     disconnects.
 //
-// Section titles in comments refer to the specification
-// (https://github.com/opencontainers/distribution-spec), and section numbers to the named RFC.
+// Quoted section titles in comments refer to the OCI distribution specification
+// (https://github.com/opencontainers/distribution-spec). Section numbers refer to the RFC that the
+// comment names.
 package api

@@ -6,8 +6,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// Followable provides the extension endpoints that followers poll. A follower is another registry
-// that replicates from this registry.
+// Followable provides the data for the endpoints that follower registries query to find out what
+// has changed. These endpoints are an extension of the OCI API.
 type Followable interface {
 	Summarize(ctx context.Context, repositories []string, follower string) (images.Summary, error)
 	Inventory(ctx context.Context, repository string) (images.Inventory, error)
@@ -17,8 +17,9 @@ type Followable interface {
 // summaryPageSize is the number of repositories in a page of the summary.
 const summaryPageSize = 2500
 
-// summary sends a follower the fingerprint of each repository that the user may list and pull. The
-// follower compares fingerprints to find the repositories that have changed.
+// summary sends a follower a fingerprint (a hash of the contents) of each repository that the user
+// may list and pull. The follower compares the fingerprints with earlier ones to find the
+// repositories that have changed.
 func (c *call) summary() error {
 	page, more, err := c.repositories(summaryPageSize)
 	if err != nil {
@@ -39,8 +40,8 @@ func (c *call) summary() error {
 	return c.json("application/json", summary)
 }
 
-// inventory sends the tags and referrers of a repository, or the state of the tag that the query
-// names.
+// inventory sends a follower the tags and referrers of a repository. If the query names a tag, it
+// sends only the state of that tag.
 func (c *call) inventory() (err error) {
 	var response any
 	if c.query.Has("tag") {

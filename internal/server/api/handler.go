@@ -135,7 +135,8 @@ func (c *call) serve() (err error) {
 	if !slices.Contains(methods[c.route.kind], c.r.Method) {
 		return c.notAllowed(fmt.Sprintf("this path does not support %s", c.r.Method))
 	}
-	// Avoid ParseForm: it would consume a blob that is sent with a form's Content-Type.
+	// Do not use ParseForm, because it would consume the body if a client uploads a blob with the
+	// Content-Type of a form.
 	if c.query, err = url.ParseQuery(c.r.URL.RawQuery); err != nil {
 		return newProblem(http.StatusBadRequest, codeUnsupported, "invalid query in the URL", nil)
 	}
@@ -212,8 +213,9 @@ func (c *call) redirectTrailingSlash(path string) bool {
 	return true
 }
 
-// authorize authenticates the client and authorizes the request. If the client may not pull from
-// the source repository of a mount, the mount becomes a normal upload.
+// authorize authenticates the client and authorizes the request. If the request is a
+// cross-repository mount and the client may not pull from the source repository, the request is
+// treated as a normal upload.
 func (c *call) authorize() (err error) {
 	access := c.route.access(c.r.Method)
 	for i := range access {
@@ -237,8 +239,8 @@ func (c *call) authorize() (err error) {
 	return nil
 }
 
-// named sets a.FullName if access rules know the repository by a different name than the client
-// uses.
+// named returns a with FullName set, if the access rules know the repository by a different name
+// than the client uses. For example, the rules may know alpine as docker.io/library/alpine.
 func (c *call) named(a Access) Access {
 	if name := c.fullName(a.Name); a.Type == "repository" && name != a.Name {
 		a.FullName = name
@@ -354,9 +356,9 @@ func (c *call) allowed(except ...string) string {
 // change returns a context that is not canceled when the client disconnects, for writes that must
 // run to completion.
 //
-// Writes of tags and manifests do not use it. They pass the request's context, so that the store
-// can see the disconnect and decide whether to finish the write. Finishing it late could overwrite
-// something newer that the client has pushed in the meantime.
+// Writes of tags and manifests do not use this context. They pass the request's context, so that
+// the store can see the disconnect and decide whether to finish the write. A write that finishes
+// late could overwrite a newer version that the client has pushed in the meantime.
 func (c *call) change() context.Context { return context.WithoutCancel(c.r.Context()) }
 
 func (c *call) event(e Event) {

@@ -11,10 +11,10 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// location returns a URL to send to a client. The URL is absolute if the scheme and host are known
-// for certain, because scripts use the URL unchanged. Otherwise the URL is relative, because a
-// wrong scheme would break uploads behind a proxy. Clients must support relative URLs (RFC 9110,
-// 10.2.2).
+// location returns a URL for a Location header. The URL is absolute if the scheme and host are
+// known for certain, because simple scripts cannot resolve a relative URL. Otherwise the URL is
+// relative, because a wrong scheme would break uploads behind a proxy. Clients must support
+// relative URLs (RFC 9110, 10.2.2).
 func (c *call) location(path string, query url.Values) string {
 	o := forwarded(c.r.Header)
 	u := url.URL{Path: c.base() + path, RawQuery: query.Encode()}
@@ -67,9 +67,10 @@ func PublicOrigin(r *http.Request, httpHost *url.URL) url.URL {
 	return url.URL{Scheme: o.scheme, Host: o.host}
 }
 
-// hostPreserved guesses whether a proxy that reports the scheme has left the client's Host header
-// unchanged. The proxy may instead have substituted its own name for the registry ("registry",
-// "127.0.0.1:5000"), or removed the port.
+// hostPreserved guesses whether the request's Host header is still the one that the client sent,
+// although the request has passed through a proxy. The proxy may instead have replaced it with the
+// address at which the proxy reaches the registry, such as "registry" or "127.0.0.1:5000". It may
+// also have removed the port.
 func hostPreserved(r *http.Request, o origin) bool {
 	if !isHost(r.Host) || o.port != "" && !hasPort(r.Host) {
 		return false
@@ -94,8 +95,9 @@ func Direct(r *http.Request) string {
 	if r.TLS != nil {
 		return "https"
 	}
-	// By default, nginx also sets Host to the local address. Such a request can be recognized
-	// because nginx uses HTTP/1.0 or sends "Connection: close".
+	// The test below takes a Host header that equals the local address as a sign of a direct
+	// connection. But nginx by default sends such a Host header too. Rule out nginx first: it uses
+	// HTTP/1.0 or sends "Connection: close".
 	if !r.ProtoAtLeast(1, 1) || r.Close {
 		return ""
 	}

@@ -32,8 +32,9 @@ func (c *call) getManifest() error {
 	}
 	if size := min(int64(len(m.Content)), c.h.largeLimit); size > smallManifest && !c.w.head {
 		if !c.h.large.TryAcquire(size) {
-			// Drop the reference to the manifest while waiting. Otherwise queued requests would use
-			// up the memory that they are waiting for.
+			// The memory budget for large manifests is exhausted, so this request must wait. Drop
+			// the manifest now, and read it again afterwards. Otherwise the waiting requests would
+			// hold the very memory that the budget is meant to limit.
 			m = nil
 			if err := c.reserve(size); err != nil {
 				return err
@@ -80,9 +81,9 @@ func (c *call) getManifest() error {
 	return nil
 }
 
-// recordPull records that a client has pulled a manifest, which retention rules, rescans, and the
-// list of refused images rely on. It ignores pulls by replicating registries (followers) and by
-// vulnerability scanners.
+// recordPull records that a client has pulled a manifest. Retention rules, the scheduling of
+// vulnerability scans, and the list of images that pull rules refuse all depend on when an image
+// was last pulled. Pulls by follower registries and by vulnerability scanners are not recorded.
 func (c *call) recordPull(m *images.Manifest) {
 	if !c.fromFollower() && !c.grant.Scanner && c.r.Header.Get(scans.Header) == "" {
 		c.h.store.Pulled(c.route.name, m.Digest)

@@ -23,8 +23,9 @@ const MaxHeaderBytes = 128 << 10
 type Options struct {
 	// Prefix is the path before /v2/, as in "/registry/".
 	Prefix string
-	// Host, if not nil, supplies the scheme and host of all Location URLs. By default, they follow
-	// the proxy headers, and are relative if those do not report the scheme.
+	// Host, if not nil, supplies the scheme and host of all Location URLs. By default, the scheme
+	// and host come from the request and its proxy headers, and the URLs are relative if the scheme
+	// cannot be determined.
 	Host *url.URL
 	// RelativeLocations makes the URLs in all Location headers relative.
 	RelativeLocations bool
@@ -33,8 +34,9 @@ type Options struct {
 
 	// MaxManifest is the maximum size of a manifest in bytes; default 4 MiB.
 	MaxManifest int64
-	// TagsMax is the maximum page size of tags; default 10000. Lists without a requested page size
-	// have up to 10000 tags, or TagsMax if that is larger.
+	// TagsMax is the maximum page size that a client can request for a list of tags; default 10000.
+	// If the client requests no page size, a page has up to 10000 tags, or up to TagsMax if that is
+	// larger.
 	TagsMax int
 	// CatalogMax is the maximum page size of the catalog; default 10000.
 	CatalogMax int
@@ -66,12 +68,12 @@ type Options struct {
 	// may store its content. It must be set if Authorize is. By default, everything is public.
 	Public func(repository string) bool
 	// PullsUnknown is true if the registry cannot tell which repositories a user may pull, because
-	// an external token server decides that. The list of repositories that is served to followers
-	// then omits the fingerprints of the repositories' contents, because the list may include
-	// repositories that the user must not pull.
+	// an external token server decides that. The list of repositories for follower registries may
+	// then include repositories that the user must not pull. To reveal nothing about their
+	// contents, the list omits all fingerprints (hashes of the contents).
 	PullsUnknown bool
-	// Followable serves the endpoints that other registries poll to replicate this one. If it is
-	// nil, these endpoints respond with 404.
+	// Followable serves the endpoints that follower registries query to replicate this registry. If
+	// it is nil, these endpoints respond with 404.
 	Followable Followable
 	// CheckUpload can refuse an upload to a repository before the client sends any data.
 	CheckUpload func(ctx context.Context, repository string) error
@@ -176,8 +178,8 @@ type Grant struct {
 	// Visible reports whether the catalog shows a repository to the user. If it is nil, all
 	// repositories are shown.
 	Visible func(repository string) bool
-	// Scanner is true if a rule gives the user the scan permission for the request's repository.
-	// The pulls of a scanner do not count for retention or eviction.
+	// Scanner is true if an access rule gives the user the scan permission for the request's
+	// repository. A scanner's pulls do not count as a use of the image for retention or eviction.
 	Scanner bool
 	// Pusher is true if the user has permission to push to the request's repository, even if the
 	// request's bearer token was issued only for pulls. It is set only in requests for manifests.

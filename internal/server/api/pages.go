@@ -12,17 +12,18 @@ import (
 const (
 	// defaultListSize is the page size of a tag list if the client sends no query parameter n. It
 	// is large because many programs read only the first page. It is also the default for the
-	// maximum page size, because some programs request n=10000 and read only a few pages, so they
-	// would miss tags if the pages were shorter.
+	// maximum page size. Some programs request n=10000 and read only a few pages, so a lower
+	// maximum would make them miss tags.
 	defaultListSize = 10000
 	// defaultCatalogSize is the page size of the catalog if the client sends no query parameter n,
 	// as in Docker's registry.
 	defaultCatalogSize = 100
 )
 
-// pageSize returns the value of the query parameter n. A value above maxSize is reduced and is not
-// an error, because the shortened page has a Link header to the next page ("Listing Tags" in the
-// OCI specification).
+// pageSize returns the page size that the client has requested in the query parameter n, or
+// defaultSize if there is none. A value above maxSize is reduced to maxSize. That is not an error,
+// because the shortened page has a Link header to the next page ("Listing Tags" in the OCI
+// specification).
 func (c *call) pageSize(defaultSize, maxSize int) (int, error) {
 	s := c.query.Get("n")
 	if s == "" {

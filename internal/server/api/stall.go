@@ -11,10 +11,11 @@ import (
 )
 
 // These constants set how many bytes of a response are passed to one Write. The normal maximum is
-// the constant piece. The write deadline is extended between writes, so a client counts as stalled
-// only if it reads less than about that many bytes per StallTimeout. After a fast write, which
-// completes within StallTimeout/fastShare, the maximum for the next write is the constant largest,
-// because larger writes are cheaper.
+// piece bytes. The write deadline is extended between writes, so a client counts as stalled only if
+// it reads less than about piece bytes per StallTimeout.
+//
+// A write counts as fast if it completes within StallTimeout/fastShare. After a fast write, the
+// next write may have up to largest bytes, because larger writes are cheaper.
 const (
 	piece     = 64 << 10
 	largest   = 4 * piece
@@ -114,9 +115,9 @@ type body struct {
 	until   time.Time // the final deadline; zero if there is none
 	set     time.Time // when the read deadline was last set; zero if it was never set
 	left    time.Time // when the last Read returned
-	// paused is how long the registry has kept the client waiting, and is added to the read
-	// deadline. It grows by the time between two calls of Read, and shrinks by the time spent in
-	// Read.
+	// paused is how long the registry has kept the client waiting by not reading, and is added to
+	// the read deadline. It grows by the time between two calls of Read, and shrinks by the time
+	// spent in Read.
 	paused time.Duration
 	size   int64 // the expected length in bytes; negative if any length is allowed
 	n      int64 // bytes read so far
@@ -170,8 +171,8 @@ func (b *body) Read(p []byte) (int, error) {
 	}
 	b.n += int64(n)
 	if errors.Is(err, io.EOF) {
-		// Clear the deadline. net/http now reads in the background to detect a disconnect, and
-		// would mistake an expired deadline for a disconnect.
+		// Clear the read deadline. After the end of the body, net/http reads in the background to
+		// detect a disconnect, and it would mistake an expired deadline for a disconnect.
 		_ = b.control.SetReadDeadline(time.Time{})
 		b.set = time.Time{}
 		if b.size >= 0 && b.n < b.size {

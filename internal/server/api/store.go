@@ -48,8 +48,8 @@ type Proxy interface {
 	Namespace(ctx context.Context, ns string) (_ context.Context, has bool)
 }
 
-// Renamer is a Proxy that stores images of other registries under longer names than the names that
-// clients use.
+// Renamer is a Proxy that stores the images of other registries under longer names than clients
+// use, such as docker.io/library/alpine for alpine.
 type Renamer interface {
 	Proxy
 	// FullName returns the stored name of a repository. ctx must be the context that Namespace

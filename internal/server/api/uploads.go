@@ -99,8 +99,8 @@ func (c *call) upload() error {
 }
 
 // checkUploadID checks that an upload exists, and returns its digest algorithm. An upload exists if
-// the URL has a valid signed token for it, or if data is stored under its ID. Otherwise the error
-// makes the client get the response "upload unknown".
+// the URL has a valid signed token for it, or if data is stored under its ID. For any other upload,
+// the error results in the response BLOB_UPLOAD_UNKNOWN.
 func (c *call) checkUploadID(id string) (digest.Algorithm, error) {
 	var algorithm digest.Algorithm
 	foreign := false

@@ -25,7 +25,8 @@ const (
 	maxRetries     = 5 // retries per request
 )
 
-// authority is the client of an ACME authority (RFC 8555), with its cache.
+// authority is a client for an ACME certificate authority (RFC 8555). It keeps the account key and
+// the certificates in a cache directory.
 type authority struct {
 	options Options
 	cache   autocert.DirCache
@@ -156,9 +157,9 @@ func finalize(ctx context.Context, client *acme.Client, order *acme.Order, csr [
 	if _, refused := errors.AsType[*acme.Error](err); err == nil || refused {
 		return chain, err
 	}
-	// The CA has not refused the request, so the error may come from polling. CreateOrderCert polls
-	// the URL in the response's Location header, but RFC 8555 does not require the CA to send that
-	// header. Poll the order's own URL instead.
+	// The CA has not refused the request, so the error may come from waiting for the certificate.
+	// CreateOrderCert waits by polling the URL in the response's Location header, but RFC 8555 does
+	// not require the CA to send that header. Poll the order's own URL instead.
 	issued, waitErr := client.WaitOrder(ctx, order.URI)
 	if waitErr != nil {
 		return nil, waitErr

@@ -68,7 +68,8 @@ func remedy(problem *acme.Error, name string) string {
 	switch kind {
 	case "dns":
 		return "create an A or AAAA record for " + name + " with the public address of this machine"
-	// These types share one remedy, because CAs differ in which of them they report.
+	// These error types share one remedy, because different CAs report the same failure with
+	// different types.
 	case "connection", "tls", "unauthorized", "incorrectResponse":
 		return "check that the DNS records of " + name + " point to this machine, that its port 443 is open to the internet, and that no proxy terminates TLS"
 	case "rateLimited":

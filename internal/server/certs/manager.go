@@ -41,8 +41,9 @@ const Protocol = acme.ALPNProto
 // to obtain a certificate.
 const firstAttemptWait = 20 * time.Second
 
-// placeholderName is the only name in the certificate that is served while there is no real one.
-// Clients print this name when they refuse the certificate.
+// placeholderName is the only host name in the self-signed certificate that is served until a real
+// certificate has been obtained. The name is a message to the user, because clients print it when
+// they refuse the certificate.
 const placeholderName = "no-certificate-yet.see-the-registry-log.invalid"
 
 // Manager keeps one certificate for each host name. Its methods are safe for concurrent use.
@@ -140,10 +141,10 @@ func (m *Manager) Statuses() []Status {
 	return list
 }
 
-// GetCertificate implements tls.Config.GetCertificate. A client that sends no known name, such as a
-// health check, gets the first valid certificate. Without a valid certificate, the handshake
-// succeeds with a placeholder, so that local commands can still connect and ask the registry why it
-// has no certificate.
+// GetCertificate implements tls.Config.GetCertificate. A client that sends no known host name, such
+// as a health check, gets the first valid certificate. If there is no valid certificate, the
+// handshake succeeds with a self-signed placeholder, so that local commands can still connect and
+// ask the registry why it has no certificate.
 func (m *Manager) GetCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate, error) {
 	name := strings.ToLower(hello.ServerName)
 	i := m.find(name)

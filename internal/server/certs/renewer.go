@@ -126,8 +126,8 @@ func (r *renewer) isFresh(cert *tls.Certificate) bool {
 	return cert != nil && cert.Leaf.VerifyHostname(r.name) == nil && r.untilRenewal(cert.Leaf) > 0
 }
 
-// untilRenewal returns the time until a certificate is due: when a third of its lifetime is left,
-// but at most 30 days before it expires.
+// untilRenewal returns the time until a certificate is due for renewal. A certificate is due when a
+// third of its lifetime is left, but no earlier than 30 days before it expires.
 func (r *renewer) untilRenewal(leaf *x509.Certificate) time.Duration {
 	margin := min(leaf.NotAfter.Sub(leaf.NotBefore)/3, 30*24*time.Hour)
 	jitter := time.Duration(r.jitter * float64(margin/100))

@@ -9,19 +9,25 @@ import (
 
 const (
 	// allowance is how many bytes each connection may buffer even when the memory budget of all
-	// connections is exhausted, so that every connection makes progress. Bytes count as buffered
-	// until net/http reports them in a WINDOW_UPDATE frame, and net/http may wait until handlers
-	// have consumed 4 KiB. The value must exceed that amount, or else a connection could stay
-	// paused although its handlers have consumed everything.
+	// connections is exhausted, so that every connection makes progress.
+	//
+	// The value must exceed 4 KiB. Bytes count as buffered until net/http reports them as consumed
+	// in a WINDOW_UPDATE frame, and net/http may delay that frame until the handlers have consumed
+	// 4 KiB. With a smaller allowance, a connection could stay paused although its handlers have
+	// consumed everything.
 	allowance = 32 << 10
 	// recheckInterval is how often a paused connection checks whether other connections have freed
 	// memory. If the connection's own handlers free memory, the connection resumes immediately.
 	recheckInterval = 250 * time.Millisecond
 
 	// net/http sends WINDOW_UPDATE frames after every read of a request body, and each of these
-	// writes wakes the client. To save wake-ups, the frames are held back and sent in a batch. The
-	// batch is sent after maxHeldTime, when its frames together increase the window by
-	// maxHeldCredit bytes, when it is maxHeldBytes long, or when another frame is sent.
+	// writes wakes the client. To save wake-ups, the frames are delayed and sent in a batch. The
+	// batch is sent as soon as one of these conditions is met:
+	//
+	//  - maxHeldTime has passed.
+	//  - Its frames together increase the window by maxHeldCredit bytes.
+	//  - It would grow beyond maxHeldBytes bytes.
+	//  - A frame of another type is sent.
 	maxHeldTime   = 10 * time.Millisecond
 	maxHeldCredit = window / 16
 	maxHeldBytes  = 1 << 10
@@ -33,9 +39,10 @@ type budget struct {
 	used  atomic.Int64
 }
 
-// conn is the server side of an HTTP/2 connection after the preface. It derives the number of
-// buffered bytes from the frames: DATA frames add to the buffers, and net/http reports consumed or
-// discarded bytes in WINDOW_UPDATE frames.
+// conn is the server side of an HTTP/2 connection after the client preface. It tracks how many
+// bytes of request bodies net/http has buffered, by watching the frames. An incoming DATA frame
+// adds to that number. An outgoing WINDOW_UPDATE frame subtracts from it, because net/http sends
+// such frames for bytes that were consumed or discarded.
 //
 // One Read and one Write may run concurrently with each other and with Close.
 type conn struct {
@@ -48,9 +55,9 @@ type conn struct {
 	writing    sync.Mutex  // guards the fields below, and is held during writes
 	flushTimer *time.Timer // created on first use
 	out        frameScanner
-	// opening is the number of bytes by which net/http has yet to enlarge the window of the new
-	// connection to its full size. The WINDOW_UPDATE frame that does this, unlike later ones, does
-	// not mean that buffered bytes were consumed.
+	// net/http enlarges the window of a new connection to its full size with a WINDOW_UPDATE frame.
+	// Unlike later frames, this one does not mean that buffered bytes were consumed. opening is the
+	// number of bytes of this initial increase that net/http has not sent yet.
 	opening    int
 	held       []byte // WINDOW_UPDATE frames that have not been sent yet
 	heldCredit int
@@ -134,8 +141,8 @@ func (c *conn) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-// hold adds the outgoing bytes p to the frames that are sent later. The caller must have locked
-// c.writing.
+// hold appends the outgoing bytes p to the batch of delayed WINDOW_UPDATE frames. The caller must
+// have locked c.writing.
 func (c *conn) hold(p []byte) {
 	switch {
 	case c.flushTimer == nil:

@@ -16,7 +16,7 @@ const (
 // current frame. Validation is left to net/http.
 type frameScanner struct {
 	start [headerSize + incrementSize]byte
-	seen  int // bytes of the current frame
+	seen  int // how many bytes of the current frame have been consumed
 }
 
 // want returns how many more bytes complete the frame header or the payload that is being scanned.

@@ -2,10 +2,11 @@
 // that these windows use.
 //
 // An HTTP/2 client can send one window per round trip, so net/http's default of 1 MiB limits a push
-// to 25 MiB/s at 40 ms. But net/http buffers up to a window of request bodies for each connection
-// whose client outruns its handlers. This package counts the bytes that are actually buffered.
-// While their total is above a limit, it stops reading from the connections that have unread data.
-// Further data then waits in the kernel and in the client, as it does with HTTP/1.1.
+// to 25 MiB/s at a round-trip time of 40 ms. A larger window costs memory, because net/http buffers
+// up to a full window for each client that sends faster than the handlers read. This package
+// therefore counts the bytes that are actually buffered. While their total is above a limit, it
+// stops reading from the connections that have unread data. Further data then waits in the kernel
+// and in the client, as it does with HTTP/1.1.
 //
 // A paused connection also delays its other requests (head-of-line blocking). Connections without
 // unread request bodies are never paused.

@@ -11,8 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 )
 
-// maxNodes limits the number of nodes that get their own time series, because a cluster can report
-// any number of nodes.
+// maxNodes limits the number of Elliptics nodes that get their own time series, because the storage
+// can have any number of nodes.
 const maxNodes = 200
 
 // descs holds the descriptors of all metrics that are read at scrape time. The function desc
@@ -119,7 +119,8 @@ func (c *collector) Describe(ch chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (c *collector) Collect(ch chan<- prometheus.Metric) {
-	// Collect the problems first, because their checks also update the values of other metrics.
+	// Collect the problems first, because the checks for problems also update the values of other
+	// metrics, such as the number of images that await a scan.
 	if c.s.Problems != nil {
 		collectProblems(ch, c.s.Problems())
 	}

@@ -43,7 +43,7 @@ type Sources struct {
 	Cache           func() mirrorcache.Stats
 	Bucket          func() bucket.Status
 	Follow          func() []follow.Status
-	Violations      func() map[string]map[pullrules.Status]int // by pull rule
+	Violations      func() map[string]map[pullrules.Status]int // the number of violating images, by pull rule and status
 	Tasks           func() []task.Status
 	Queued          func() map[string]int // the number of waiting events for each webhook endpoint
 	Lost            func() uint64         // the number of dropped events

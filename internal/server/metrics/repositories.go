@@ -13,7 +13,8 @@ import (
 )
 
 // maxKnown limits the number of repositories that have counters in memory, whether or not these
-// counters are exported. The least used repositories are dropped.
+// counters are exported. When the limit is reached, the counters of the least used repositories are
+// dropped.
 const maxKnown = 10_000
 
 // repositories counts the pulls and pushes of each repository, and exports the counts of the most

@@ -31,9 +31,10 @@ func Bucket(s *config.Settings) (*layout.Bucket, error) {
 	return BucketAt(s.Config, section.URL)
 }
 
-// BucketAt returns the bucket at a URL. It uses the endpoint, the credentials, and the other S3
-// settings of the configuration's bucket section. If that section names a different bucket, these
-// settings are ignored, because the two buckets may be on different servers.
+// BucketAt returns the bucket at a URL. It normally uses the endpoint, the credentials, and the
+// other S3 settings of the configuration's bucket section. If that section names a different bucket
+// than the URL does, these settings are ignored, because the two buckets may be on different
+// servers.
 func BucketAt(c *config.Config, url string) (*layout.Bucket, error) {
 	location, err := s3.ParseURL(url)
 	if err != nil {

@@ -26,9 +26,9 @@ func Images(s *config.Settings, log *slog.Logger) (opt images.Options, err error
 
 func validation(c *config.Config) (v images.Validation, err error) {
 	given := c.Validation
-	// Disable validation for a pull-through cache, whose manifests can refer to content that is not
-	// stored. The cache stores a manifest before its layers, and it stores an image that an index
-	// lists only once a client has pulled that image.
+	// Disable the validation of manifests for a pull-through cache, because its manifests can refer
+	// to content that is not stored yet. The cache stores a manifest before its layers. It also
+	// stores an index without its images, and fetches each image only when a client pulls it.
 	v.Disabled = given.Disabled || c.Proxy.RemoteURL != ""
 	compile := func(key string, patterns []string) (list []*regexp.Regexp) {
 		for _, p := range patterns {

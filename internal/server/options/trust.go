@@ -8,9 +8,9 @@ import (
 )
 
 // TrustStore reads the keys and CAs that the configuration's signatures section names. trust is nil
-// if there is no such section. mistakes lists the settings that do not have the effect that they
-// appear to have. Unlike err, they do not prevent the registry from starting. Every message begins
-// with the configuration key that it is about.
+// if there is no such section. mistakes lists the settings that are valid, but do not have the
+// effect that they appear to have. Unlike err, mistakes do not prevent the registry from starting.
+// Every message begins with the configuration key that it is about.
 func TrustStore(c *config.Config) (trust *signature.TrustStore, mistakes []error, err error) {
 	for i, authority := range c.Signatures {
 		entry, err := signature.New([]signature.Source{signature.Source(authority)})

@@ -51,9 +51,9 @@ func upstreamLogins(c *config.Config) []upstreamLogin {
 	return logins
 }
 
-// warn logs a warning if the login will probably fail. The problem does not prevent a start,
-// because cached images can still be served, and the password file or helper program may appear
-// later.
+// warn logs a warning if the login will probably fail, for example because the password file or the
+// credential helper is missing. This is only a warning, because cached images can still be served,
+// and the file or the helper may appear later.
 func (l upstreamLogin) warn(log *slog.Logger) {
 	if l.Exec != nil {
 		if _, err := exec.LookPath(l.Exec.Command); err != nil {

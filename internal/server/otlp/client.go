@@ -21,7 +21,7 @@ import (
 
 const (
 	maxResponse = 4 << 20     // as the specification recommends
-	maxElapsed  = time.Minute // for all attempts to send a batch
+	maxElapsed  = time.Minute // the total time for all attempts to send a batch
 	maxPause    = 30 * time.Second
 )
 
@@ -96,7 +96,7 @@ func (c *client) UploadTraces(ctx context.Context, spans []*tracepb.ResourceSpan
 	pauses := &backoff.ExponentialBackOff{
 		InitialInterval: c.pause, MaxInterval: maxPause, Multiplier: backoff.DefaultMultiplier, RandomizationFactor: backoff.DefaultRandomizationFactor,
 	}
-	var last error // more informative than the cancellation error of backoff.Retry
+	var last error // The last attempt's error says more than the result of backoff.Retry.
 	_, _ = backoff.Retry(retrying, func() (struct{}, error) {
 		last = export(ctx, body)
 		return struct{}{}, last

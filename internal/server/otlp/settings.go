@@ -93,8 +93,9 @@ func readSettings() (settings, error) {
 	return s, nil
 }
 
-// lookup passes the value of the trace-specific environment variable to the function set. If that
-// variable is unset or invalid, lookup uses the general variable that applies to all signals.
+// lookup calls set with the value of the environment variable OTEL_EXPORTER_OTLP_TRACES_<name>. If
+// that variable is unset or set rejects its value, lookup tries OTEL_EXPORTER_OTLP_<name>, which
+// applies to all kinds of telemetry.
 func lookup(name string, set func(prefix, value string) error) {
 	for _, prefix := range []string{forTraces, general} {
 		v := strings.TrimSpace(os.Getenv(prefix + name))
@@ -112,7 +113,7 @@ func lookup(name string, set func(prefix, value string) error) {
 func (s *settings) setEndpoint(prefix, v string) error {
 	u, err := url.Parse(v)
 	if err != nil || u.Host == "" {
-		return errors.New("expected a URL such as http://localhost:4318") // v may hold a password
+		return errors.New("expected a URL such as http://localhost:4318") // Do not quote v, which may hold a password.
 	}
 	s.url.Scheme = "https"
 	if strings.EqualFold(u.Scheme, "http") {

@@ -16,7 +16,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/server/access"
 )
 
-// Access is the page for tokens and, for administrators, the audit log.
+// Access is the view model of the page that manages tokens. For administrators, the page also shows
+// the audit log.
 type Access struct {
 	// Tokens are the tokens of the viewer and of the robots that the viewer manages. An
 	// administrator gets all tokens.
@@ -54,7 +55,7 @@ type ManagedRobots struct {
 	MaxSeconds int64 `json:"max_seconds,omitempty"`
 }
 
-// Example returns a name for a robot that the first pattern is likely to match.
+// Example returns an example of a robot name that the first pattern is likely to match.
 func (m ManagedRobots) Example() string {
 	return strings.NewReplacer("**", "ci", "*", "ci").Replace(m.Patterns[0])
 }
@@ -74,8 +75,8 @@ func (a *Access) Expiring() (n int) {
 	return n
 }
 
-// DefaultDays returns the lifetime that the form preselects: 90 days, or less if a robot that the
-// viewer manages has a lower limit.
+// DefaultDays returns the token lifetime that the form preselects: 90 days, or less if the rule for
+// a robot that the viewer manages has a lower limit.
 func (a *Access) DefaultDays() int {
 	days := 90
 	for _, m := range a.Robots {
@@ -139,11 +140,12 @@ type Event struct {
 type Tokens interface {
 	// List returns all tokens. If only some cannot be read, it returns the rest with the error.
 	List(ctx context.Context) ([]Token, error)
-	// Create applies the robot rules to a new token, stores it, and writes an audit record.
+	// Create applies the rules in policy.robots to a new token, stores the token, and writes an
+	// audit record.
 	Create(r *http.Request, t Token, creator *Viewer) (NewToken, error)
 	Revoke(r *http.Request, id, user string) error
-	// Events calls the function each for every audit event that is older than before, newest first,
-	// until the function returns false. The error is access.ErrNoAuditFile if there is no audit log
+	// Events passes every audit event that is older than before to the callback each, newest first,
+	// until the callback returns false. The error is access.ErrNoAuditFile if there is no audit log
 	// to read, and access.ErrAuditLimit if the search stopped at its size limit.
 	Events(before time.Time, each func(Event) bool) error
 }
@@ -247,8 +249,8 @@ func (h *Handler) readAudit(v *Access) error {
 }
 
 // isLocalName reports whether a user name has the form of a name in the htpasswd file, which cannot
-// contain a colon. Users of an OIDC issuer have a colon in their names, and get their token when
-// they sign in.
+// contain a colon. Only such users create personal tokens on this page. The users of an OIDC
+// issuer, whose names have a colon, get a token when they sign in.
 func isLocalName(name string) bool { return !strings.Contains(name, ":") }
 
 var tokenParameters = parameters{

@@ -25,20 +25,20 @@ type Deletion struct {
 	Until time.Time `json:"until"`
 }
 
-// DeletedEntry is one selected tag or image.
+// DeletedEntry describes what a deletion would do to one selected tag or image.
 type DeletedEntry struct {
 	Tag    string        `json:"tag,omitempty"`
 	Digest digest.Digest `json:"digest"`
 	// Tags are all tags that will be deleted.
 	Tags []string `json:"tags,omitempty"`
-	// Stays names the other tag or the index that still references the image, and so keeps it from
-	// being deleted. It is "" if nothing keeps the image.
+	// Stays names another tag or an index that still refers to the image, and so keeps the image
+	// from being deleted. It is "" if nothing keeps the image.
 	Stays string `json:"stays,omitempty"`
-	// TagOnly is true if the request asks to keep the image.
+	// TagOnly is true if the request asks to delete only the tag, and to keep the image.
 	TagOnly bool `json:"tag_only,omitempty"`
 	// Refused is the reason why the tag or image cannot be deleted, or "".
 	Refused string `json:"refused,omitempty"`
-	// Running lists the environments that run the tag or image.
+	// Running lists the environments in which the tag or image is running.
 	Running []string `json:"running,omitempty"`
 }
 
@@ -61,9 +61,10 @@ type RestoreResult struct {
 	Repository string          `json:"repository"`
 	Tags       []string        `json:"tags"`
 	Digests    []digest.Digest `json:"digests"` // including children and referrers
-	// Skipped are the selected tags that were not restored, because they exist.
+	// Skipped are the selected tags that were not restored, because a tag of that name exists.
 	Skipped []string `json:"skipped,omitempty"`
-	// Previous is the image that a moved tag pointed to before.
+	// Previous is set if the request has moved a tag back to an earlier image. It is the digest
+	// that the tag pointed to before the request.
 	Previous digest.Digest `json:"previous,omitempty"`
 }
 
@@ -78,7 +79,7 @@ func newRestoreResult(repository string, restored ...images.Undeleted) *RestoreR
 // maxSelected limits the number of images that one request can delete.
 const maxSelected = 2 * pageSize
 
-// removal is one selected tag or image.
+// removal is one tag or image that the user has selected for deletion.
 type removal struct {
 	images.RemoveImage
 	keepImage bool // delete only the tag
@@ -152,7 +153,7 @@ func (h *Handler) confirmDelete(r *request) (*page, error) {
 }
 
 // previewDeletion simulates the deletion of the selected tags and images, and describes the outcome
-// in v. It performs the deletion on the store scratch, a view of the real store that discards all
+// in v. It performs the deletion on scratch, which reads from the real store but discards all
 // changes.
 func (h *Handler) previewDeletion(r *request, scratch *images.Store, list []removal, v *Deletion) error {
 	finalUsers := make(map[digest.Digest]string)
@@ -179,8 +180,8 @@ func (h *Handler) previewDeletion(r *request, scratch *images.Store, list []remo
 		if entry.Refused != "" {
 			continue
 		}
-		// Use the state after all deletions, because a later entry of the selection may have
-		// deleted the last tag that kept this image.
+		// Decide what keeps the image from the state after all deletions, because a later entry of
+		// the selection may have deleted the image's last tag.
 		entry.Stays = finalUsers[entry.Digest]
 		deleted := entry.Digest
 		if entry.TagOnly || entry.Stays != "" {

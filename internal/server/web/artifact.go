@@ -30,7 +30,7 @@ const (
 )
 
 // kindOf returns the kind of artifact that an artifact type or a configuration's media type
-// declares. It trusts the declaration, whereas the function classify also checks the content.
+// declares. kindOf trusts that declaration, whereas classify also checks the manifest's content.
 func kindOf(artifactType string) string {
 	switch t := strings.ToLower(artifactType); {
 	case t == "", t == v1.MediaTypeImageConfig, t == "application/vnd.docker.container.image.v1+json":
@@ -97,10 +97,10 @@ func parse(m *images.Manifest) *manifest {
 	return parsed
 }
 
-// platformTest returns a function that reports whether an entry of an index should be listed as a
-// platform. BuildKit attestations are never platforms. Other artifacts, such as SOCI indexes, count
-// as platforms only if the index has no container images, because an index of artifacts can have
-// one artifact for each platform.
+// platformTest returns a function that reports whether an entry of an index should be listed as one
+// of its platforms. BuildKit attestations are never listed. If the index has container images, only
+// these are listed, and other artifacts such as SOCI indexes are not. If it has none, its artifacts
+// are listed, because such an index can have one artifact for each platform.
 func platformTest(entries []v1.Descriptor) func(*v1.Descriptor) bool {
 	isAttestation := func(d *v1.Descriptor) bool {
 		return d.Annotations["vnd.docker.reference.type"] != "" || d.Platform != nil && d.Platform.OS == "unknown"
@@ -126,7 +126,7 @@ func platformName(p *v1.Platform) string {
 	return name
 }
 
-// maxPlatform bounds a platform name in bytes, because the names are cached.
+// maxPlatform limits the length of a platform name in bytes, because the names are kept in a cache.
 const maxPlatform = 100
 
 // size returns the total size of the distinct blobs that a manifest references.
@@ -153,7 +153,7 @@ type artifact struct {
 	partial   bool  // platforms and bytes cover only the first maxChildren entries of an index
 	documents []Document
 	scannable scannable
-	notices   Notices // about signatures and documents that were left out
+	notices   Notices // about signatures and documents that were not read
 
 	signatures.Artifact // empty unless the manifest is a signature or an attestation
 }

@@ -16,8 +16,9 @@ import (
 // verdictAccepted is the verdict on an image without violations.
 const verdictAccepted = "accepted"
 
-// Assessment says whether an image is signed, has vulnerabilities, is refused by a pull rule, and
-// runs in any environment. All pages compute it with assessor.assess, so that they agree.
+// Assessment says whether an image is signed, whether it has vulnerabilities, whether a pull rule
+// refuses it, and where it is running. All pages compute it with assessor.assess, so that they
+// agree.
 type Assessment struct {
 	Signed   bool `json:"signed,omitempty"`   // a signature is attached, from any signer
 	Verified bool `json:"verified,omitempty"` // a signature is from a trusted signer
@@ -26,8 +27,8 @@ type Assessment struct {
 	// Scan is the combined vulnerability scan status of all platforms of the image. It is nil for
 	// an artifact, and before the registry's first scan.
 	Scan *ScanStatus `json:"scan,omitempty"`
-	// Verdict is "accepted", or the status of the first violation. It is "" if the repository has
-	// no pull rules.
+	// Verdict is the result of the pull rules: "accepted", or else the status of the first entry in
+	// Violations. It is "" if the repository has no pull rules.
 	Verdict string `json:"verdict,omitempty"`
 	// Violations lists the pull rules that the image violates now or will violate soon. It is
 	// computed for a client that is not exempt from the rules.
@@ -44,7 +45,7 @@ type imageRef struct {
 	digest          digest.Digest
 }
 
-// assessor assesses the images of one page. It is safe for concurrent use.
+// assessor computes an Assessment for each image on one page. It is safe for concurrent use.
 type assessor struct {
 	*Handler
 	hasScans bool
@@ -90,9 +91,9 @@ func (a *assessor) runningIn(ctx context.Context, repository string) (map[digest
 	return read()
 }
 
-// assess returns the signature status, scan status, pull rule violations, and environments of an
-// image, whose digest must be set. A caller that knows that the image has no cosign signature tag
-// passes false for mayHaveSignatureTag, which saves a read.
+// assess returns the Assessment of an image. image.digest must be set. If the caller knows that the
+// image has no cosign signature tag (sha256-HEX.sig), it passes false for mayHaveSignatureTag,
+// which saves a read.
 func (a *assessor) assess(ctx context.Context, image imageRef, mayHaveSignatureTag bool) (v Assessment, err error) {
 	if err := a.markSigned(ctx, image, &v, mayHaveSignatureTag); err != nil {
 		return v, err
@@ -120,10 +121,11 @@ func (a *assessor) assess(ctx context.Context, image imageRef, mayHaveSignatureT
 	return v, err
 }
 
-// assessAll returns one assessment for each row of a list that spans repositories. If a row has a
-// tag, assessAll first sets the row's digest to the tag's current digest.
+// assessAll returns the Assessment of each image in rows, which may belong to different
+// repositories. If a row has a tag, assessAll first sets the row's digest to the tag's current
+// digest.
 //
-// A row's assessment is nil if the row names no image, or if the registry has nothing to assess. It
+// A row's assessment is nil if the row has neither a tag nor a digest, or if isNeeded is false. It
 // is also nil if the image cannot be read, so that one damaged image does not break the list.
 func (a *assessor) assessAll(ctx context.Context, rows []imageRef, notices *Notices) []*Assessment {
 	list := make([]*Assessment, len(rows))

@@ -18,7 +18,8 @@ import (
 // Attached is a signature, an SBOM, or another artifact that refers to an image.
 type Attached struct {
 	Digest digest.Digest `json:"digest"`
-	// Subject is the manifest that this artifact is attached to: the index, or the selected image.
+	// Subject is the manifest that this artifact is attached to. On the page of an index, that is
+	// either the index itself or the image of the selected platform.
 	Subject      digest.Digest `json:"subject"`
 	Kind         string        `json:"kind"`
 	ArtifactType string        `json:"artifact_type,omitempty"`
@@ -37,8 +38,9 @@ type Attached struct {
 // maxAttached limits how many referrers of one manifest are read.
 const maxAttached = 100
 
-// attachments reads the artifacts that are attached to the target, newest first. For an index, it
-// also includes the artifacts that are attached to the selected image.
+// attachments reads the artifacts that are attached to the manifest t, such as signatures and
+// SBOMs, newest first. If t is an index, the result also includes the artifacts that are attached
+// to the image of the selected platform.
 func (h *Handler) attachments(ctx context.Context, t *target) ([]Attached, Notices, error) {
 	list, notices, err := h.findAttachments(ctx, t)
 	if err != nil {
@@ -72,8 +74,9 @@ func (h *Handler) attachments(ctx context.Context, t *target) ([]Attached, Notic
 	return list, notices, nil
 }
 
-// findAttachments looks in the three places where tools attach artifacts: the entries of the index
-// (BuildKit), the referrers, and cosign's tags.
+// findAttachments lists the artifacts that are attached to t. It looks in the three places that
+// tools use: the entries of the index (BuildKit), the referrers, and cosign's tags, such as
+// sha256-HEX.sig.
 func (h *Handler) findAttachments(ctx context.Context, t *target) (list []Attached, notices Notices, err error) {
 	add := func(a Attached) {
 		if i := slices.IndexFunc(list, func(b Attached) bool { return a.Digest == b.Digest && a.Subject == b.Subject }); i >= 0 {

@@ -141,8 +141,8 @@ func (c *catalog) line(name string) (line, bool) {
 	return line{bytes: -1}, false
 }
 
-// current returns the up-to-date rows of the given repositories. It is meant for only a few
-// repositories at a time.
+// current returns the rows of the given repositories. It first reads the rows that are missing from
+// the cache or outdated, so it is meant for only a few repositories at a time.
 func (c *catalog) current(ctx context.Context, names []string) ([]line, error) {
 	lines := make([]line, len(names))
 	g, gctx := errgroup.WithContext(ctx)

@@ -21,7 +21,7 @@ type Cluster struct {
 	Nodes     []Node    `json:"nodes"`
 	Disks     []Disk    `json:"disks,omitempty"` // the disks of the nodes in this process
 	Checks    []Check   `json:"checks,omitempty"`
-	Collected time.Time `json:"collected,omitzero"` // the last garbage collection of this registry
+	Collected time.Time `json:"collected,omitzero"` // when this registry last ran garbage collection
 	Upstream  []string  `json:"upstream,omitempty"` // registries that this one mirrors
 
 	Bucket    *bucket.Status  `json:"bucket,omitempty"`    // the continuous backup

@@ -24,17 +24,17 @@ type Comparison struct {
 	// New is the number of bytes that a client must download to pull the image To if it already has
 	// the image From.
 	New int64 `json:"new"`
-	// SameLayers is the number of layers in the common prefix and the common suffix of the two
-	// images' layer lists. Layers lists the remaining layers in pairs.
+	// SameLayers is the number of layers that the two images have in common at the start and at the
+	// end of their layer lists. Layers lists the remaining layers in pairs.
 	SameLayers int          `json:"same_layers"`
 	Layers     []LayerPair  `json:"layers"`
 	Packages   []Difference `json:"packages"`
 	Config     []Difference `json:"config"` // including labels and annotations
 	// Findings is nil for artifacts, and before the registry's first scan.
 	Findings *FindingChanges `json:"findings,omitempty"`
-	// These flags tell whether a part of the images was compared. A flag is false if that part of
-	// either image could not be read completely, and an empty list then does not mean "no
-	// differences".
+	// These flags tell whether the layers, the packages, and the configurations were compared. A
+	// flag is false if that data could not be read completely for one of the images. An empty list
+	// of differences then does not mean that the images are equal.
 	LayersCompared   bool    `json:"layers_compared"`
 	PackagesCompared bool    `json:"packages_compared"`
 	ConfigCompared   bool    `json:"config_compared"`
@@ -160,9 +160,10 @@ func (h *Handler) side(ctx context.Context, t *target) (s side, err error) {
 	return s, h.readPackages(ctx, &s)
 }
 
-// comparableFields returns the configuration, the labels, and the annotations of an image, by name.
-// If a name occurs in more than one of these places, all of its distinct values are kept, so that
-// one value cannot hide a difference in another.
+// comparableFields returns the configuration fields, the labels, and the annotations of an image,
+// by name. If a name occurs in more than one of these places, all of its distinct values are kept.
+// Otherwise a label that is equal in both images could hide an annotation of the same name that
+// differs.
 func comparableFields(t *target, config *v1.Image) map[string][]string {
 	list := slices.Concat(annotate(t.parsed.Annotations), annotate(t.image.Annotations), annotate(config.Config.Labels), fields(config))
 	if t.image.Config != nil && !t.image.hasImageConfig() {
@@ -178,8 +179,9 @@ func comparableFields(t *target, config *v1.Image) map[string][]string {
 	return values
 }
 
-// readPackages reads the newest SBOM of an image that can be read completely. An incomplete SBOM is
-// skipped, because with a partial list unchanged packages would appear as added or removed.
+// readPackages fills in s.packages from the newest of the image's SBOMs that can be read
+// completely. An incomplete SBOM is skipped, because the packages that it lacks would appear as
+// added or removed.
 func (h *Handler) readPackages(ctx context.Context, s *side) error {
 	const maxAttempts = 3
 	sboms, err := h.sboms(ctx, s.target, &s.notices)
@@ -232,8 +234,9 @@ func missingBytes(from, to []Layer) (bytes int64) {
 	return bytes
 }
 
-// pairs aligns the layers of two images by position, after removing their common prefix and suffix.
-// The result same is the number of layers that were removed from each image.
+// pairs aligns the layers of two images by position, after removing the layers that both lists have
+// in common at their start and at their end. same is the number of layers that were removed from
+// each list.
 func pairs(from, to []Layer) (same int, list []LayerPair) {
 	list = []LayerPair{}
 	for len(from) > 0 && len(to) > 0 && from[0].Digest == to[0].Digest {

@@ -14,8 +14,8 @@ type Deleted struct {
 	Images []DeletedImage `json:"images"`
 	// More is true if older deletions are not listed.
 	More bool `json:"more,omitempty"`
-	// Read is when the list was read, or zero if it is still being read. The list lacks any
-	// deletions that other machines have performed since then.
+	// Read is when the list was read from the storage, or zero if it is still being read. The list
+	// lacks any deletions that other machines have performed since then.
 	Read    time.Time `json:"read,omitzero"`
 	Notices Notices   `json:"notices,omitempty"`
 	Reading bool      `json:"-"` // a refresh is in progress
@@ -29,8 +29,9 @@ type DeletedImage struct {
 	Images     int           `json:"images"`
 	Deleted    time.Time     `json:"deleted,omitzero"`
 	By         string        `json:"by,omitempty"`
-	// Until is the end of the restore period. If it is zero, restoring is possible as long as the
-	// image exists.
+	// Until is the end of the restore period. It is zero if only a tag was deleted, because the tag
+	// can be restored for as long as its image exists. It is also zero if the image has been
+	// removed permanently.
 	Until time.Time `json:"until,omitzero"`
 }
 

@@ -5,9 +5,21 @@
 // search, copying, and selection. Each page has one view model, which a client that accepts
 // application/json receives as a document.
 //
-// A Viewer has the same permissions as in the API. A repository that the viewer may not pull is
-// treated as if it did not exist.
+// The viewer (type Viewer) is the user who requests a page, and has the same permissions as in the
+// API. A repository that the viewer may not pull is treated as if it did not exist.
 //
 // A page never presents content that it could not read as empty or unchanged. Instead, it reports
-// every omission in its Notices. The limits on reading pushed content are defined in limits.go.
+// every omission in a notice (type Notices). The limits on reading pushed content are defined in
+// limits.go.
+//
+// The package uses these terms:
+//
+//   - A finding is a vulnerability that a scan has found in a package of an image.
+//   - A pull rule (setting policy.pull) refuses to serve images that, for example, lack a trusted
+//     signature or have severe findings.
+//   - An environment is a place where images run, such as a Kubernetes cluster. Clients report
+//     which images are running in it.
+//   - An attachment is a signature, an SBOM, or another artifact that describes an image.
+//   - A manager is a user whom the setting policy.robots allows to manage the tokens of certain
+//     robots.
 package web

@@ -22,8 +22,8 @@ type Document struct {
 	Format string        `json:"format,omitempty"` // "SPDX" or "CycloneDX", if the media types declare it
 }
 
-// maxDocuments limits the number of documents that are listed for one artifact. It also limits the
-// number of provenance documents that one page tries to read.
+// maxDocuments limits the number of SBOMs and provenance documents that are listed for one
+// artifact. It also limits the number of provenance documents that one page tries to read.
 const maxDocuments = 8
 
 // listDocuments finds the layers of a manifest that are declared to be SBOMs or provenance, and
@@ -207,8 +207,8 @@ func (h *Handler) packages(r *request) (*page, error) {
 	return &page{Title: "Packages of " + t.reference(), Section: "repositories", template: "packages.html", view: v}, nil
 }
 
-// sboms returns the SBOMs of an image, newest first. If the target itself is an SBOM, the target
-// comes first.
+// sboms returns the SBOMs that are attached to the image t, newest first. If t is itself an SBOM
+// artifact, its own SBOMs come first.
 func (h *Handler) sboms(ctx context.Context, t *target, notices *Notices) ([]Document, error) {
 	attached, omissions, err := h.attachments(ctx, t)
 	if err != nil {

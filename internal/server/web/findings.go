@@ -27,17 +27,17 @@ const (
 	scanFailed     = "failed"
 )
 
-// scanStates lists the states in order of increasing precedence. The state of an index is the
-// highest-ranking state among its images.
+// scanStates lists the scan states in order of increasing precedence. If the images of an index
+// have different states, the index gets the state that comes last in this list.
 var scanStates = []string{scanNoFindings, scanNoPackages, scanFindings, scanMissing, scanFailed}
 
 // ScanStatus summarizes the scans of an image, or of all images of an index.
 type ScanStatus struct {
 	State string `json:"state"`
-	// Findings counts the findings of the last successful scan, even if a later scan failed. For an
-	// index, each level has the highest count of any platform.
+	// Findings counts the findings of the last successful scan by severity, even if a later scan
+	// failed. For an index, each severity has the highest count of any platform.
 	Findings scan.Counts `json:"findings"`
-	// The remaining fields are set only for a single image.
+	// The remaining fields are set only for a single image, not for an index with several images.
 	Scanned  time.Time `json:"scanned,omitzero"` // the time of the last successful scan
 	Scanner  string    `json:"scanner,omitempty"`
 	Database time.Time `json:"database,omitzero"`
@@ -78,7 +78,7 @@ func (s *ScanStatus) Label() string {
 	}[s.State]
 }
 
-// Others returns the number of findings below the level "high".
+// Others returns the number of findings with a severity below "high".
 func (s *ScanStatus) Others() int { return s.Findings.Total() - s.Findings.AtLeast(scan.High) }
 
 // scanStatus returns the combined status of one or more images.
@@ -114,7 +114,8 @@ func (m *manifest) isScannable() bool {
 
 // combinedStatus returns one scan status for all container images in s, or nil if s has none.
 func (h *Handler) combinedStatus(ctx context.Context, repository string, s scannable) (*ScanStatus, error) {
-	// Copy the slice before appending to it, because it is shared with a cached artifact.
+	// Copy the slice before appending to it, because it belongs to an entry of the cache
+	// h.artifacts.
 	s.digests = slices.Clone(s.digests)
 	for _, d := range s.absent {
 		if _, m, err := h.readManifest(ctx, repository, d); err == nil {
@@ -148,8 +149,8 @@ func (s *scannable) add(d digest.Digest, m *manifest) {
 	s.partial = s.partial || m.isIndex || m.problem != nil
 }
 
-// readFindings returns the scan status and the findings of the image that a page shows. The status
-// is nil if that manifest cannot be scanned, because it is not a container image.
+// readFindings returns the scan status and the findings of t.image, the manifest that the page
+// shows. The status is nil if that manifest cannot be scanned, because it is not a container image.
 func (h *Handler) readFindings(ctx context.Context, t *target) (*ScanStatus, []scan.Finding, error) {
 	if !t.image.isScannable() {
 		return nil, nil, nil
@@ -169,17 +170,17 @@ func (h *Handler) readFindings(ctx context.Context, t *target) (*ScanStatus, []s
 	return status, report.Findings, nil
 }
 
-// Finding is a finding of a scan, as the pages show it.
+// Finding is a vulnerability that a scan has found, with the additional data that the pages show.
 type Finding struct {
 	scan.Finding
 	Advisory string `json:"advisory,omitempty"` // the URL of a public description
-	// Exceptions lists the exceptions to pull rules that allow this vulnerability, or that allow
-	// the whole image.
+	// Exceptions lists the exceptions to pull rules that apply to this finding. An exception either
+	// tolerates this vulnerability, or exempts the whole image from a rule.
 	Exceptions []pullrules.Exception `json:"exceptions,omitempty"`
 }
 
-// describeFindings adds an advisory URL and the applicable exceptions to each finding of the image
-// that the page shows.
+// describeFindings converts the findings of the image t for display. It adds to each finding the
+// URL of an advisory and the exceptions to pull rules that apply.
 func (h *Handler) describeFindings(ctx context.Context, t *target, findings []scan.Finding) ([]Finding, error) {
 	list := make([]Finding, len(findings))
 	for i, f := range findings {
@@ -270,7 +271,8 @@ func (h *Handler) findings(r *request) (*page, error) {
 	return &page{Title: "Vulnerabilities of " + t.reference(), Section: "repositories", template: "findings.html", view: v}, nil
 }
 
-// FindingChanges are the differences between the findings of two images.
+// FindingChanges are the differences between the vulnerabilities that scans have found in two
+// images.
 type FindingChanges struct {
 	// Compared is true if the scanner recognized packages in both images. If it is false, Added and
 	// Fixed are empty.

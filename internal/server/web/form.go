@@ -58,7 +58,7 @@ func (t fieldType) required() fieldType {
 	return t
 }
 
-// parameters are the fields that an action accepts.
+// parameters describes the fields that a POST route accepts in its body, by name.
 type parameters map[string]fieldType
 
 // names returns the sorted names of the fields of a JSON body.
@@ -213,8 +213,8 @@ func (t fieldType) decode(d *json.Decoder) (list []string, err error) {
 	return list, err
 }
 
-// isBlank reports whether a value consists only of the separator characters that a form uses
-// between names.
+// isBlank reports whether a value consists only of commas and white space. In a form field that
+// holds several names, these characters separate the names, so such a value names nothing.
 func isBlank(s string) bool {
 	return strings.TrimFunc(s, func(r rune) bool { return r == ',' || unicode.IsSpace(r) }) == ""
 }

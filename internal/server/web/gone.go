@@ -24,8 +24,8 @@ func gonePage(title string, deleted *DeletedImage, mayRestore bool) *page {
 	return &page{Title: title, Section: "repositories", template: "gone.html", view: v, status: http.StatusNotFound}
 }
 
-// goneTag returns the page for a deleted tag, which gives the time of the deletion. If the tag
-// never existed, goneTag returns the error that the caller has passed as errUnknown.
+// goneTag returns the page that says when a tag was deleted. If the tag never existed, goneTag
+// returns errUnknown.
 func (h *Handler) goneTag(r *request, repository, tag string, errUnknown error) (*page, error) {
 	versions, err := h.opt.Images.History(r.Context(), repository, tag)
 	if errors.Is(err, images.ErrTagUnknown) {
@@ -47,8 +47,8 @@ func (h *Handler) goneTag(r *request, repository, tag string, errUnknown error) 
 	return gonePage(repository+":"+tag, deleted, mayRestore), nil
 }
 
-// goneImage returns the page for a deleted image, which gives the time of the deletion. If the
-// image never existed, goneImage returns the error that the caller has passed as errUnknown.
+// goneImage returns the page that says when an image was deleted. If the image never existed,
+// goneImage returns errUnknown.
 func (h *Handler) goneImage(r *request, repository string, d digest.Digest, errUnknown error) (*page, error) {
 	deleted := &DeletedImage{Repository: repository, Digest: d, Images: 1}
 	plan, err := h.opt.Images.Undelete(r.Context(), images.Undelete{Repository: repository, Digest: d, DryRun: true})
@@ -60,8 +60,8 @@ func (h *Handler) goneImage(r *request, repository string, d digest.Digest, errU
 		return nil, errUnknown
 	}
 	deleted.Until = plan.Until
-	// Look up the user who deleted the image in the tag history. The history is up to date, whereas
-	// the cached list of deletions may not be.
+	// Find out who deleted the image, and when. If the image had a tag, prefer the history of that
+	// tag, because the cached list of deletions may be out of date.
 	if tags := slices.DeleteFunc(plan.Tags, func(tag string) bool { return images.AttachedTo(tag) != "" }); len(tags) > 0 {
 		versions, err := h.opt.Images.History(r.Context(), repository, tags[0])
 		if err != nil {

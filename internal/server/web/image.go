@@ -46,30 +46,31 @@ type Image struct {
 	Annotations []Field     `json:"annotations,omitempty"`
 	Attached    []Attached  `json:"attached,omitempty"`
 	Provenance  *Provenance `json:"provenance,omitempty"`
-	// Signatures are the results of verifying the signatures of the manifest that the field Digest
-	// names. If that manifest is itself a signature or an attestation, they instead say whether it
-	// validly signs the manifest that the field Subject names.
+	// Signatures are the results of verifying the signatures that are attached to the manifest
+	// Digest. If that manifest is itself a signature or an attestation, the results instead say
+	// whether it validly signs the manifest Subject.
 	Signatures []Signature `json:"signatures,omitempty"`
 	// PlatformSignatures are the results of verifying the signatures on the selected image of an
 	// index. They say nothing about the index or its other images.
 	PlatformSignatures []Signature  `json:"platform_signatures,omitempty"`
 	History            []TagVersion `json:"history,omitempty"`
 	Notices            Notices      `json:"notices,omitempty"`
-	// Scan is the status of the displayed image, and Findings are its 10 most severe findings. Scan
-	// is nil for an artifact, and before the registry's first scan.
+	// Scan is the vulnerability scan status of the displayed image, and Findings are its 10 most
+	// severe vulnerabilities. Scan is nil for an artifact, and if the registry has never scanned an
+	// image.
 	Scan     *ScanStatus `json:"scan,omitempty"`
 	Findings []Finding   `json:"findings,omitempty"`
 	// Assessment describes the manifest Digest, including all of its platforms. It is nil if the
 	// registry has no scans, pull rules, trusted keys, or reports of running images.
 	Assessment *Assessment `json:"assessment,omitempty"`
-	// Rules names the pull rules that cover the repository. Exceptions lists the exceptions that
-	// apply to the image Digest.
+	// Rules names the pull rules that cover the repository. Exceptions lists the exceptions to
+	// these rules that apply to this image.
 	Rules      []string              `json:"-"`
 	Exceptions []pullrules.Exception `json:"exceptions,omitempty"`
 	// Violations is a copy of Assessment.Violations, for compatibility with existing JSON clients.
 	Violations []pullrules.Violation `json:"violations,omitempty"`
 	// SignsSubject is true if the page shows a signature or an attestation. The field Signatures
-	// then describes signatures of the manifest Subject, not of the manifest Digest.
+	// then says whether this artifact validly signs the manifest Subject.
 	SignsSubject bool `json:"-"`
 
 	Immutable  bool `json:"immutable,omitempty"` // a rule protects the tag
@@ -131,7 +132,7 @@ type TagVersion struct {
 	Until      *time.Time    `json:"until,omitempty"` // the end of the restore period, if it was deleted
 	Current    bool          `json:"current,omitempty"`
 	Restorable bool          `json:"restorable,omitempty"`
-	There      bool          `json:"-"` // the image exists and differs from the current one
+	There      bool          `json:"-"` // the image still exists, and is not the tag's current image
 }
 
 // maxSharing limits how many other repositories the page lists for a shared layer.
@@ -167,8 +168,9 @@ func (h *Handler) image(r *request) (*page, error) {
 	if subject := images.AttachedTo(t.tag); v.Subject == "" && subject != t.digest {
 		v.Subject = subject
 	}
-	// If the user opens a legacy cosign signature by digest instead of by its tag, the signed image
-	// is named only in the signature's payload.
+	// A legacy cosign signature has no subject field, and normally its tag names the signed image.
+	// If the user opens it by digest, there is no tag, so take the signed image from the
+	// signature's payload.
 	if v.Subject == "" && len(a.Signatures) > 0 && len(a.Signatures[0].Images) > 0 {
 		v.Subject = a.Signatures[0].Images[0]
 	}
@@ -202,7 +204,8 @@ func (h *Handler) image(r *request) (*page, error) {
 	return &page{Title: t.reference(), Section: "repositories", template: "image.html", view: v}, nil
 }
 
-// addAssessment fills in the assessment, the pull rules, and the findings.
+// addAssessment fills in v.Assessment, the pull rules with their exceptions, and the
+// vulnerabilities of the image.
 func (h *Handler) addAssessment(ctx context.Context, v *Image, t *target) error {
 	a, err := h.newAssessor(ctx)
 	if err != nil || !a.isNeeded() {
@@ -228,8 +231,8 @@ func (h *Handler) addAssessment(ctx context.Context, v *Image, t *target) error 
 	return h.addFindings(ctx, v, t)
 }
 
-// addSignatures verifies the signatures of the image t, and stores the results in v. The argument a
-// is the cached summary of t's manifest.
+// addSignatures verifies the signatures of the image t, and stores the results in v. a is the
+// cached summary of t's manifest.
 func (h *Handler) addSignatures(ctx context.Context, v *Image, t *target, a *artifact) (err error) {
 	v.SignsSubject = len(a.Signatures) > 0
 	if v.SignsSubject {
@@ -314,7 +317,8 @@ func (h *Handler) readConfig(ctx context.Context, repository string, m *manifest
 	return config, h.decodeBlob(ctx, repository, m.Config.Digest, config)
 }
 
-// maxFile bounds a download in bytes. Larger files need a registry client.
+// maxFile limits the size in bytes of a file that can be downloaded from the pages. Larger files
+// need a registry client.
 const maxFile = 64 << 20
 
 // file sends a file of an artifact, such as an SBOM.

@@ -40,7 +40,7 @@ type readers struct {
 	searches, scanUploads *semaphore.Weighted // requests that search, or that store a scan
 	artifacts             *semaphore.Weighted // manifests that are being summarized
 	documents             *semaphore.Weighted // SBOMs and provenance that are being parsed
-	blobBytes             *semaphore.Weighted // configurations in memory
+	blobBytes             *semaphore.Weighted // bytes of configuration blobs in memory
 	manifests             *semaphore.Weighted // manifests that are being decoded
 }
 
@@ -52,7 +52,8 @@ func newReaders() readers {
 	}
 }
 
-// errBusy is the response if a request times out while it waits for other readers.
+// errBusy is the response if a request times out while it waits for one of the semaphores in
+// readers.
 var errBusy = &Problem{http.StatusServiceUnavailable, "The registry is busy reading other images. Try again in a moment."}
 
 // withReader calls read while holding the given weight of the semaphore s, which limits concurrent
@@ -113,7 +114,8 @@ func (e contentError) Error() string { return string(e) }
 
 var errBlobTooLarge = contentError(fmt.Sprintf("it is larger than %d MiB", maxBlob>>20))
 
-// isPermanent reports whether the content itself is the cause of an error.
+// isPermanent reports whether an error is caused by the pushed content itself, so that reading the
+// content again would not help.
 func isPermanent(err error) bool {
 	var content contentError
 	return errors.As(err, &content) || errors.Is(err, signatures.ErrTooLarge) ||
@@ -146,7 +148,8 @@ func (h *Handler) logStorageFailure(err error, repository string, d digest.Diges
 	}
 }
 
-// withBlob passes the content of a small blob to the function use, which must not retain it.
+// withBlob reads a blob of up to maxBlob bytes, and passes its content to the callback use. The
+// callback must not retain the content.
 func (h *Handler) withBlob(ctx context.Context, repository string, d digest.Digest, use func(content []byte) error) (err error) {
 	defer func() { h.logStorageFailure(err, repository, d) }()
 	blob, err := h.opt.Images.Blob(ctx, repository, d)

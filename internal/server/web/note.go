@@ -13,7 +13,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
-// note is the message about a change that the next page shows (a flash message).
+// note is a flash message: it confirms a change on the page to which the browser is redirected
+// afterwards.
 type note struct {
 	Text string
 	// Undo is the form that reverts the change, or nil. It is posted to UndoPath below /ui/.
@@ -21,7 +22,8 @@ type note struct {
 	UndoPath string
 }
 
-// These are the values of the query parameter "done".
+// These are the values of the query parameter "done", which says what kind of change a flash
+// message confirms.
 const (
 	doneDeleted  = "deleted"
 	doneRestored = "restored"
@@ -129,9 +131,9 @@ func (h *Handler) restored(r *request, path, repository string, results []images
 	return h.redirect(r.Context(), path, query)
 }
 
-// undoRestore returns the form that deletes the restored images again, or nil if the form would be
-// too large. The tags in the form are pinned to digests, so that the form does not delete images
-// that are pushed later.
+// undoRestore returns the form values for an "Undo" button that deletes the restored images again.
+// It returns nil if the form would be too large. The form names each tag as TAG@DIGEST, so that it
+// cannot delete an image that is pushed under that tag later.
 func (h *Handler) undoRestore(ctx context.Context, repository string, restored []images.Undeleted) (url.Values, error) {
 	undo := make(url.Values)
 	came := make(map[digest.Digest]bool)

@@ -9,9 +9,9 @@ import (
 )
 
 // Pages read their query parameters through the methods in this file, which record the parameters
-// that had an effect. A JSON response names all other parameters in Warning headers. Such a request
-// is not refused, because a GET request changes nothing, and links and scripts often carry extra
-// parameters.
+// that had an effect. If a request has other parameters, a JSON response names them in Warning
+// headers. Unlike a POST with unknown parameters, such a request is not refused, because a GET
+// changes nothing, and links and scripts often carry extra parameters.
 
 // query returns a parameter that accepts any text. If it is repeated, the first value applies.
 func (r *request) query(name string) string {
@@ -48,7 +48,7 @@ func (r *request) rows(standard, large int) int {
 	return standard
 }
 
-// maxPage limits the parameter page, so that the offset of a row cannot overflow.
+// maxPage limits the query parameter "page", so that the offset of a row cannot overflow.
 const maxPage = 1_000_000
 
 // pageIndex returns the page of a list that the request selects, counted from 0.

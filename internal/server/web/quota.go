@@ -22,8 +22,8 @@ type Quota struct {
 	MayFree bool `json:"may_free"`
 }
 
-// FreePlan contains the repositories of a quota in which the viewer can reclaim space by
-// permanently removing deleted images.
+// FreePlan is the confirmation page for freeing space in a quota. It lists the repositories under
+// that quota whose deleted images the viewer may remove permanently.
 type FreePlan struct {
 	Scope        string           `json:"scope"`
 	Repositories []FreeRepository `json:"repositories"`   // sorted by number of deletions, highest first
@@ -33,7 +33,7 @@ type FreePlan struct {
 // FreeRepository is a row of a FreePlan.
 type FreeRepository struct {
 	Name    string `json:"name"`
-	Deleted int    `json:"deleted"` // the deletions that freeing would make permanent
+	Deleted int    `json:"deleted"` // the number of deletions that would become permanent
 }
 
 // Freed is the result of permanently removing deleted images to reclaim space.
@@ -75,8 +75,9 @@ func visibleQuotas(all []usage.QuotaUsage, viewer *Viewer) (list []Quota) {
 	return list
 }
 
-// confirmFree shows which deletions would become permanent. It bypasses the cached lists, because
-// the viewer relies on this page for a step that cannot be undone.
+// confirmFree shows which deletions would become permanent if the viewer freed the space in a
+// quota. It reads the deletions from the storage instead of the cache, because the viewer relies on
+// this page for a step that cannot be undone.
 func (h *Handler) confirmFree(r *request) (*page, error) {
 	v := &FreePlan{Scope: r.query("scope")}
 	unknown := notFound("There is no such quota, or you may not free space in it.")

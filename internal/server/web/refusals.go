@@ -24,10 +24,11 @@ type RefusedImage struct {
 	Environments []string `json:"environments,omitempty"` // where the image runs
 }
 
-// forecastAge is the age at which the list of refusals is refreshed.
+// forecastAge is the age at which the cached list of images that violate a pull rule is refreshed.
 const forecastAge = time.Minute
 
-// RulesChanged invalidates the list of refusals after the pull rules or the keys were replaced.
+// RulesChanged invalidates the cached list of images that violate a pull rule. Call it after the
+// pull rules or the trusted keys have been replaced.
 func (h *Handler) RulesChanged() { h.forecast.changed() }
 
 func (h *Handler) hasPullRules() bool { return h.opt.PullRules != nil && h.opt.PullRules.HasRules() }
@@ -95,9 +96,10 @@ func (h *Handler) violations(ctx context.Context, image imageRef) ([]pullrules.V
 // Rule is a pull rule as it applies to one repository.
 type Rule struct {
 	*policy.PullRule
-	// Tolerated lists the rule's unexpired exceptions for vulnerabilities. Exceptions for images
-	// are left out, because they could reveal an image in a repository that the viewer may not see.
-	// They appear only on the page of their image.
+	// Tolerated lists the rule's unexpired exceptions that tolerate a vulnerability. Exceptions
+	// that exempt a particular image are left out, because they could reveal an image in a
+	// repository that the viewer may not see. Such an exception appears only on the page of its
+	// image.
 	Tolerated []policy.Exception
 }
 

@@ -24,10 +24,11 @@ type Repositories struct {
 	// Sort is "pushed" (newest first), "name", or "size" (largest first).
 	Sort  string `json:"sort"`
 	Total int    `json:"total"` // the number of matching repositories
-	// Namespaces are the folders in Namespace.
+	// Namespaces are the name prefixes one level below Namespace, like subdirectories.
 	Namespaces   []Namespace  `json:"namespaces,omitempty"`
 	Repositories []Repository `json:"repositories"`
-	// Letters link to the first name with each initial letter, if there are several pages.
+	// Letters is an alphabetical index, with a link to the first repository name for each initial
+	// letter. It is empty if the list fits on one page.
 	Letters []Letter `json:"-"`
 	Rows    int      `json:"-"` // rows per page
 	Paging
@@ -82,7 +83,8 @@ type Repository struct {
 	Pulled *time.Time `json:"pulled,omitempty"`
 	Share  int64      `json:"-"` // the size as a percentage of the largest on the page
 	// Assessment describes the image that the tag Newest points to. It is nil if that image cannot
-	// be read, or if the registry uses none of the features that an Assessment reports.
+	// be read, or if the registry has no scans, pull rules, trusted keys, or reports of running
+	// images.
 	Assessment   *Assessment `json:"assessment,omitempty"`
 	Environments []string    `json:"environments,omitempty"` // where any image of the repository runs
 }
@@ -156,7 +158,8 @@ func (h *Handler) assessRepositories(ctx context.Context, v *Repositories) error
 	return nil
 }
 
-// sort sorts repository names by their cached data.
+// sort sorts repository names in the given order, using the sizes and push times that the catalog
+// has cached.
 func (h *Handler) sort(names []string, order string) {
 	if order == "name" {
 		return
@@ -195,8 +198,8 @@ func letters(query url.Values, names []string, prefixLength, rows int) (list []L
 	return list
 }
 
-// namespaces returns the folders under a namespace, with the number of repositories in each folder.
-// It omits a folder that contains all of the repositories.
+// namespaces returns the namespaces one level below the namespace within, with the number of
+// repositories in each. It omits a namespace that contains all of the given repositories.
 func namespaces(names []string, within string) (list []Namespace) {
 	counts := make(map[string]int)
 	for _, name := range names {

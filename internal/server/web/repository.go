@@ -37,8 +37,9 @@ type RepositoryPage struct {
 	Command    string `json:"command,omitempty"`
 	// Description is the description annotation or label of the image that Command pulls.
 	Description string `json:"description,omitempty"`
-	// Waiting lists the new images that the mirror is still delaying in this repository. It is left
-	// out of the JSON document, because scripts can request /ui/waiting.
+	// Waiting lists the new upstream images of this repository that the pull-through cache does not
+	// serve yet, because the configured delay has not passed. It is left out of the JSON document,
+	// because scripts can request /ui/waiting.
 	Waiting WaitingImages `json:"-"`
 }
 
@@ -62,7 +63,7 @@ type TagLine struct {
 	Assessment
 }
 
-// maxAlso bounds TagLine.Also.
+// maxAlso limits the number of tags in TagLine.Also.
 const maxAlso = 5
 
 // joinTags sets the field Also of each row to the tags of other rows that point to the same image.
@@ -152,8 +153,8 @@ func signatureTags(tags []images.TagEntry) map[digest.Digest]string {
 }
 
 // tagLines returns one row of the tag list for each of the given tags, and skips tags that have
-// been deleted in the meantime. The argument signatures maps the digest of an image to its cosign
-// signature tag, if it has one.
+// been deleted in the meantime. signatures maps the digest of an image to its cosign signature tag,
+// if it has one.
 func (h *Handler) tagLines(ctx context.Context, repository string, tags []images.TagEntry, signatures map[digest.Digest]string) ([]TagLine, error) {
 	assessor, err := h.newAssessor(ctx)
 	if err != nil {

@@ -32,7 +32,7 @@ type RunningOptions struct {
 
 const (
 	reportRoute = "POST /ui/running/report"
-	// maxReportBytes limits the body of a report.
+	// maxReportBytes limits the request body of a report of running images.
 	maxReportBytes = 8 << 20
 	// maxHosts limits the field "hosts" in a report of running images. The field lists host names
 	// under which the reporting client knows this registry.
@@ -69,8 +69,9 @@ func onlyJSON(serve func(*request) (any, error)) func(*request) (*page, error) {
 	}
 }
 
-// environments lists the environments that the viewer may see. An administrator sees all of them,
-// and any other user sees only the environments for which that user is the reporter.
+// environments lists the environments that the viewer may see. An administrator sees all of them.
+// Any other user sees only the environments for which that user sends the reports of running
+// images.
 func (h *Handler) environments(r *request) (any, error) {
 	list, err := running.Read(r.Context(), h.opt.Running.Store)
 	if err != nil {
@@ -126,8 +127,8 @@ func (h *Handler) report(r *request) (any, error) {
 			receipt.Environment = e
 		}
 	}
-	// Look for missing images only among the pushed images, because a missing mirrored image can be
-	// fetched from upstream again.
+	// Tell the client which of the reported images do not exist in this registry. Skip mirrored
+	// images, because the next pull would fetch a missing one from upstream again.
 	missing, err := running.FindMissing(r.Context(), opt.Store, pushed)
 	if err != nil {
 		return nil, err
@@ -140,9 +141,9 @@ func (h *Handler) report(r *request) (any, error) {
 }
 
 // sortReferences classifies the image references in a client's report of running images. It returns
-// the images that belong to this registry and that the viewer has permission to report, split into
-// pushed and mirrored images. All other references are noted in receipt, which is the response to
-// the client.
+// the images that belong to this registry and for which the viewer has the report permission, split
+// into pushed and mirrored images. It records all other references in receipt, which is the
+// response to the client.
 func (h *Handler) sortReferences(r *request, receipt *running.Receipt) (pushed, mirrored []running.Image, err error) {
 	texts, opt := r.PostForm["images"], &h.opt.Running
 	if len(texts) > workload.MaxReferences || len(r.PostForm["hosts"]) > maxHosts {
@@ -195,10 +196,10 @@ func withoutPort(host string) string {
 	return strings.ToLower(strings.Trim(host, "[]"))
 }
 
-// release returns the handler for an administrative action on an environment's list of running
-// images. The action declares that some or all of these images no longer run, so that they need not
-// be protected from deletion indefinitely. The function apply changes the list, and action is the
-// action's name in the audit log.
+// release returns the handler for a request in which an administrator declares that images no
+// longer run in an environment. Without such a request, an image that a client has reported as
+// running could stay protected from deletion indefinitely. apply changes the environment's list of
+// running images, and action is the name for the audit log.
 func (h *Handler) release(action string, apply func(context.Context, *images.Store, string) (int, error)) func(*request) (any, error) {
 	return func(r *request) (any, error) {
 		name := r.PostForm.Get("environment")

@@ -20,12 +20,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/scans"
 )
 
-// This file has the two routes that scanners use. They have no HTML pages.
+// This file has the two routes that vulnerability scanners use. The routes serve only JSON.
 
 // maxDue limits the number of images in one response to a scanner that asks what to scan next.
 const maxDue = 100
 
-// dueImages lists the images that the viewer should scan next.
+// dueImages responds to a vulnerability scanner with the images that it should scan next.
 func (h *Handler) dueImages(r *request) (*page, error) {
 	if !r.wantsJSON() {
 		return nil, &Problem{http.StatusNotAcceptable, "This list is for scanners, and is available only as JSON."}
@@ -93,7 +93,7 @@ func (h *Handler) storeScan(r *request) (*page, error) {
 	})
 }
 
-// maxUploadEntries limits the JSON values in an upload.
+// maxUploadEntries limits the number of JSON values in an uploaded scan result.
 const maxUploadEntries = 1_500_000
 
 // readUpload decodes the scan result in the request body. It refuses unknown fields and missing

@@ -18,8 +18,8 @@ type Signature struct {
 	// empty for a signature with a bare key.
 	Identity string `json:"identity,omitempty"`
 	Issuer   string `json:"issuer,omitempty"`
-	// Verified is the file of the key or CA that verified the signature. If Verified is empty,
-	// Problem has the reason.
+	// Verified names the file with the trusted key or CA that has verified the signature. If
+	// Verified is empty, the verification has failed, and Problem has the reason.
 	Verified string `json:"verified,omitempty"`
 	Signer   string `json:"signer,omitempty"` // the name that pull rules use for that file
 	Problem  string `json:"problem,omitempty"`
@@ -40,7 +40,8 @@ func (h *Handler) readSignatures(ctx context.Context, repository string, m *imag
 }
 
 // verdicts reports, for each signature in the artifact, whether it is a valid signature on subject
-// at the given time. The argument where says how the artifact is attached to subject.
+// at the time now. where says how the artifact is attached to subject: as a referrer, or by a
+// cosign tag.
 func (a *artifact) verdicts(now time.Time, subject digest.Digest, where signatures.Location) (list []Signature) {
 	for _, s := range a.Verdicts(now, subject, where) {
 		verdict := Signature{Identity: s.Identity, Issuer: s.Issuer, Verified: s.Verified, Problem: s.Problem}
@@ -64,8 +65,8 @@ func signaturesOn(subject digest.Digest, attached []Attached) (list []Signature)
 		return cmp.Or(cmp.Compare(min(len(b.Verified), 1), min(len(a.Verified), 1)), cmp.Compare(a.Verified, b.Verified),
 			cmp.Compare(a.Identity, b.Identity), cmp.Compare(a.Issuer, b.Issuer), cmp.Compare(a.Problem, b.Problem))
 	})
-	// Remove duplicates, because a reproducible build produces and signs the same digest every time
-	// it runs.
+	// Remove duplicates. They occur because a reproducible build produces the same digest every
+	// time it runs, and signs that digest again.
 	return slices.Compact(list)
 }
 
@@ -73,8 +74,8 @@ func signaturesOn(subject digest.Digest, attached []Attached) (list []Signature)
 const maxRowSignatures = 16
 
 // markSigned searches for the signatures of an image, and sets v.Signed, v.Verified, and
-// v.Unchecked. A caller that knows that the image has no cosign signature tag passes false for
-// mayHaveTag, which saves a read.
+// v.Unchecked. If the caller knows that the image has no cosign signature tag (sha256-HEX.sig), it
+// passes false for mayHaveTag, which saves a read.
 func (h *Handler) markSigned(ctx context.Context, image imageRef, v *Assessment, mayHaveTag bool) error {
 	found, err := h.verifier.Search(ctx, signatures.Query{
 		Trust: h.opt.Trust(), Repository: image.repository, Subject: image.digest, NoTag: !mayHaveTag, MaxReferrers: maxAttached, MaxReads: maxRowSignatures,

@@ -7,7 +7,8 @@ import (
 )
 
 // snapshot caches a value that is slow to compute. A request gets the cached value, and starts a
-// refresh in the background if it is stale (stale-while-revalidate).
+// refresh in the background if the value is stale (stale-while-revalidate). The type has nothing to
+// do with the snapshots in the bucket.
 type snapshot[T any] struct {
 	now  func() time.Time
 	age  time.Duration // the age at which the value becomes stale
@@ -21,8 +22,8 @@ type snapshot[T any] struct {
 	value    T
 	at       time.Time     // when the value was read; zero if it was never read
 	took     time.Duration // the duration of the last refresh
-	changes  int           // the number of calls to the method changed
-	included int           // the number of those changes that the cached value reflects
+	changes  int           // how often the value has been invalidated
+	included int           // the value of changes when the cached value was read
 	reading  chan struct{} // closed when the running refresh ends; nil if none is running
 	err      error         // the error of the last refresh
 }
@@ -36,7 +37,7 @@ func newSnapshot[T any](now func() time.Time, age time.Duration, read func(conte
 	return s
 }
 
-// reading is a cached value with its age.
+// reading is the result of snapshot.get: the cached value, and how current that value is.
 type reading[T any] struct {
 	Value T
 	At    time.Time // when the value was read; zero if it was never read
@@ -44,8 +45,8 @@ type reading[T any] struct {
 	Old   bool      // the value was invalidated, and a refresh is running
 }
 
-// listWait is how long a browser waits for a slow list. The page then reloads itself until the list
-// is ready.
+// listWait is how long a request from a browser waits for a list that is slow to compute. After
+// that, the page is sent without the new list, and reloads itself until the list is ready.
 const listWait = 250 * time.Millisecond
 
 // get returns the value. If it is missing or was invalidated, get waits up to timeout for a
@@ -60,8 +61,9 @@ func (s *snapshot[T]) get(ctx context.Context, timeout time.Duration) reading[T]
 	// value was invalidated, and a second refresh is then needed.
 	for range 2 {
 		missing := s.at.IsZero() || s.included < changes
-		// A value is not stale until its age is ten times the duration of the last refresh. This
-		// keeps slow refreshes from running for more than a tenth of the time.
+		// A value becomes stale at the age s.age, but not before ten times the duration of the last
+		// refresh has passed. This keeps slow refreshes from running for more than a tenth of the
+		// time.
 		old := missing || s.now().Sub(s.at) > max(s.age, 10*s.took)
 		if old && s.reading == nil && s.ctx.Err() == nil {
 			s.start()

@@ -11,7 +11,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
 )
 
-// SpacePage shows the space usage. Sizes are per replica.
+// SpacePage is the page that shows how much storage space the repositories use. Sizes are per
+// replica.
 type SpacePage struct {
 	// Read is when the sizes were computed. It is zero while they are being computed.
 	Read time.Time `json:"read,omitzero"`
@@ -59,7 +60,7 @@ type SpaceLine struct {
 	// Unique is the size of the data shared with no other repository that the viewer may pull, or
 	// -1 if that is unknown.
 	Unique int64 `json:"unique"`
-	Hidden bool  `json:"-"` // the viewer is an administrator who may not pull from it
+	Hidden bool  `json:"-"` // the viewer may not pull from it, and sees it only as an administrator
 	Share  int64 `json:"-"` // the size as a percentage of the largest
 }
 
@@ -164,8 +165,8 @@ func (h *Handler) spacePage(r *request) (*page, error) {
 }
 
 // refresh invalidates the cached value, so that the next call of get computes it again. Any viewer
-// can request this, so it is rate-limited. It has no effect while the value is being computed, nor
-// during a cooldown afterwards that lasts as long as the computation took.
+// can request a refresh, so refreshes are rate-limited. A call has no effect while the value is
+// being computed. It also has no effect afterwards, for as long again as the computation took.
 func (s *snapshot[T]) refresh() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

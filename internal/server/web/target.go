@@ -15,15 +15,15 @@ import (
 // target is the image or artifact that a page shows.
 type target struct {
 	repository, tag string
-	digest          digest.Digest // the digest of the index that the tag points to, or of the image
+	digest          digest.Digest // the digest of the requested manifest, which may be an index
 	manifest        *images.Manifest
 	parsed          *manifest
 	platforms       []Platform // an index's platforms, with the selected one marked
 	// image is the manifest whose layers the page shows. If the target is an index, image is the
 	// selected platform's manifest. Otherwise it equals the field parsed.
 	image *manifest
-	// shown is the digest of the manifest whose layers the page shows. It is "" if an index lists
-	// that manifest, but the manifest was never pushed.
+	// shown is the digest of the manifest in the field image. It is "" if the index lists no
+	// platform, or if the selected platform's manifest was never pushed.
 	shown   digest.Digest
 	notices Notices
 }
@@ -46,9 +46,11 @@ func splitReference(s string) (repository, tag string, d digest.Digest) {
 }
 
 // target resolves a reference of the form REPOSITORY:TAG or REPOSITORY@DIGEST. If the reference
-// names an index, target also selects the image for the given platform. If the viewer may pull from
-// the repository but the tag or digest is unknown, target returns an error together with a non-nil
-// t that holds the parsed reference.
+// names an index, target also selects the image for the given platform.
+//
+// If the viewer may pull from the repository but the tag or digest is unknown, target returns both
+// an error and a non-nil t. That t holds the parsed reference, so that the caller can look for a
+// deleted image.
 func (h *Handler) target(r *request, reference, platform string) (t *target, err error) {
 	t = new(target)
 	t.repository, t.tag, t.digest = splitReference(reference)
@@ -82,7 +84,7 @@ func (t *target) imageWasRead() bool {
 	return t.shown != "" && !t.image.isIndex && t.image.problem == nil
 }
 
-// maxPlatforms bounds the images of an index that a page links to.
+// maxPlatforms limits how many images of an index a page links to.
 const maxPlatforms = 100
 
 // selectImage lists the images of the index t, and reads the image whose platform name or digest

@@ -43,8 +43,8 @@ func link(base string, parts ...string) string {
 	return base + strings.Join(parts, "")
 }
 
-// many formats a count with a noun in the singular or plural, such as "1 tag" or "2 tags". The
-// argument one is the singular.
+// many formats a count with a noun in the singular or plural, such as "1 tag" or "2 tags". one is
+// the singular form of the noun.
 func many(n int, one string) string {
 	if n == 1 {
 		return "1 " + one

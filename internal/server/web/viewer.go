@@ -7,7 +7,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 )
 
-// The actions that a Viewer may have in a repository.
+// These are the actions for which a Viewer can have permission in a repository.
 const (
 	Pull   = "pull"
 	Push   = "push"
@@ -19,20 +19,21 @@ const (
 // Viewer is the user who requests a page.
 type Viewer struct {
 	Name string // "" for an anonymous viewer
-	// ByToken is true if the viewer authenticated with a token. A token cannot create other tokens,
-	// because they could have more permissions or last longer.
+	// ByToken is true if the viewer authenticated with a token. Such a viewer cannot create tokens,
+	// because a new token could have more permissions or last longer than the viewer's token.
 	ByToken bool
-	// MayRevoke is true if a viewer who authenticated with a token may revoke tokens. This requires
-	// an access rule that grants the admin permission. The field Admin is not sufficient, because
-	// it is true for every robot if the registry has no access rules.
+	// MayRevoke is true if a viewer who authenticated with a token may revoke tokens. The viewer
+	// must have the admin permission, and a robot must have it from an access rule. The field Admin
+	// is not sufficient, because it is true for every robot if the registry has no access rules.
 	MayRevoke bool
 	// Users is true if the registry has authentication.
 	Users bool
 	// May reports whether the viewer may perform one of the actions in a repository.
 	May func(action, repository string) bool
-	// Admin is true if the viewer may see nodes, disks, and the total space.
+	// Admin is true if the viewer has the admin permission, which is needed to see nodes, disks,
+	// and the total space, for example.
 	Admin bool
-	// Manages are the robot rules that name the viewer as a manager.
+	// Manages lists the rules in policy.robots that let the viewer manage the tokens of robots.
 	Manages []policy.RobotRule
 	// Why is a sentence that explains why the pages are read-only, or "" if they are not.
 	Why string

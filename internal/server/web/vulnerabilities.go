@@ -13,7 +13,8 @@ import (
 // most urgent first.
 type VulnerabilitiesPage struct {
 	Severity string `json:"severity,omitempty"` // the only severity in the list, or "" for all
-	// Counts has the number of vulnerabilities at each level, regardless of Severity.
+	// Counts has the number of vulnerabilities of each severity. It is not filtered by the field
+	// Severity.
 	Counts          scan.Counts     `json:"counts"`
 	Total           int             `json:"total"` // the number of rows on all pages
 	Vulnerabilities []Vulnerability `json:"vulnerabilities"`
@@ -27,7 +28,7 @@ func (p *VulnerabilitiesPage) Levels() []scan.Severity {
 	return slices.DeleteFunc(all, func(s scan.Severity) bool { return p.Counts.At(s) == 0 })
 }
 
-// Vulnerability is a row of the overview.
+// Vulnerability is a row of the VulnerabilitiesPage.
 type Vulnerability struct {
 	search.Vulnerability
 	Advisory string `json:"advisory,omitempty"` // the URL of a public description
@@ -37,8 +38,9 @@ type Vulnerability struct {
 	Exceptions      []VulnerabilityException `json:"exceptions,omitempty"`
 }
 
-// VulnerabilityException is an exception to a pull rule that allows a vulnerability. Repositories
-// lists the affected repositories to which the exception applies.
+// VulnerabilityException is an exception to a pull rule that tolerates a vulnerability.
+// Repositories lists the repositories that have the vulnerability and to which the exception
+// applies.
 type VulnerabilityException struct {
 	pullrules.Exception
 	Repositories []string `json:"repositories"`

@@ -6,8 +6,9 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/images/delay"
 )
 
-// WaitingImages lists the images to which upstream tags have moved, but which the pull-through
-// cache does not serve yet because the configured delay has not passed.
+// WaitingImages lists new upstream images that the pull-through cache does not serve yet. An
+// upstream tag has moved to each of these images, but the cache follows such a move only after a
+// configured delay.
 type WaitingImages struct {
 	Images  []delay.Image `json:"images"`
 	Notices Notices       `json:"notices,omitempty"`
@@ -24,8 +25,9 @@ func (h *Handler) waiting(r *request) (*page, error) {
 	return &page{Title: "Waiting", Section: "waiting", template: "waiting.html", view: v}, nil
 }
 
-// waitingIn returns the images of a repository that the pull-through cache is still delaying,
-// limited to those that the viewer may pull. An empty name selects all repositories.
+// waitingIn returns the new upstream images of a repository that the pull-through cache does not
+// serve yet, because the configured delay has not passed. An empty name selects all repositories.
+// The result includes only images that the viewer may pull.
 func (h *Handler) waitingIn(r *request, repository string) (v WaitingImages, err error) {
 	if h.opt.Waiting == nil {
 		return v, nil

@@ -70,11 +70,11 @@ type Usage interface {
 // Collector is the part of gc.Collector that the pages use.
 type Collector interface {
 	FreeQuota(ctx context.Context, repositories []string) (gc.Result, error)
-	// LastReviewDue returns when garbage collection is due to review the last of the deleted
-	// objects, that is, to check whether it can be removed.
+	// LastReviewDue returns the latest time at which a garbage collection review is due. A review
+	// is the delayed check of whether a deleted object can be removed.
 	LastReviewDue(ctx context.Context) (time.Time, error)
 	// FreeBy returns the time by which garbage collection will have freed the space of all deleted
-	// objects. The argument due is the result of LastReviewDue.
+	// objects. due is the result of LastReviewDue.
 	FreeBy(due time.Time) time.Time
 	// ApplyRetention is called as a dry run, to preview the retention rules.
 	ApplyRetention(ctx context.Context, dry bool, found func(gc.Expired)) error
@@ -93,8 +93,8 @@ type Options struct {
 	// PublicPath returns the path before /ui/ in the browser's URL, such as "/registry", without a
 	// trailing slash. If it is nil, there is no such path.
 	PublicPath func(*http.Request) string
-	// Host is the registry's name in commands, such as "registry.example.com". The default is the
-	// Host header of the request.
+	// Host is the registry's host name in the shell commands that the pages show, such as
+	// "registry.example.com". The default is the Host header of the request.
 	Host    string
 	Version string
 	// Cluster returns the state of the storage. If it is nil, the "Cluster" page is not served.
@@ -106,8 +106,9 @@ type Options struct {
 	Bucket func() bucket.Status
 	// Cache returns the usage of the mirror cache. It is nil without a mirror.
 	Cache func() mirrorcache.Stats
-	// Waiting lists the new images that the pull-through cache is still delaying in a repository.
-	// An empty name selects all repositories. Waiting is nil if no delay is configured.
+	// Waiting lists the new upstream images of a repository that the pull-through cache does not
+	// serve yet, because the configured delay has not passed. An empty name selects all
+	// repositories. Waiting is nil if no delay is configured.
 	Waiting func(ctx context.Context, repository string) ([]delay.Image, error)
 	// Trust returns the keys and CAs that currently verify signatures. By default, there are none.
 	Trust func() *signature.TrustStore
@@ -117,8 +118,8 @@ type Options struct {
 	ReadRunning func(context.Context) (*running.List, error)
 	// Tokens is nil if the registry has no authentication.
 	Tokens Tokens
-	// SharedStorage is true if other machines may serve the same registry. Each has its own audit
-	// log.
+	// SharedStorage is true if other machines may serve the same registry. Each machine has its own
+	// audit log, so the pages then point out that the log they show is incomplete.
 	SharedStorage bool
 	// Done is called to write the audit log, both after a change and after a request for a change
 	// has been denied. It may be nil.
@@ -132,7 +133,8 @@ type Options struct {
 	Now func() time.Time
 }
 
-// Change is a deletion, a restore, or a scan result, for the audit log.
+// Change describes an action of a user for the audit log, such as a deletion, a restore, or the
+// upload of a scan result.
 type Change struct {
 	Action     string // such as "delete", "undelete", "purge", or "scan"
 	User       string
@@ -169,8 +171,8 @@ type Handler struct {
 	forecast  *snapshot[pullrules.Forecast]
 	// freeing is held while deleted images are permanently removed to make room in a quota.
 	freeing ctxlock.Mutex
-	// seenScans is set once the registry is known to have stored a vulnerability scan. From then
-	// on, the menu can be rendered without asking the storage about scans.
+	// seenScans is set once the registry is known to have stored a vulnerability scan. The menu
+	// uses it to decide whether to link to the vulnerabilities, without reading the storage.
 	seenScans atomic.Bool
 }
 
@@ -257,7 +259,8 @@ func (h *Handler) Close() {
 	h.opt.Search.Close()
 }
 
-// Changed invalidates the cached row of a repository after a push, pull, or deletion.
+// Changed invalidates the cached summary of a repository, which the list of repositories shows.
+// Call it after a push, pull, or deletion.
 func (h *Handler) Changed(repository string) { h.catalog.changed(repository) }
 
 // ServeHTTP serves the paths below /ui/. The caller strips any path prefix.

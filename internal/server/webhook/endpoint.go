@@ -36,7 +36,7 @@ const (
 // tests can change it.
 var FlushTimeout = 5 * time.Second
 
-// endpoint sends events to a URL in order.
+// endpoint queues the events for one webhook URL, and sends them in order.
 type endpoint struct {
 	config.Endpoint
 	format eventFormat

@@ -10,7 +10,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/formats/scan"
 )
 
-// event is a pull or a change, with at most one tag.
+// event is a pull or a change as it is sent to a webhook. It names at most one tag.
 type event struct {
 	notifications.Event
 	Findings []scan.Finding `json:"findings,omitempty"` // an addition to Distribution's format
@@ -24,7 +24,7 @@ type eventFormat struct {
 	encode    func(*event) ([]byte, error)
 }
 
-// formatNamed returns the format for the key "format" of an endpoint.
+// formatNamed returns the event format that the configuration key "format" of an endpoint selects.
 func formatNamed(name string) eventFormat {
 	if name == "cloudevents" {
 		return eventFormat{"application/cloudevents+json; charset=utf-8", encodeCloudEvent}

@@ -63,11 +63,12 @@ func New(c *config.Config, public *url.URL, tasks *task.Runner, log *slog.Logger
 	return n
 }
 
-// maxFindings limits the findings in one event.
+// maxFindings limits the number of vulnerabilities that one event lists.
 const maxFindings = 100
 
-// Notify queues an event for every endpoint that selects it, without blocking. An event with
-// several tags is sent once for each tag. The request is nil if the registry acted on its own.
+// Notify queues an event for every endpoint whose filters it passes, without blocking. An event
+// with several tags is sent once for each tag. r is the request that caused the event, or nil if
+// the registry acted on its own.
 //
 // A new kind of action needs no change in this package. Declare its constant next to
 // api.ActionPush, and add it to the list with which package config validates ignore.actions.

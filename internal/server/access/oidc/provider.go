@@ -64,7 +64,7 @@ type metadata struct {
 func (p *provider) get(ctx context.Context, keyID string) (*metadata, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for range 2 { // Try twice, because a request that was already in progress may have missed a new key.
+	for range 2 { // A second attempt is needed if a request that was already in progress has missed a new key.
 		underWay := p.done != nil
 		missing := p.known == nil || keyID != "" && !p.known.keyIDs[keyID]
 		now := p.now()
@@ -170,8 +170,8 @@ func discover(ctx context.Context, client *http.Client, url, jwks string) (*meta
 	return readKeys(ctx, client, found, more.Keys)
 }
 
-// readKeys reads an issuer's JSON Web Key Set from the location in the parameter from. The location
-// is a URL or, if it was configured in Issuer.JWKS, may also be the path of a file.
+// readKeys reads an issuer's JSON Web Key Set from the location from. That location is normally a
+// URL. It may be the path of a file only if it was configured in Issuer.JWKS.
 func readKeys(ctx context.Context, client *http.Client, of *oidc.Provider, from string) (*metadata, error) {
 	var text []byte
 	var err error

@@ -102,9 +102,9 @@ func (s *Source) Login(ctx context.Context, _, password string) (access.Identity
 		if ierr == nil {
 			return id, nil
 		}
-		// Replace the previous error only if it was a refusal. Any other error means that an
-		// earlier issuer could not check the token at the moment. That error is kept, because that
-		// issuer might accept the token when the client retries.
+		// If an earlier issuer has failed with an error other than a refusal, it could not check
+		// the token at the moment. Keep that error instead of the new one, because that issuer
+		// might accept the token when the client retries.
 		if errors.Is(err, access.ErrRefused) {
 			err = ierr
 		}

@@ -1,5 +1,5 @@
-// Package oidctest runs OpenID Connect issuers on loopback for tests. An issuer can even use the
-// name of a public service.
+// Package oidctest runs OpenID Connect issuers on loopback for tests. A test issuer can even use
+// the URL of a public service, such as GitHub; see Issuer.Dial.
 package oidctest
 
 import (
@@ -40,8 +40,8 @@ type Issuer struct {
 	PEM []byte
 	// Handler, if not nil, replaces the issuer's default handler.
 	Handler http.Handler
-	// Person returns the claims of the user who signs in with a browser, excluding the protocol's
-	// own claims.
+	// Person returns the claims of the user who signs in with a browser. The issuer adds the claims
+	// iss, aud, nonce, and exp itself.
 	Person func() Claims
 	// Info holds the claims that the user info endpoint returns. If it is nil, the issuer does not
 	// advertise that endpoint.

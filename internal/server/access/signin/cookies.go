@@ -43,7 +43,7 @@ func (c cookies) cookie(value string, age time.Duration) *http.Cookie {
 func (c cookies) set(w http.ResponseWriter, flow pending) {
 	value, err := json.Marshal(flow)
 	if err != nil {
-		panic(err) // cannot happen: only strings
+		panic(err) // This cannot happen, because every field can be encoded.
 	}
 	http.SetCookie(w, c.cookie(base64.RawURLEncoding.EncodeToString(value), flowLifetime))
 }

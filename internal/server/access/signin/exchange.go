@@ -37,8 +37,9 @@ func (h *Handler) exchange(w http.ResponseWriter, r *http.Request) {
 		refuse(w, http.StatusRequestEntityTooLarge, "the token is too long")
 		return
 	}
-	// Check the token like a password, with the same throttling. Use the token's hash as the user
-	// name, so that the failures of one job do not slow down other jobs with the same address.
+	// Check the token like a password, with the same rate limits. Wrong passwords are limited per
+	// user name, so use the token's hash as the user name. The failures of one job then do not slow
+	// down other jobs with the same address.
 	login, password := r.Clone(r.Context()), strings.TrimSpace(string(body))
 	sum := sha256.Sum256([]byte(password))
 	login.SetBasicAuth(hex.EncodeToString(sum[:8]), password)

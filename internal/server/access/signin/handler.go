@@ -18,8 +18,8 @@ import (
 type Options struct {
 	Issuers *oidc.Source
 	Tokens  *tokens.Store
-	// Host is the public address of the registry, with the path before /v2/. The redirect URIs
-	// begin with it.
+	// Host is the public address of the registry, including any path that precedes /v2/. It is the
+	// base of the OIDC redirect URIs.
 	Host *url.URL
 	// Identify authenticates a request by its password, and is normally access.Authorizer.Identify.
 	// If the client is at fault, the error is a *api.Refusal.
@@ -119,8 +119,9 @@ func PagesLink(issuer string) string { return Path + "/with/" + issuer + "?" + f
 
 // start redirects the browser to an issuer.
 func (h *Handler) start(w http.ResponseWriter, r *http.Request) {
-	// Do not let another site start a sign-in. Many issuers do not prompt a user who is already
-	// signed in, so the user would not notice.
+	// Do not let another site start a sign-in, and show the list of issuers instead. Many issuers
+	// do not prompt a user who is already signed in with them, so the user would not notice the
+	// sign-in.
 	if from := r.Header.Get("Sec-Fetch-Site"); from != "" && from != "none" && from != "same-origin" {
 		h.choose(w, r)
 		return

@@ -9,8 +9,9 @@ import (
 )
 
 // Save passes each stored token to f, for a backup. Each token is encoded in JSON, and includes the
-// hash of its secret. Sign-ins are not saved, so after a restore, personal tokens work again only
-// once their owner has signed in.
+// hash of its secret. The records of OIDC sign-ins are not saved. After a restore, a token that
+// depends on its owner's last sign-in (Token.SignIn) therefore works only once the owner has signed
+// in again.
 func (s *Store) Save(ctx context.Context, f func(stored []byte) error) error {
 	list, err := s.records.List(ctx, tokensList)
 	if err != nil {
@@ -50,8 +51,8 @@ func (s *Store) Restore(ctx context.Context, stored []byte) (restored bool, err 
 	if err != nil || old != nil {
 		return false, err
 	}
-	// The token has no record, but it may still have been revoked, because the tombstone that a
-	// revocation leaves expires. So check the list of revocations too.
+	// The token has no record, but it may still have been revoked: a revocation leaves a tombstone,
+	// but tombstones expire. So check the list of revocations too.
 	if revoked, err := s.records.List(ctx, revokedList); err != nil || revoked.Has(id) {
 		return false, err
 	}

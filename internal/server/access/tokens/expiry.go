@@ -22,8 +22,8 @@ func (t *Token) ExpiresSoon(now time.Time) bool {
 
 // Expiring returns up to limit tokens that are still valid and have an expiry, sorted so that the
 // first to expire comes first. It omits the tokens of OIDC users, who get new tokens by signing in.
-// Unlike List, it does not read every token's record, because the stored list of tokens already
-// holds each token's owner and expiry.
+// It is cheaper than List, because it selects the tokens by the owner and the expiry in the stored
+// list of tokens, and reads only the records of the selected tokens.
 func (s *Store) Expiring(ctx context.Context, limit int) (tokens []Token, err error) {
 	list, err := s.records.List(ctx, tokensList)
 	if err != nil {

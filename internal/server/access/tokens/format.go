@@ -36,14 +36,15 @@ type storedToken struct {
 	// program ignore it, and check only that the user exists.
 	OwnerCredential string   `json:"owner_credential,omitempty"`
 	Groups          []string `json:"groups,omitempty"`
-	// SignIn is true if the token expires SignInLifetime after its owner's last sign-in.
+	// SignIn is true if the token expires SignInLifetime after its owner's last OIDC sign-in.
 	SignIn       bool            `json:"signin,omitempty"`
 	Repositories []string        `json:"repositories,omitempty"`
 	Actions      []policy.Action `json:"actions,omitempty"`
 	Created      time.Time       `json:"created"`
 	By           string          `json:"by,omitempty"`
-	// Creator says whether an administrator or a team's manager has created this robot token. Older
-	// versions of the program ignore the field, and give the token all permissions of its robot.
+	// Creator says whether an administrator or a manager of the robot has created this robot token.
+	// Older versions of the program ignore the field, and give the token all permissions of its
+	// robot.
 	Creator Role      `json:"creator,omitempty"`
 	Expires time.Time `json:"expires,omitzero"`
 	Name    string    `json:"name,omitempty"`
@@ -56,18 +57,19 @@ func dayOf(t time.Time) uint64 { return uint64(t.Unix()) / secondsInDay }
 
 const secondsInDay = 24 * 3600
 
-// storedSignIn is the content of a sign-in's record, in JSON.
+// storedSignIn is the JSON content of the record that describes the last OIDC sign-in under a user
+// name.
 type storedSignIn struct {
 	Version int       `json:"version"`
 	At      time.Time `json:"at"`
 	Groups  []string  `json:"groups,omitempty"`
-	// Person identifies who has signed in, by the hash that access.PersonOf returns. It is empty in
-	// records that older versions of the program wrote. Those versions did not store the hash in
-	// tokens either.
+	// Person identifies the person who has signed in, by the hash that access.PersonOf returns. It
+	// is empty in records that older versions of the program wrote. The tokens of those versions
+	// lack this hash too, so their OwnerCredential is empty.
 	Person string `json:"person,omitempty"`
-	// Earlier is true if the person who has signed in also owns the tokens that older versions of
-	// the program created under this user name. Such tokens have no OwnerCredential, so they do not
-	// say which person they belong to.
+	// Earlier is true if the person who has signed in is assumed to own the older tokens under this
+	// user name. These tokens come from versions of the program that stored no OwnerCredential, so
+	// they do not say which person they belong to.
 	Earlier bool `json:"earlier,omitempty"`
 }
 

@@ -20,7 +20,7 @@ const (
 	// cacheLifetime is how long a cached token is trusted. The time is limited because another
 	// registry may have revoked the token.
 	cacheLifetime = 5 * time.Second
-	// maxCached limits the cached tokens.
+	// maxCached limits the number of cached tokens.
 	maxCached = 10_000
 )
 

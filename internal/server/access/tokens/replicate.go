@@ -10,11 +10,12 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
-// robotTokens holds the tokens of robots and the revocations of such tokens. A follower registry
-// copies both sets from its source registry. An entry leaves its set only when the token expires,
-// so two registries can merge their sets in both directions and in any order. A follower revokes a
-// token only if the source lists a revocation. A token that is merely missing stays valid, because
-// the source may have lost its data.
+// robotTokens holds two sets: the tokens of robots, and the revocations of such tokens. A follower
+// registry copies both sets from its source registry. A revocation is kept until its token would
+// have expired, so two registries can merge their sets in both directions and in any order.
+//
+// A follower revokes a token only if the source lists a revocation. A token that is merely missing
+// from the source stays valid, because the source may have lost its data.
 type robotTokens struct {
 	Tokens []json.RawMessage `json:"tokens"` // in the form of storedToken, which has no secret
 	// Revoked maps the ID of each revoked token to its expiry in Unix seconds, or to 0 if it has
@@ -100,8 +101,8 @@ func (s *Store) mergeRevocations(ctx context.Context, revoked map[string]uint64,
 			}
 			fallthrough
 		case !lists[0].Has(id):
-			// This registry lacks the token, but still records the revocation, because a third
-			// registry may have the token.
+			// This registry does not have the token. Record the revocation anyway, because a third
+			// registry that follows this one may have the token.
 			if isID(id) && !lists[1].Has(id) && !s.hasExpired(expires) {
 				failed = cmp.Or(failed, s.appendRevocation(ctx, id, expires))
 			}

@@ -11,8 +11,9 @@ import (
 )
 
 // SignedIn records that a person has just signed in with an OIDC issuer. All of the person's tokens
-// that have Token.SignIn set get the given groups, and stay valid for another SignInLifetime.
-// Tokens of a previous owner of this user name are no longer valid.
+// that have Token.SignIn set get the groups in person.Groups, and stay valid for another
+// SignInLifetime. If the user name belonged to a different person before, that person's tokens are
+// no longer valid.
 func (s *Store) SignedIn(ctx context.Context, person access.Identity) error {
 	ctx, cancel := s.records.Detach(ctx)
 	defer cancel()
@@ -57,8 +58,9 @@ func (s *Store) lastSignIn(ctx context.Context, name string) (*storedSignIn, err
 	return &last, err
 }
 
-// checkPerson returns an error if a different person has since signed in with an OIDC issuer under
-// the identity's user name, or if Options.Check refuses the user.
+// checkPerson checks that the identity of a person who has signed in with an OIDC issuer is still
+// valid. It fails if a different person has since signed in under the same user name, or if
+// Options.Check refuses the user.
 func (s *Store) checkPerson(ctx context.Context, id access.Identity) error {
 	last, err := s.lastSignIn(ctx, id.Name)
 	if err != nil {
@@ -73,7 +75,8 @@ func (s *Store) checkPerson(ctx context.Context, id access.Identity) error {
 // addSignIn updates t with its owner's last OIDC sign-in. The token gets the groups of that
 // sign-in, and expires no later than SignInLifetime after it.
 func (s *Store) addSignIn(ctx context.Context, t *Token) error {
-	// Without a sign-in by its owner, the token counts as expired since its creation.
+	// If no sign-in by the token's owner is recorded, treat the token as expired at the time of its
+	// creation.
 	end := t.Created
 	last, err := s.lastSignIn(ctx, t.For.Name)
 	if err != nil {
@@ -88,7 +91,7 @@ func (s *Store) addSignIn(ctx context.Context, t *Token) error {
 	return nil
 }
 
-// maxPersonal limits the personal tokens of a user.
+// maxPersonal limits the number of personal tokens that a user can have.
 const maxPersonal = 50
 
 // limitPersonal revokes the oldest personal tokens of a user who has more than maxPersonal of them.

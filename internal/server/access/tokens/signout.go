@@ -21,9 +21,9 @@ type storedSignOuts struct {
 }
 
 // maxSignOuts limits how many signed-out sessions a user's record lists. Above the limit, the
-// oldest session is dropped from the list, and storedSignOuts.Until is set to that session's
-// expiry. All of the user's sessions that expire by that time are then invalid: the dropped
-// session, but also any older session that was not signed out.
+// oldest session is dropped from the list. To keep that session invalid, storedSignOuts.Until is
+// set to its expiry. As a side effect, this also invalidates any older session of the user that was
+// not signed out.
 const maxSignOuts = 100
 
 // SignOut implements access.SignOuts.

@@ -237,8 +237,8 @@ func (s *Store) List(ctx context.Context) ([]Token, error) {
 			if err != nil || t == nil || t.pastRetention(s.opt.Now()) {
 				return err
 			}
-			// If the owner cannot be checked, for example because the owner's OIDC issuer is
-			// unreachable, list the token anyway.
+			// If the owner cannot be checked, for example because the htpasswd file is unreadable,
+			// list the token anyway.
 			if why, err := s.whyInvalid(gctx, &t.Token); err == nil {
 				t.Ended = why != ""
 			}
