@@ -40,13 +40,31 @@ type Journals[S State[S]] struct {
 
 	mu    sync.Mutex
 	byKey map[string]*list.Element
-	lru   list.List // elements are *Journal[S], most recently used first
-	bytes int64
+	// Each push touches several short logs that are rarely needed again, and cheap to read if they
+	// are. They have a small queue of their own, so that they neither fill the cache nor evict the
+	// long logs.
+	short, long lruQueue
 }
+
+// lruQueue orders cached logs by their last use.
+type lruQueue struct {
+	logs         list.List // elements are *Journal[S], most recently used first
+	bytes, limit int64
+}
+
+const (
+	// maxShortLog is the memory of the largest log that counts as short, in bytes.
+	maxShortLog = 8 << 10
+	// shortLogsDivisor determines the share of Options.ListMemory that short logs may use.
+	shortLogsDivisor = 16
+)
 
 // NewJournals returns an empty cache for the logs with the given user flags.
 func NewJournals[S State[S]](s *Records, flags uint64, emptyState func(key string) S) *Journals[S] {
-	return &Journals[S]{store: s, flags: flags, empty: emptyState, byKey: make(map[string]*list.Element)}
+	js := &Journals[S]{store: s, flags: flags, empty: emptyState, byKey: make(map[string]*list.Element)}
+	js.short.limit = s.opt.ListMemory / shortLogsDivisor
+	js.long.limit = s.opt.ListMemory - js.short.limit
+	return js
 }
 
 // Journal is a cached log. It contains the merged state of the entries that were read so far from
@@ -84,12 +102,12 @@ func (js *Journals[S]) Get(key string) *Journal[S] {
 	js.mu.Lock()
 	defer js.mu.Unlock()
 	if e, ok := js.byKey[key]; ok {
-		js.lru.MoveToFront(e)
-		return e.Value.(*Journal[S])
+		j := e.Value.(*Journal[S])
+		js.queueOf(j).logs.MoveToFront(e)
+		return j
 	}
 	j := js.uncached(key)
-	js.byKey[key] = js.lru.PushFront(j)
-	js.evict(j, logOverhead)
+	js.insert(j, logOverhead)
 	return j
 }
 
@@ -113,29 +131,42 @@ func (js *Journals[S]) account(j *Journal[S]) {
 	j.mu.Lock()
 	names, bytes := j.state.Size()
 	j.mu.Unlock()
+	size := int64(logOverhead + names*nameOverhead + bytes)
 	js.mu.Lock()
 	defer js.mu.Unlock()
-	if e, ok := js.byKey[j.key]; ok && e.Value.(*Journal[S]) == j {
-		js.evict(j, int64(logOverhead+names*nameOverhead+bytes))
+	if e, ok := js.byKey[j.key]; ok && e.Value.(*Journal[S]) == j && size != j.accounted {
+		js.remove(e)
+		js.insert(j, size)
 	}
 }
 
-// evict sets the memory usage of j to the given number of bytes. It then evicts the least recently
-// used logs while the cache exceeds its limit. The caller must hold js.mu.
-func (js *Journals[S]) evict(j *Journal[S], bytes int64) {
-	js.bytes += bytes - j.accounted
-	j.accounted = bytes
-	for js.bytes > js.store.opt.ListMemory && js.lru.Len() > 1 {
-		e := js.lru.Back()
-		old := e.Value.(*Journal[S])
-		if old == j {
-			return
-		}
-		js.lru.Remove(e)
-		delete(js.byKey, old.key)
-		js.bytes -= old.accounted
-		old.accounted = 0
+// queueOf returns the queue to which a cached log belongs. The caller must hold js.mu.
+func (js *Journals[S]) queueOf(j *Journal[S]) *lruQueue {
+	if j.accounted <= maxShortLog {
+		return &js.short
 	}
+	return &js.long
+}
+
+// insert caches a log that uses the given number of bytes. It then evicts the least recently used
+// other logs while the log's queue exceeds its limit. The caller must hold js.mu.
+func (js *Journals[S]) insert(j *Journal[S], bytes int64) {
+	j.accounted = bytes
+	q := js.queueOf(j)
+	js.byKey[j.key] = q.logs.PushFront(j)
+	q.bytes += bytes
+	for q.bytes > q.limit && q.logs.Len() > 1 {
+		js.remove(q.logs.Back())
+	}
+}
+
+// remove evicts a cached log. The caller must hold js.mu.
+func (js *Journals[S]) remove(e *list.Element) {
+	j := e.Value.(*Journal[S])
+	q := js.queueOf(j)
+	q.logs.Remove(e)
+	q.bytes -= j.accounted
+	delete(js.byKey, j.key)
 }
 
 // View calls f with the state. f must not modify or retain it.

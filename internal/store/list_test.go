@@ -276,7 +276,7 @@ func TestListCacheIsBounded(t *testing.T) {
 		}
 		require.NoError(t, r.Append(t.Context(), name, entries...))
 		require.Len(t, namesIn(t, r, name), 200)
-		require.LessOrEqual(t, r.lists.bytes, int64(1<<20))
+		require.LessOrEqual(t, r.lists.short.bytes+r.lists.long.bytes, int64(1<<20))
 	}
 	name := fmt.Sprintf("%0100d", 7)
 	_, known := r.Known("l0", name)
@@ -285,6 +285,22 @@ func TestListCacheIsBounded(t *testing.T) {
 	e, known := r.Known("l0", name)
 	require.True(t, known)
 	require.False(t, e.Dropped())
+}
+
+func TestShortListsDoNotFillTheCache(t *testing.T) {
+	r := newTestStore(t, kvtest.NewMem(1), Options{ListMemory: 1 << 20})
+	var entries []format.ListEntry
+	for i := range 200 {
+		entries = append(entries, format.Add(fmt.Sprint(i), r.Now()))
+	}
+	require.NoError(t, r.Append(t.Context(), "long", entries...))
+	require.Len(t, namesIn(t, r, "long"), 200)
+	for i := range 2000 {
+		require.Empty(t, namesIn(t, r, fmt.Sprint("short", i)))
+	}
+	require.Less(t, len(r.lists.byKey), 100)
+	_, known := r.Known("long", "7")
+	require.True(t, known)
 }
 
 // A reader that has cached a list reads only the entries that were appended since then.
