@@ -117,7 +117,6 @@ func (t *bucketTool) backup() (*bucket.Backup, error) {
 	if err != nil {
 		return nil, err
 	}
-	limitMemory(memoryLimit)
 	evict.Attach(t.store, b, nil)
 	return bucket.New(t.store, b, bucket.Options{
 		KeepInPlace: true,

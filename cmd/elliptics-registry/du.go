@@ -86,7 +86,6 @@ only in the bucket.` + cli.ExitHelp,
 				return err
 			}
 			return withImages(cmd, settings, func(_ *backend.Storage, store *images.Store) error {
-				limitMemory(noMemoryLimit)
 				return measure(cmd, store, within, unique, int64(settings.Config.Mirror.Space), &report)
 			})
 		}),

@@ -239,7 +239,6 @@ type replicaTool func(store *images.Store, tokens *tokens.Store, outdated bool) 
 // withReplicas opens a registry's storage for reading, and passes its images and tokens to tool.
 // The registry need not be running or even able to start, and some of its groups may be missing.
 func withReplicas(cmd *cobra.Command, settings *config.Settings, tool replicaTool) (err error) {
-	limitMemory(toolMemoryLimit)
 	ctx := cmd.Context()
 	s, log, err := openTool(cmd, settings)
 	if err != nil {

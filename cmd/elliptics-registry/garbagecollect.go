@@ -115,10 +115,10 @@ restorable for their full day, unless you add --include-expired.` + cli.ExitHelp
 			}
 			return withImages(cmd, settings, func(s *backend.Storage, store *images.Store) error {
 				var audit *access.Audit
-				if dry {
-					limitMemory(noMemoryLimit)
-				} else if audit, err = openAudit(settings); err != nil {
-					return err
+				if !dry {
+					if audit, err = openAudit(settings); err != nil {
+						return err
+					}
 				}
 				opt := gc.RunOptions{DryRun: dry, Now: now, IncludeExpired: includeExpired}
 				return collectGarbage(cmd, s, store, opt, audit, &report)

@@ -50,7 +50,6 @@ func (f *importFlags) importBucket(cmd *cobra.Command, url string) (err error) {
 	}
 	defer func() { err = errors.Join(err, source.Close()) }()
 	return f.importInto(cmd, func(store *images.Store) *importer.Importer {
-		limitMemory(memoryLimit)
 		return importer.NewForBucket(source, skipped, store, f.options)
 	})
 }

@@ -42,7 +42,6 @@ func (f *importFlags) convert(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
-	limitMemory(toolMemoryLimit)
 	return withStorage(cmd, settings, func(s *backend.Storage) error {
 		out := f.report.Text(cmd.OutOrStdout())
 		err := upgrade.Check(cmd.Context(), s.Store())

@@ -102,7 +102,6 @@ func (f *importV1Flags) run(cmd *cobra.Command, args []string) (err error) {
 	if err := f.report.Check(); err != nil {
 		return err
 	}
-	limitMemory(memoryLimit)
 	load := f.settings.load
 	if !f.elsewhere() { // The old images are in the new registry's storage, so that storage must exist.
 		load = f.settings.loadExisting

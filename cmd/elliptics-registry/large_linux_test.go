@@ -9,7 +9,6 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
-	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -23,6 +22,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/backend"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/groups"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/memory"
 	"github.com/elliptics-registry/elliptics-registry/internal/config"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
@@ -91,12 +91,11 @@ func TestLargeRegistry(t *testing.T) {
 	require.Less(t, reads, 2000*largeDeleted)
 }
 
-// forLong returns a copy of cmd without the deadline that the function named program sets. It also
-// omits gcSetting, which would increase the memory use.
+// forLong returns a copy of cmd without the deadline that the function named program sets.
 func forLong(ctx context.Context, cmd *exec.Cmd) *exec.Cmd {
 	long := exec.CommandContext(ctx, cmd.Path, cmd.Args[1:]...)
 	long.Dir = cmd.Dir
-	long.Env = slices.DeleteFunc(slices.Clone(cmd.Env), func(v string) bool { return v == gcSetting })
+	long.Env = cmd.Env
 	return long
 }
 
@@ -140,8 +139,7 @@ func TestLargeReview(t *testing.T) {
 	if dir == "" {
 		t.Skip("a part of TestLargeRegistry")
 	}
-	t.Setenv("GOMEMLIMIT", "")   // TestMain has set it
-	limitMemory(toolMemoryLimit) // as "garbage-collect" does
+	memory.TuneCollector() // as "garbage-collect" does
 	var ahead atomic.Int64
 	now := func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
 	var reads atomic.Int64

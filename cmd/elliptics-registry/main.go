@@ -15,11 +15,13 @@ import (
 	"github.com/spf13/cobra"
 	_ "golang.org/x/crypto/x509roots/fallback" // for systems without CA certificates
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/memory"
 	"github.com/elliptics-registry/elliptics-registry/internal/cli"
 )
 
 func main() {
 	setLocalTime()
+	memory.TuneCollector()
 	os.Exit(run(os.Args[1:]))
 }
 

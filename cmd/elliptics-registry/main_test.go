@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"flag"
-	"fmt"
 	"os"
 	"os/exec"
 	"runtime/debug"
@@ -18,6 +17,7 @@ import (
 	"github.com/stretchr/testify/require"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/fsync"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/memory"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/secrettest"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv/kvtest"
@@ -38,13 +38,12 @@ func TestMain(m *testing.M) {
 	// depends on that wait.
 	awaitBlocks = func(context.Context) error { return nil }
 	if os.Getenv(asProgram) != "" {
+		memory.TuneCollector()
 		os.Exit(run(os.Args[1:]))
 	}
 	// Run several tests in parallel, because they mostly wait for other processes. A -parallel flag
 	// on the command line overrides this value.
 	_ = flag.Set("test.parallel", "12")
-	// Commands that run in this process must not apply their memory limits to all tests.
-	_ = os.Setenv("GOMEMLIMIT", "off")
 	debug.SetGCPercent(400)
 	debug.SetMemoryLimit(512 << 20)
 	kvtest.UseLargeStacks()
@@ -69,14 +68,10 @@ func program(t *testing.T, env []string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// gcSetting makes child processes collect their garbage as rarely as "serve" does. With the default
-// setting, a short command spends a fifth of its CPU time on that.
-var gcSetting = fmt.Sprint("GOGC=", garbagePercent)
-
 // environment returns the environment for a child process, including the test's clock setting (see
 // tools/clock).
 func environment(home string) []string {
-	env := []string{asProgram + "=1", "HOME=" + home, "PATH=" + os.Getenv("PATH"), "TMPDIR=" + os.TempDir(), "TERM=xterm", gcSetting}
+	env := []string{asProgram + "=1", "HOME=" + home, "PATH=" + os.Getenv("PATH"), "TMPDIR=" + os.TempDir(), "TERM=xterm"}
 	if offset, ok := os.LookupEnv("CLOCK_OFFSET"); ok {
 		env = append(env, "CLOCK_OFFSET="+offset)
 	}

@@ -51,7 +51,6 @@ func (f *repairFlags) run(cmd *cobra.Command, flags *settingsFlags, tool repairT
 		return cli.UsageError{Err: err}
 	}
 	f.options.Bucket = func(store *images.Store) (fsck.Bucket, error) { return attachBucket(settings, store) }
-	limitMemory(toolMemoryLimit)
 	return withStorage(cmd, settings, func(s *backend.Storage) error {
 		return f.examine(cmd, s, tool)
 	})

@@ -119,7 +119,6 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 	if t.settings.Storage.Embedded != "" && !t.isAlone() {
 		return cli.Usagef("a registry is running on %s; restore into an empty directory that no registry uses", t.settings.Storage.Embedded)
 	}
-	limitMemory(memoryLimit)
 	f.options.Erase = t.storage.Erase
 	// Detach the bucket from the image store. With a bucket attached, the store accepts a manifest
 	// with an evicted blob only after the evicted blobs were compared with the bucket on the

@@ -5,10 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"net"
-	"os"
-	"runtime/debug"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -20,30 +17,6 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/s3"
 	"github.com/elliptics-registry/elliptics-registry/internal/server"
 )
-
-// These are soft memory limits in bytes. memoryLimit applies to "serve", "import-v1", and commands
-// that transfer data to or from a bucket. toolMemoryLimit applies to other commands that process an
-// entire store.
-const (
-	memoryLimit     = 280 << 20
-	toolMemoryLimit = 100 << 20
-)
-
-// noMemoryLimit disables the soft memory limit. It is for commands whose live heap grows with the
-// size of the store, because Go's garbage collector would run continuously once the heap exceeded a
-// limit.
-const noMemoryLimit = math.MaxInt64
-
-// limitMemory sets a soft memory limit, unless GOMEMLIMIT has already set a limit.
-func limitMemory(bytes int64) {
-	if os.Getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(bytes)
-	}
-}
-
-// garbagePercent is the default for GOGC. It is high because the live heap is only tens of MiB,
-// while requests produce much garbage.
-const garbagePercent = 300
 
 func serveCommand() *cobra.Command {
 	var flags settingsFlags
@@ -111,8 +84,6 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 			if err := known.check(settings.Storage.Embedded); err != nil {
 				return err
 			}
-			limitMemory(memoryLimit)
-			setGarbagePercent(garbagePercent)
 			log, err := startLog(cmd, settings.Config.Log)
 			if err != nil {
 				return err
@@ -133,9 +104,6 @@ Exit status: 0 stopped by a signal, 1 failed, 2 wrong usage or a bad configurati
 			}
 			known.write(settings.Storage.Embedded, log)
 			running.Store(server)
-			serving, stop := context.WithCancel(cmd.Context())
-			defer stop()
-			go adaptCollector(serving, server.SearchIndexBytes)
 			defer volume.onUpdate(volumePollInterval, func() { _ = server.Reload() })()
 			printWelcome(cmd.OutOrStdout(), settings, server)
 			return server.Run(cmd.Context())

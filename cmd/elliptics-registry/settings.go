@@ -187,7 +187,6 @@ func explainFull(err error) error {
 // withImages opens the storage and the image store of a registry, passes both to tool, and closes
 // the storage afterwards. The registry may be running.
 func withImages(cmd *cobra.Command, settings *config.Settings, tool func(*backend.Storage, *images.Store) error) (err error) {
-	limitMemory(toolMemoryLimit)
 	ctx := cmd.Context()
 	s, log, err := openTool(cmd, settings)
 	if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/memory"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/layout"
 	"github.com/elliptics-registry/elliptics-registry/internal/bucket/state"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
@@ -49,7 +50,7 @@ type blobWriter struct {
 func newBlobWriter(store *images.Store, bucket *layout.Bucket, partSize int64) *blobWriter {
 	return &blobWriter{
 		store: store, bucket: bucket, partSize: partSize,
-		small: semaphore.NewWeighted(smallMemory), large: semaphore.NewWeighted(largeMemory),
+		small: semaphore.NewWeighted(memory.Scale(smallMemory)), large: semaphore.NewWeighted(memory.Scale(largeMemory)),
 	}
 }
 
@@ -149,13 +150,14 @@ func (w *blobWriter) remember(ctx context.Context, d digest.Digest, u *s3.Upload
 func (w *blobWriter) writeParts(ctx context.Context, u s3.Upload, stored map[int]string, r io.Reader, size int64) ([]string, error) {
 	partSize := max(w.partSize, (size+maxParts-1)/maxParts)
 	etags := make([]string, (size+partSize-1)/partSize)
+	reserved := min(partSize, memory.Scale(largeMemory))
 	var reading sync.Mutex
 	next := 0
 	return etags, w.bucket.Each(ctx, len(etags), func(ctx context.Context, _ int) error {
-		if err := w.large.Acquire(ctx, min(partSize, largeMemory)); err != nil {
+		if err := w.large.Acquire(ctx, reserved); err != nil {
 			return err
 		}
-		defer w.large.Release(min(partSize, largeMemory))
+		defer w.large.Release(reserved)
 		buffer, _ := w.buffers.Get().(*[]byte)
 		if buffer == nil || int64(len(*buffer)) != partSize {
 			buffer = new(make([]byte, partSize))

@@ -72,9 +72,6 @@ func (s *Server) newPages(parts hostParts) *web.Handler {
 	return web.New(opt)
 }
 
-// SearchIndexBytes estimates how many bytes of memory the search index uses.
-func (s *Server) SearchIndexBytes() int64 { return s.search.Bytes() }
-
 // cluster returns the state of the storage for the web pages.
 func (s *Server) cluster(ctx context.Context) web.Cluster {
 	now := s.ready.condition(ctx)

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/memory"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -16,7 +17,8 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
 )
 
-// Options configure Records; the zero value of each field means its default.
+// Options configure Records; the zero value of each field means its default. The default memory
+// limits shrink in a small container; see memory.Scale.
 type Options struct {
 	// ChunkSize is the length of a chunk in bytes; default 4 MiB, at most 16 MiB. Each file records
 	// its own chunk size, so this option can be changed at any time.
@@ -71,13 +73,13 @@ func (o *Options) setDefaults() error {
 		o.ChunksInFlight = 4
 	}
 	if o.ListMemory == 0 {
-		o.ListMemory = 64 << 20
+		o.ListMemory = memory.Scale(64 << 20)
 	}
 	if o.WriteMemory == 0 {
-		o.WriteMemory = 128 << 20
+		o.WriteMemory = memory.Scale(128 << 20)
 	}
 	if o.ReadMemory == 0 {
-		o.ReadMemory = 128 << 20
+		o.ReadMemory = memory.Scale(128 << 20)
 	}
 	if o.TrashGrace == 0 {
 		o.TrashGrace = timescale.Hour

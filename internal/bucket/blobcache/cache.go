@@ -17,6 +17,8 @@ import (
 
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/semaphore"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/memory"
 )
 
 // ErrDamaged means that an object has the wrong size or content.
@@ -79,14 +81,14 @@ func New(dir string, limit int64) (*Cache, error) {
 	}
 	c.dir = dir
 	c.limit = limit
-	c.requests = semaphore.NewWeighted(maxRanges)
+	c.requests = semaphore.NewWeighted(memory.Scale(maxRanges))
 	c.entries = make(map[digest.Digest]*entry)
 	return c, os.MkdirAll(dir, 0o700)
 }
 
 // None returns a cache that keeps nothing, and streams each blob from its source.
 func None() *Cache {
-	return &Cache{streams: semaphore.NewWeighted(maxStreams), partSize: defaultPartSize, maxFiles: defaultMaxFiles}
+	return &Cache{streams: semaphore.NewWeighted(memory.Scale(maxStreams)), partSize: defaultPartSize, maxFiles: defaultMaxFiles}
 }
 
 // Open returns a reader for length bytes from offset, which must lie within the blob's size. The

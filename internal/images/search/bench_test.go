@@ -97,7 +97,6 @@ func BenchmarkSearch(b *testing.B) {
 			b.ReportMetric(float64(hits), "hits")
 			b.ReportMetric(build.Seconds(), "build-cpu-s")
 			b.ReportMetric(memory/(1<<20), "index-MiB")
-			b.ReportMetric(float64(f.Bytes())/(1<<20), "estimated-MiB")
 		})
 	}
 }

@@ -77,25 +77,6 @@ func (x *Index) Close() {
 	x.wg.Wait()
 }
 
-// These are the approximate sizes of the entries of a repository, in bytes.
-const (
-	manifestBytes = 290
-	tagBytes      = 70
-)
-
-// Bytes estimates the memory of the search index. It is zero until the first query.
-func (x *Index) Bytes() (n int64) {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	if x.dictionary == nil {
-		return 0
-	}
-	for _, e := range x.repositories {
-		n += int64(len(e.manifests))*manifestBytes + int64(len(e.tags))*tagBytes
-	}
-	return n + int64(x.dictionary.used())
-}
-
 // view is the part of the search index that one caller may see. It never changes.
 type view struct {
 	repositories []*repository // sorted by name

@@ -71,7 +71,6 @@ type dictionary struct {
 	mu      sync.Mutex
 	numbers map[term]uint32
 	terms   []term
-	limit   int // in bytes
 	free    int // the bytes that new terms and lists may still use; negative if the dictionary is full
 }
 
@@ -79,7 +78,7 @@ type dictionary struct {
 const termOverhead = 64
 
 func newDictionary(bytes int) *dictionary {
-	return &dictionary{numbers: make(map[term]uint32), limit: bytes, free: bytes}
+	return &dictionary{numbers: make(map[term]uint32), free: bytes}
 }
 
 // encode adds the terms to the dictionary, and returns the list of their numbers. It returns false
@@ -121,14 +120,6 @@ func (d *dictionary) all() []term {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.terms
-}
-
-// used returns the memory, in bytes, that is counted against the dictionary's limit. It covers all
-// terms and every term list that was ever encoded, even a list that is no longer in use.
-func (d *dictionary) used() int {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.limit - max(d.free, 0)
 }
 
 func (d *dictionary) isFull() bool {

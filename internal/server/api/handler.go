@@ -21,6 +21,7 @@ import (
 	"github.com/opencontainers/go-digest"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/memory"
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 )
 
@@ -43,7 +44,7 @@ type Handler struct {
 // New returns a Handler that serves the images in store.
 func New(store ImageStore, opt Options) *Handler {
 	opt.fill()
-	budget := max(largeBudget, 2*opt.MaxManifest)
+	budget := max(memory.Scale(largeBudget), 2*opt.MaxManifest)
 	return &Handler{
 		store:          store,
 		opt:            opt,

@@ -21,6 +21,8 @@ import (
 	"time"
 
 	"golang.org/x/sync/semaphore"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/memory"
 )
 
 const (
@@ -55,7 +57,7 @@ type protocolHandler = func(*http.Server, *tls.Conn, http.Handler)
 // Serve is like server.Serve, but gives HTTP/2 connections large windows with bounded memory. It
 // sets server.BaseContext.
 func Serve(server *http.Server, listener net.Listener) error {
-	return serve(server, listener, &budget{limit: bufferLimit})
+	return serve(server, listener, &budget{limit: memory.Scale(bufferLimit)})
 }
 
 func serve(server *http.Server, listener net.Listener, buffers *budget) error {

@@ -12,6 +12,7 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/consensus"
 	"github.com/elliptics-registry/elliptics-registry/internal/backend/cluster/peers"
+	"github.com/elliptics-registry/elliptics-registry/internal/base/memory"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/engine"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -72,7 +73,7 @@ type chunkState struct {
 
 func (c *chunkState) init() {
 	c.sending, c.missed = map[uint64]*semaphore.Weighted{}, map[uint64]*missedChunks{}
-	c.receiving = semaphore.NewWeighted(maxReceiving)
+	c.receiving = semaphore.NewWeighted(memory.Scale(maxReceiving))
 	c.backfill.init()
 }
 

@@ -1,0 +1,90 @@
+package memory
+
+import (
+	"os"
+	"os/exec"
+	"runtime"
+	"runtime/debug"
+	"testing"
+
+	"github.com/stretchr/testify/require"
+)
+
+func TestScale(t *testing.T) {
+	require.EqualValues(t, 128<<20, scale(128<<20, unlimited))
+	require.EqualValues(t, 128<<20, scale(128<<20, 1<<30))
+	require.EqualValues(t, 64<<20, scale(128<<20, 512<<20))
+	require.EqualValues(t, 32<<20, scale(128<<20, 256<<20))
+	require.EqualValues(t, 32<<20, scale(128<<20, 64<<20))
+	require.EqualValues(t, 1, scale(3, 256<<20), "a number of buffers never becomes 0")
+}
+
+func TestGarbageFollowsTheCostOfACycle(t *testing.T) {
+	garbage := func(h heap) int64 { return h.live * int64(h.garbagePercent()) / 100 }
+	require.EqualValues(t, 6<<20, garbage(heap{live: 2 << 20, scanned: 1 << 20}), "a tiny heap")
+	require.EqualValues(t, usualGarbage, garbage(heap{live: 48 << 20, scanned: 8 << 20}), "a full cache")
+	require.EqualValues(t, 100<<20, garbage(heap{live: 400 << 20, scanned: 8 << 20}), "many buffers")
+	require.EqualValues(t, 400<<20, garbage(heap{live: 400 << 20, scanned: 400 << 20}), "many pointers")
+}
+
+// inOwnProcess runs the current test again in a new process, because the collector's settings are
+// global. It returns true in that process.
+func inOwnProcess(t *testing.T, env ...string) bool {
+	t.Helper()
+	const marker = "MEMORY_TEST_CHILD"
+	if os.Getenv(marker) != "" {
+		return true
+	}
+	program, err := os.Executable()
+	require.NoError(t, err)
+	cmd := exec.CommandContext(t.Context(), program, "-test.v", "-test.run", "^"+t.Name()+"$")
+	cmd.Env = append(os.Environ(), marker+"=1", "GOGC=", "GOMEMLIMIT=")
+	cmd.Env = append(cmd.Env, env...)
+	out, err := cmd.CombinedOutput()
+	require.NoError(t, err, "%s", out)
+	require.Contains(t, string(out), "--- PASS: "+t.Name())
+	return false
+}
+
+var sink []byte
+
+// churn allocates garbage, and returns the number of cycles that this caused.
+func churn(bytes int) int64 {
+	const size = 32 << 10
+	before := sum("/gc/cycles/total:gc-cycles")
+	for range bytes / size {
+		sink = make([]byte, size)
+		runtime.Gosched() // With one processor, the tuner would otherwise wait for preemption.
+	}
+	return sum("/gc/cycles/total:gc-cycles") - before
+}
+
+func TestCollectorPausesWhenTheHeapExceedsTheContainer(t *testing.T) {
+	if !inOwnProcess(t) {
+		return
+	}
+	containerLimit = func() int64 { return 64 << 20 }
+	TuneCollector()
+	require.EqualValues(t, 48<<20, debug.SetMemoryLimit(-1))
+
+	live := make([]byte, 100<<20)
+	churn(100 << 20) // lets the tuner notice the live heap
+	const garbage = 500 << 20
+	require.Less(t, churn(garbage), int64(garbage/(2<<20)), "cycles")
+	require.Greater(t, debug.SetMemoryLimit(-1), int64(len(live)))
+	runtime.KeepAlive(live)
+
+	churn(garbage)
+	require.EqualValues(t, 48<<20, debug.SetMemoryLimit(-1), "the limit after the heap has shrunk")
+}
+
+func TestEnvironmentTakesPrecedence(t *testing.T) {
+	if !inOwnProcess(t, "GOGC=77", "GOMEMLIMIT=333MiB") {
+		return
+	}
+	containerLimit = func() int64 { return 64 << 20 }
+	TuneCollector()
+	require.Positive(t, churn(50<<20))
+	require.EqualValues(t, 333<<20, debug.SetMemoryLimit(-1))
+	require.Equal(t, 77, debug.SetGCPercent(100))
+}
