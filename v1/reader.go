@@ -1,6 +1,7 @@
 package v1
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -80,22 +81,20 @@ func (s *Store) open(ctx context.Context, path string, copies []Copy, offset, le
 		to = offset + length
 	}
 	ctx, r.cancel = context.WithCancel(ctx)
-	r.pieces = make(chan piece, 1)
-	go f.run(ctx, r.pieces, offset, to)
+	r.pieces = make(chan *elliptics.Record, 1)
+	go func() {
+		defer close(r.pieces)
+		r.failure = f.run(ctx, r.pieces, offset, to)
+	}()
 	return r, nil
-}
-
-// piece is a part of a file, or the error that ended the read.
-type piece struct {
-	rec *elliptics.Record
-	err error
 }
 
 // Reader reads a file. It must be closed, and is not safe for concurrent use.
 type Reader struct {
 	path    string
 	size    int64
-	pieces  chan piece
+	pieces  chan *elliptics.Record
+	failure error // the fetcher's result, which is valid once pieces is closed
 	cancel  context.CancelFunc
 	current *elliptics.Record
 	rest    []byte // the unread part of the current piece
@@ -114,14 +113,11 @@ func (r *Reader) Read(b []byte) (int, error) {
 			r.current.Release()
 			r.current = nil
 		}
-		p, ok := <-r.pieces
-		switch {
-		case !ok:
-			r.end = io.EOF
-		case p.err != nil:
-			r.end = inPath("read", r.path, p.err)
-		default:
-			r.current, r.rest = p.rec, p.rec.Data
+		rec, ok := <-r.pieces
+		if ok {
+			r.current, r.rest = rec, rec.Data
+		} else {
+			r.end = cmp.Or(inPath("read", r.path, r.failure), io.EOF)
 		}
 	}
 	n := copy(b, r.rest)
@@ -133,10 +129,8 @@ func (r *Reader) Read(b []byte) (int, error) {
 func (r *Reader) Close() error {
 	if r.cancel != nil {
 		r.cancel()
-		for p := range r.pieces { // drain the channel until the fetcher has stopped
-			if p.rec != nil {
-				p.rec.Release()
-			}
+		for rec := range r.pieces { // drain the channel until the fetcher has stopped
+			rec.Release()
 		}
 		r.cancel = nil
 	}
@@ -156,23 +150,23 @@ type fetcher struct {
 	copies []Copy // the copy that was last read successfully comes first
 }
 
-// run prefetches the given byte range of the file, and sends it to the channel in pieces.
-func (f *fetcher) run(ctx context.Context, out chan<- piece, from, to int64) {
-	defer close(out)
+// run prefetches the given byte range of the file, and sends it to the channel in pieces. It
+// returns nil only if it has sent the entire range.
+func (f *fetcher) run(ctx context.Context, out chan<- *elliptics.Record, from, to int64) error {
 	for from < to {
 		rec, err := f.fetch(ctx, from, min(pieceSize, to-from))
-		if err == nil {
-			from += int64(len(rec.Data))
-		}
-		select {
-		case out <- piece{rec, err}:
-		case <-ctx.Done():
-			return
-		}
 		if err != nil {
-			return
+			return err
+		}
+		from += int64(len(rec.Data))
+		select {
+		case out <- rec:
+		case <-ctx.Done():
+			rec.Release()
+			return context.Cause(ctx)
 		}
 	}
+	return nil
 }
 
 // fetch tries all copies up to fetchAttempts times, with pauses that start at fetchPause and double

@@ -2,6 +2,7 @@ package v1_test
 
 import (
 	"bytes"
+	"context"
 	"crypto/rand"
 	"errors"
 	"io"
@@ -125,6 +126,22 @@ func TestStream(t *testing.T) {
 		length, err := s.Size(ctx, "dir/stream")
 		require.NoError(t, err)
 		require.EqualValues(t, size, length)
+	}
+}
+
+// A read whose context ends must fail, because the file would otherwise appear to be shorter.
+func TestCanceledReadFails(t *testing.T) {
+	s, _ := servers(t, 1)
+	_, err := s.PutStream(deadline(t), "stream", bytes.NewReader(make([]byte, 7<<20)))
+	require.NoError(t, err)
+	for range 20 {
+		ctx, cancel := context.WithCancel(deadline(t))
+		r, err := s.Open(ctx, "stream", 0, -1)
+		require.NoError(t, err)
+		cancel()
+		_, err = io.Copy(io.Discard, r)
+		require.ErrorIs(t, err, context.Canceled)
+		require.NoError(t, r.Close())
 	}
 }
 
