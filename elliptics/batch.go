@@ -28,6 +28,12 @@ func (s *Session) Batch(ctx context.Context, ops []Op) {
 	if len(ops) == 0 {
 		return
 	}
+	if len(s.groups) == 0 {
+		for i := range ops {
+			ops[i].Err = s.noGroups(ops[i].name(), ops[i].Key)
+		}
+		return
+	}
 	fail := func(op *Op, remote string, err error) {
 		op.Err = &Error{Op: op.name(), Group: s.groups[0], Remote: remote, Key: op.Key, Err: err}
 	}

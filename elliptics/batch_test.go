@@ -46,6 +46,11 @@ func TestBatch(t *testing.T) {
 	ops = make([]elliptics.Op, 2)
 	n.NewSession(1).Batch(t.Context(), ops)
 	require.ErrorContains(t, ops[1].Err, "a session with a backend")
+	for _, without := range []*elliptics.Session{s.WithGroups(), n.NewSession(1).WithGroups()} {
+		ops := make([]elliptics.Op, 2)
+		without.Batch(t.Context(), ops)
+		require.ErrorIs(t, ops[1].Err, elliptics.ErrNoRoute)
+	}
 	c.Stop(0)
 	s.Batch(t.Context(), ops)
 	for _, op := range ops {
