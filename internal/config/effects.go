@@ -92,7 +92,6 @@ func (d *decoder) checkHTTPEffects(c *Config) {
 	d.noEffect(len(t.LetsEncrypt.Hosts) == 0, "without hosts, so no certificate is requested", "http.tls.letsencrypt.", "cachefile")
 	d.noEffect(hasTLS, "with TLS, because h2c is unencrypted HTTP/2", "http.", "h2c.enabled")
 	d.noEffect(!hasTLS && h.H2C.Enabled, "on http.h2c, which is enabled", "http.", "http2.disabled")
-	d.noEffect(hasTLS || c.Auth.Type() != "" || d.has("policy.access"), "with TLS or authentication, where every host name is accepted", prefix, "hosts")
 
 	d.noEffect(h.Debug.Addr == "", "without http.debug.addr, where the metrics are served", "http.debug.prometheus.", "enabled")
 	d.needsEnabled("http.debug.prometheus.", "path")

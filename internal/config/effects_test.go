@@ -178,3 +178,12 @@ func TestRetentionOfAttachedTagsIsReported(t *testing.T) {
 		require.Equal(t, reported, strings.Contains(strings.Join(s.Warnings, ""), "attached tags"), pattern)
 	}
 }
+
+// Reports of running images use storage.elliptics.hosts, even if every Host header is accepted.
+func TestHostsHaveAnEffectWithTLS(t *testing.T) {
+	certificate, key := keyPair(t)
+	s, err := config.Load(file(t, "version: 0.1\nstorage: {elliptics: {embedded: /data, hosts: [r.example.org]}}\n"+
+		"http: {tls: {certificate: "+certificate+", key: "+key+"}}\n"))
+	require.NoError(t, err)
+	require.Empty(t, s.Warnings)
+}

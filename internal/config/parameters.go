@@ -86,6 +86,7 @@ type Parameters struct {
 	// Hosts lists additional host names by which clients may address the registry. To prevent DNS
 	// rebinding, a registry that listens on loopback without authentication or TLS refuses requests
 	// for unknown host names. It always accepts localhost and IP addresses. "*" allows any name.
+	// Reports of running images also use the list, to recognize the images of this registry.
 	Hosts []string
 	// KeepDeleted is how long deleted images can be restored; at least 3 h, default 24 h.
 	KeepDeleted time.Duration
