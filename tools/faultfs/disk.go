@@ -206,13 +206,16 @@ func (d *disk) syncFolder(path string) {
 func (d *disk) losePower(rng *rand.Rand) error {
 	share := []int{0, 100, rng.IntN(101)}[rng.IntN(3)] // the percentage of changes that survive
 	survives := func() bool { return rng.IntN(100) < share }
-	undone := make(map[string]bool)
-	for i := len(d.changes) - 1; i >= 0; i-- {
-		c := d.changes[i]
-		if !undone[c.dir] && survives() {
+	lost := make([]bool, len(d.changes))
+	hasLoss := make(map[string]bool) // by directory
+	for i, c := range d.changes {
+		lost[i] = hasLoss[c.dir] || !survives()
+		hasLoss[c.dir] = lost[i]
+	}
+	for i, c := range slices.Backward(d.changes) {
+		if !lost[i] {
 			continue
 		}
-		undone[c.dir] = true
 		if err := d.undo(c); err != nil {
 			return fmt.Errorf("undo %+v: %w", c, err)
 		}

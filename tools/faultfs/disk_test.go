@@ -2,8 +2,10 @@ package main
 
 import (
 	"bytes"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -44,5 +46,40 @@ func TestFailedSync(t *testing.T) {
 	want := bytes.Join([][]byte{bytes.Repeat([]byte("a"), 2*block), make([]byte, block), bytes.Repeat([]byte("b"), block)}, nil)
 	if !bytes.Equal(got, want) {
 		t.Errorf("blocks begin with %q %q %q %q", got[0], got[block], got[2*block], got[3*block])
+	}
+}
+
+// A change to a directory survives a power loss only if all earlier changes to it survive too.
+func TestPowerLossKeepsOldestChanges(t *testing.T) {
+	const names = "abc"
+	outcomes := make(map[string]bool)
+	for seed := range uint64(100) {
+		dir := t.TempDir()
+		d := newDisk(filepath.Join(dir, "files"), filepath.Join(dir, "lost"))
+		if err := d.begin(); err != nil {
+			t.Fatal(err)
+		}
+		for name := range strings.SplitSeq(names, "") {
+			if err := os.WriteFile(d.real(name), nil, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			d.note(change{made: name})
+		}
+		if err := d.losePower(rand.New(rand.NewPCG(seed, 0))); err != nil {
+			t.Fatal(err)
+		}
+		left := ""
+		for name := range strings.SplitSeq(names, "") {
+			if d.exists(name) {
+				left += name
+			}
+		}
+		if !strings.HasPrefix(names, left) {
+			t.Fatalf("seed %d: of the files %q, %q are left", seed, names, left)
+		}
+		outcomes[left] = true
+	}
+	if len(outcomes) != len(names)+1 {
+		t.Errorf("not every outcome occurs: %v", outcomes)
 	}
 }
