@@ -264,7 +264,8 @@ var errBatchFull = errors.New("batch is full")
 func (m *merger) moveMisplaced(ctx context.Context, p kv.Placer, g uint32, last bool) (left, err error) {
 	failed := make(map[string]bool)
 	for {
-		var list []kv.Stray
+		var list []kv.Stray // stays empty in a dry run, which therefore needs only one search
+		found := 0
 		var mu sync.Mutex
 		name := fmt.Sprintf("group %d: searching", g)
 		m.phase(name, "records", 0, 0)
@@ -276,17 +277,21 @@ func (m *merger) moveMisplaced(ctx context.Context, p kv.Placer, g uint32, last 
 				return errBatchFull
 			}
 			ours, err := m.shouldMove(ctx, s)
-			if ours && err == nil {
+			if err != nil || !ours {
+				return err
+			}
+			found++
+			if !m.opt.DryRun {
 				list = append(list, s)
 			}
-			return err
+			return nil
 		})
 		more := errors.Is(err, errBatchFull)
 		if err != nil && !more {
 			return left, err
 		}
-		m.misplaced.Add(int64(len(list)))
-		m.countProblem("misplaced record", len(list))
+		m.misplaced.Add(int64(found))
+		m.countProblem("misplaced record", found)
 		if m.opt.DryRun {
 			return nil, nil
 		}

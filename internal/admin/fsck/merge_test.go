@@ -2,6 +2,7 @@ package fsck
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -222,6 +223,32 @@ func TestMergeTriesAgain(t *testing.T) {
 	require.Equal(t, 2, failure.Hits())
 	require.Equal(t, r.Misplaced, r.Moved)
 	require.Empty(t, r.Findings)
+}
+
+// manyStrays is a group with a given number of misplaced records.
+type manyStrays struct {
+	kv.Placer
+	n int
+}
+
+func (p manyStrays) Strays(_ context.Context, _ uint32, _ kv.Range, _ func(done, total uint64), f func(kv.Stray) error) error {
+	for range p.n {
+		if err := f(kv.Stray{}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// A dry run counts all misplaced records, even if they do not fit into one batch.
+func TestMergeDryRunCountsEverything(t *testing.T) {
+	t.Parallel()
+	const n = 2*maxMisplaced + 1
+	m := &merger{run: &run{opt: Options{DryRun: true, AllNamespaces: true}, result: Report{Problems: make(map[string]int)}}}
+	_, err := m.moveMisplaced(t.Context(), manyStrays{n: n}, 1, true)
+	require.NoError(t, err)
+	require.EqualValues(t, n, m.misplaced.Load())
+	require.Equal(t, n, m.result.Left)
 }
 
 // Scrub first moves misplaced records, and then makes the groups equal.
