@@ -11,6 +11,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
@@ -100,6 +101,9 @@ type Rewriter struct {
 	// hour, and must be renamed if that time is in the future. rename returns all other names
 	// unchanged.
 	rename func(list string) string
+	// trash is held while a trash log is rewritten. Otherwise, entries that move into a log at that
+	// moment would look like the write of a running registry.
+	trash ctxlock.Mutex
 
 	mu     sync.Mutex
 	ahead  map[format.Timestamp]bool // the set of timestamps that are in the future
@@ -128,7 +132,7 @@ func (c *Checker) NewRewriter(rename func(list string) string) *Rewriter {
 	if rename == nil {
 		rename = func(list string) string { return list }
 	}
-	return &Rewriter{c: c, rename: rename, ahead: make(map[format.Timestamp]bool)}
+	return &Rewriter{c: c, rename: rename, trash: ctxlock.New(), ahead: make(map[format.Timestamp]bool)}
 }
 
 // Load reads the timestamp mapping (futurePlan) that an interrupted run has stored, if there is
@@ -244,6 +248,12 @@ func (r *Rewriter) rewrite(ctx context.Context, g uint32, n store.Name, at kv.Re
 		// the cursor only lets a scan of the trash skip the hours that are already empty.
 		return store.Remove(ctx, g, n.Key)
 	}
+	if kind == format.RecordTrash {
+		if err := r.trash.LockContext(ctx); err != nil {
+			return err
+		}
+		defer r.trash.Unlock()
+	}
 	v, err := store.Read(ctx, g, n.Key, 0, 0)
 	if err != nil {
 		return err
@@ -276,7 +286,8 @@ func (r *Rewriter) rewrite(ctx context.Context, g uint32, n store.Name, at kv.Re
 }
 
 // moveTrash moves each entry of a trash log to the trash log for the hour of the entry's corrected
-// timestamp.
+// timestamp. It removes the log unless some entries stay in it, which happens if the clock was only
+// minutes ahead.
 func (r *Rewriter) moveTrash(ctx context.Context, g uint32, key string, old []byte, flags uint64) error {
 	store := r.c.groups.Store
 	hours := make(map[int64][]byte)
@@ -290,16 +301,22 @@ func (r *Rewriter) moveTrash(ctx context.Context, g uint32, key string, old []by
 		hours[hour] = append(hours[hour], e.Encode()...)
 		newest = max(newest, e.Timestamp)
 	})
+	var staying []byte
 	for hour, b := range hours {
 		if format.TrashKey(hour) == key {
-			return nil // the log's own hour is not in the future, so the log stays where it is
+			staying = b
+			continue
 		}
 		err := store.Write(ctx, g, format.TrashKey(hour), kv.Write{Data: [][]byte{b}, Timestamp: newest, Flags: flags, Append: true})
 		if err != nil {
 			return err
 		}
 	}
-	return store.Remove(ctx, g, key)
+	if staying == nil {
+		return store.Remove(ctx, g, key)
+	}
+	sum := sha512.Sum512(old)
+	return store.Write(ctx, g, key, kv.Write{Data: [][]byte{staying}, Timestamp: newest, Flags: flags, IfSum: &sum})
 }
 
 // Finish removes the stored timestamp mapping (futurePlan) from every group.
