@@ -28,4 +28,4 @@ func (s *Store) KeepPulls() int {
 	return s.pulls.n
 }
 
-func (s *Store) ResetPulls() { s.pulls = pulls{} }
+func (s *Store) ResetPulls() { s.pulls = pulls{writer: s.pulls.writer} }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
@@ -21,11 +22,13 @@ const maxPulled = 50_000
 
 // pulls buffers the manifests whose last pull has not been stored yet.
 type pulls struct {
+	writer ctxlock.Mutex // held during StorePulls
+
 	mu      sync.Mutex
 	waiting map[string]map[digest.Digest]bool // the pulled manifests, by repository
 	writing map[string]map[digest.Digest]bool // the pulls that a running StorePulls is writing
 	n       int
-	storing bool
+	storing bool // Pulled has started a StorePulls in the background
 }
 
 // Pulled records that a manifest was pulled, for retention rules. It does no I/O: gc.Collector
@@ -56,15 +59,23 @@ func (s *Store) Pulled(repository string, d digest.Digest) {
 			if err := s.StorePulls(ctx); err != nil {
 				s.opt.Logger.Warn("cannot store the latest pulls; will try again", "error", err)
 			}
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			p.storing = false
 		})
 	}
 }
 
 // StorePulls writes the recorded pulls to the storage. It writes the pull time of each manifest at
-// most once a day.
+// most once a day. It first waits for any concurrent call, so that all earlier pulls are in the
+// storage when it succeeds.
 func (s *Store) StorePulls(ctx context.Context) error {
 	ctx = kv.UseReserve(ctx) // retention rules also run on a full disk
 	p := &s.pulls
+	if err := p.writer.LockContext(ctx); err != nil {
+		return err
+	}
+	defer p.writer.Unlock()
 	p.mu.Lock()
 	waiting := p.waiting
 	p.waiting, p.n = nil, 0
@@ -80,7 +91,6 @@ func (s *Store) StorePulls(ctx context.Context) error {
 		}
 	}
 	p.mu.Lock()
-	p.storing = false
 	p.writing = nil
 	p.mu.Unlock()
 	return errors.Join(errs...)
@@ -113,17 +123,17 @@ func (s *Store) PulledSince(ctx context.Context, repository string, since time.T
 	return pulled, nil
 }
 
-// hasUnstoredPulls reports whether a repository was pulled from since the last StorePulls.
+// hasUnstoredPulls reports whether a repository has pulls that may not be in the storage yet.
 func (s *Store) hasUnstoredPulls(repository string) bool {
 	s.pulls.mu.Lock()
 	defer s.pulls.mu.Unlock()
-	return len(s.pulls.waiting[repository]) > 0
+	return len(s.pulls.waiting[repository]) > 0 || len(s.pulls.writing[repository]) > 0
 }
 
 func (s *Store) hasUnstoredPull(repository string, d digest.Digest) bool {
 	s.pulls.mu.Lock()
 	defer s.pulls.mu.Unlock()
-	return s.pulls.waiting[repository][d]
+	return s.pulls.waiting[repository][d] || s.pulls.writing[repository][d]
 }
 
 func (s *Store) storePullsOf(ctx context.Context, repository string, digests map[digest.Digest]bool) error {

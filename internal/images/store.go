@@ -8,6 +8,7 @@ import (
 
 	"github.com/opencontainers/go-digest"
 
+	"github.com/elliptics-registry/elliptics-registry/internal/base/ctxlock"
 	"github.com/elliptics-registry/elliptics-registry/internal/base/task"
 	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
@@ -66,6 +67,7 @@ func New(records *store.Records, opt Options) (*Store, error) {
 		return nil, err
 	}
 	s := &Store{db: d, opt: d.Options(), records: records}
+	s.pulls.writer = ctxlock.New()
 	s.fingerprinter = s.NewFingerprinter()
 	return s, nil
 }

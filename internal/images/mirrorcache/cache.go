@@ -53,6 +53,7 @@ type Cache struct {
 	opt       *db.Options
 	limits    Options
 	evicting  ctxlock.Mutex // held during an eviction
+	storing   ctxlock.Mutex // held during storePulls
 
 	mu     sync.Mutex
 	pulls  map[string]format.Timestamp // pull times that are not stored yet, by list entry
@@ -67,7 +68,7 @@ func New(s *images.Store, opt Options) *Cache {
 	d := s.DB()
 	return &Cache{
 		collector: gc.New(s, gc.Options{}), store: s, db: d, records: d.Records(), opt: d.Options(), limits: opt,
-		evicting: ctxlock.New(), pulls: make(map[string]format.Timestamp), pulled: make(chan struct{}, 1),
+		evicting: ctxlock.New(), storing: ctxlock.New(), pulls: make(map[string]format.Timestamp), pulled: make(chan struct{}, 1),
 	}
 }
 

@@ -476,3 +476,19 @@ func TestCacheKeepsContentNoLongerMirrored(t *testing.T) {
 	require.NoError(t, err)
 	imagestest.RequireComplete(t, w.nodes[0].Store, "quay.io/a", m)
 }
+
+// An eviction stores the buffered pulls before it reads their times, so it must wait for pulls that
+// another goroutine is still writing.
+func TestStoringPullsWaitsForEarlierCall(t *testing.T) {
+	groups := imagestest.NewInterrupted(imagestest.NewMemStore(1))
+	cache := mirrorcache.New(imagestest.NewStore(t, groups, db.Options{}), mirrorcache.Options{})
+	cache.Pulled("docker.io/a", digest.FromString("a"))
+	var second error
+	groups.Interrupt(0, func() {
+		short, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		second = cache.StorePulls(short)
+	})
+	require.NoError(t, cache.StorePulls(t.Context()))
+	require.ErrorIs(t, second, context.DeadlineExceeded)
+}

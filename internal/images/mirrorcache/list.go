@@ -55,8 +55,13 @@ func (c *Cache) Pulled(repository string, d digest.Digest) {
 const maxCachePulls = 50_000
 
 // storePulls writes the pull times that Pulled has buffered to the list of cached content
-// (db.MirroredList).
+// (db.MirroredList). It first waits for any concurrent call, so that all earlier pulls are in the
+// list when it succeeds.
 func (c *Cache) storePulls(ctx context.Context) error {
+	if err := c.storing.LockContext(ctx); err != nil {
+		return err
+	}
+	defer c.storing.Unlock()
 	c.mu.Lock()
 	pulls := c.pulls
 	c.pulls = make(map[string]format.Timestamp)
