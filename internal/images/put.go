@@ -24,9 +24,9 @@ type PutManifest struct {
 	MediaType string        // from the request; "" to take it from the content
 	Digest    digest.Digest // the expected digest of Content; if empty, the SHA-256 of Content is used
 	Tags      []string      // tags to set
-	// IfMatch, if not empty, makes the request conditional. Tags must then hold one tag, and
-	// IfMatch requires that tag to point to one of the listed manifests; "*" matches any manifest.
-	// If the condition fails, PutManifest returns ErrPrecondition.
+	// IfMatch, if not empty, makes the request conditional. It requires the request's single tag,
+	// or ConditionalTag, to point to one of the listed manifests; "*" matches any manifest. If the
+	// condition fails, PutManifest returns ErrPrecondition.
 	IfMatch []digest.Digest
 	// IfNoneMatch, if not empty, lists the manifests that the request's single tag must not point
 	// to; "*" matches any manifest.
@@ -38,6 +38,9 @@ type PutManifest struct {
 	// with ErrPrecondition if the tag has changed since that read. Unlike IfMatch, this condition
 	// also detects a tag that was moved to another manifest and back.
 	IfUnchanged *db.Tag
+	// ConditionalTag allows a conditional request to have several tags. It names the tag to which
+	// the conditions apply. The other tags are set only after this tag has been set.
+	ConditionalTag string
 	// Pushed is used for tags that are copied from another registry: it is the time at which they
 	// were pushed to that registry. Retention rules order tags by this time. The default is the
 	// current time.
@@ -212,11 +215,13 @@ func (p *put) attempt(ctx context.Context, ts format.Timestamp) (*format.Record,
 	if err := p.write(ctx, rec, old, tags, changes, plain); err != nil {
 		return nil, err
 	}
-	if err := p.decideImmutable(ctx, voted); err != nil {
-		return nil, err
-	}
-	if err := p.writeTags(ctx, voted); err != nil {
-		return nil, err
+	for _, some := range p.inWriteOrder(voted) {
+		if err := p.decideImmutable(ctx, some); err != nil {
+			return nil, err
+		}
+		if err := p.writeTags(ctx, some); err != nil {
+			return nil, err
+		}
 	}
 	p.report(ctx, db.Visible(old), changes)
 	return p.restoreIfDeleted(ctx, rec, changes)
@@ -227,6 +232,25 @@ func (p *put) attempt(ctx context.Context, ts format.Timestamp) (*format.Record,
 // precondition.
 func (p *put) conditional() bool {
 	return p.restore != nil || p.IfUnchanged != nil || len(p.IfMatch)+len(p.IfNoneMatch) > 0
+}
+
+// inWriteOrder divides tag changes into groups that must be written one after the other.
+// ConditionalTag comes first, so that a request whose condition fails sets none of its tags.
+func (p *put) inWriteOrder(changes []tagChange) [][]tagChange {
+	i := slices.IndexFunc(changes, func(c tagChange) bool { return c.tag.Name == p.ConditionalTag })
+	if i < 0 {
+		return [][]tagChange{changes}
+	}
+	return [][]tagChange{{changes[i]}, slices.Concat(changes[:i], changes[i+1:])}
+}
+
+// meetsConditions reports whether the request's conditions allow it to set the tag t.
+func (p *put) meetsConditions(t *db.Tag) bool {
+	if p.ConditionalTag != "" && t.Name != p.ConditionalTag {
+		return true
+	}
+	matches := len(p.IfMatch) == 0 || t.Matches(p.IfMatch)
+	return matches && !t.Matches(p.IfNoneMatch) && !t.ChangedSince(p.IfUnchanged)
 }
 
 // byDigest reports whether a client pushes the manifest without a tag. Every such push updates the
@@ -255,7 +279,7 @@ func (p *put) checkTags(records []*format.Record) ([]*db.Tag, error) {
 				return nil, err // the tag's timestamp is in the future
 			}
 		}
-		if named := t.Matches(p.IfMatch); len(p.IfMatch) > 0 && !named || t.Matches(p.IfNoneMatch) || t.ChangedSince(p.IfUnchanged) {
+		if !p.meetsConditions(t) {
 			now := t.Digest
 			if now == "" {
 				now = "nothing"

@@ -226,6 +226,34 @@ func TestConditionsOfTags(t *testing.T) {
 	}
 }
 
+// Whenever another registry creates the tag of a conditional push, the push sets its further tags
+// only if it succeeds.
+func TestFurtherTagsDependOnTheCondition(t *testing.T) {
+	for step, overtaken := int64(1), true; overtaken; step++ {
+		groups := imagestest.NewInterrupted(imagestest.NewMemStore(1))
+		s, other := imagestest.NewStore(t, groups, db.Options{}), imagestest.NewStore(t, groups.MemStore, db.Options{})
+		mine, theirs := imagestest.PutImage(t, other, "r", 1), imagestest.PutImage(t, other, "r", 2)
+		create := func(s *images.Store, m *db.Manifest, tags ...string) error {
+			_, err := s.PutManifest(t.Context(), "r", images.PutManifest{Content: m.Content, Tags: tags, ConditionalTag: "v1", IfNoneMatch: []digest.Digest{"*"}})
+			return err
+		}
+		overtaken = false
+		var rival error
+		groups.Interrupt(step, func() {
+			overtaken = true
+			rival = create(other, theirs, "v1")
+		})
+		err := create(s, mine, "extra", "v1")
+		_, extra := other.Tag(t.Context(), "r", "extra")
+		if overtaken && rival == nil {
+			require.ErrorIs(t, err, images.ErrPrecondition, "step %d", step)
+			require.ErrorIs(t, extra, images.ErrTagUnknown, "step %d", step)
+		} else {
+			require.NoError(t, errors.Join(err, extra), "step %d", step)
+		}
+	}
+}
+
 // If a conditional deletion and a conditional push expect the same state of a tag, exactly one
 // succeeds.
 func TestConditionalDeletionIsOneOfTheChanges(t *testing.T) {

@@ -224,6 +224,35 @@ func TestConditionsOnManifests(t *testing.T) {
 	require.Equal(t, 201, put(digest.FromBytes(two).String(), two, "If-Match", `"`+digest.FromBytes(two).String()+`"`))
 }
 
+// onRead is an empty reader that calls a function.
+type onRead func()
+
+func (f onRead) Read([]byte) (int, error) {
+	f()
+	return 0, io.EOF
+}
+
+// The condition of a PUT with further tags applies to the tag in the path, at the time of the
+// write.
+func TestConditionWithFurtherTags(t *testing.T) {
+	g := newRegistry(t)
+	mine := g.image("a")
+	theirs := append(bytes.Clone(mine), '\n')
+	put := func(path string, body io.Reader, condition ...string) int {
+		return g.do("PUT", "/v2/a/manifests/"+path, body, append(condition, "Content-Type", v1.MediaTypeImageManifest, "Expect", "100-continue")...).StatusCode
+	}
+	overtake := onRead(func() { g.push("a", "v", theirs, v1.MediaTypeImageManifest) })
+	require.Equal(t, 412, put("v?tag=extra", io.MultiReader(overtake, bytes.NewReader(mine)), "If-None-Match", "*"))
+	require.Equal(t, theirs, g.do("GET", "/v2/a/manifests/v", nil).body)
+	require.Equal(t, 404, g.do("GET", "/v2/a/manifests/extra", nil).StatusCode)
+
+	require.Equal(t, 201, put("v?tag=extra", bytes.NewReader(mine), "If-Match", strconv.Quote(digest.FromBytes(theirs).String())))
+	require.Equal(t, mine, g.do("GET", "/v2/a/manifests/v", nil).body)
+	require.Equal(t, mine, g.do("GET", "/v2/a/manifests/extra", nil).body)
+	require.Equal(t, 201, put("new?tag=extra", bytes.NewReader(theirs), "If-None-Match", "*"))
+	require.Equal(t, theirs, g.do("GET", "/v2/a/manifests/extra", nil).body)
+}
+
 // A conditional DELETE deletes only the version that the client has seen.
 func TestConditionsOnDeletion(t *testing.T) {
 	g := newRegistry(t)

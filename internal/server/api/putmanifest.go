@@ -94,15 +94,15 @@ func requestType(r *http.Request) string {
 	return t
 }
 
-// putConditions handles If-Match and If-None-Match (RFC 9110, 13.1). If the path names a tag and
-// the request sets no other tag, putConditions only copies the conditions into put. The store then
-// evaluates them when it sets the tag. For any other request, putConditions evaluates the
-// conditions itself, before the write. That is safe if the path names a digest, because the content
-// of a digest never changes.
+// putConditions handles If-Match and If-None-Match (RFC 9110, 13.1). If the path names a tag,
+// putConditions only copies the conditions into put. The store then evaluates them when it sets
+// that tag. If the path names a digest, putConditions evaluates the conditions itself, before the
+// write. That is safe, because the content of a digest never changes.
 func (c *call) putConditions(put *images.PutManifest) error {
 	failed := newProblem(http.StatusPreconditionFailed, codeDenied, "precondition failed for "+c.route.ref+"", c.detail())
 	match, none := c.r.Header.Values("If-Match"), c.r.Header.Values("If-None-Match")
-	if c.tag != "" && len(put.Tags) == 1 {
+	if c.tag != "" {
+		put.ConditionalTag = c.tag
 		put.IfMatch = conditionDigests(match, false)
 		if len(match) > 0 && len(put.IfMatch) == 0 {
 			return failed
