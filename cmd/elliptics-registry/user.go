@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os"
 	"slices"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -186,6 +187,11 @@ func (f *userFile) find() (err error) {
 // change calls edit, which modifies the named user in the htpasswd file. If a configuration was
 // loaded, it also records the action in the audit log.
 func (f *userFile) change(cmd *cobra.Command, action, name string, edit func() error) (err error) {
+	// The argument may be NAME:PASSWORD, so keep it out of the error and the audit log.
+	// htpasswd.CheckName would be too strict, because other programs may have added the user.
+	if strings.Contains(name, ":") {
+		return errors.New("a user name cannot contain a colon; give the name without a password")
+	}
 	if f.settings == nil {
 		err = edit()
 	} else {

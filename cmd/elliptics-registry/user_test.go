@@ -78,6 +78,8 @@ func TestUserMistakes(t *testing.T) {
 		{"", "add bob", cli.StatusProblems, `change the password with "user passwd"`},
 		{"", "rm ann", cli.StatusProblems, `there is no user "ann"`},
 		{"", "passwd ann", cli.StatusProblems, `there is no user "ann"`},
+		{"", "passwd bob:s3cr3t", cli.StatusProblems, "cannot contain a colon"},
+		{"", "rm bob:s3cr3t", cli.StatusProblems, "cannot contain a colon"},
 		{"", "add ann s3cr3t", cli.StatusUsage, "wrong number of arguments"},
 		{"", "add ann:s3cr3t", cli.StatusUsage, "a user name has"},
 		{"\n", "add ann --password-stdin", cli.StatusUsage, "is empty"},
