@@ -135,8 +135,10 @@ func (f *restoreFlags) restore(t *bucketTool, b *layout.Bucket) error {
 			}
 		}
 	}
+	tokenStore := tokens.New(t.storage.Store(), tokens.Options{})
+	f.options.KeepTokens = tokenStore.KeepOnly
 	if f.tokens {
-		f.options.Tokens = tokens.New(t.storage.Store(), tokens.Options{}).Restore
+		f.options.Tokens = tokenStore.Restore
 	}
 	report, err := runRestore(t, restore.New(t.store, b, f.options))
 	if report == nil {

@@ -29,6 +29,8 @@ type loadOptions struct {
 	Rate    int64
 	Tokens  func(ctx context.Context, stored []byte) (restored bool, err error)
 	Evicted selector
+	// KeepTokens is Options.KeepTokens.
+	KeepTokens func(ctx context.Context, saved [][]byte) error
 }
 
 // loader writes a snapshot into a store that nothing else uses. Unlike an import, it preserves all
@@ -50,7 +52,7 @@ type loader struct {
 	progress transfer.Counters
 	mu       sync.Mutex // guards report and tokens
 	report   importer.Report
-	tokens   int // the number of tokens in the backup
+	tokens   [][]byte // the tokens in the backup
 }
 
 func newLoader(source *Source, store *images.Store, opt loadOptions) *loader {

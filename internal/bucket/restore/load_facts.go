@@ -94,6 +94,13 @@ func (l *loader) loadFacts(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		// A token that is missing from a damaged snapshot may still be valid, and its revocation
+		// would spread to follower registries.
+		if k == kinds.Tokens && intact && l.opt.KeepTokens != nil {
+			if err := l.opt.KeepTokens(ctx, l.tokens); err != nil {
+				return err
+			}
+		}
 		if k == kinds.Pulls {
 			knowsPulls = intact && l.records.Store().Now().Sub(h.Time) <= maxPullsAge
 		}
@@ -135,7 +142,7 @@ func (l *loader) loadToken(ctx context.Context, stored []byte) (err error) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.tokens++
+	l.tokens = append(l.tokens, stored)
 	if restored {
 		l.report.Tokens++
 	}

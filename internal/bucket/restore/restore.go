@@ -55,6 +55,9 @@ type Options struct {
 	Jobs   int
 	Rate   int64
 	Tokens func(ctx context.Context, stored []byte) (restored bool, err error)
+	// KeepTokens, if not nil, revokes all tokens other than the given ones. An interrupted restore
+	// may have loaded a token that was revoked before the restore continues.
+	KeepTokens func(ctx context.Context, saved [][]byte) error
 	// TempDir is the directory for a temporary file that holds the manifests. Default: os.TempDir.
 	TempDir string
 }
@@ -161,11 +164,11 @@ func (r *Restore) load(ctx context.Context, source *Source, mark state.Restore, 
 	if leave == nil {
 		r.bytes.Store(source.Bytes)
 	}
-	l := newLoader(source, r.store, loadOptions{Jobs: r.opt.Jobs, Rate: r.opt.Rate, Tokens: r.opt.Tokens, Evicted: leave})
+	l := newLoader(source, r.store, loadOptions{Jobs: r.opt.Jobs, Rate: r.opt.Rate, Tokens: r.opt.Tokens, KeepTokens: r.opt.KeepTokens, Evicted: leave})
 	r.loader.Store(l)
 	report := &Report{Snapshot: source.Snapshot, Time: source.Time}
 	report.Report, err = l.run(ctx)
-	report.BackupTokens = l.tokens
+	report.BackupTokens = len(l.tokens)
 	return report, err
 }
 

@@ -71,3 +71,27 @@ func (s *Store) Restore(ctx context.Context, stored []byte) (restored bool, err 
 	s.cache.invalidate(id)
 	return err == nil, err
 }
+
+// KeepOnly revokes every token that is not among the given outputs of Save. It ignores invalid
+// entries, as these name no token.
+func (s *Store) KeepOnly(ctx context.Context, saved [][]byte) error {
+	keep := make(map[string]bool, len(saved))
+	for _, stored := range saved {
+		if t, err := parseToken("of a backup", &format.Record{Inline: stored}); err == nil {
+			keep[t.hash[:min(len(t.hash), idLength)]] = true
+		}
+	}
+	list, err := s.records.List(ctx, tokensList)
+	if err != nil {
+		return err
+	}
+	for e := range list.All() {
+		if keep[e.Name] {
+			continue
+		}
+		if _, err := s.remove(ctx, e.Name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
