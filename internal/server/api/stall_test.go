@@ -19,15 +19,15 @@ import (
 	"github.com/stretchr/testify/require"
 )
 
-// memory is an in-memory network between clients and a server. Real connections would stop
+// memoryListener is an in-memory network between clients and a server. Real connections would stop
 // synctest's clock from advancing.
-type memory struct {
+type memoryListener struct {
 	accepted chan net.Conn
 	open     context.Context
 	close    context.CancelFunc
 }
 
-func (m *memory) Accept() (net.Conn, error) {
+func (m *memoryListener) Accept() (net.Conn, error) {
 	select {
 	case c := <-m.accepted:
 		return c, nil
@@ -36,10 +36,10 @@ func (m *memory) Accept() (net.Conn, error) {
 	}
 }
 
-func (m *memory) Close() error   { m.close(); return nil }
-func (m *memory) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
+func (m *memoryListener) Close() error   { m.close(); return nil }
+func (m *memoryListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1} }
 
-func (m *memory) dial(ctx context.Context, _, _ string) (net.Conn, error) {
+func (m *memoryListener) dial(ctx context.Context, _, _ string) (net.Conn, error) {
 	client, server := net.Pipe()
 	select {
 	case m.accepted <- server:
@@ -55,7 +55,7 @@ func inMemory(t *testing.T, stall time.Duration) *registry { return inMemoryWith
 // inMemoryWith is like inMemory, but the server and its client speak the given protocols.
 func inMemoryWith(t *testing.T, stall time.Duration, protocols *http.Protocols) *registry {
 	g := unserved(t, func(o *Options) { o.StallTimeout = stall })
-	m := &memory{accepted: make(chan net.Conn)}
+	m := &memoryListener{accepted: make(chan net.Conn)}
 	m.open, m.close = context.WithCancel(context.Background())
 	g.serve(&httptest.Server{Listener: m, Config: &http.Server{Handler: g, Protocols: protocols}})
 	transport := g.client.Transport.(*http.Transport)
