@@ -22,6 +22,7 @@ type model struct {
 type scenario struct {
 	ops     []op
 	blobs   bool         // the manifests need the blob and do not exist initially
+	links   bool         // together with blobs: the manifests also need the link, which only a mount writes
 	disk    bool         // a replica loses its disk
 	older   bool         // the replacement disk holds the initial state instead of being empty
 	start   func(*world) // optionally modifies the initial world
@@ -206,7 +207,7 @@ func (m *model) explain(moves []move, wrong string) error {
 
 func (q *request) String() string {
 	do := [...]string{"reads", "adds to", "writes", "swaps", "promises", "accepts", "trusts"}[q.do]
-	key := [keys]string{"blob", "destroyed", "ballot", "t1", "t2", "m1", "m2", "users of blob", "users of m1", "users of m2"}[q.key]
+	key := [keys]string{"blob", "destroyed", "ballot", "link", "t1", "t2", "m1", "m2", "users of blob", "users of m1", "users of m2"}[q.key]
 	if q.do == read {
 		return do + " " + key
 	}

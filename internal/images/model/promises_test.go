@@ -15,6 +15,7 @@ type op struct {
 var operations = map[string]func(*client, op) int8{
 	"put": put, "put if": putIf, "get": get, "head": head, "untag": untag, "remove": remove, "removeUnused": remove, "finish": finish,
 	"put blob": putBlob, "purge": purge, "rewrite": rewrite, "fill": fill, "undelete": undelete, "refused put": refusedPut,
+	"mount": mount,
 }
 
 // These are the results of operations. The operation get returns a manifest's number instead.
@@ -63,9 +64,18 @@ func (m *model) wrong(w *world) string {
 			return fmt.Sprintf("t%d points to m%d, which is deleted", n, t.val)
 		}
 	}
+	b := newest(blob)
+	if b.state != deleted && w.store[0][destroyed].set>>b.val&1 == 0 {
+		return ""
+	}
 	for n := int8(1); n <= manifests && m.blobs; n++ {
-		if b := newest(blob); newest(manifest(n)).state == alive && (b.state == deleted || w.store[0][destroyed].set>>b.val&1 != 0) {
+		if newest(manifest(n)).state == alive {
 			return fmt.Sprintf("m%d needs the blob, which is gone", n)
+		}
+	}
+	for i, o := range m.ops {
+		if o.do == "mount" && w.ops[i].status == ended && w.ops[i].result == done {
+			return fmt.Sprintf("%d has mounted the blob, which is gone", i)
 		}
 	}
 	return ""

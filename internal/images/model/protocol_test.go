@@ -15,7 +15,7 @@ package model
 func put(c *client, o op) int8 {
 	t, d := tag(o.tag), manifest(o.val)
 	c.add(users(d), o.tag)
-	if c.blobs && !c.needBlob(o.val) {
+	if c.blobs && !c.needLayer(o.val) {
 		return refused
 	}
 	before := c.read(t) // the new timestamp must be newer
@@ -232,6 +232,24 @@ func (c *client) needBlob(d int8) bool {
 	if !late {
 		c.add(users(blob), d)
 	}
+	exists := c.keepBlob()
+	if late {
+		c.add(users(blob), d)
+	}
+	return exists
+}
+
+// needLayer is needBlob for a push of the manifest d. If the scenario models the link, the push
+// adds no back-reference to the blob itself. It relies on the back-reference of the link.
+func (c *client) needLayer(d int8) bool {
+	if !c.links {
+		return c.needBlob(d)
+	}
+	return c.read(link).state == alive && c.keepBlob()
+}
+
+// keepBlob reports whether the blob exists, and revives it if it is marked for deletion.
+func (c *client) keepBlob() bool {
 	b := c.read(blob)
 	for b.state == deleting { // a removal needs all replicas and a revival only one, so they cannot both succeed
 		if c.ask(request{do: swap, key: blob, rec: b.next(), was: b.at}).taken || c.planted("a removed blob is restored") {
@@ -241,10 +259,35 @@ func (c *client) needBlob(d int8) bool {
 			b = c.read(blob)
 		}
 	}
-	if late {
-		c.add(users(blob), d)
-	}
 	return b.state == alive
+}
+
+// mount models a mount of the blob. If the blob is alive, the mount writes the link directly after
+// the back-reference, and only then reads the blob again. A cluster commits these two writes as one
+// log entry. The model lets other requests run between them, which covers more cases.
+func mount(c *client, _ op) int8 {
+	if c.read(blob).state != alive {
+		if !c.needBlob(0) {
+			return refused
+		}
+		c.write(link, record{at: c.now(), state: alive})
+		return done
+	}
+	late := c.planted("a link is written before its back-reference")
+	if !late {
+		c.add(users(blob), 0)
+	}
+	c.write(link, record{at: c.now(), state: alive})
+	if late {
+		c.add(users(blob), 0)
+	}
+	switch {
+	case c.planted("a mount does not look again"):
+		return done
+	case c.planted("a mount does not revive the blob"):
+		return yes(c.read(blob).state != deleted)
+	}
+	return yes(c.keepBlob())
 }
 
 // putBlob models a PUT of the blob, which uploads a new copy of the content.
@@ -286,6 +329,9 @@ func (c *client) blobLost() bool {
 func fill(c *client, _ op) int8 {
 	for i := range keys {
 		k := (firstTag + i) % keys
+		if k == link {
+			continue // no scenario has both a link and a lost disk
+		}
 		got := c.ask(request{do: read, key: k, all: true, old: i == 0}).newest
 		switch {
 		case k == ballot:

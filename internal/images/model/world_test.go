@@ -63,6 +63,7 @@ const (
 	blob      key = iota
 	destroyed     // the list of the blob's destroyed contents
 	ballot        // the CASPaxos state for tag 1
+	link          // the link of the blob to the repository of the manifests
 	firstTag
 	firstManifest = firstTag + tags
 	firstUsers    = firstManifest + manifests // the back-reference lists of the blob and of each manifest
