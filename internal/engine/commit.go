@@ -90,9 +90,13 @@ func (s *DB) append(ctx context.Context, old *record, f *frame, data [][]byte) (
 	s.mu.Unlock()
 	if awaited || s.syncRequests.Load() > 0 {
 		s.wakeSyncer()
-	} else if s.syncDue.CompareAndSwap(false, true) {
+	}
+	// Start the timer even if a sync was requested, because that request may end before the syncer
+	// has seen this change.
+	if !awaited && s.syncDue.CompareAndSwap(false, true) {
 		time.AfterFunc(lazySync, func() {
 			s.syncDue.Store(false)
+			s.lazyOverdue.Store(true)
 			s.wakeSyncer()
 		})
 	}
@@ -135,12 +139,24 @@ func (s *DB) syncer() {
 		if s.opt.Sync != SyncAlways && !closing {
 			s.awaitSync()
 		}
-		for s.syncOnce() {
+		for (closing || s.needsSync()) && s.syncOnce() {
 		}
 		if closing {
 			return
 		}
 	}
+}
+
+// needsSync reports whether the pending changes must be synced now. Changes with Change.Lazy alone
+// need no sync until their timer expires. Syncing them earlier would delay the next change that a
+// caller waits for, because only one sync runs at a time.
+func (s *DB) needsSync() bool {
+	if s.lazyOverdue.Swap(false) || s.syncRequests.Load() > 0 {
+		return true
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.awaited > s.durable
 }
 
 // awaitSync waits until a sync is due. A sync is due when the sync interval has passed, when enough

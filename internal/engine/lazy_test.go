@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"sync"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/stretchr/testify/require"
@@ -110,4 +112,26 @@ func TestWaitReturnsAmongLazyChanges(t *testing.T) {
 		})
 	}
 	writers.Wait()
+}
+
+// A change with Change.Lazy causes no sync before its timer expires, even if the syncer is awake,
+// as it is after the sync of an earlier change.
+func TestLazyChangeWaitsForItsTimer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStore(t, Options{FS: vfs.NewMem()})
+		c, err := s.Update(t.Context(), key(1), func(*Snapshot) (*Change, error) {
+			return &Change{Data: [][]byte{{1}}, Size: 1, Lazy: true}, nil
+		})
+		require.NoError(t, err)
+		isDurable := func() bool {
+			synctest.Wait()
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			return s.durable >= c.seq
+		}
+		s.wakeSyncer()
+		require.False(t, isDurable())
+		time.Sleep(lazySync)
+		require.True(t, isDurable())
+	})
 }

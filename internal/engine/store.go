@@ -182,6 +182,7 @@ type DB struct {
 	unsynced     *semaphore.Weighted
 	syncRequests atomic.Int32          // the number of callers that are waiting for a sync
 	syncDue      atomic.Bool           // a timer is running that will sync the changes with Change.Lazy
+	lazyOverdue  atomic.Bool           // the timer of syncDue has expired, and no sync has started since
 	failed       atomic.Pointer[error] // why the store is read-only
 	closing      chan struct{}
 	wg           sync.WaitGroup
