@@ -44,7 +44,7 @@ func TestLogEntriesOfRequests(t *testing.T) {
 		}
 		imagestest.PutImage(t, s, "r", 1, "stays")
 		config := imagestest.PutBlob(t, s, "r", []byte("{}"))
-		takes("mount", 2, func() error { _, err := s.Mount(ctx, "new", "r", config.Digest, ""); return err })
+		takes("mount", 1, func() error { _, err := s.Mount(ctx, "new", "r", config.Digest, ""); return err })
 
 		var image *db.Manifest
 		put := func(repository string, tags ...string) (err error) {

@@ -42,8 +42,11 @@
 // A PUT of a blob (blob.go, upload.go) adds a back-reference from the blob to the repository, and
 // schedules a review. It then writes the blob's record and the link, and the client gets the
 // status 201. The record of a completed upload keeps the blob's digest, so that a repeated request
-// succeeds. A mount takes the same steps without transferring content. If the replicas of a chunked
-// upload differ, the longest replica wins.
+// succeeds. If the replicas of a chunked upload differ, the longest replica wins.
+//
+// A mount (mount.go) takes the same steps without transferring content. In a cluster, it normally
+// writes the link in the same log entry as the back-reference, and then reads the blob's record
+// again. It succeeds only if the blob still exists or can be revived.
 //
 // A PUT of a manifest (put.go) announces its references and its tags, and then reads their records.
 // It revives the records that are marked for deletion, and fails if a reference is missing. It

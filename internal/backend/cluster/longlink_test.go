@@ -34,8 +34,8 @@ func roundTrips(f func()) float64 {
 }
 
 // A read waits for one round trip between members, and a chunk for two. A log entry takes one on
-// the leader, and two on a follower. A mount, and a push or deletion of a manifest, each take two
-// entries. A push sends four chunks at a time.
+// the leader, and two on a follower. A mount takes one entry, and a push or deletion of a manifest
+// takes two. A push sends four chunks at a time.
 func TestRoundTripsOfRequests(t *testing.T) {
 	simulate(t, 3, func(t *testing.T, s *site) {
 		s.lengthenLinks()

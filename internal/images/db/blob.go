@@ -27,12 +27,7 @@ func (db *DB) ReadBlob(ctx context.Context, repository string, d digest.Digest) 
 // was written directly for the blob's own record.
 func (db *DB) Announce(ctx context.Context, ts format.Timestamp, repository string, d digest.Digest, content format.ContentID, uploadKey string) error {
 	return Concurrently(
-		func() error {
-			return db.records.AppendAll(ctx,
-				store.Entries{List: BlobBackrefList(d), Entries: []format.ListEntry{format.Add(repository, ts)}},
-				db.ReviewEntries(ts, Review{Kind: ReviewLink, Repository: repository, Digest: d, Content: content}),
-			)
-		},
+		func() error { return db.records.AppendAll(ctx, db.announcement(ts, repository, d, content)...) },
 		func() error {
 			if uploadKey == "" || content == (format.ContentID{}) {
 				return nil
@@ -40,6 +35,25 @@ func (db *DB) Announce(ctx context.Context, ts format.Timestamp, repository stri
 			return db.records.Own(ctx, content, ts, uploadKey, BlobKey(d))
 		},
 	)
+}
+
+// AnnounceAndLink performs the writes of Announce, and then writes a new link of the blob to the
+// repository. A cluster commits all of them as one log entry. The link does not protect a blob that
+// was already marked for deletion, so the caller must afterwards read the blob's record and pass it
+// to KeepBlob.
+func (db *DB) AnnounceAndLink(ctx context.Context, repository string, d digest.Digest, actor string) error {
+	announce := store.Step{Appends: db.announcement(db.records.Now(), repository, d, format.ContentID{})}
+	link := store.Step{Records: []*format.Record{NewLink(repository, d, db.records.Now(), actor)}}
+	return db.records.WriteSteps(ctx, announce, link)
+}
+
+// announcement returns the list entries that must precede a link: the blob's back-reference to the
+// repository, and the review of the link.
+func (db *DB) announcement(ts format.Timestamp, repository string, d digest.Digest, content format.ContentID) []store.Entries {
+	return []store.Entries{
+		{List: BlobBackrefList(d), Entries: []format.ListEntry{format.Add(repository, ts)}},
+		db.ReviewEntries(ts, Review{Kind: ReviewLink, Repository: repository, Digest: d, Content: content}),
+	}
 }
 
 // Attributes of records.

@@ -1,0 +1,167 @@
+package images
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
+)
+
+// Mount adds a blob of another repository to a repository without copying it. source is the
+// repository to mount from. If source is empty, any repository may be used, so the caller must be
+// allowed to pull from all repositories. Mount fails with ErrBlobUnknown if the blob must be
+// uploaded.
+func (s *Store) Mount(ctx context.Context, repository, source string, d digest.Digest, actor string) (*Blob, error) {
+	return s.mount(ctx, repository, source, d, actor, func(ctx context.Context) (string, error) {
+		// The cache may wrongly say that source still has the blob. That is safe, because mount
+		// checks this again in the storage.
+		if s.links.get(db.LinkKey(source, d)) {
+			return source, nil
+		}
+		return s.mountable(ctx, source, d)
+	})
+}
+
+// MountAny is like Mount, but finds a repository that has the blob by itself. It considers only
+// repositories for which mayBeSource returns true, or all repositories if mayBeSource is nil.
+func (s *Store) MountAny(ctx context.Context, repository string, mayBeSource func(repository string) bool, d digest.Digest, actor string) (*Blob, error) {
+	if mayBeSource == nil {
+		return s.Mount(ctx, repository, "", d, actor)
+	}
+	return s.mount(ctx, repository, "", d, actor, func(ctx context.Context) (string, error) {
+		links, err := s.records.List(ctx, db.BlobBackrefList(d))
+		if err != nil {
+			return "", err
+		}
+		for e := range links.All() {
+			if !mayBeSource(e.Name) {
+				continue
+			}
+			if source, err := s.mountable(ctx, e.Name, d); source != "" || err != nil {
+				return source, err
+			}
+		}
+		return "", nil
+	})
+}
+
+func (s *Store) mount(
+	ctx context.Context, repository, from string, d digest.Digest, actor string, find func(context.Context) (source string, err error),
+) (*Blob, error) {
+	if err := CheckRepository(repository); err != nil {
+		return nil, err
+	}
+	if err := CheckDigest(d); err != nil {
+		return nil, err
+	}
+	ctx, cancel := s.db.Detach(ctx)
+	defer cancel()
+	source, err := find(ctx)
+	if err != nil {
+		return nil, err
+	}
+	// Fail before adding a back-reference if no repository has the blob. Clients try a mount before
+	// they upload a layer, so each new layer would otherwise schedule a useless garbage collection
+	// check.
+	if source == "" {
+		return nil, fmt.Errorf("%s: %w %s", d, ErrBlobUnknown, from)
+	}
+	if b, done, err := s.mountInOneBatch(ctx, repository, source, d, actor); done || err != nil {
+		return b, err
+	}
+	if err := s.db.Announce(ctx, s.records.Now(), repository, d, format.ContentID{}, ""); err != nil {
+		return nil, err
+	}
+	records, err := s.records.ReadAll(ctx, db.LinkKey(source, d), db.BlobKey(d), db.LinkKey(repository, d))
+	if err != nil {
+		return nil, err
+	}
+	b, err := s.keepMounted(ctx, source, d, records[0], records[1])
+	if err != nil {
+		return nil, err
+	}
+	claim, err := s.db.Claim(ctx, repository, db.QuotaItem{Kind: db.ItemBlob, Repository: repository, Digest: d, Size: b.Size})
+	if err != nil {
+		return nil, err
+	}
+	linked, err := s.db.Link(ctx, repository, d, records[2], actor)
+	if err != nil {
+		return nil, err
+	}
+	return b, claim.Confirm(ctx, func(*db.QuotaItem) format.Timestamp { return linked.Timestamp })
+}
+
+// mountInOneBatch performs the usual mount in a cluster with one log entry instead of two. It
+// writes the link together with the back-reference, and only then checks that the blob still
+// exists. If done is false and there is no error, nothing was written, and the caller must take
+// the steps one by one.
+//
+// If a purge removes the blob between the two reads, the mount fails and leaves a link without a
+// blob, as an interrupted push can. Readers treat such a blob as missing, and garbage collection
+// removes the link. The mount must not remove the link itself, because a concurrent push of the
+// same blob may rely on it.
+func (s *Store) mountInOneBatch(ctx context.Context, repository, source string, d digest.Digest, actor string) (b *Blob, done bool, err error) {
+	hasQuota := len(s.db.Rules().Scopes(repository)) > 0 // a quota must be claimed before the link exists
+	if hasQuota || !s.records.Groups().Properties.OrderedBatches {
+		return nil, false, nil
+	}
+	records, err := s.records.ReadAll(ctx, db.LinkKey(source, d), db.BlobKey(d), db.LinkKey(repository, d))
+	if err != nil {
+		return nil, false, err
+	}
+	sourceLink, blob, oldLink := records[0], records[1], records[2]
+	isLinked := db.Visible(oldLink) || db.Revivable(oldLink)
+	if isLinked || !db.Visible(sourceLink) || !db.Visible(blob) {
+		return nil, false, nil
+	}
+	if err := s.db.AnnounceAndLink(ctx, repository, d, actor); err != nil {
+		return nil, false, err
+	}
+	blob, err = s.records.Read(ctx, db.BlobKey(d))
+	if err != nil {
+		return nil, false, err
+	}
+	// The source's link is not read again. If it has been deleted since, the mount counts as having
+	// happened before that deletion.
+	b, err = s.keepMounted(ctx, source, d, sourceLink, blob)
+	if err != nil {
+		return nil, false, err
+	}
+	// Remember the link, so that the push of the manifest needs no read before its first write.
+	s.links.set(db.LinkKey(repository, d), true)
+	return b, true, nil
+}
+
+// keepMounted returns the blob that a mount takes from source, and revives the blob if it is marked
+// for deletion. The caller must have read the record blob after it added the back-reference.
+func (s *Store) keepMounted(ctx context.Context, source string, d digest.Digest, sourceLink, blob *format.Record) (*Blob, error) {
+	b, err := s.found(ctx, source, d, sourceLink, blob)
+	if err == nil {
+		b.record, err = s.db.KeepBlob(ctx, b.record)
+	}
+	if err == nil && !db.Visible(b.record) {
+		err = fmt.Errorf("%s: %w %s", d, ErrBlobUnknown, source)
+	}
+	if err != nil {
+		s.links.set(db.LinkKey(source, d), false)
+		return nil, err
+	}
+	return b, nil
+}
+
+// mountable returns the repository to mount a blob from, or "" if there is none. If source is not
+// empty, only that repository is considered.
+func (s *Store) mountable(ctx context.Context, source string, d digest.Digest) (string, error) {
+	if source == "" {
+		u, err := s.db.LinkUses(ctx, d)
+		return u.Current, err
+	}
+	rec, err := s.records.Read(ctx, db.LinkKey(source, d))
+	if !db.Visible(rec) && !db.Revivable(rec) {
+		source = ""
+	}
+	return source, err
+}
