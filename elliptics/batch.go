@@ -3,6 +3,7 @@ package elliptics
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
 )
@@ -23,9 +24,10 @@ type Op struct {
 // Batch sends several operations to the backend that WithBackend has selected, and waits for all
 // replies. It is meant for small records, because it writes all requests to the socket together.
 // The server executes the operations independently, in any order. Batch stores the result of each
-// operation in its Op.
+// operation in its Op. A batch of more than 256 reads is sent as BULK_READ, which costs the
+// server much less.
 func (s *Session) Batch(ctx context.Context, ops []Op) {
-	if len(ops) == 0 {
+	if len(ops) == 0 || s.readInBulk(ctx, ops) {
 		return
 	}
 	if len(s.groups) == 0 {
@@ -83,6 +85,82 @@ func (s *Session) Batch(ctx context.Context, ops []Op) {
 			op.Record, op.Err = p.read(s.groups[0], op.Key, op.Size)
 		}
 	})
+}
+
+// maxPipelined is the largest number of reads that Batch sends as separate requests. The server
+// executes those in parallel, so that a short batch has a lower latency than a BULK_READ.
+const maxPipelined = 256
+
+// readInBulk executes a long batch of reads with BULK_READ. It returns false if the batch is of
+// another kind, or if any read fails for a reason other than a missing record. The reply does not
+// name the key of a failure, so separate requests must then find out which error belongs to which
+// key.
+func (s *Session) readInBulk(ctx context.Context, ops []Op) bool {
+	if len(ops) <= maxPipelined || s.backend == nil || slices.ContainsFunc(ops, func(op Op) bool { return op.Write != nil }) {
+		return false
+	}
+	// The server's index is sorted by key, so reading in that order is fastest.
+	sorted := make([]*Op, len(ops))
+	for i := range ops {
+		sorted[i] = &ops[i]
+	}
+	slices.SortFunc(sorted, func(a, b *Op) int { return a.Key.Compare(b.Key) })
+	// The server executes each BULK_READ on one CPU, so send two of them at once.
+	half := len(sorted) / 2
+	first := make(chan bool)
+	go func() { first <- s.readSorted(ctx, sorted[:half]) }()
+	second := s.readSorted(ctx, sorted[half:])
+	if <-first && second {
+		return true
+	}
+	for _, op := range sorted {
+		op.Record, op.Err = nil, nil
+	}
+	return false
+}
+
+// readSorted sends one BULK_READ for readInBulk, and reports whether every read has a result.
+func (s *Session) readSorted(ctx context.Context, sorted []*Op) bool {
+	attr := wire.IOAttr{Flags: s.ioFlags, Size: uint64(len(sorted)) * wire.IOAttrSize}
+	list := make([]byte, 0, attr.Size)
+	for _, op := range sorted {
+		item := wire.IOAttr{ID: op.Key, Flags: s.ioFlags, Offset: op.Offset, Size: op.Size}
+		list = item.Append(list)
+	}
+	group := s.groups[0]
+	answer, err := s.request(ctx, "bulk read", group, wire.Header{ID: sorted[0].Key, Command: wire.CmdBulkRead}, &attr, [][]byte{list})
+	if err != nil {
+		return false
+	}
+	defer answer.free()
+	if !answersInOrder(answer.packets, sorted) {
+		release(answer.packets)
+		return false
+	}
+	for i, op := range sorted {
+		if p := &answer.packets[i]; p.header.Status == wire.OK {
+			op.Record, op.Err = p.read(group, op.Key, op.Size)
+		} else {
+			op.Record, op.Err = nil, p.replyError("read", group, op.Key, p.header.Status)
+		}
+	}
+	return true
+}
+
+// answersInOrder reports whether the reply to a BULK_READ has one packet for each read and a final
+// acknowledgement, and whether each of those packets has the right record or reports a missing one.
+func answersInOrder(packets []packet, reads []*Op) bool {
+	if len(packets) != len(reads)+1 {
+		return false
+	}
+	for i, op := range reads {
+		p := &packets[i]
+		found := p.header.Status == wire.OK && p.attr.ID == op.Key
+		if !found && p.header.Status != wire.ErrNotFound {
+			return false
+		}
+	}
+	return true
 }
 
 func (o *Op) name() string {

@@ -1,7 +1,9 @@
 package elliptics_test
 
 import (
+	"bytes"
 	"fmt"
+	"math/rand/v2"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -86,4 +88,37 @@ func TestBatchWithoutSomeReplies(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestLongBatchAgreesWithReads(t *testing.T) {
+	_, n := cluster(t, 1)
+	s := n.NewSession(1).WithBackend(n.Backends(1)[0])
+	random := rand.New(rand.NewPCG(1, 2))
+	for i := range 40 {
+		_, err := s.WriteData(t.Context(), s.Key(fmt.Sprint(i)), bytes.Repeat(fmt.Append(nil, i, "-"), 2+random.IntN(5000)))
+		require.NoError(t, err)
+	}
+	// An offset past the end is an error that a BULK_READ cannot assign to a key.
+	for _, lastOffset := range []uint64{0, 1 << 20} {
+		ops := make([]elliptics.Op, 300)
+		for i := range ops {
+			ops[i] = elliptics.Op{Key: s.Key(fmt.Sprint(random.IntN(60))), Offset: random.Uint64N(3), Size: random.Uint64N(3) * 5000}
+		}
+		ops[len(ops)-1] = elliptics.Op{Key: s.Key("0"), Offset: lastOffset}
+		before := n.Remotes()[0].Stats.Requests
+		s.Batch(t.Context(), ops)
+		if lastOffset == 0 {
+			require.EqualValues(t, 2, n.Remotes()[0].Stats.Requests-before)
+		}
+		for _, op := range ops {
+			want, err := s.Read(t.Context(), op.Key, op.Offset, op.Size)
+			if err != nil {
+				require.EqualError(t, op.Err, err.Error())
+				continue
+			}
+			require.NoError(t, op.Err)
+			require.Equal(t, want.Data, op.Record.Data)
+			require.Equal(t, want.TotalSize, op.Record.TotalSize)
+		}
+	}
 }

@@ -1,6 +1,16 @@
 package node
 
-import "github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+import (
+	"errors"
+	"slices"
+
+	"github.com/elliptics-registry/elliptics-registry/elliptics/wire"
+	"github.com/elliptics-registry/elliptics-registry/internal/engine"
+)
+
+// bulkStep is the number of records that a bulk read looks up together. Other requests get a turn
+// after each step.
+const bulkStep = 256
 
 // bulkRead executes BULK_READ, which returns several records, one per packet. The request's payload
 // is one wire.IOAttr for the request as a whole, followed by one for each key. If a key cannot be
@@ -10,24 +20,95 @@ func bulkRead(r *request) wire.Status {
 	if len(attrs) < wire.IOAttrSize || len(attrs)%wire.IOAttrSize != 0 {
 		return wire.ErrInvalid
 	}
-	for attrs = attrs[wire.IOAttrSize:]; len(attrs) > 0; attrs = attrs[wire.IOAttrSize:] {
-		if err := r.io.Decode(attrs); err != nil {
-			return wire.ErrInvalid
+	r.unlock() // The lock covers only the key in the header, and the snapshots need no lock.
+	b := bulkReply{request: r}
+	for step := range slices.Chunk(attrs[wire.IOAttrSize:], bulkStep*wire.IOAttrSize) {
+		reads := make([]wire.IOAttr, len(step)/wire.IOAttrSize)
+		keys := make([]engine.Key, len(reads))
+		for i := range reads {
+			if err := reads[i].Decode(step[i*wire.IOAttrSize:]); err != nil {
+				return wire.ErrInvalid
+			}
+			keys[i] = engine.Key(reads[i].ID)
 		}
-		if !r.acquireSlot() {
-			break
+		// In an idle registry, there is nothing to keep a CPU free for.
+		connected := r.conn.node.isIdle() || r.acquireSlot()
+		if connected {
+			r.store.GetAll(r.conn.ctx, keys, func(i int, snap *engine.Snapshot, err error) bool {
+				r.io = reads[i]
+				connected = b.add(snap, err)
+				return connected
+			})
 		}
-		p, s := r.readRecord(&r.io)
 		r.releaseSlot()
-		p.hdr = r.answer()
-		p.hdr.Command = wire.CmdRead
-		p.hdr.Status = s
-		if s == wire.OK {
-			p.hdr.ID = r.io.ID
-		}
-		if !r.sendMore(p) {
+		if !connected || !b.flush() {
 			break
 		}
 	}
 	return wire.OK
+}
+
+// bulkReply sends the packets of a bulk read. It sends short packets together, which saves a system
+// call for each record.
+type bulkReply struct {
+	*request
+	encoded []byte // the packets that have not been sent yet
+}
+
+// add answers the read in b.io, given the result of looking up its key. It closes snap, and returns
+// false if the connection is broken.
+func (b *bulkReply) add(snap *engine.Snapshot, err error) bool {
+	if b.gather(snap, err) {
+		return len(b.encoded) < gatheredBytes || b.flush()
+	}
+	if !b.flush() {
+		return false
+	}
+	p, s := b.readRecord(&b.io)
+	p.hdr = b.header(s)
+	return b.sendMore(p)
+}
+
+// gather adds the packet for a missing or short record to b.encoded, and closes snap. It returns
+// false in all other cases, such as damage that a cluster must repair.
+func (b *bulkReply) gather(snap *engine.Snapshot, err error) bool {
+	if snap != nil {
+		defer snap.Close()
+	}
+	if b.io.Flags != 0 || b.fault.affectsAnswer() {
+		return false
+	}
+	if errors.Is(err, engine.ErrNotFound) {
+		b.encoded = b.header(wire.ErrNotFound).Append(b.encoded)
+		return true
+	}
+	if err != nil {
+		return false
+	}
+	encoded, ok := appendShortRead(b.encoded, b.header(wire.OK), b.io, snap)
+	b.encoded = encoded
+	return ok
+}
+
+// header returns the header of the packet that answers the read in b.io.
+func (b *bulkReply) header(s wire.Status) *wire.Header {
+	h := b.answer()
+	h.Command = wire.CmdRead
+	h.Flags |= wire.FlagMore
+	h.Status = s
+	h.Size = 0
+	if s == wire.OK {
+		h.ID = b.io.ID
+	}
+	return h
+}
+
+// flush sends the gathered packets. It returns false if the connection is broken.
+func (b *bulkReply) flush() bool {
+	sent := true
+	if len(b.encoded) > 0 {
+		b.withoutSlot(func() { sent = b.conn.out.putEncoded(b.encoded) })
+		b.encoded = b.encoded[:0]
+	}
+	return sent
 }

@@ -55,20 +55,25 @@ func (c *conn) answerAtOnce(r *request) bool {
 // gather adds a reply with the data of a record to the batch. It closes snap.
 func (c *conn) gather(r *request, snap *engine.Snapshot) bool {
 	defer snap.Close()
-	offset := r.io.Offset
-	if describeRead(&r.io, snap.Info()) != wire.OK || r.io.Size > inlinePayload {
-		return false
+	encoded, ok := appendShortRead(c.gathered.encoded, r.answer(), r.io, snap)
+	c.gathered.encoded = encoded
+	return ok
+}
+
+// appendShortRead appends the packet that answers a read to dst. If the data is long or cannot be
+// read, it returns dst unchanged, and false.
+func appendShortRead(dst []byte, h *wire.Header, io wire.IOAttr, snap *engine.Snapshot) ([]byte, bool) {
+	if describeRead(&io, snap.Info()) != wire.OK || io.Size > inlinePayload {
+		return dst, false
 	}
-	h := r.answer()
-	h.ID, h.Size = r.io.ID, wire.IOAttrSize+r.io.Size
-	row := r.io.Append(h.Append(c.gathered.encoded))
+	h.ID, h.Size = io.ID, wire.IOAttrSize+io.Size
+	row := io.Append(h.Append(dst))
 	start := len(row)
-	row = slices.Grow(row, int(r.io.Size))[:start+int(r.io.Size)]
-	if snap.ReadAt(row[start:], int64(offset)) != nil {
-		return false
+	row = slices.Grow(row, int(io.Size))[:start+int(io.Size)]
+	if snap.ReadAt(row[start:], int64(io.Offset)) != nil {
+		return dst, false
 	}
-	c.gathered.encoded = row
-	return true
+	return row, true
 }
 
 // mayGather reports whether the batch can wait for the next request, which is the case if that

@@ -70,3 +70,10 @@ func (n *Node) yieldToOwn(workedNanos int64) {
 	n.owedRest.Store(0)
 	n.pause(time.Duration(min(owed, maxRest)))
 }
+
+// isIdle reports whether the node is embedded in a registry that has not used it recently. A tool
+// then has no requests to yield to. A node that other machines can use never counts as idle.
+func (n *Node) isIdle() bool {
+	last := n.ownRequest.Load()
+	return n.cfg.Listen == "" && last != 0 && clock()-last > int64(ownPriorityTime)
+}

@@ -66,7 +66,7 @@ func (s *DB) openIndex(name string, create bool) (x *index, err error) {
 		// compaction of the index may be waiting for space. That space can be released only by
 		// deleting records, which needs writes to the index, so a stall would deadlock.
 		L0StopWritesThreshold: 1 << 20,
-		MaxOpenFiles:          200,
+		MaxOpenFiles:          1000, // keys are random, so lookups keep opening all tables
 		// Let several tables accumulate in level 0. Keys are random, so each compaction rewrites
 		// the whole next level of the LSM tree.
 		L0CompactionThreshold:      4,

@@ -2,6 +2,7 @@ package kv
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -25,8 +26,18 @@ type Batcher interface {
 	Batch(ctx context.Context, group uint32, parts []Part)
 }
 
+// maxParallel limits the concurrent requests of SendEach, so that the long batches of a report do
+// not delay the requests of clients.
+const maxParallel = 128
+
 // SendEach sends each part as a request of its own, in parallel, and waits for all answers.
 func SendEach(ctx context.Context, store Store, group uint32, parts []Part) {
+	for step := range slices.Chunk(parts, maxParallel) {
+		sendParallel(ctx, store, group, step)
+	}
+}
+
+func sendParallel(ctx context.Context, store Store, group uint32, parts []Part) {
 	one := func(p *Part) {
 		switch {
 		case p.Write != nil:
