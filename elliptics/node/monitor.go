@@ -37,6 +37,8 @@ type (
 		Backends  map[string]monitorBackend `json:"backends,omitempty"`
 		IO        *monitorIO                `json:"io,omitempty"`
 		Commands  map[string]any            `json:"commands,omitempty"`
+		// Idle is an addition of this node; see Node.isIdle.
+		Idle bool `json:"registry_idle,omitempty"`
 	}
 	monitorTime struct {
 		Sec  int64 `json:"tv_sec"`
@@ -125,7 +127,7 @@ func monitorTimeOf(t time.Time) monitorTime {
 
 func (n *Node) monitor(want wire.MonitorCategories) *monitorDoc {
 	now := time.Now()
-	doc := &monitorDoc{Timestamp: monitorTimeOf(now), String: now.Format(monitorTimeLayout), Status: "enabled"}
+	doc := &monitorDoc{Timestamp: monitorTimeOf(now), String: now.Format(monitorTimeLayout), Status: "enabled", Idle: n.isIdle()}
 	if want&(wire.MonitorIO|wire.MonitorBackend|wire.MonitorCache) != 0 {
 		doc.Backends = make(map[string]monitorBackend)
 		for _, b := range n.backends {

@@ -71,6 +71,7 @@ func recordOf(snap *engine.Snapshot, withData bool) (rec nodelink.Record, err er
 }
 
 func (r *records) Put(ctx context.Context, id wire.ID, c engine.Change, appendData bool) (wait func(context.Context) error, err error) {
+	r.node.ownRequest.Store(clock()) // External clients also yield to pushes through other members.
 	err = r.use(func(store *engine.DB) error {
 		if r.backend.readOnly.Load() || r.node.readOnly.Load() {
 			return wire.ErrReadOnly

@@ -152,7 +152,9 @@ func (s *Storage) connect(cfg elliptics.Config) error {
 	}
 	s.Client = client
 	p := s.Parameters.WithDefaults()
-	shared := groups.New(client, groups.OptionsFor(p))
+	opt := groups.OptionsFor(p)
+	opt.Embedded = s.Parameters.Embedded != ""
+	shared := groups.New(client, opt)
 	s.groups = shared
 	if s.Cluster != nil {
 		s.groups = s.Cluster.Store()

@@ -22,14 +22,16 @@ type KV struct {
 	limiters   map[uint32]*limiter
 	placements map[uint32]*placement
 
+	embedded   bool // see Options.Embedded
 	localNodes localNodes
 	tracer     kv.Tracer // nil if there is none
 }
 
 var (
-	_ kv.Placer      = (*KV)(nil)
-	_ kv.SyncTracker = (*KV)(nil)
-	_ kv.Batcher     = (*KV)(nil)
+	_ kv.Placer       = (*KV)(nil)
+	_ kv.SyncTracker  = (*KV)(nil)
+	_ kv.Batcher      = (*KV)(nil)
+	_ kv.IdleReporter = (*KV)(nil)
 )
 
 // Options configure a KV.
@@ -43,6 +45,8 @@ type Options struct {
 	ContentRequests, OtherRequests int
 	// NoChecksum disables the checksums of the nodes.
 	NoChecksum bool
+	// Embedded is true if the only node is the embedded node of a registry.
+	Embedded bool
 }
 
 // OptionsFor returns the options that the driver's parameters specify, with defaults for the
@@ -63,7 +67,7 @@ func New(client *elliptics.Client, opt Options) *KV {
 		flags = wire.IONoChecksum
 	}
 	s := &KV{
-		client: client, groups: opt.Groups,
+		client: client, groups: opt.Groups, embedded: opt.Embedded,
 		sessions: make(map[uint32]*elliptics.Session), raw: make(map[uint32]*elliptics.Session),
 		limiters: make(map[uint32]*limiter), placements: make(map[uint32]*placement),
 	}

@@ -11,6 +11,10 @@ import (
 // Duty limits a long computation to a duty cycle of 50%, by pausing it for as long as it has run.
 // It is safe for concurrent use, and its zero value is ready to use.
 type Duty struct {
+	// Idle, if not nil, is called before each pause. If it returns true, nothing else needs the
+	// machine, and the pause is omitted.
+	Idle func(context.Context) bool
+
 	mu      sync.Mutex
 	resumed time.Time // the end of the last pause, which may be in the future
 }
@@ -26,7 +30,10 @@ func (d *Duty) Wait(ctx context.Context) error {
 	if d.resumed.IsZero() {
 		d.resumed = now
 	} else if now.Sub(d.resumed) >= dutySlice {
-		d.resumed = now.Add(dutySlice)
+		d.resumed = now
+		if d.Idle == nil || !d.Idle(ctx) {
+			d.resumed = now.Add(dutySlice)
+		}
 	}
 	pause := d.resumed.Sub(now)
 	d.mu.Unlock()

@@ -1,6 +1,7 @@
 package throttle
 
 import (
+	"context"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -26,5 +27,19 @@ func TestDutyPausesHalfOfTheTime(t *testing.T) {
 		}
 		workers.Wait()
 		require.InDelta(t, 2, time.Since(start).Seconds(), 0.1)
+	})
+}
+
+func TestDutyPausesOnlyWhileOthersWork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // the clock is simulated
+		for idle, seconds := range map[bool]float64{true: 1, false: 2} {
+			duty := Duty{Idle: func(context.Context) bool { return idle }}
+			start := time.Now()
+			for range 1000 {
+				require.NoError(t, duty.Wait(t.Context()))
+				time.Sleep(time.Millisecond)
+			}
+			require.InDelta(t, seconds, time.Since(start).Seconds(), 0.1)
+		}
 	})
 }

@@ -17,7 +17,8 @@ import (
 // conditions (IfNotNewer and IfSum), as if no other client had changed the key.
 //
 // An Overlay is used for dry runs and reports, which must not slow down the registry's clients. It
-// therefore pauses between requests, so that it sends requests for at most half of the time.
+// therefore pauses between requests, so that it sends requests for at most half of the time. It
+// omits the pauses while the underlying Store reports that the registry is idle.
 type Overlay struct {
 	KeysOnly
 	base Store
@@ -50,7 +51,17 @@ var ErrOverlayFull = errors.New("the dry run has too many changes to keep in mem
 // NewOverlay returns an Overlay that holds up to maxBytes of changes. Further writes fail with
 // ErrOverlayFull.
 func NewOverlay(base Store, maxBytes int) *Overlay {
-	return &Overlay{base: base, changes: make(map[overlayKey]overlayValue), room: maxBytes}
+	o := &Overlay{base: base, changes: make(map[overlayKey]overlayValue), room: maxBytes}
+	if reporter, ok := base.(IdleReporter); ok {
+		o.duty.Idle = reporter.Idle
+	}
+	return o
+}
+
+// IdleReporter is a Store that can tell whether the registry is serving requests.
+type IdleReporter interface {
+	// Idle returns true only if it is certain that the registry has not used the store recently.
+	Idle(ctx context.Context) bool
 }
 
 // Groups implements Store.
