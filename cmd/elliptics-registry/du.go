@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
 	"io"
@@ -159,7 +160,8 @@ func measure(cmd *cobra.Command, store *images.Store, within string, unique bool
 }
 
 func printSpace(w io.Writer, r *spaceReport, unique bool) error {
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	table := bufio.NewWriter(w) // The tabwriter would otherwise make a system call for each cell.
+	t := tabwriter.NewWriter(table, 0, 0, 2, ' ', 0)
 	row := func(bytes, own, manifests, tags any, name string) {
 		if unique {
 			fmt.Fprintf(t, "%v\t%v\t%v\t%v\t%s\n", bytes, own, manifests, tags, name)
@@ -177,7 +179,7 @@ func printSpace(w io.Writer, r *spaceReport, unique bool) error {
 	if len(r.Repositories) != 1 || r.Total.Unused > 0 {
 		row(cli.Size(r.Total.Bytes), "", r.Total.Manifests, r.Total.Tags, "total")
 	}
-	if err := t.Flush(); err != nil {
+	if err := errors.Join(t.Flush(), table.Flush()); err != nil {
 		return err
 	}
 	if r.Total.Estimated {

@@ -27,8 +27,9 @@ type Usage struct {
 
 // Part is a manifest or a blob that contributes to the size of a repository.
 type Part struct {
-	Digest digest.Digest
-	Size   int64 // in bytes
+	Digest     digest.Digest
+	Size       int64 // in bytes
+	IsManifest bool
 	// Orphaned is set if this is a manifest that belongs only to deleted images, or a blob that was
 	// reached through such a manifest. Another manifest may still use the same blob.
 	Orphaned bool
@@ -41,7 +42,7 @@ func (s *Store) Usage(ctx context.Context, repository string, maxManifests int) 
 	if err != nil {
 		return Usage{}, err
 	}
-	w := &partWalker{Store: s, visit: func(_ int, p Part) error { return sizes.add(p) }}
+	w := &partWalker{Store: s, visit: func(_ int, p Part) error { return sizes.add(p) }, batch: announceBatch}
 	u, err := w.add(ctx, &walkedRepository{name: repository, manifests: manifests}, tags, maxManifests)
 	if err == nil {
 		err = w.flush(ctx)
@@ -80,17 +81,20 @@ func (s *Store) EachPartIn(ctx context.Context, repositories []string, f func(in
 	for _, name := range repositories {
 		keys = append(keys, db.ManifestsList(name), db.TagsList(name))
 	}
-	lists, err := s.records.ListAll(ctx, keys...)
+	w := &partWalker{Store: s, visit: f, batch: store.BulkReads}
+	usages := make([]Usage, len(repositories))
+	var r *walkedRepository
+	err := s.records.EachList(ctx, keys, func(key int, list *store.List) (err error) {
+		i := key / 2
+		if key%2 == 0 {
+			r = &walkedRepository{index: i, name: repositories[i], manifests: list}
+			return nil
+		}
+		usages[i], err = w.add(ctx, r, list, math.MaxInt)
+		return err
+	})
 	if err != nil {
 		return nil, err
-	}
-	w := &partWalker{Store: s, visit: f}
-	usages := make([]Usage, len(repositories))
-	for i, name := range repositories {
-		r := &walkedRepository{index: i, name: name, manifests: lists[2*i]}
-		if usages[i], err = w.add(ctx, r, lists[2*i+1], math.MaxInt); err != nil {
-			return nil, err
-		}
 	}
 	return usages, w.flush(ctx)
 }
@@ -100,6 +104,7 @@ func (s *Store) EachPartIn(ctx context.Context, repositories []string, f func(in
 type partWalker struct {
 	*Store
 	visit func(index int, p Part) error
+	batch int // the length at which the queue is flushed
 	queue []queuedManifest
 }
 
@@ -134,7 +139,7 @@ func (w *partWalker) add(ctx context.Context, r *walkedRepository, tags *store.L
 			break
 		}
 		w.queue = append(w.queue, queuedManifest{r, d})
-		if len(w.queue) == announceBatch {
+		if len(w.queue) == w.batch {
 			if err := w.flush(ctx); err != nil {
 				return u, err
 			}
@@ -181,7 +186,7 @@ func (s *Store) eachPartOf(
 	if err != nil {
 		return nil, err
 	}
-	if err := f(Part{Digest: d, Size: rec.Size()}); err != nil {
+	if err := f(Part{Digest: d, Size: rec.Size(), IsManifest: true}); err != nil {
 		return nil, err
 	}
 	var children []digest.Digest

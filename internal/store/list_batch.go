@@ -8,34 +8,53 @@ import (
 	"github.com/elliptics-registry/elliptics-registry/internal/store/quorum"
 )
 
+// BulkReads is the number of records or lists that a report should read with one call. A node
+// answers such a long batch at a much lower cost per record than a short one.
+const BulkReads = 1024
+
 // ListAll reads several lists from a majority of the groups, with one batch for each group. It is
 // meant for scans over many lists. Short lists therefore bypass the cache, so that a scan does not
 // evict the lists that client requests need.
 func (s *Records) ListAll(ctx context.Context, names ...string) ([]*List, error) {
+	var lists []*List
+	err := s.EachList(ctx, names, func(_ int, l *List) error {
+		lists = append(lists, l)
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	return lists, nil
+}
+
+// EachList is like ListAll, but passes the lists to f in order, until f fails. It reads a long list
+// only when it is that list's turn, so that the lists are not all in memory at once.
+func (s *Records) EachList(ctx context.Context, names []string, f func(i int, l *List) error) error {
 	if len(names) == 0 {
-		return nil, nil
+		return nil
 	}
 	answers, err := quorum.Ask(ctx, s.groups, func(ctx context.Context, group uint32) ([][]byte, error) {
 		return s.readShortLists(ctx, group, names)
 	}, nil)
 	if err != nil {
-		return nil, pathError("list", names[0], err)
+		return pathError("list", names[0], err)
 	}
-	lists := make([]*List, len(names))
 	for i, name := range names {
 		l, complete := NewList(name), true
 		for _, a := range answers {
 			used, _, damaged := l.Add(a.Value[i])
 			complete = complete && a.Value[i] != nil && used == len(a.Value[i]) && !damaged
 		}
-		lists[i] = l
 		if !complete {
-			if lists[i], err = s.List(ctx, name); err != nil {
-				return nil, err
+			if l, err = s.List(ctx, name); err != nil {
+				return err
 			}
 		}
+		if err := f(i, l); err != nil {
+			return err
+		}
 	}
-	return lists, nil
+	return nil
 }
 
 // Revisions returns a number for each of the named lists that changes whenever the list changes

@@ -33,9 +33,18 @@ func (s *Records) ReadAll(ctx context.Context, names ...string) ([]*format.Recor
 	}
 	records, err := s.groups.ReadRecords(ctx, names...)
 	if err != nil {
-		return nil, pathError("read", strings.Join(names, ", "), err)
+		return nil, pathError("read", abbreviate(names), err)
 	}
 	return records, nil
+}
+
+// abbreviate lists the names of a batch for an error message.
+func abbreviate(names []string) string {
+	const shown = 4
+	if len(names) <= shown {
+		return strings.Join(names, ", ")
+	}
+	return fmt.Sprintf("%s, and %d more", strings.Join(names[:shown], ", "), len(names)-shown)
 }
 
 // ReadEverywhere is like Read, but fails unless every group answers.

@@ -1,6 +1,7 @@
 package db
 
 import (
+	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
 	"strings"
@@ -61,7 +62,9 @@ const SharedSecretKey = "secret:"
 // algorithms maps each digest algorithm to a one-byte code. Lists store a digest in binary form, as
 // the code followed by the hash. This saves space, which matters because a base layer may have a
 // million back-references.
-var algorithms = map[digest.Algorithm]byte{digest.SHA256: 2, digest.SHA384: 3, digest.SHA512: 5}
+var algorithms = map[digest.Algorithm]byte{digest.SHA256: codeSHA256, digest.SHA384: 3, digest.SHA512: 5}
+
+const codeSHA256 = 2
 
 // ValidateDigest returns the same result as d.Validate. It accepts a valid SHA-256 digest without
 // that method's regular expression, because nearly every operation validates several digests.
@@ -88,12 +91,15 @@ func UnpackDigest(s string) (digest.Digest, error) {
 		d := digest.Digest(s[1:])
 		return d, d.Validate()
 	}
+	// Reports unpack millions of digests, so the usual algorithm needs no lookup in a map, and
+	// allocates only the result.
+	if len(s) == 1+sha256.Size && s[0] == codeSHA256 {
+		text := append(make([]byte, 0, 80), "sha256:"...)
+		return digest.Digest(hex.AppendEncode(text, []byte(s[1:]))), nil
+	}
 	for algorithm, code := range algorithms {
 		if s != "" && s[0] == code && len(s)-1 == algorithm.Size() {
-			// A report on the use of space unpacks millions of digests, so build the text in a
-			// buffer on the stack, and allocate only the result.
-			text := append(append(make([]byte, 0, 160), algorithm...), ':')
-			return digest.Digest(hex.AppendEncode(text, []byte(s[1:]))), nil
+			return digest.NewDigestFromBytes(algorithm, []byte(s[1:])), nil
 		}
 	}
 	return "", fmt.Errorf("invalid digest in a list: %d bytes", len(s))

@@ -130,14 +130,14 @@ func ParseReview(s string) (c Review, ok bool) {
 	if !strings.ContainsRune("bmtuBr", rune(c.Kind)) {
 		return c, false
 	}
-	rest := []byte(s[1:])
+	rest := s[1:]
 	var fields [3]string
 	for i := range fields {
-		size, k := binary.Uvarint(rest)
+		size, k := binary.Uvarint([]byte(rest[:min(len(rest), binary.MaxVarintLen64)]))
 		if k <= 0 || size > uint64(len(rest)-k) {
 			return c, false
 		}
-		fields[i] = string(rest[k : k+int(size)])
+		fields[i] = rest[k : k+int(size)]
 		rest = rest[k+int(size):]
 	}
 	c.Repository, c.Name = fields[0], fields[1]

@@ -33,12 +33,12 @@ func (c *Collector) Garbage(ctx context.Context) (Garbage, error) {
 	return c.WeightedGarbage(ctx, countOnce)
 }
 
-// Weight is used to estimate garbage from a sample of the blobs. It returns how many blobs the
-// given blob stands for. It returns 0 for a blob that need not be read, because the blob is known
-// to be in use or is not in the sample.
-type Weight func(digest.Digest) int
+// Weight is used to estimate garbage from a sample of the blobs. It returns how many blobs the blob
+// of the given review stands for. It returns 0 for a blob or manifest that need not be read,
+// because it is known to be in use or is not in the sample. All other manifests count once.
+type Weight func(db.Review) int
 
-func countOnce(digest.Digest) int { return 1 }
+func countOnce(db.Review) int { return 1 }
 
 // WeightedGarbage is like Garbage, but multiplies each blob by its weight.
 func (c *Collector) WeightedGarbage(ctx context.Context, weight Weight) (Garbage, error) {
@@ -117,14 +117,14 @@ func (w *garbageSum) firstInPart(part int) func(name string) bool {
 // number part.
 func (w *garbageSum) addDeletedManifests(ctx context.Context, part int) error {
 	first := w.firstInPart(part)
-	manifests := w.manifestReader(ctx, func(review db.Review, rec *format.Record) {
+	manifests := w.recordReader(ctx, func(review db.Review, rec *format.Record) {
 		if db.Restorable(rec) {
 			w.found.Bytes += rec.Size()
 			w.orphans[review.Repository] = nil
 		}
 	})
 	err := w.EachPendingReview(ctx, []db.ReviewKind{db.ReviewManifest}, func(review db.Review) error {
-		if !first(db.ManifestKey(review.Repository, review.Digest)) {
+		if w.weight(review) == 0 || !first(db.ManifestKey(review.Repository, review.Digest)) {
 			return nil
 		}
 		return manifests.add(review)
@@ -137,12 +137,12 @@ func (w *garbageSum) addDeletedManifests(ctx context.Context, part int) error {
 
 func (w *garbageSum) addOrphansAndBlobs(ctx context.Context, part int) error {
 	first := w.firstInPart(part)
-	blobs := &batcher{process: func(reviews []db.Review) error { return w.addBlobs(ctx, reviews) }}
-	examine := func(d digest.Digest) error {
-		if w.weight(d) == 0 || !first(string(d)) {
+	blobs := &batcher{size: store.BulkReads, process: func(reviews []db.Review) error { return w.addBlobs(ctx, reviews) }}
+	examine := func(review db.Review) error {
+		if w.weight(review) == 0 || !first(string(review.Digest)) {
 			return nil
 		}
-		return blobs.add(db.Review{Kind: db.ReviewBlob, Digest: d})
+		return blobs.add(review)
 	}
 	for repository, orphans := range w.orphans {
 		for d := range orphans {
@@ -157,13 +157,13 @@ func (w *garbageSum) addOrphansAndBlobs(ctx context.Context, part int) error {
 				w.found.Bytes += m.Size
 			}
 			for _, b := range m.Document().Blobs() {
-				if err := examine(b.Digest); err != nil {
+				if err := examine(db.Review{Kind: db.ReviewBlob, Digest: b.Digest}); err != nil {
 					return err
 				}
 			}
 		}
 	}
-	err := w.EachPendingReview(ctx, []db.ReviewKind{db.ReviewLink, db.ReviewBlob}, func(review db.Review) error { return examine(review.Digest) })
+	err := w.EachPendingReview(ctx, []db.ReviewKind{db.ReviewLink, db.ReviewBlob}, examine)
 	if err != nil {
 		return err
 	}
@@ -173,6 +173,7 @@ func (w *garbageSum) addOrphansAndBlobs(ctx context.Context, part int) error {
 // suspect is a blob that may be garbage.
 type suspect struct {
 	digest digest.Digest
+	weight int
 	// links holds the blob's back-references to the repositories that remain to be examined, newest
 	// first.
 	links  []format.ListEntry
@@ -193,14 +194,14 @@ func (w *garbageSum) addBlobs(ctx context.Context, reviews []db.Review) error {
 	open := make([]*suspect, len(reviews))
 	for i, list := range lists {
 		links := slices.DeleteFunc(slices.Collect(list.ByAge()), func(e format.ListEntry) bool { return e.Dropped() })
-		open[i] = &suspect{digest: reviews[i].Digest, links: links}
+		open[i] = &suspect{digest: reviews[i].Digest, weight: w.weight(reviews[i]), links: links}
 	}
 	var unneeded []string
 	var weights []int
 	for len(open) > 0 {
 		open = slices.DeleteFunc(open, func(c *suspect) bool {
 			if !c.needed && len(c.links) == 0 {
-				unneeded, weights = append(unneeded, db.BlobKey(c.digest)), append(weights, w.weight(c.digest))
+				unneeded, weights = append(unneeded, db.BlobKey(c.digest)), append(weights, c.weight)
 			}
 			return c.needed || len(c.links) == 0
 		})

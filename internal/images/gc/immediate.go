@@ -84,7 +84,7 @@ func (r *collection) collectNow(ctx context.Context) error {
 // kind. It skips the reviews whose blob or manifest is certainly still in use.
 func (r *collection) eachReview(ctx context.Context, kind db.ReviewKind, f func(db.Review) error) error {
 	clear(r.seen)
-	batch := &batcher{process: func(reviews []db.Review) error {
+	batch := &batcher{size: reviewBatch, process: func(reviews []db.Review) error {
 		for i, needed := range r.areNeeded(ctx, reviews) {
 			if needed {
 				continue

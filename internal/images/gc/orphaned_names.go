@@ -6,6 +6,7 @@ import (
 
 	"github.com/elliptics-registry/elliptics-registry/internal/base/sleep"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/kv"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/timescale"
@@ -24,28 +25,33 @@ import (
 func (r *collection) removeOrphanedNames(ctx context.Context, from, to time.Time) error {
 	since, until := format.Timestamp(from.UnixNano()), format.Timestamp(to.UnixNano())
 	seen := make(map[string]bool)
+	manifests := &batcher{size: store.BulkReads, process: func(reviews []db.Review) error {
+		for i, intact := range r.db.AllTagsExist(ctx, reviews) {
+			if intact {
+				continue
+			}
+			if err := r.skips.Tolerate(r.removeOrphanedNamesOf(ctx, reviews[i], until)); err != nil {
+				return err
+			}
+		}
+		return nil
+	}}
 	for hour := db.HourOf(from.Add(r.opt.Grace)) + 1; hour <= r.db.NextReviewHour(); hour++ {
-		lists, err := r.records.ListAll(ctx, db.ReviewLists(hour)...)
+		err := r.eachEntryDueIn(ctx, hour, []db.ReviewKind{db.ReviewManifest}, func(e format.ListEntry, review db.Review) error {
+			if e.Timestamp < since || e.Timestamp >= until || seen[e.Name] {
+				return nil
+			}
+			if len(seen) >= maxSeen {
+				clear(seen)
+			}
+			seen[e.Name] = true
+			return manifests.add(review)
+		})
 		if err != nil {
 			return err
 		}
-		for _, list := range lists {
-			for e := range list.All() {
-				review, ok := db.ParseReview(e.Name)
-				if !ok || review.Kind != db.ReviewManifest || e.Timestamp < since || e.Timestamp >= until || seen[e.Name] {
-					continue
-				}
-				if len(seen) >= maxSeen {
-					clear(seen)
-				}
-				seen[e.Name] = true
-				if err := r.skips.Tolerate(r.removeOrphanedNamesOf(ctx, review, until)); err != nil {
-					return err
-				}
-			}
-		}
 	}
-	return nil
+	return manifests.flush()
 }
 
 // removeOrphanedNamesOf removes stale entries from the tag list of a repository. The review names a

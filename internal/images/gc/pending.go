@@ -1,12 +1,14 @@
 package gc
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 	"time"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -21,7 +23,7 @@ func (c *Collector) EachPendingReview(ctx context.Context, kinds []db.ReviewKind
 // EachPendingBatch is like EachPendingReview, but passes only the selected reviews, and passes them
 // in batches whose records can be read with one request. The function f must not keep the slice.
 func (c *Collector) EachPendingBatch(ctx context.Context, kinds []db.ReviewKind, selected func(db.Review) bool, f func([]db.Review) error) error {
-	batch := &batcher{process: f}
+	batch := &batcher{size: store.BulkReads, process: f}
 	err := c.EachPendingReview(ctx, kinds, func(review db.Review) error {
 		if !selected(review) {
 			return nil
@@ -53,6 +55,11 @@ func (r *collection) eachPendingReview(ctx context.Context, kinds []db.ReviewKin
 // eachReviewDueIn calls f for the reviews (scheduled checks for garbage) of the given kinds that
 // are due in the given hour.
 func (r *collection) eachReviewDueIn(ctx context.Context, hour int64, kinds []db.ReviewKind, f func(db.Review) error) error {
+	return r.eachEntryDueIn(ctx, hour, kinds, func(_ format.ListEntry, review db.Review) error { return f(review) })
+}
+
+// eachEntryDueIn is like eachReviewDueIn, but also passes the list entry that stores each review.
+func (r *collection) eachEntryDueIn(ctx context.Context, hour int64, kinds []db.ReviewKind, f func(format.ListEntry, db.Review) error) error {
 	scan := r.records.ScanList
 	// A run that ignores grace periods schedules new reviews while it reads these lists. Use a scan
 	// that skips the entries that are added in the meantime.
@@ -68,7 +75,7 @@ func (r *collection) eachReviewDueIn(ctx context.Context, hour int64, kinds []db
 				return nil
 			}
 			if review, ok := db.ParseReview(e.Name); ok {
-				return f(review)
+				return f(e, review)
 			}
 			return nil
 		})
@@ -82,13 +89,14 @@ func (r *collection) eachReviewDueIn(ctx context.Context, hour int64, kinds []db
 // batcher collects reviews (scheduled checks for garbage), so that the records of many reviews are
 // read with one request.
 type batcher struct {
+	size    int // the number of reviews in a full batch
 	process func([]db.Review) error
 	reviews []db.Review
 }
 
 func (b *batcher) add(review db.Review) error {
 	b.reviews = append(b.reviews, review)
-	if len(b.reviews) < reviewBatch {
+	if len(b.reviews) < b.size {
 		return nil
 	}
 	return b.flush()
@@ -104,14 +112,17 @@ func (b *batcher) flush() error {
 	return b.process(reviews)
 }
 
-// manifestReader returns a batcher for reviews (scheduled checks for garbage) of manifests. The
-// batcher reads the manifests' records in batches, and calls f with each review and its manifest's
-// record.
-func (c *Collector) manifestReader(ctx context.Context, f func(db.Review, *format.Record)) *batcher {
-	return &batcher{process: func(reviews []db.Review) error {
+// recordReader returns a batcher for reviews (scheduled checks for garbage) of manifests or
+// uploads. The batcher reads their records in batches, and calls f with each review and its record.
+func (c *Collector) recordReader(ctx context.Context, f func(db.Review, *format.Record)) *batcher {
+	return &batcher{size: store.BulkReads, process: func(reviews []db.Review) error {
 		keys := make([]string, len(reviews))
 		for i, review := range reviews {
-			keys[i] = db.ManifestKey(review.Repository, review.Digest)
+			if review.Kind == db.ReviewUpload {
+				keys[i] = db.UploadKey(review.Name)
+			} else {
+				keys[i] = db.ManifestKey(review.Repository, review.Digest)
+			}
 		}
 		records, err := c.records.ReadAll(ctx, keys...)
 		for i, rec := range records {
@@ -126,18 +137,23 @@ func (c *Collector) manifestReader(ctx context.Context, f func(db.Review, *forma
 // unfinished upload.
 func (c *Collector) Pending(ctx context.Context, found func(Decision)) (reviews int, first, last time.Time, err error) {
 	r := &collection{Collector: c, report: found, seen: make(map[string]bool), now: c.opt.Now()}
-	manifests := c.manifestReader(ctx, func(review db.Review, rec *format.Record) {
+	manifests := c.recordReader(ctx, func(review db.Review, rec *format.Record) {
 		if db.Restorable(rec) {
 			r.reportDecision(Kept, review, 0, c.db.RestorableUntil(rec))
 		}
 	})
+	uploads := c.recordReader(ctx, func(review db.Review, rec *format.Record) {
+		if isOpen(rec) {
+			u := r.unfinished(review, rec)
+			r.reportDecision(Kept, review, u.Bytes, u.Expires)
+		}
+	})
 	for hour := db.HourOf(r.now) + 1; hour <= c.db.NextReviewHour(); hour++ {
-		err := r.eachReviewDueIn(ctx, hour, nil, func(review db.Review) error {
-			key := review.Encode()
-			if r.seen[key] {
+		err := r.eachEntryDueIn(ctx, hour, nil, func(e format.ListEntry, review db.Review) error {
+			if r.seen[e.Name] {
 				return nil
 			}
-			r.markSeen(key)
+			r.markSeen(e.Name)
 			reviews++
 			last = format.StartOfHour(hour)
 			if first.IsZero() {
@@ -147,7 +163,7 @@ func (c *Collector) Pending(ctx context.Context, found func(Decision)) (reviews 
 			case found != nil && review.Kind == db.ReviewManifest:
 				return manifests.add(review)
 			case found != nil && review.Kind == db.ReviewUpload:
-				return r.reportUnfinished(ctx, review)
+				return uploads.add(review)
 			}
 			return nil
 		})
@@ -155,7 +171,7 @@ func (c *Collector) Pending(ctx context.Context, found func(Decision)) (reviews 
 			return reviews, first, last, err
 		}
 	}
-	return reviews, first, last, manifests.flush()
+	return reviews, first, last, cmp.Or(uploads.flush(), manifests.flush())
 }
 
 // LastReviewDue returns when the last pending review (scheduled check for garbage) becomes due, or
@@ -171,15 +187,4 @@ func (c *Collector) LastReviewDue(ctx context.Context) (time.Time, error) {
 		}
 	}
 	return time.Time{}, nil
-}
-
-// reportUnfinished reads the upload that review names. If a client can still resume the upload, it
-// reports the upload to the run's caller with the decision Kept.
-func (r *collection) reportUnfinished(ctx context.Context, review db.Review) error {
-	rec, err := r.records.Read(ctx, db.UploadKey(review.Name))
-	if err == nil && rec != nil && rec.State == format.StateOpen {
-		u := r.unfinished(review, rec)
-		r.reportDecision(Kept, review, u.Bytes, u.Expires)
-	}
-	return err
 }

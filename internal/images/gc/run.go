@@ -275,7 +275,7 @@ func (r *collection) runHour(ctx context.Context, hour int64, removeLists bool) 
 		if err != nil {
 			return err
 		}
-		due := &batcher{process: func(reviews []db.Review) error { return r.reviewAll(ctx, reviews) }}
+		due := &batcher{size: reviewBatch, process: func(reviews []db.Review) error { return r.reviewAll(ctx, reviews) }}
 		for e := range list.ByAge() {
 			r.done++
 			review, ok := db.ParseReview(e.Name)

@@ -32,15 +32,26 @@ func (c *Collector) UnfinishedUploads(ctx context.Context) ([]UnfinishedUpload, 
 
 func (c *Collector) eachUnfinished(ctx context.Context, f func(UnfinishedUpload, *format.Record)) error {
 	r := &collection{Collector: c, seen: make(map[string]bool), now: c.opt.Now()}
-	return r.eachReview(ctx, db.ReviewUpload, func(review db.Review) error {
-		rec, err := c.records.Read(ctx, db.UploadKey(review.Name))
-		if err != nil || rec == nil || rec.State != format.StateOpen {
-			return err
+	uploads := c.recordReader(ctx, func(review db.Review, rec *format.Record) {
+		if isOpen(rec) {
+			f(c.unfinished(review, rec), rec)
 		}
-		f(c.unfinished(review, rec), rec)
-		return nil
 	})
+	err := r.eachPendingReview(ctx, []db.ReviewKind{db.ReviewUpload}, func(review db.Review) error {
+		if r.seen[review.Name] {
+			return nil
+		}
+		r.markSeen(review.Name)
+		return uploads.add(review)
+	})
+	if err != nil {
+		return err
+	}
+	return uploads.flush()
 }
+
+// isOpen reports whether a client can still resume the upload with the given record.
+func isOpen(rec *format.Record) bool { return rec != nil && rec.State == format.StateOpen }
 
 func (c *Collector) unfinished(review db.Review, rec *format.Record) UnfinishedUpload {
 	at := rec.Mtime.Time().UTC()

@@ -48,16 +48,16 @@ func (c *Reporter) Deleted(ctx context.Context, limit int) ([]DeletedImage, erro
 	}
 	f := &deletedFinder{Reporter: c, blocks: blocks, restoredWith: make(map[string][]string), removals: make(map[string]bool)}
 	seen := make(map[string]bool)
-	g, gctx := errgroup.WithContext(ctx)
-	g.SetLimit(maxConcurrentManifests)
-	err = c.collector.EachPendingReview(gctx, []db.ReviewKind{db.ReviewManifest}, func(review db.Review) error {
-		if key := db.ManifestKey(review.Repository, review.Digest); !seen[key] {
-			seen[key] = true
-			g.Go(func() error { return f.checkManifest(gctx, review.Repository, review.Digest) })
-		}
-		return gctx.Err()
+	isNew := func(review db.Review) bool {
+		key := db.ManifestKey(review.Repository, review.Digest)
+		known := seen[key]
+		seen[key] = true
+		return !known
+	}
+	err = c.collector.EachPendingBatch(ctx, []db.ReviewKind{db.ReviewManifest}, isNew, func(reviews []db.Review) error {
+		return f.checkManifests(ctx, reviews)
 	})
-	if err := cmp.Or(g.Wait(), err); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	list := f.result()
@@ -93,13 +93,31 @@ func (f *deletedFinder) result() []DeletedImage {
 	})
 }
 
-// checkManifest adds the restorable deletions that concern the manifest d to the result. These are
-// the deletion of the manifest itself, and the deletions of its tags.
-func (f *deletedFinder) checkManifest(ctx context.Context, repository string, d digest.Digest) error {
-	rec, err := f.records.Read(ctx, db.ManifestKey(repository, d))
+// checkManifests calls checkManifest for the manifests that the reviews name. It skips the existing
+// manifests that have not lost a tag, which are nearly all.
+func (f *deletedFinder) checkManifests(ctx context.Context, reviews []db.Review) error {
+	keys := make([]string, len(reviews))
+	for i, review := range reviews {
+		keys[i] = db.ManifestKey(review.Repository, review.Digest)
+	}
+	records, err := f.records.ReadAll(ctx, keys...)
 	if err != nil {
 		return err
 	}
+	tagsExist := f.db.AllTagsExist(ctx, reviews)
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(maxConcurrentManifests)
+	for i, review := range reviews {
+		if !db.Visible(records[i]) || !tagsExist[i] {
+			g.Go(func() error { return f.checkManifest(ctx, review.Repository, review.Digest, records[i]) })
+		}
+	}
+	return g.Wait()
+}
+
+// checkManifest adds the restorable deletions that concern the manifest d, whose record is rec, to
+// the result. These are the deletion of the manifest itself, and the deletions of its tags.
+func (f *deletedFinder) checkManifest(ctx context.Context, repository string, d digest.Digest, rec *format.Record) error {
 	if db.Visible(rec) {
 		return f.findDeletedTags(ctx, repository, d, nil)
 	}

@@ -1,16 +1,21 @@
 package usage
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"slices"
+	"sync"
 
 	"github.com/opencontainers/go-digest"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/elliptics-registry/elliptics-registry/internal/images"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/db"
 	"github.com/elliptics-registry/elliptics-registry/internal/images/gc"
+	"github.com/elliptics-registry/elliptics-registry/internal/store"
 	"github.com/elliptics-registry/elliptics-registry/internal/store/format"
 )
 
@@ -56,16 +61,40 @@ func (c *Reporter) SpaceAndGarbage(ctx context.Context, unique bool) (list []Spa
 			return err
 		}
 		list, total = m.list, m.total
-		garbage, err = c.collector.WeightedGarbage(ctx, func(d digest.Digest) int {
-			id, _ := db.ShortHashOf(string(d), 1)
-			if m.blobs[id].set != emptySet || !m.inSample(id) {
-				return 0
-			}
-			return m.weight
-		})
+		garbage, err = c.collector.WeightedGarbage(ctx, m.garbageWeight)
 		return err
 	})
 	return list, total, garbage, err
+}
+
+// garbageWeight implements gc.Weight after a finished measurement.
+func (m *spaceMeter) garbageWeight(review db.Review) int {
+	if review.Kind == db.ReviewManifest {
+		if m.manifests[manifestHash(review.Repository, review.Digest)] {
+			return 0
+		}
+		return 1
+	}
+	if m.blobs[blobHash(review.Digest)].set != emptySet {
+		return 0
+	}
+	if review.Kind == db.ReviewLink && m.sample != nil && !m.sample[review.Digest] || !m.inSample(review.Digest) {
+		return 0
+	}
+	return m.weight
+}
+
+// maxKnownManifests limits spaceMeter.manifests, whose entries take about 20 bytes each.
+const maxKnownManifests = 1_000_000
+
+// The maps of a measurement have 64-bit hashes as keys, which saves memory. These hashes are much
+// cheaper than db.ShortHashOf, but differ between runs, so they must not select the sample.
+var hashSeed = maphash.MakeSeed()
+
+func blobHash(d digest.Digest) uint64 { return maphash.String(hashSeed, string(d)) }
+
+func manifestHash(repository string, d digest.Digest) uint64 {
+	return maphash.Comparable(hashSeed, [2]string{repository, string(d)})
 }
 
 // measure computes the sizes that Space returns. It also records which repositories share each
@@ -92,12 +121,19 @@ type spaceMeter struct {
 	list   []Space
 	total  Space
 	tree   *setTree
-	blobs  map[db.ShortHash]holder
+	blobs  map[uint64]holder
 	reads  int32 // number of repositories read so far
 	listed int32 // number of requested repositories read so far in this partition
 	// weight is the number of unreferenced blobs that each blob of the sample stands for. It is 1
 	// if all of them are read.
 	weight int
+
+	// These sets only save work in the measurement of garbage. The set manifests has the hashes of
+	// the existing manifests, which need not be read again. The set sample has the sampled blobs
+	// that no manifest refers to, so that the other digests need not be hashed again. It is nil if
+	// all blobs are read, or if there are several partitions.
+	manifests map[uint64]bool
+	sample    map[digest.Digest]bool
 }
 
 // holder describes which repositories have a blob.
@@ -117,12 +153,13 @@ func (m *spaceMeter) requested(repository string) bool {
 }
 
 // repositoryBatch is the number of repositories whose lists are read with one request.
-const repositoryBatch = 32
+const repositoryBatch = store.BulkReads
 
 // run performs the measurement. It fails with errTooManyBlobs if a partition has too many blobs to
 // hold in memory.
 func (m *spaceMeter) run(ctx context.Context) error {
 	m.total = Space{Unique: -1}
+	m.manifests = make(map[uint64]bool)
 	catalog, err := m.records.List(ctx, db.CatalogList)
 	if err != nil {
 		return err
@@ -134,11 +171,9 @@ func (m *spaceMeter) run(ctx context.Context) error {
 		}
 	}
 	for part := range m.parts {
-		m.blobs, m.listed = make(map[db.ShortHash]holder), 0
-		for batch := range slices.Chunk(repositories, repositoryBatch) {
-			if err := m.addRepositories(ctx, batch, part); err != nil {
-				return err
-			}
+		m.blobs, m.listed = make(map[uint64]holder), 0
+		if err := m.addAllRepositories(ctx, repositories, part); err != nil {
+			return err
 		}
 		for id, h := range m.blobs {
 			m.tree.sets[h.set].bytes += h.size
@@ -163,12 +198,31 @@ func (m *spaceMeter) run(ctx context.Context) error {
 	return nil
 }
 
-// addRepositories measures the blobs of the given repositories whose hash falls into the partition
-// with the number part. The same repositories are read once for each partition, so only the call
-// for partition 0 appends the requested repositories to m.list.
-func (m *spaceMeter) addRepositories(ctx context.Context, repositories []string, part int) error {
-	// indexes[i] is the position of repositories[i] in m.list, or -1 if the caller did not ask for
-	// that repository.
+// addAllRepositories calls addRepositories for batches of repositories. It starts each batch while
+// the previous batch is still running, so that the storage and this process work at the same time.
+func (m *spaceMeter) addAllRepositories(ctx context.Context, repositories []string, part int) error {
+	g, ctx := errgroup.WithContext(ctx)
+	g.SetLimit(2)
+	previous := make(chan struct{})
+	close(previous)
+	for batch := range slices.Chunk(repositories, repositoryBatch) {
+		turn, done := previous, make(chan struct{})
+		g.Go(func() error {
+			defer close(done)
+			return m.addRepositories(ctx, batch, part, turn)
+		})
+		if ctx.Err() != nil {
+			return cmp.Or(g.Wait(), context.Cause(ctx))
+		}
+		previous = done
+	}
+	return g.Wait()
+}
+
+// register returns the position of each repository in m.list, or -1 if the caller did not ask for
+// that repository. The same repositories are read once for each partition, so only the call for
+// partition 0 appends them to m.list.
+func (m *spaceMeter) register(repositories []string, part int) []int32 {
 	indexes := make([]int32, len(repositories))
 	for i, name := range repositories {
 		indexes[i] = -1
@@ -180,16 +234,33 @@ func (m *spaceMeter) addRepositories(ctx context.Context, repositories []string,
 			}
 		}
 	}
+	return indexes
+}
+
+// addRepositories measures the blobs of the given repositories whose hash falls into the partition
+// with the number part. It starts reading immediately, but does not touch the state of the
+// measurement until the channel turn is closed.
+func (m *spaceMeter) addRepositories(ctx context.Context, repositories []string, part int, turn <-chan struct{}) error {
+	var indexes []int32
+	awaitTurn := sync.OnceFunc(func() {
+		<-turn
+		indexes = m.register(repositories, part)
+	})
 	current := -1
 	usages, err := m.images.EachPartIn(ctx, repositories, func(i int, p images.Part) error {
+		awaitTurn()
 		if i != current {
 			current = i
 			m.reads++
 			m.tree.next = make(map[int32]int32)
 		}
+		if p.IsManifest && len(m.manifests) < maxKnownManifests {
+			m.manifests[manifestHash(repositories[i], p.Digest)] = true
+		}
 		m.add(p, indexes[i], m.reads, part)
 		return m.checkFits()
 	})
+	awaitTurn()
 	if err != nil || part > 0 {
 		return err
 	}
@@ -223,8 +294,14 @@ func (m *spaceMeter) addUnused(ctx context.Context, part int) error {
 		}
 	}
 	selected := func(review db.Review) bool {
-		id, uncounted := m.uncounted(review, part)
-		return uncounted && m.inSample(id)
+		h := m.blobs[blobHash(review.Digest)]
+		if h.set != emptySet && h.counted || !m.inSample(review.Digest) {
+			return false
+		}
+		if m.sample != nil {
+			m.sample[review.Digest] = true
+		}
+		return m.uncounted(review, part)
 	}
 	return m.collector.EachPendingBatch(ctx, []db.ReviewKind{db.ReviewLink}, selected, func(reviews []db.Review) error {
 		keys := make([]string, 0, 2*len(reviews))
@@ -237,7 +314,7 @@ func (m *spaceMeter) addUnused(ctx context.Context, part int) error {
 		}
 		for i, review := range reviews {
 			link, blob := records[2*i], records[2*i+1]
-			id, _ := db.ShortHashOf(string(review.Digest), m.parts)
+			id := blobHash(review.Digest)
 			if exists(link) && exists(blob) && !m.blobs[id].counted { // a batch may name a blob twice
 				m.blobs[id] = holder{set: emptySet, counted: true, size: blob.Size()}
 				m.total.Bytes += int64(m.weight) * blob.Size()
@@ -248,12 +325,20 @@ func (m *spaceMeter) addUnused(ctx context.Context, part int) error {
 	})
 }
 
-// uncounted returns the hash of the blob that review names, and reports whether that blob may still
-// have to be added to the total. That is the case if the blob is in the given partition, belongs to
-// a requested repository, and has not been counted yet.
-func (m *spaceMeter) uncounted(review db.Review, part int) (db.ShortHash, bool) {
-	id, in := db.ShortHashOf(string(review.Digest), m.parts)
-	return id, in == part && m.requested(review.Repository) && !m.blobs[id].counted
+// uncounted reports whether the blob that review names may still have to be added to the total.
+// That is the case if the blob is in the given partition, belongs to a requested repository, and
+// has not been counted yet.
+func (m *spaceMeter) uncounted(review db.Review, part int) bool {
+	return m.inPart(review.Digest, part) && m.requested(review.Repository) && !m.blobs[blobHash(review.Digest)].counted
+}
+
+// inPart reports whether a blob belongs to the partition with the number part.
+func (m *spaceMeter) inPart(d digest.Digest, part int) bool {
+	if m.parts == 1 {
+		return true
+	}
+	_, in := db.ShortHashOf(string(d), m.parts)
+	return in == part
 }
 
 // chooseSample chooses the sampling rate for unreferenced blobs, so that about m.sampleSize of them
@@ -267,17 +352,26 @@ func (m *spaceMeter) chooseSample(ctx context.Context) error {
 	}
 	blobs := 0
 	err := m.collector.EachPendingReview(ctx, []db.ReviewKind{db.ReviewLink}, func(review db.Review) error {
-		if _, uncounted := m.uncounted(review, 0); uncounted {
+		if m.uncounted(review, 0) {
 			blobs += m.parts
 		}
 		return nil
 	})
 	m.weight = max(blobs/m.sampleSize, 1)
 	m.total.Estimated = m.weight > 1
+	if m.total.Estimated && m.parts == 1 {
+		m.sample = make(map[digest.Digest]bool)
+	}
 	return err
 }
 
-func (m *spaceMeter) inSample(id db.ShortHash) bool { return id%db.ShortHash(m.weight) == 0 }
+func (m *spaceMeter) inSample(d digest.Digest) bool {
+	if m.weight == 1 {
+		return true
+	}
+	id, _ := db.ShortHashOf(string(d), 1)
+	return id%db.ShortHash(m.weight) == 0
+}
 
 // checkFits returns errTooManyBlobs if the blobs of the current partition no longer fit into
 // memory. The measurement then restarts, and splits the blobs into more partitions.
@@ -293,10 +387,10 @@ var errTooManyBlobs = errors.New("too many blobs")
 // add adds the size of a blob or manifest to its repository and to the total, unless it was already
 // counted for them.
 func (m *spaceMeter) add(p images.Part, index, read int32, part int) {
-	id, in := db.ShortHashOf(string(p.Digest), m.parts)
-	if in != part {
+	if !m.inPart(p.Digest, part) {
 		return
 	}
+	id := blobHash(p.Digest)
 	h, known := m.blobs[id]
 	if !known {
 		h.size = p.Size
