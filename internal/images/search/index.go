@@ -49,7 +49,9 @@ type Index struct {
 	dictionary   *dictionary
 	built        time.Time // when the dictionary was created
 	repositories map[string]entry
-	updates      int // the number of updates that have started
+	updates      int       // the number of updates that have started
+	ended        int       // the number of updates that have ended
+	endedAt      time.Time // when the last update ended
 	// running is closed when the current update ends, and next is closed when the update queued
 	// after it ends. Each is nil if there is no such update.
 	running, next chan struct{}
@@ -96,11 +98,15 @@ func (x *Index) view(ctx context.Context, visible func(repository string) bool) 
 		return &view{}, nil
 	}
 	done, oldest := x.requestUpdate()
-	timeout := time.NewTimer(x.opt.Wait)
+	wait, interactive := ctx.Value(interactiveKey{}).(time.Duration)
+	timeout := time.NewTimer(cmp.Or(wait, x.opt.Wait))
 	defer timeout.Stop()
 	select {
 	case <-done:
 	case <-timeout.C:
+		if interactive {
+			oldest = x.recentUpdate(oldest)
+		}
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
@@ -120,6 +126,27 @@ func (x *Index) view(ctx context.Context, visible func(repository string) bool) 
 		v.terms = x.dictionary.all()
 	}
 	return v, nil
+}
+
+type interactiveKey struct{}
+
+// Interactive returns a context for the query of a person. Such a query waits for the update of the
+// search index only for the given time, instead of Options.Wait. If the update takes longer, the
+// result of an update that has ended within the last minute counts as current. Otherwise, a
+// registry whose updates always take longer could never give a complete answer.
+func Interactive(ctx context.Context, wait time.Duration) context.Context {
+	return context.WithValue(ctx, interactiveKey{}, wait)
+}
+
+// recentUpdate returns the sequence number of the last update, if it has ended within the last
+// minute. Otherwise it returns running.
+func (x *Index) recentUpdate(running int) int {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	if x.now().Sub(x.endedAt) < time.Minute {
+		return min(x.ended, running)
+	}
+	return running
 }
 
 func (x *Index) catalog(ctx context.Context) ([]string, error) {
@@ -168,6 +195,8 @@ func (x *Index) startUpdate() {
 		}
 		x.mu.Lock()
 		defer x.mu.Unlock()
+		x.ended++
+		x.endedAt = x.now()
 		close(x.running)
 		x.running = nil
 		if x.next != nil {

@@ -379,3 +379,25 @@ func TestIdleImageIsDueBeforeItsScanExpires(t *testing.T) {
 	f.advance(2 * day)
 	require.Equal(t, []DueImage{{"prod", prod.Digest}}, due())
 }
+
+func TestInteractiveQueryAcceptsARecentUpdate(t *testing.T) {
+	f := newFixture(t, Options{Wait: time.Hour})
+	f.scan("app", f.push("app").Digest, []string{"zlib"})
+	require.True(t, f.search("zlib").Coverage.IsComplete())
+	release := make(chan struct{})
+	defer close(release)
+	f.memory.SetFaults(func(_ uint32, _, key string) (before, after error) {
+		if strings.HasPrefix(key, "tags:") {
+			<-release
+		}
+		return nil, nil
+	}, nil)
+	pending := func() int {
+		v, err := f.view(Interactive(t.Context(), time.Millisecond), func(string) bool { return true })
+		require.NoError(t, err)
+		return v.pending
+	}
+	require.Zero(t, pending())
+	f.advance(time.Hour)
+	require.Equal(t, 1, pending())
+}

@@ -75,47 +75,85 @@ func visibleQuotas(all []usage.QuotaUsage, viewer *Viewer) (list []Quota) {
 	return list
 }
 
-// confirmFree shows which deletions would become permanent if the viewer freed the space in a
-// quota. It reads the deletions from the storage instead of the cache, because the viewer relies on
-// this page for a step that cannot be undone.
-func (h *Handler) confirmFree(r *request) (*page, error) {
-	v := &FreePlan{Scope: r.query("scope")}
-	unknown := notFound("There is no such quota, or you may not free space in it.")
-	within := strings.TrimSuffix(v.Scope, "/")
-	known := visibleQuotas(h.quotas.get(r.Context(), pageTimeout).Value, r.viewer)
-	if !slices.ContainsFunc(known, func(q Quota) bool { return q.Scope == v.Scope && q.MayFree }) {
-		return nil, unknown
+// freeReport has the data from which a FreePlan is built.
+type freeReport struct {
+	quotas    []usage.QuotaUsage
+	deletions map[string]int // the number of restorable deletions of images, by repository
+}
+
+// readFreeReport reads the quotas that apply to a repository or prefix, and counts all deletions.
+func (h *Handler) readFreeReport(ctx context.Context, within string) (report freeReport, err error) {
+	if report.quotas, err = h.opt.Usage.Quotas(ctx, within); err != nil {
+		return report, err
 	}
-	quotas, err := h.opt.Usage.Quotas(r.Context(), within)
-	if err != nil {
-		return nil, err
-	}
-	at := slices.IndexFunc(quotas, func(q usage.QuotaUsage) bool { return q.Scope == v.Scope })
-	if at < 0 {
-		return nil, unknown
-	}
-	deleted, err := h.opt.Usage.Deleted(r.Context(), math.MaxInt)
-	if err != nil {
-		return nil, err
-	}
-	deletions := make(map[string]int)
+	deleted, err := h.opt.Usage.Deleted(ctx, math.MaxInt)
+	report.deletions = make(map[string]int)
 	for _, d := range deleted {
 		// Count only deletions of images. If only a tag was deleted, it can still be restored after
 		// the space has been freed.
 		if d.Manifests > 0 {
-			deletions[d.Repository]++
+			report.deletions[d.Repository]++
 		}
 	}
-	for _, name := range quotas[at].Repositories {
+	return report, err
+}
+
+// freeReportAge is how long a browser has to fetch the freeReport that it has waited for.
+const freeReportAge = 10 * time.Second
+
+// currentFreeReport returns a report that no page has shown before, because the viewer relies on
+// the page for a step that cannot be undone. For a browser, the report is read in the background,
+// and may not be ready yet.
+func (h *Handler) currentFreeReport(r *request, scope string) (report freeReport, ready bool, err error) {
+	if r.wantsJSON() {
+		report, err = h.readFreeReport(r.Context(), strings.TrimSuffix(scope, "/"))
+		return report, true, err
+	}
+	h.freeable.expire(freeReportAge)
+	now := h.freeable.get(r.Context(), listWait)
+	ready = !now.Old && !now.At.IsZero()
+	if ready {
+		h.freeable.changed()
+	}
+	return now.Value, ready, now.Err
+}
+
+// confirmFree shows which deletions would become permanent if the viewer freed the space in a
+// quota.
+func (h *Handler) confirmFree(r *request) (*page, error) {
+	v := &FreePlan{Scope: r.query("scope")}
+	p := &page{Title: "Free space in " + v.Scope, Section: "space", template: "free.html", view: v}
+	unknown := notFound("There is no such quota, or you may not free space in it.")
+	known := h.quotas.get(r.Context(), r.maxWait(listWait))
+	if known.At.IsZero() && known.Err == nil && !r.wantsJSON() {
+		p.Unfinished = true
+		return p, nil
+	}
+	if !slices.ContainsFunc(visibleQuotas(known.Value, r.viewer), func(q Quota) bool { return q.Scope == v.Scope && q.MayFree }) {
+		return nil, unknown
+	}
+	report, ready, err := h.currentFreeReport(r, v.Scope)
+	if err != nil {
+		return nil, err
+	}
+	if !ready {
+		p.Unfinished = true
+		return p, nil
+	}
+	at := slices.IndexFunc(report.quotas, func(q usage.QuotaUsage) bool { return q.Scope == v.Scope })
+	if at < 0 {
+		return nil, unknown
+	}
+	for _, name := range report.quotas[at].Repositories {
 		if r.viewer.mayFree(name) {
-			v.Repositories = append(v.Repositories, FreeRepository{name, deletions[name]})
+			v.Repositories = append(v.Repositories, FreeRepository{name, report.deletions[name]})
 		}
 	}
 	slices.SortStableFunc(v.Repositories, func(a, b FreeRepository) int { return cmp.Compare(b.Deleted, a.Deleted) })
 	if len(v.Repositories) > maxSelected {
 		v.Repositories, v.More = v.Repositories[:maxSelected], len(v.Repositories)-maxSelected
 	}
-	return &page{Title: "Free space in " + v.Scope, Section: "space", template: "free.html", view: v}, nil
+	return p, nil
 }
 
 // free permanently removes the deleted images of the selected repositories.

@@ -3,6 +3,7 @@ package web
 import (
 	"cmp"
 	"context"
+	"math"
 	"net/url"
 	"slices"
 	"strconv"
@@ -164,23 +165,33 @@ func (h *Handler) sort(names []string, order string) {
 	if order == "name" {
 		return
 	}
-	h.catalog.mu.Lock()
-	defer h.catalog.mu.Unlock()
-	lines := h.catalog.lines
-	slices.SortStableFunc(names, func(a, b string) int {
-		x, y := lines[a], lines[b]
+	// Look up each repository once, and do not hold the lock during the sort, because every push
+	// needs that lock.
+	type row struct {
+		name string
+		key  int64
+	}
+	rows := make([]row, len(names))
+	for i, name := range names {
+		l, known := h.catalog.line(name)
 		switch {
-		case x == nil && y == nil:
-			return 0
-		case x == nil: // repositories that are not cached yet count as the newest
-			return -1
-		case y == nil:
-			return 1
+		case !known: // Repositories that are not cached yet come first.
+			rows[i] = row{name, math.MaxInt64}
 		case order == "size":
-			return cmp.Compare(y.bytes, x.bytes)
+			rows[i] = row{name, l.bytes}
+		default:
+			rows[i] = row{name, l.Pushed.UnixNano()}
 		}
-		return y.Pushed.Compare(x.Pushed)
+	}
+	slices.SortFunc(rows, func(a, b row) int {
+		if a.key == b.key {
+			return strings.Compare(a.name, b.name)
+		}
+		return cmp.Compare(b.key, a.key)
 	})
+	for i := range rows {
+		names[i] = rows[i].name
+	}
 }
 
 // letters returns the links of an alphabetical index for the sorted names. A name's letter is its

@@ -40,7 +40,7 @@ func (h *Handler) search(r *request) (*page, error) {
 	}
 	rows := r.rows(pageSize, 10*pageSize)
 	from := r.pageIndex() * rows
-	results, err := h.opt.Search.Search(r.Context(), q, r.viewer.mayPull, from, rows)
+	results, err := h.opt.Search.Search(r.searchContext(), q, r.viewer.mayPull, from, rows)
 	if errors.Is(err, search.ErrQuery) {
 		return nil, refuseSearch(err)
 	}
@@ -49,6 +49,15 @@ func (h *Handler) search(r *request) (*page, error) {
 	}
 	v.Results, v.Paging = *results, pages(r.URL.Query(), from, results.HitCount, rows)
 	return p, h.assessHits(r.Context(), v)
+}
+
+// searchContext returns the context for a query of the search index. A browser does not wait for a
+// slow update of the index, because the page says if its results are incomplete.
+func (r *request) searchContext() context.Context {
+	if r.wantsJSON() {
+		return r.Context()
+	}
+	return search.Interactive(r.Context(), listWait)
 }
 
 // assessHits fills v.Hits with the hits in v.Results.Hits, adding an assessment and a link to each.

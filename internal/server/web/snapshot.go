@@ -113,6 +113,16 @@ func (s *snapshot[T]) changed() {
 	s.changes++
 }
 
+// expire invalidates the value if its refresh ended more than the given time ago, unless another
+// refresh is running.
+func (s *snapshot[T]) expire(after time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.reading == nil && s.now().Sub(s.at) > s.took+after {
+		s.changes++
+	}
+}
+
 func (s *snapshot[T]) close() {
 	s.mu.Lock()
 	s.stop()

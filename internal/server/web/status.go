@@ -1,6 +1,12 @@
 package web
 
-import "net/http"
+import (
+	"context"
+	"net/http"
+	"slices"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+)
 
 // status lists the problems of the registry. Only administrators may see the page, because a
 // problem can name any repository, token, or machine.
@@ -11,6 +17,10 @@ func (h *Handler) status(r *request) (*page, error) {
 	case !r.viewer.Admin:
 		return nil, &Problem{http.StatusForbidden, "This page requires the admin permission."}
 	}
-	status := h.opt.Status(r.Context())
-	return &page{Title: "Status", Section: "status", template: "status.html", view: &status}, nil
+	// The checks continue after the timeout, and the status names those that have not finished.
+	ctx, cancel := context.WithTimeout(r.Context(), r.maxWait(2*listWait))
+	defer cancel()
+	status := h.opt.Status(ctx)
+	unfinished := ctx.Err() != nil && slices.ContainsFunc(status.Problems, func(p problem.Problem) bool { return p.Code == problem.Incomplete.Code })
+	return &page{Title: "Status", Section: "status", template: "status.html", view: &status, Unfinished: unfinished}, nil
 }

@@ -55,7 +55,7 @@ func (h *Handler) vulnerabilities(r *request) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	overview, err := h.opt.Search.Overview(r.Context(), r.viewer.mayPull, a.running)
+	overview, err := h.opt.Search.Overview(r.searchContext(), r.viewer.mayPull, a.running)
 	if err != nil {
 		return nil, err
 	}

@@ -168,6 +168,7 @@ type Handler struct {
 	deleted   *snapshot[[]usage.DeletedImage]
 	space     *snapshot[spaceReport]
 	quotas    *snapshot[[]usage.QuotaUsage]
+	freeable  *snapshot[freeReport]
 	forecast  *snapshot[pullrules.Forecast]
 	// freeing is held while deleted images are permanently removed to make room in a quota.
 	freeing ctxlock.Mutex
@@ -202,6 +203,7 @@ func New(opt Options) *Handler {
 	h.catalog = newCatalog(opt.Images, opt.Now)
 	h.deleted = newSnapshot(opt.Now, deletedAge, h.readDeleted)
 	h.forecast = newSnapshot(opt.Now, forecastAge, opt.PullRules.Forecast)
+	h.freeable = newSnapshot(opt.Now, quotaAge, func(ctx context.Context) (freeReport, error) { return h.readFreeReport(ctx, "") })
 	h.space = newSnapshot(opt.Now, spaceAge, h.readSpace)
 	h.quotas, h.freeing = newSnapshot(opt.Now, quotaAge, h.readQuotas), ctxlock.New()
 
@@ -254,6 +256,7 @@ func (h *Handler) Close() {
 	h.catalog.close()
 	h.deleted.close()
 	h.forecast.close()
+	h.freeable.close()
 	h.space.close()
 	h.quotas.close()
 	h.opt.Search.Close()
@@ -298,10 +301,12 @@ type page struct {
 	// template names the template. If it is empty, the browser is redirected to the path in the
 	// redirect field.
 	template string
-	view     any          // sent to JSON clients; for a redirect, the result of the action
-	status   int          // default: 200
-	file     *images.Blob // if not nil, the response is a download of this file
-	redirect string       // the path to redirect to, relative to /ui/
+	// Unfinished is true if the page lacks a part that is still being computed.
+	Unfinished bool
+	view       any          // sent to JSON clients; for a redirect, the result of the action
+	status     int          // default: 200
+	file       *images.Blob // if not nil, the response is a download of this file
+	redirect   string       // the path to redirect to, relative to /ui/
 }
 
 // withResult sets the document that a JSON client gets for an action that redirects.

@@ -1,0 +1,71 @@
+package web
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stretchr/testify/require"
+
+	"github.com/elliptics-registry/elliptics-registry/internal/base/problem"
+	"github.com/elliptics-registry/elliptics-registry/internal/config/policy"
+	"github.com/elliptics-registry/elliptics-registry/internal/images/usage"
+)
+
+// slowUsage lists deletions only after release has been closed.
+type slowUsage struct {
+	Usage
+	release chan struct{}
+}
+
+func (u slowUsage) Deleted(ctx context.Context, limit int) ([]usage.DeletedImage, error) {
+	select {
+	case <-u.release:
+	case <-ctx.Done():
+	}
+	return u.Usage.Deleted(ctx, limit)
+}
+
+func TestFreePageSaysThatItIsCounting(t *testing.T) {
+	release := make(chan struct{})
+	s := newSite(t, func(o *Options) { o.Usage = slowUsage{o.Usage, release} })
+	s.images.SetRules(&policy.Rules{Quotas: []policy.Quota{{Name: "a", Prefix: "team", Bytes: 10_000}}})
+	s.people.viewer = everything("bob")
+	s.image("team/app", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1")
+
+	const counting = "/ui/free?scope=team/"
+	status, body := s.get(counting)
+	require.Equal(t, http.StatusOK, status)
+	require.Contains(t, body, "data-reload>The deletions are being counted")
+	require.NotContains(t, body, "Remove permanently")
+
+	close(release)
+	require.Eventually(t, func() bool {
+		_, body := s.get(counting)
+		return strings.Contains(body, "Remove permanently")
+	}, time.Minute, time.Millisecond)
+
+	s.image("team/new", "ci", amd64, []string{"RUN"}, [][]byte{[]byte("layer")}, "1")
+	require.Eventually(t, func() bool {
+		_, body = s.get(counting)
+		return strings.Contains(body, "Remove permanently")
+	}, time.Minute, time.Millisecond)
+	require.Contains(t, body, "team/new", "a report is shown only once")
+}
+
+func TestStatusPageDoesNotWaitForSlowChecks(t *testing.T) {
+	monitor := problem.NewMonitor(problem.Source{Name: "the backup", Check: func(ctx context.Context) ([]problem.Problem, error) {
+		<-ctx.Done()
+		return nil, nil
+	}})
+	defer monitor.Close()
+	s := newSite(t, func(o *Options) {
+		o.Status = func(ctx context.Context) problem.Status { return problem.NewStatus(monitor.Check(ctx), nil) }
+	})
+	s.people.viewer = Viewer{Name: "root", Admin: true, May: func(string, string) bool { return true }}
+	_, body := s.get("/ui/status")
+	require.Contains(t, body, "The check of the backup has not finished yet.")
+	require.Contains(t, body, "data-reload")
+}
