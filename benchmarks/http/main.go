@@ -6,6 +6,7 @@
 //
 //	go -C benchmarks/http run . [-rounds 3] [-rows push] [-servers elliptics] [-size 512MiB] [-zot PROGRAM]
 //	go -C benchmarks/http run . -growth tags=100000,repositories=100000,blobs=1000000 [-store DIR]
+//	go -C benchmarks/http run . -reports -store DIR [-old PROGRAM] [-rows 'du|ls']
 //	go -C benchmarks/http run . -links [-rows 'oras|40ms'] [-size 128MiB] [-zot PROGRAM]
 //	go -C benchmarks/http run . -stall
 //	go -C benchmarks/http run . -crowd 1000 -servers elliptics
@@ -52,7 +53,7 @@ type options struct {
 	ours, old, distribution, rows, servers, dir, json, growth, store, cache, bucket string
 	rounds, groups, cluster, crowd, images                                          int
 	counts                                                                          float64
-	stall, links, reuse, evicted, recovery                                          bool
+	stall, links, reports, reuse, evicted, recovery                                 bool
 	settle, limit, period                                                           time.Duration
 	size, layer                                                                     byteSize
 	others                                                                          others
@@ -78,6 +79,7 @@ func parse() options {
 	flag.StringVar(&o.json, "json", "", "writes all samples to this `file`")
 	flag.StringVar(&o.growth, "growth", "", "compares a small registry with one filled with `WHAT=N,...`: tags in one repository, repositories, blobs")
 	flag.StringVar(&o.store, "store", "", "with -growth: keeps the filled store in this `directory`, or reuses the store that it contains")
+	flag.BoolVar(&o.reports, "reports", false, "measures du, garbage-collect, and the first answers of the pages on the -store that -growth has filled; see reports.go for the keys of -rows")
 	flag.StringVar(&o.cache, "cache", "", "compares caches of a slow registry, which it serves at this `address`; registries given with -url must already be configured as its caches")
 	flag.StringVar(&o.bucket, "bucket", "", "compares the backup with Distribution's s3 driver, on the bucket at this `URL`, with the AWS_* variables")
 	flag.IntVar(&o.images, "images", 0, "with -bucket: measures memory and the catalog's size instead, with this `number` of images")
@@ -101,11 +103,15 @@ func run(ctx context.Context) error {
 		return errors.New("only flags are accepted, and -rounds and -groups must be at least 1")
 	}
 	var rows []load.Row
+	var reports []report
 	var routes []route
 	var err error
-	if o.links {
+	switch {
+	case o.links:
 		routes, err = selectRoutes(o.rows)
-	} else {
+	case o.reports:
+		reports, err = selectByKey(allReports, func(r report) string { return r.key }, o.rows)
+	default:
 		rows, err = selectRows(o.rows)
 	}
 	if err != nil {
@@ -123,6 +129,9 @@ func run(ctx context.Context) error {
 	scale.Size = int64(o.size)
 	if o.bucket != "" {
 		return runBuckets(ctx, o, comparison{scale: scale, rounds: o.rounds, dir: dir, say: say})
+	}
+	if o.reports {
+		return runReports(ctx, o, reports, dir)
 	}
 	kinds, err := selectKinds(ctx, o, dir)
 	if err != nil {
